@@ -10,7 +10,9 @@ apiServer:
       - {level: None, nonResourceURLs: [/healthz*, /livez*, /readyz*, /version]}
       # Leader election and node heartbeats would make up most of the log.
       - {level: None, verbs: [get, update], resources: [{group: coordination.k8s.io, resources: [leases]}]}
-      - {level: Request, verbs: [create, update, patch, delete, deletecollection], resources: [{group: rbac.authorization.k8s.io}]}
+      - level: Request
+        verbs: [create, update, patch, delete, deletecollection]
+        resources: [{group: rbac.authorization.k8s.io}]
       # Bodies can hold credentials, so all other requests are logged without them.
       - {level: Metadata}
   extraArgs:

@@ -16,7 +16,15 @@ cluster-bootstrap:
   - {resource: services, names: [kube-apiserver], verbs: [get, watch]}
 certificate-authority:
   - resource: secrets
-    names: [ca-cluster, ca-etcd, ca-etcd-peer, ca-front-proxy, ca-internal, keys-service-account, keys-encryption, kubeconfig]
+    names:
+      - ca-cluster
+      - ca-etcd
+      - ca-etcd-peer
+      - ca-front-proxy
+      - ca-internal
+      - keys-service-account
+      - keys-encryption
+      - kubeconfig
     verbs: [get, create, patch, update]
   # A change to the first key Secret triggers a check of all key Secrets.
   - {resource: secrets, names: [ca-cluster, kubeconfig], verbs: [watch]}

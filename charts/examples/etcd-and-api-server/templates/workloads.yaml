@@ -1,4 +1,5 @@
 {{- $release := .Release.Name }}
+{{- $domain := printf "%s.svc" .Release.Namespace }}
 # Owns the runtime objects that an uninstall must delete.
 apiVersion: v1
 kind: ConfigMap
@@ -65,12 +66,12 @@ spec:
           args:
             - run
             {{- if ne $component "certificate-authority" }}
-            - --set=peers.certificate-authority.url=https://{{ $release }}-certificate-authority.{{ $.Release.Namespace }}.svc:8443
+            - --set=peers.certificate-authority.url=https://{{ $release }}-certificate-authority.{{ $domain }}:8443
             - --set=state.trust.object={{ $release }}-trust
             {{- end }}
             {{- if .image }}
             - --set=instance.addresses={$(POD_IPS)}
-            - --set=peers.{{ $component }}.service={{ $name }}-peers.{{ $.Release.Namespace }}.svc
+            - --set=peers.{{ $component }}.service={{ $name }}-peers.{{ $domain }}
             - --set=state.restartLock.object={{ $release }}-restart-{{ $component }}
             {{- end }}
             {{- toYaml .args | nindent 12 }}
@@ -80,7 +81,11 @@ spec:
           ports: [{name: health, containerPort: 8686}{{ with .port }}, {name: https, containerPort: {{ . }}}{{ end }}]
           # Probes go to the Pilothouse process and need no initial delay.
           livenessProbe: {httpGet: {path: /livez, port: health}, timeoutSeconds: 5, terminationGracePeriodSeconds: 15}
-          readinessProbe: {httpGet: {path: /readyz, port: health}, periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 2}
+          readinessProbe:
+            httpGet: {path: /readyz, port: health}
+            periodSeconds: 1
+            timeoutSeconds: 2
+            failureThreshold: 2
           resources: {{ toJson .resources }}
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:

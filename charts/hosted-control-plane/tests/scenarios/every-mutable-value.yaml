@@ -5,7 +5,12 @@ emulatedVersion: 1.35.4
 allowUntestedKubernetes: true
 allowUnknownFields: [newField]
 keepStateOnUninstall: false
-images: {pilothouse: example.com/pilothouse, kubernetes: example.com/kubernetes, pullPolicy: Always, pullSecrets: [registry], supervisorDelivery: ImageVolume}
+images:
+  pilothouse: example.com/pilothouse
+  kubernetes: example.com/kubernetes
+  pullPolicy: Always
+  pullSecrets: [registry]
+  supervisorDelivery: ImageVolume
 network: {podSubnets: [10.244.0.0/15], dnsDomain: example.internal}
 featureGates: {ContextualLogging: true}
 logging: {level: debug, format: text}

@@ -25,7 +25,9 @@ ipFamilyPolicy: PreferDualStack
 listenAddress: "::"
 etcd:
   replicas: 5
-  image: {repository: example.com/etcd, digest: "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}
+  image:
+    repository: example.com/etcd
+    digest: "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
   storage: {size: 20Gi, className: fast}
   quota: 16Gi
   metricsPort: 2382
