@@ -1,59 +1,61 @@
 {{/* The arguments of the Pilothouse binaries. docs/reference/configuration.md lists their keys.
-     They are in the Pod template, so a change rolls exactly the Pods that receive the key.
-     A "component" argument is the dict described in _pod.tpl. */}}
+     They are in the Pod template, so a change rolls exactly the Pods that receive the key. */}}
 
-{{/* `run` and the settings of a component. These are:
-     - the shared settings below
-     - the component's own section of the values, without the listed keys
-     - the YAML of the template "pilothouse.settings.<component name>"
-     Argument: list component section-name keys-to-omit. */}}
+{{/* `run` and the settings of a component, as a YAML list. Argument: dict with these keys:
+       component  The dict that _pod.tpl describes.
+       section    The key of the component's own values, which become settings of the same name.
+       omit       The keys of that section that the binary does not read, if any.
+       settings   More settings as YAML, from the "pilothouse.settings.*" template in its folder. */}}
 {{- define "pilothouse.arguments" -}}
-{{- $component := first . -}}
-{{- $settings := include "pilothouse.sharedSettings" $component | fromYaml -}}
-{{- $own := omit (deepCopy $component.values) "image" "supervisorImage" "resources" "pod" "extraEnv"
-      "serviceAccountAnnotations" "terminationGracePeriodSeconds" "replicas" "extraArgs" -}}
-{{- range last . -}}
-{{- $_ := unset $own . -}}
-{{- end -}}
-{{- include "pilothouse.removeEmpty" $own -}}
-{{- $_ := set $settings (index . 1) $own -}}
-{{- $specific := include (printf "pilothouse.settings.%s" $component.name) $component.root | fromYaml -}}
+{{- $own := omit (deepCopy .component.values)
+      "image" "supervisorImage" "resources" "pod" "extraEnv" "extraArgs" "replicas"
+      "serviceAccountAnnotations" "terminationGracePeriodSeconds" }}
+{{- range $key := .omit }}
+  {{- $_ := unset $own $key }}
+{{- end }}
+{{- include "pilothouse.removeEmpty" $own }}
+{{- $shared := include "pilothouse.settings.shared" .component | fromYaml }}
+{{- $settings := mergeOverwrite (set $shared .section $own) (fromYaml .settings) -}}
 - run
-{{ include "pilothouse.settingArguments" (mergeOverwrite $settings $specific) }}
-{{- if not $component.service }}
+{{ include "pilothouse.settingArguments" $settings }}
+{{- if not .component.service }}
 - --set=instance.addresses={$(POD_IPS)},instance.podUID=$(POD_UID)
 {{- end }}
 {{- end }}
 
-{{/* One argument for each section that has keys. Argument: dict of settings. */}}
-{{- define "pilothouse.settingArguments" -}}
-{{- with .Error }}{{ fail . }}{{ end -}}
-{{- $arguments := list -}}
-{{- range $section, $value := . -}}
-{{- if or $value (kindIs "bool" $value) -}}
-{{- /* The kubelet would expand $(NAME) in an argument, for example in a Corefile. */ -}}
-{{- $arguments = append $arguments (printf "--set-json=%s=%s" $section (toRawJson $value | replace "$" "\\u0024")) -}}
-{{- end -}}
-{{- end -}}
-{{ toYaml $arguments }}
+{{/* One argument for each section that has keys, as a YAML list. Argument: dict of settings. */}}
+{{- define "pilothouse.settingArguments" }}
+  {{- /* fromYaml reports invalid YAML in this key. */}}
+  {{- with .Error }}{{ fail . }}{{ end }}
+  {{- $arguments := list }}
+  {{- range $section, $value := . }}
+    {{- if or $value (kindIs "bool" $value) }}
+      {{- /* The kubelet would expand $(NAME) in an argument, for example in a Corefile. */}}
+      {{- $json := toRawJson $value | replace "$" `\u0024` }}
+      {{- $arguments = append $arguments (printf "--set-json=%s=%s" $section $json) }}
+    {{- end }}
+  {{- end }}
+  {{- toYaml $arguments }}
 {{- end }}
 
 {{/* Removes empty strings, lists and maps in place, except inside an upstream configuration.
      A binary gives a missing key its default, and Helm also removes keys that a user sets to null.
      So a list with a non-empty default must be passed explicitly, with `default list`. Argument: dict. */}}
-{{- define "pilothouse.removeEmpty" -}}
-{{- range $key, $value := . -}}
-{{- if and (kindIs "map" $value) (not (hasSuffix "configuration" (lower $key))) (ne $key "nodeSelector") -}}
-{{- include "pilothouse.removeEmpty" $value -}}
-{{- end -}}
-{{- if has (toJson $value) (list "null" `""` "[]" "{}") -}}
-{{- $_ := unset $ $key -}}
-{{- end -}}
-{{- end -}}
+{{- define "pilothouse.removeEmpty" }}
+  {{- range $key, $value := . }}
+    {{- $isUpstream := or (hasSuffix "configuration" (lower $key)) (eq $key "nodeSelector") }}
+    {{- if and (kindIs "map" $value) (not $isUpstream) }}
+      {{- include "pilothouse.removeEmpty" $value }}
+    {{- end }}
+    {{- if has (toJson $value) (list "null" `""` "[]" "{}") }}
+      {{- $_ := unset $ $key }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 
-{{/* The settings of all components, as YAML. Argument: component. */}}
-{{- define "pilothouse.sharedSettings" -}}
+{{/* The settings of all components, as YAML. Argument: component, as in _pod.tpl. */}}
+{{- define "pilothouse.settings.shared" }}
+{{- $release := include "pilothouse.release" .root }}
 logging: {{ toJson .root.Values.logging }}
 listenAddress: {{ toJson .root.Values.listenAddress }}
 {{- if include "pilothouse.lowPower" . }}
@@ -62,33 +64,33 @@ lowPower: true
 {{- if ne .name "certificate-authority" }}
 peers:
   certificate-authority:
-    url: https://{{ include "pilothouse.host" (list .root "certificate-authority") }}:8443
+    url: https://{{ $release }}-certificate-authority.{{ .root.Release.Namespace }}.svc:8443
 state:
-  trust: {object: {{ include "pilothouse.name" (list .root "trust") }}}
+  trust: {object: {{ $release }}-trust}
   {{- if not .service }}
-  restartLock: {object: {{ include "pilothouse.name" (list .root (printf "restart-%s" .name)) }}}
+  restartLock: {object: {{ $release }}-restart-{{ .name }}}
   {{- end }}
 {{- end }}
 {{- end }}
 
-{{/* "true" if a component gets `lowPower`. Scaling must not change etcd's Pods, so its supervisor
-     counts the members itself. Argument: component. */}}
-{{- define "pilothouse.lowPower" -}}
-{{- if and .root.Values.lowPower (or (eq .name "etcd") (eq (int .values.replicas) 1)) }}true{{ end -}}
+{{/* "true" if a component gets `lowPower`, or nothing. Scaling must not change etcd's Pods, so its
+     supervisor counts the members itself. Argument: component, as in _pod.tpl. */}}
+{{- define "pilothouse.lowPower" }}
+  {{- if and .root.Values.lowPower (or (eq .name "etcd") (eq (int .values.replicas) 1)) }}true{{ end }}
 {{- end }}
 
-{{/* The settings of a leader-elected component, as YAML. Argument: list context section-name. */}}
-{{- define "pilothouse.leaderElectedSettings" -}}
-{{- $root := first . -}}
-{{ last . }}:
+{{/* The settings of a leader-elected component, as YAML. Argument: dict with root and section. */}}
+{{- define "pilothouse.settings.leaderElected" -}}
+{{ .section }}:
   supervision:
-    shutdownTimeout: {{ include "pilothouse.controllerShutdownTimeout" . }}s
-    leaderShutdownDelay: {{ include "pilothouse.controllerLeaderShutdownDelay" . }}s
+    {{- /* "pilothouse.controllerGracePeriod" explains and includes these times. */}}
+    shutdownTimeout: 15s
+    leaderShutdownDelay: 8s
 peers:
   kube-apiserver:
-    url: {{ include "pilothouse.apiServerURL" $root }}
-    service: {{ include "pilothouse.host" (list $root "kube-apiserver-addresses") }}
-    {{- if ($root.Values.hibernation).after }}
+    url: {{ include "pilothouse.apiServerURL" .root }}
+    service: {{ include "pilothouse.release" .root }}-kube-apiserver-addresses.{{ .root.Release.Namespace }}.svc
+    {{- if (.root.Values.hibernation).after }}
     hibernates: true
     {{- end }}
 {{- end }}
@@ -96,22 +98,39 @@ peers:
 {{/* `peers.kube-apiserver` for components that must not keep the API servers awake (ADR 44), as
      YAML. Argument: context. */}}
 {{- define "pilothouse.internalApiServer" -}}
+{{- $release := include "pilothouse.release" . }}
 {{- if (.Values.hibernation).after -}}
-url: https://{{ include "pilothouse.host" (list . "kube-apiserver-internal") }}:6443
-service: {{ include "pilothouse.host" (list . "kube-apiserver-addresses") }}
+url: https://{{ $release }}-kube-apiserver-internal.{{ .Release.Namespace }}.svc:6443
+service: {{ $release }}-kube-apiserver-addresses.{{ .Release.Namespace }}.svc
 hibernates: true
 {{- else -}}
 url: {{ include "pilothouse.apiServerURL" . }}
 {{- end }}
 {{- end }}
 
-{{/* The upstream binary and its arguments, with the user's extraArgs last.
-     Argument: list component path chart-arguments. */}}
-{{- define "pilothouse.child" -}}
-{{- $component := index . 0 -}}
-- --
-- {{ index . 1 }}
-{{- range concat (index . 2) ($component.values.extraArgs | default list) }}
-- {{ . | quote }}
+{{/* `kubeconfigs` as JSON, without the entries that are null. Argument: context. */}}
+{{- define "pilothouse.kubeconfigs" }}
+  {{- $clients := dict }}
+  {{- range $name, $grants := .Values.kubeconfigs }}
+    {{- if kindIs "slice" $grants }}
+      {{- $_ := set $clients $name $grants }}
+    {{- end }}
+  {{- end }}
+  {{- toJson $clients }}
 {{- end }}
+
+{{/* The name of a flag, as the upstream binaries read it. Argument: `--flag` or `--flag=value`. */}}
+{{- define "pilothouse.flagName" }}
+  {{- regexFind "^[^=]*" . | trimPrefix "--" | replace "_" "-" }}
+{{- end }}
+
+{{/* The value of a flag's last occurrence, or nothing. Argument: dict with args and flag (without `--`). */}}
+{{- define "pilothouse.flagValue" }}
+  {{- $value := "" }}
+  {{- range $argument := .args }}
+    {{- if eq (include "pilothouse.flagName" $argument) $.flag }}
+      {{- $value = regexReplaceAll "^[^=]*=?" $argument "" }}
+    {{- end }}
+  {{- end }}
+  {{- $value }}
 {{- end }}

@@ -7,7 +7,7 @@ from this list.
 
   name             The component name, as in crates/base/names.
   apiServerClient  True if the component connects to the API servers.
-  leaderElected    True if its supervisor uses "pilothouse.leaderElectedSettings", and so also
+  leaderElected    True if its supervisor uses "pilothouse.settings.leaderElected", and so also
                    connects to the API servers' supervisors.
 */}}
 {{- define "pilothouse.components" -}}
@@ -23,12 +23,13 @@ from this list.
 {{- end }}
 
 {{/* Component names, as a YAML list. Argument: a field that must be true, or "" for all. */}}
-{{- define "pilothouse.componentNames" -}}
-{{- $names := list -}}
-{{- range include "pilothouse.components" . | fromYamlArray -}}
-{{- if or (not $) (get . $) -}}
-{{- $names = append $names .name -}}
-{{- end -}}
-{{- end -}}
-{{ toYaml $names }}
+{{- define "pilothouse.componentNames" }}
+  {{- $field := . }}
+  {{- $names := list }}
+  {{- range $component := include "pilothouse.components" . | fromYamlArray }}
+    {{- if or (not $field) (get $component $field) }}
+      {{- $names = append $names $component.name }}
+    {{- end }}
+  {{- end }}
+  {{- toYaml $names }}
 {{- end }}

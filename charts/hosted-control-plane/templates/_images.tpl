@@ -1,70 +1,82 @@
-{{/* Image references. */}}
+{{/* Versions and image references. An `image` argument is a section of the values with repository, tag
+     and digest. */}}
 
-{{/* An image reference. A digest takes precedence over a tag. `global.imageRegistry` replaces the
-     registry host, which is the first path element if that has a dot or a port or is localhost.
-     Argument: list context values default-repository default-tag. */}}
-{{- define "pilothouse.mirroredImage" -}}
-{{- $values := index . 1 -}}
-{{- $repository := $values.repository | default (index . 2) -}}
-{{- with ((first .).Values.global).imageRegistry -}}
-{{- $path := regexReplaceAll "^(localhost|[^/]*[.:][^/]*)/" $repository "" -}}
-{{- $repository = printf "%s/%s" (trimSuffix "/" .) $path -}}
-{{- end -}}
-{{- if $values.digest -}}
-{{ $repository }}@{{ $values.digest }}
-{{- else -}}
-{{ $repository }}:{{ $values.tag | default (index . 3) }}
-{{- end }}
+{{/* The Kubernetes version to run. The default is not in values.yaml, so that the chart can tell a
+     version that you chose from a missing one. Argument: context. */}}
+{{- define "pilothouse.kubernetesVersion" }}
+  {{- .Values.kubernetesVersion | default "1.37.2" }}
 {{- end }}
 
-{{/* A Pilothouse image. A released chart has the digests of its images in digests.json. They apply
-     unless the values name another image. Argument: list context values name. */}}
-{{- define "pilothouse.pilothouseImage" -}}
-{{- $root := index . 0 -}}
-{{- $values := index . 1 | default dict -}}
-{{- if not (or $values.repository $values.tag $values.digest) -}}
-{{- $values = dict "digest" (get ($root.Files.Get "digests.json" | default "{}" | fromJson) (index . 2)) -}}
-{{- end -}}
-{{ include "pilothouse.mirroredImage" (list $root $values (printf "%s/%s" $root.Values.images.pilothouse (index . 2)) $root.Chart.AppVersion) }}
+{{/* The etcd version to run. Its default is here for the same reason. Argument: context. */}}
+{{- define "pilothouse.etcdVersion" }}
+  {{- .Values.etcd.version | default "3.7.3" }}
 {{- end }}
 
-{{/* The versions to run. The defaults are not in values.yaml, so that the chart can tell a version that
-     you chose from a missing one. Argument: context. */}}
-{{- define "pilothouse.kubernetesVersion" -}}
-{{ .Values.kubernetesVersion | default "1.37.2" }}
+{{/* "true" if the Kubernetes version is newer than the tested ones, or nothing. Argument: context. */}}
+{{- define "pilothouse.untestedKubernetes" }}
+  {{- if semverCompare ">=1.38.0 <2.0.0" (include "pilothouse.kubernetesVersion" .) }}true{{ end }}
 {{- end }}
 
-{{- define "pilothouse.etcdVersion" -}}
-{{ .Values.etcd.version | default "3.7.3" }}
+{{/* A repository after `global.imageRegistry` has replaced its registry host. The host is the first path
+     element if that has a dot or a port or is localhost. Argument: dict with root and repository. */}}
+{{- define "pilothouse.mirroredRepository" }}
+  {{- with $mirror := (.root.Values.global).imageRegistry }}
+    {{- $path := regexReplaceAll "^(localhost|[^/]*[.:][^/]*)/" $.repository "" }}
+    {{- trimSuffix "/" $mirror }}/{{ $path }}
+  {{- else }}
+    {{- .repository }}
+  {{- end }}
 {{- end }}
 
-{{/* An upstream Kubernetes image. Argument: list context values name. */}}
-{{- define "pilothouse.kubernetesImage" -}}
-{{- $root := index . 0 -}}
-{{ include "pilothouse.mirroredImage" (list $root (index . 1) (printf "%s/%s" $root.Values.images.kubernetes (index . 2)) (printf "v%s" (include "pilothouse.kubernetesVersion" $root))) }}
+{{/* An image reference. A digest takes precedence over a tag.
+     Argument: dict with root, image, defaultRepository and defaultTag. */}}
+{{- define "pilothouse.image" }}
+  {{- $image := .image | default dict }}
+  {{- $repository := $image.repository | default .defaultRepository }}
+  {{- $mirrored := include "pilothouse.mirroredRepository" (dict "root" .root "repository" $repository) }}
+  {{- if $image.digest }}
+    {{- $mirrored }}@{{ $image.digest }}
+  {{- else }}
+    {{- $mirrored }}:{{ $image.tag | default .defaultTag }}
+  {{- end }}
+{{- end }}
+
+{{/* The reference of a Pilothouse image. A released chart has the digests of its images in digests.json.
+     They apply unless the values name another image. Argument: dict with root, image and name. */}}
+{{- define "pilothouse.pilothouseImage" }}
+  {{- $image := .image | default dict }}
+  {{- if not (or $image.repository $image.tag $image.digest) }}
+    {{- $digests := .root.Files.Get "digests.json" | default "{}" | fromJson }}
+    {{- $image = dict "digest" (get $digests .name) }}
+  {{- end }}
+  {{- include "pilothouse.image" (dict
+        "root" .root
+        "image" $image
+        "defaultRepository" (printf "%s/%s" .root.Values.images.pilothouse .name)
+        "defaultTag" .root.Chart.AppVersion) }}
+{{- end }}
+
+{{/* The reference of an image in the Kubernetes registry. Argument: dict with root, image, name and
+     optionally defaultTag, which is otherwise the Kubernetes version. */}}
+{{- define "pilothouse.kubernetesImage" }}
+  {{- $kubernetesTag := printf "v%s" (include "pilothouse.kubernetesVersion" .root) }}
+  {{- include "pilothouse.image" (dict
+        "root" .root
+        "image" .image
+        "defaultRepository" (printf "%s/%s" .root.Values.images.kubernetes .name)
+        "defaultTag" (.defaultTag | default $kubernetesTag)) }}
 {{- end }}
 
 {{/* The names in a list of pull Secrets, as a YAML list. Charts disagree on whether the global list
      has names or objects, so both are accepted. Argument: list. */}}
-{{- define "pilothouse.secretNames" -}}
-{{- $names := list -}}
-{{- range . -}}
-{{- if kindIs "map" . -}}
-{{- $names = append $names .name -}}
-{{- else -}}
-{{- $names = append $names . -}}
-{{- end -}}
-{{- end -}}
-{{ uniq $names | toYaml }}
-{{- end }}
-
-{{/* The `imagePullSecrets` field of a Pod spec, if needed. Argument: context. */}}
-{{- define "pilothouse.imagePullSecrets" -}}
-{{- $secrets := concat ((.Values.global).imagePullSecrets | default list) (.Values.images.pullSecrets | default list) -}}
-{{- with include "pilothouse.secretNames" $secrets | fromYamlArray -}}
-imagePullSecrets:
-  {{- range . }}
-  - name: {{ . | quote }}
+{{- define "pilothouse.secretNames" }}
+  {{- $names := list }}
+  {{- range $secret := . }}
+    {{- if kindIs "map" $secret }}
+      {{- $names = append $names $secret.name }}
+    {{- else }}
+      {{- $names = append $names $secret }}
+    {{- end }}
   {{- end }}
-{{- end }}
+  {{- uniq $names | toYaml }}
 {{- end }}

@@ -1,53 +1,66 @@
-{{/* Names and labels. tests/chart checks that they match crates/base/names. */}}
+{{/*
+Names and labels. tests/chart checks that they match crates/base/names.
+
+Every object is named RELEASE-SUFFIX. A Service's host name is RELEASE-SUFFIX.NAMESPACE.svc, without
+the management cluster's DNS domain, which the chart does not know.
+
+In all templates, "context" and `root` mean Helm's top-level object. A "component" is a dict with root
+and name, such as `dict "root" $ "name" "etcd"`. _pod.tpl adds more keys.
+*/}}
 
 {{/* The control plane's name, which is the prefix of all object names. Argument: context. */}}
-{{- define "pilothouse.release" -}}
-{{ .Values.nameOverride | default .Release.Name }}
+{{- define "pilothouse.release" }}
+  {{- .Values.nameOverride | default .Release.Name }}
 {{- end }}
 
-{{/* An object name. Argument: list context suffix. */}}
-{{- define "pilothouse.name" -}}
-{{ include "pilothouse.release" (first .) }}-{{ last . }}
+{{/* The name by which cloud providers find the hosted cluster's load balancers and routes. Argument: context. */}}
+{{- define "pilothouse.clusterName" }}
+  {{- $release := printf "%s.%s" .Release.Namespace (include "pilothouse.release" .) }}
+  {{- .Values.clusterName | default (include "pilothouse.defaultClusterName" $release) }}
 {{- end }}
 
-{{/* Immutable labels for selectors and volume claims. Argument: list context component-name. */}}
+{{/* The default cluster name. It is a DNS label, because some clouds allow no dots. Joining with a dash
+     would give `a-b/c` and `a/b-c` the same name. Argument: NAMESPACE.RELEASE. */}}
+{{- define "pilothouse.defaultClusterName" }}
+  {{- splitList "." . | last }}-{{ sha256sum . | trunc 8 }}
+{{- end }}
+
+{{/* Immutable labels for selectors and volume claims. Argument: component. */}}
 {{- define "pilothouse.selector" -}}
 app.kubernetes.io/name: hosted-control-plane
-app.kubernetes.io/instance: {{ include "pilothouse.release" (first .) | quote }}
-app.kubernetes.io/component: {{ last . }}
+app.kubernetes.io/instance: {{ include "pilothouse.release" .root | quote }}
+app.kubernetes.io/component: {{ .name }}
 {{- end }}
 
 {{/* Pod labels. They omit the chart version, so that a new chart version alone does not restart
-     Pods. Argument: list context component-name. */}}
+     Pods. Argument: component. */}}
 {{- define "pilothouse.podLabels" -}}
 {{ include "pilothouse.selector" . }}
 app.kubernetes.io/part-of: pilothouse
-app.kubernetes.io/managed-by: {{ (first .).Release.Service }}
-app.kubernetes.io/version: {{ (first .).Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .root.Release.Service }}
+app.kubernetes.io/version: {{ .root.Chart.AppVersion | quote }}
 {{- end }}
 
-{{/* Labels of all other objects. Argument: list context component-name. */}}
+{{/* Labels of all other objects. Argument: component. */}}
 {{- define "pilothouse.labels" -}}
 {{ include "pilothouse.podLabels" . }}
-helm.sh/chart: {{ printf "%s-%s" (first .).Chart.Name (first .).Chart.Version | replace "+" "_" }}
+helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version | replace "+" "_" }}
 {{- end }}
 
-{{/* Metadata of an object named after its component. Argument: list context component-name. */}}
+{{/* An object's metadata. Argument: component, optionally with these keys:
+       suffix  The end of the object's name. Defaults to the component's name.
+       custom  A section of the values with the user's `labels` and `annotations`. */}}
 {{- define "pilothouse.metadata" -}}
-name: {{ include "pilothouse.name" . }}
-namespace: {{ (first .).Release.Namespace | quote }}
+{{- $labels := include "pilothouse.labels" . }}
+{{- with .custom }}
+  {{- $labels = merge (fromYaml $labels) (.labels | default dict) | toYaml }}
+{{- end -}}
+name: {{ include "pilothouse.release" .root }}-{{ .suffix | default .name }}
+namespace: {{ .root.Release.Namespace | quote }}
 labels:
-  {{- include "pilothouse.labels" . | nindent 2 }}
+  {{- $labels | nindent 2 }}
+{{- with (.custom).annotations }}
+annotations:
+  {{- toYaml . | nindent 2 }}
 {{- end }}
-
-{{/* Host name of one of the chart's Services. It omits the management cluster's DNS domain, which
-     the chart does not know. Argument: list context suffix. */}}
-{{- define "pilothouse.host" -}}
-{{ include "pilothouse.name" . }}.{{ (first .).Release.Namespace }}.svc
-{{- end }}
-
-{{/* The listen address with a port. Argument: list context port. */}}
-{{- define "pilothouse.listen" -}}
-{{- $address := (first .).Values.listenAddress -}}
-{{ contains ":" $address | ternary (printf "[%s]" $address) $address }}:{{ last . }}
 {{- end }}

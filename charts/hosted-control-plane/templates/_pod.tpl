@@ -1,53 +1,75 @@
 {{/*
 Parts that all control plane Pods share. Unless noted, the argument is a "component" dict:
 
-  root         The Helm context.
-  name         The component name.
-  values       The component's section of values.yaml.
-  uid          The user ID. Each component has its own, so that components share no files.
-  binary       The Pilothouse binary that runs in the container.
-  image        The image of the main container.
-  service      True for a Pilothouse service. Unset for a supervised upstream binary.
-  stateful     True for a StatefulSet.
-  volumeGroup  True if the Pod has a data volume that needs fsGroup.
-  capability   The file capability of the upstream binary, if it has one.
-  annotations  Additional Pod annotations.
+  root            The Helm context.
+  name            The component name.
+  values          The component's section of values.yaml.
+  uid             The user ID. Each component has its own, so that components share no files.
+  binary          The Pilothouse binary that runs in the container.
+  image           The image of the main container.
+  service         True for a Pilothouse service. Unset for a supervised upstream binary.
+  stateful        True for a StatefulSet.
+  volumeGroup     True if the Pod has a data volume that needs fsGroup.
+  capability      The file capability of the upstream binary, if it has one.
+  annotations     Additional Pod annotations.
   initContainers  Additional init containers, which run last.
 */}}
 
-{{/* The component's `pod` values, merged over the shared `pods` values. */}}
-{{- define "pilothouse.podValues" -}}
-{{ merge (deepCopy (.values.pod | default dict)) .root.Values.pods | toYaml }}
+{{/* The component's `pod` values, merged over the shared `pods` values, as YAML. */}}
+{{- define "pilothouse.podValues" }}
+  {{- merge (.values.pod | default dict | deepCopy) .root.Values.pods | toYaml }}
 {{- end }}
 
 {{/* Metadata of a Pod template. */}}
-{{- define "pilothouse.podMetadata" -}}
-{{- $pod := include "pilothouse.podValues" . | fromYaml -}}
-{{- $own := dict "labels" (include "pilothouse.podLabels" (list .root .name) | fromYaml) -}}
-{{- /* Always set, so that the running Pods match when a Service begins to select by it. */ -}}
-{{- if has .name (list "kube-apiserver" "konnectivity") }}{{ $_ := set $own.labels "pilothouse.io/exposed" "true" }}{{ end -}}
-{{- with .annotations }}{{ $_ := set $own "annotations" (deepCopy .) }}{{ end -}}
-{{ include "pilothouse.withPodValues" (list $own $pod) }}
+{{- define "pilothouse.podMetadata" }}
+  {{- $labels := include "pilothouse.podLabels" . | fromYaml }}
+  {{- /* Always set, so that the running Pods match when a Service begins to select by it. */}}
+  {{- if has .name (list "kube-apiserver" "konnectivity") }}
+    {{- $_ := set $labels "pilothouse.io/exposed" "true" }}
+  {{- end }}
+  {{- $metadata := dict "labels" $labels "annotations" (.annotations | default dict | deepCopy) }}
+  {{- $pod := include "pilothouse.podValues" . | fromYaml }}
+  {{- include "pilothouse.withPodValues" (dict "metadata" $metadata "pod" $pod) }}
 {{- end }}
 
-{{/* A Pod's metadata with the user's labels and annotations. Argument: list metadata pod-values. */}}
-{{- define "pilothouse.withPodValues" -}}
-{{- $pod := last . -}}
-{{- $metadata := merge (first .) (pick (deepCopy $pod) "labels" "annotations") -}}
-{{- if $pod.excludeFromServiceMesh -}}
-{{- $labels := dict "sidecar.istio.io/inject" "false" "istio.io/dataplane-mode" "none" "kuma.io/sidecar-injection" "disabled" -}}
-{{- $annotations := dict "linkerd.io/inject" "disabled" "consul.hashicorp.com/connect-inject" "false" -}}
-{{- $_ := set $metadata "labels" (merge (dict) $metadata.labels $labels) -}}
-{{- $_ := set $metadata "annotations" (merge (dict) ($metadata.annotations | default dict) $annotations) -}}
-{{- end -}}
-{{- if not $metadata.annotations }}{{ $_ := unset $metadata "annotations" }}{{ end -}}
-{{ toYaml $metadata }}
+{{/* A Pod's metadata with the user's labels and annotations. The test Pod uses it too.
+     Argument: dict with metadata and pod (the Pod's values). */}}
+{{- define "pilothouse.withPodValues" }}
+  {{- $metadata := merge .metadata (pick (deepCopy .pod) "labels" "annotations") }}
+  {{- if .pod.excludeFromServiceMesh }}
+    {{- $labels := dict
+          "sidecar.istio.io/inject" "false"
+          "istio.io/dataplane-mode" "none"
+          "kuma.io/sidecar-injection" "disabled" }}
+    {{- $annotations := dict
+          "linkerd.io/inject" "disabled"
+          "consul.hashicorp.com/connect-inject" "false" }}
+    {{- $_ := set $metadata "labels" (merge dict $metadata.labels $labels) }}
+    {{- $_ := set $metadata "annotations" (merge dict ($metadata.annotations | default dict) $annotations) }}
+  {{- end }}
+  {{- if not $metadata.annotations }}
+    {{- $_ := unset $metadata "annotations" }}
+  {{- end }}
+  {{- toYaml $metadata }}
 {{- end }}
 
 {{/* The Pod spec without containers, volumes and the grace period. */}}
 {{- define "pilothouse.podSpec" -}}
-{{- $pod := include "pilothouse.podValues" . | fromYaml -}}
-serviceAccountName: {{ include "pilothouse.name" (list .root .name) }}
+{{- $pod := include "pilothouse.podValues" . | fromYaml }}
+{{- /* These tolerations evict Pods from a failed node sooner than the Kubernetes default of 300 s. etcd
+       keeps the default, because a StatefulSet does not replace a Pod until its node is known to be
+       gone. With an emptyDir, etcd is never evicted, so that its data returns with the node. */}}
+{{- $tolerations := list }}
+{{- range $key := list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" }}
+  {{- $toleration := dict "key" $key "operator" "Exists" "effect" "NoExecute" }}
+  {{- if not $.stateful }}
+    {{- $seconds := include "pilothouse.seconds" $.root.Values.nodeFailureToleration | int64 }}
+    {{- $tolerations = append $tolerations (set $toleration "tolerationSeconds" $seconds) }}
+  {{- else if $.root.Values.etcd.storage.emptyDir }}
+    {{- $tolerations = append $tolerations $toleration }}
+  {{- end }}
+{{- end -}}
+serviceAccountName: {{ include "pilothouse.release" .root }}-{{ .name }}
 {{- /* Tokens are mounted explicitly, each with its own audience. */}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -56,40 +78,61 @@ dnsConfig:
     {{- /* The longest names, <pod>.<service>.<namespace>.svc, have three dots. With ndots 4, the
            resolver tries the cluster's search domains before external DNS servers (ADR 9). */}}
     - {name: ndots, value: "4"}
-securityContext:
-  {{- include "pilothouse.podIdentity" (list .root .uid .volumeGroup) | nindent 2 }}
-  seccompProfile: {type: RuntimeDefault}
-{{- with include "pilothouse.imagePullSecrets" .root }}
-{{ . }}
-{{- end }}
-{{- include "pilothouse.scheduling" (list $pod (include "pilothouse.nodeFailureTolerations" . | fromYamlArray)) }}
-{{- with include "pilothouse.spread" (list . $pod) }}
+{{ include "pilothouse.commonPodSpec" (dict
+     "root" .root "pod" $pod "uid" .uid "volumeGroup" .volumeGroup "tolerations" $tolerations) }}
+{{- /* Each revision is counted separately, so old Pods do not affect where surge Pods go. Tainted
+       nodes are not counted. */}}
+{{- $spread := dict "kubernetes.io/hostname" $pod.spreadOverNodes "topology.kubernetes.io/zone" $pod.spreadOverZones }}
+{{- if without (values $spread) "None" }}
 topologySpreadConstraints:
-  {{- . | nindent 2 }}
+  {{- range $key, $strictness := $spread }}
+  {{- if ne $strictness "None" }}
+  - topologyKey: {{ $key }}
+    maxSkew: 1
+    whenUnsatisfiable: {{ $strictness }}
+    nodeTaintsPolicy: Honor
+    {{- if and (eq $key "kubernetes.io/hostname") (eq $strictness "DoNotSchedule") }}
+    {{- /* The component needs this many nodes to survive a node failure. With fewer usable nodes, a Pod
+           waits. Kubernetes would never move it off a shared node later (ADR 69). */}}
+    minDomains: {{ if $.stateful }}3{{ else }}2{{ end }}
+    {{- end }}
+    labelSelector:
+      matchLabels:
+        {{- include "pilothouse.selector" $ | nindent 8 }}
+    {{- if not $.stateful }}
+    matchLabelKeys: [pod-template-hash]
+    {{- end }}
+  {{- end }}
+  {{- end }}
 {{- end }}
 {{- end }}
 
-{{/* The user and groups in a Pod's security context. Argument: list context uid needs-fsGroup. */}}
-{{- define "pilothouse.podIdentity" -}}
-{{- $uid := index . 1 -}}
-{{- $volumeGroup := and (gt (len .) 2) (last .) -}}
-runAsNonRoot: true
-{{- if not (first .).Values.platformAssignedIDs }}
-runAsUser: {{ $uid }}
-runAsGroup: {{ $uid }}
-{{- if $volumeGroup }}
-fsGroup: {{ $uid }}
+{{/* The fields of a Pod spec that the test Pod has too: security context, pull Secrets and scheduling.
+     Argument: dict with root, pod (the Pod's values), uid, volumeGroup and the chart's own tolerations. */}}
+{{- define "pilothouse.commonPodSpec" -}}
+{{- $values := .root.Values }}
+{{- $pod := .pod -}}
+securityContext:
+  runAsNonRoot: true
+  {{- if not $values.platformAssignedIDs }}
+  runAsUser: {{ .uid }}
+  runAsGroup: {{ .uid }}
+  {{- if .volumeGroup }}
+  fsGroup: {{ .uid }}
+  {{- end }}
+  {{- end }}
+  {{- if .volumeGroup }}
+  {{- /* OnRootMismatch keeps the file modes on the data volume across restarts. */}}
+  fsGroupChangePolicy: OnRootMismatch
+  {{- end }}
+  seccompProfile: {type: RuntimeDefault}
+{{- $secrets := concat (($values.global).imagePullSecrets | default list) ($values.images.pullSecrets | default list) }}
+{{- with include "pilothouse.secretNames" $secrets | fromYamlArray }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . | quote }}
+  {{- end }}
 {{- end }}
-{{- end }}
-{{- if $volumeGroup }}
-{{- /* OnRootMismatch keeps the file modes on the data volume across restarts. */}}
-fsGroupChangePolicy: OnRootMismatch
-{{- end }}
-{{- end }}
-
-{{/* Scheduling settings. Argument: list pod-values chart-tolerations. */}}
-{{- define "pilothouse.scheduling" -}}
-{{- $pod := first . -}}
 {{- with $pod.priorityClassName }}
 priorityClassName: {{ . | quote }}
 {{- end }}
@@ -104,53 +147,9 @@ nodeSelector:
 affinity:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with concat (last .) ($pod.tolerations | default list) }}
+{{- with concat .tolerations ($pod.tolerations | default list) }}
 tolerations:
   {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- end }}
-
-{{/* Evicts Pods from a failed node sooner than the Kubernetes default of 300 s. etcd keeps the
-     default, because a StatefulSet does not replace a Pod until its node is known to be gone.
-     With an emptyDir, etcd is never evicted, so that its data returns with the node. */}}
-{{- define "pilothouse.nodeFailureTolerations" -}}
-{{- if and .stateful (not .root.Values.etcd.storage.emptyDir) -}}
-[]
-{{- else -}}
-{{- range list "not-ready" "unreachable" }}
-- key: node.kubernetes.io/{{ . }}
-  operator: Exists
-  effect: NoExecute
-  {{- if not $.stateful }}
-  tolerationSeconds: {{ include "pilothouse.seconds" $.root.Values.nodeFailureToleration }}
-  {{- end }}
-{{- end }}
-{{- end }}
-{{- end }}
-
-{{/* Topology spread constraints. Each revision is counted separately, so old Pods do not affect
-     where surge Pods go. Tainted nodes are not counted. Argument: list component pod-values. */}}
-{{- define "pilothouse.spread" -}}
-{{- $component := first . -}}
-{{- $pod := last . -}}
-{{- range $key, $strictness := dict "kubernetes.io/hostname" $pod.spreadOverNodes "topology.kubernetes.io/zone" $pod.spreadOverZones }}
-{{- if ne $strictness "None" }}
-- topologyKey: {{ $key }}
-  maxSkew: 1
-  whenUnsatisfiable: {{ $strictness }}
-  nodeTaintsPolicy: Honor
-  {{- if and (eq $key "kubernetes.io/hostname") (eq $strictness "DoNotSchedule") }}
-  {{- /* The component needs this many nodes to survive a node failure. With fewer usable nodes, a Pod
-         waits. Kubernetes would never move it off a shared node later (ADR 69). */}}
-  minDomains: {{ if $component.stateful }}3{{ else }}2{{ end }}
-  {{- end }}
-  labelSelector:
-    matchLabels:
-      {{- include "pilothouse.selector" (list $component.root $component.name) | nindent 6 }}
-  {{- if not $component.stateful }}
-  matchLabelKeys: [pod-template-hash]
-  {{- end }}
-{{- end }}
 {{- end }}
 {{- end }}
 
@@ -158,12 +157,13 @@ tolerations:
      binary, followed by the user's init containers. */}}
 {{- define "pilothouse.initContainers" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
-{{- $copied := and (not .service) (eq .root.Values.images.supervisorDelivery "InitContainer") -}}
-{{- if or $copied $pod.initContainers .initContainers -}}
+{{- $installsSupervisor := and (not .service) (eq .root.Values.images.supervisorDelivery "InitContainer") -}}
+{{- if or $installsSupervisor $pod.initContainers .initContainers -}}
 initContainers:
-{{- if $copied }}
+  {{- if $installsSupervisor }}
+  {{- $image := dict "root" .root "image" .values.supervisorImage "name" .binary }}
   - name: install
-    image: {{ include "pilothouse.pilothouseImage" (list .root .values.supervisorImage .binary) | quote }}
+    image: {{ include "pilothouse.pilothouseImage" $image | quote }}
     imagePullPolicy: {{ .root.Values.images.pullPolicy }}
     command: [/{{ .binary }}]
     args: [install, /pilothouse]
@@ -175,10 +175,10 @@ initContainers:
     terminationMessagePolicy: FallbackToLogsOnError
     volumeMounts:
       - {name: supervisor, mountPath: /pilothouse}
-{{- end }}
-{{- with concat ($pod.initContainers | default list) (.initContainers | default list) }}
+  {{- end }}
+  {{- with concat ($pod.initContainers | default list) (.initContainers | default list) }}
   {{- toYaml . | nindent 2 }}
-{{- end }}
+  {{- end }}
 {{- end }}
 {{- end }}
 
@@ -216,15 +216,9 @@ resources:
   {{- toYaml .values.resources | nindent 2 }}
 {{ include "pilothouse.containerSecurity" .capability }}
 terminationMessagePolicy: FallbackToLogsOnError
-{{ include "pilothouse.probes" . }}
-{{- end }}
-
-{{/*
-Probes go to the Pilothouse process, never to its child. They need no initial delay and no startup
-probe: the process answers within milliseconds, and it is live while it waits for dependencies.
-*/}}
-{{- define "pilothouse.probes" -}}
-{{- $lowPower := include "pilothouse.lowPower" . -}}
+{{- /* Probes go to the Pilothouse process, never to its child. They need no initial delay and no startup
+       probe: the process answers within milliseconds, and it is live while it waits for dependencies. */}}
+{{- $lowPower := include "pilothouse.lowPower" . }}
 {{- /* /livez fails only if the supervisor cannot recover its child. The supervisor itself restarts
        a hung child (after 3 failures and 30 s, or 10 s for etcd). Three probes 10 s apart tolerate
        an overloaded node. A process that is unresponsive for that long cannot shut down gracefully
@@ -264,6 +258,7 @@ readinessProbe:
 {{- end }}
 {{- end }}
 
+{{/* The volumes for those mounts. */}}
 {{- define "pilothouse.volumes" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
 {{- if not .service }}
@@ -271,8 +266,9 @@ readinessProbe:
   {{- if eq .root.Values.images.supervisorDelivery "InitContainer" }}
   emptyDir: {sizeLimit: 32Mi}
   {{- else }}
+  {{- $image := dict "root" .root "image" .values.supervisorImage "name" .binary }}
   image:
-    reference: {{ include "pilothouse.pilothouseImage" (list .root .values.supervisorImage .binary) | quote }}
+    reference: {{ include "pilothouse.pilothouseImage" $image | quote }}
     pullPolicy: {{ .root.Values.images.pullPolicy }}
   {{- end }}
 {{- end }}
@@ -295,7 +291,7 @@ readinessProbe:
 {{- end }}
 {{- end }}
 
-{{/* The volume with the credentials for the management API. */}}
+{{/* The volume with the credentials for the management API. It takes no argument. */}}
 {{- define "pilothouse.managementVolume" -}}
 - name: management
   projected:

@@ -3,7 +3,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  {{- include "pilothouse.metadata" (list $ "anchor") | nindent 2 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "anchor") | nindent 2 }}
   annotations:
     {{- /* It may own the keys, so it must stay as long as etcd's StatefulSet does. */}}
     argocd.argoproj.io/sync-options: Prune=false

@@ -7,7 +7,7 @@ metadata:
   name: {{ include "pilothouse.release" . | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "pilothouse.labels" (list $ "cluster-api") | nindent 4 }}
+    {{- include "pilothouse.labels" (dict "root" $ "name" "cluster-api") | nindent 4 }}
 spec:
   {{- /* Cluster API creates no Machines while this version is ahead of the one in the status. */}}
   version: v{{ .Values.emulatedVersion | default (include "pilothouse.kubernetesVersion" .) }}
@@ -16,7 +16,7 @@ spec:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  {{- include "pilothouse.metadata" (list $ "cluster-api") | nindent 2 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "cluster-api") | nindent 2 }}
 rules:
   - apiGroups: [controlplane.pilothouse.io]
     resources: [pilothousecontrolplanes]
@@ -26,11 +26,11 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  {{- include "pilothouse.metadata" (list $ "cluster-api") | nindent 2 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "cluster-api") | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: {{ include "pilothouse.name" (list $ "cluster-api") }}
+  name: {{ include "pilothouse.release" . }}-cluster-api
 subjects:
   - kind: ServiceAccount
     name: {{ last $account | quote }}

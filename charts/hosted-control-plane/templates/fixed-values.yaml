@@ -4,11 +4,13 @@
 {{- /* This name must not depend on nameOverride. One Helm release can have several subcharts. */}}
 {{- $prefix := .Release.Name }}
 {{- if contains "/charts/" .Template.BasePath }}
-{{- $prefix = printf "%s-%s" $prefix (sha256sum .Template.BasePath | trunc 8) }}
+  {{- $prefix = printf "%s-%s" $prefix (sha256sum .Template.BasePath | trunc 8) }}
 {{- end }}
+{{- $release := include "pilothouse.release" . }}
+{{- $etcdMode := (.Values.etcd.external).endpoints | empty | ternary "own" "external" }}
 {{- $fixed := dict
-      (printf "%s-name-is-fixed" $prefix) (include "pilothouse.release" .)
-      (include "pilothouse.name" (list . "etcd-mode-is-fixed")) (include "pilothouse.etcdMode" .) }}
+      (printf "%s-name-is-fixed" $prefix) $release
+      (printf "%s-etcd-mode-is-fixed" $release) $etcdMode }}
 {{- range $name, $value := $fixed }}
 ---
 apiVersion: v1
@@ -17,7 +19,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ $.Release.Namespace | quote }}
   labels:
-    {{- include "pilothouse.labels" (list $ "fixed-values") | nindent 4 }}
+    {{- include "pilothouse.labels" (dict "root" $ "name" "fixed-values") | nindent 4 }}
   annotations:
     argocd.argoproj.io/sync-wave: "-1"
 immutable: true

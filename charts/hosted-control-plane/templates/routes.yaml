@@ -1,21 +1,23 @@
 {{- /* Routes that pass TLS through by host name: for clients, agents and the proxies on nodes. */}}
 {{- $api := .Values.apiServer }}
-{{- $backends := dict "kube-apiserver" (dict "hosts" (include "pilothouse.routedHosts" . | fromYamlArray) "port" $api.service.port) }}
+{{- $apiHosts := include "pilothouse.routedHosts" . | fromYamlArray }}
+{{- $backends := dict "kube-apiserver" (dict "hosts" $apiHosts "port" $api.service.port) }}
 {{- if include "pilothouse.konnectivityIsRouted" . }}
-{{- $host := include "pilothouse.externalHost" .Values.konnectivity.externalAddress | lower }}
-{{- $_ := set $backends "konnectivity" (dict "hosts" (list $host) "port" .Values.konnectivity.service.port) }}
+  {{- $host := include "pilothouse.hostOf" .Values.konnectivity.externalAddress | lower }}
+  {{- $_ := set $backends "konnectivity" (dict "hosts" (list $host) "port" .Values.konnectivity.service.port) }}
 {{- end }}
-{{- with include "pilothouse.nodeProxyAddress" . }}
-{{- $_ := set $backends "kube-apiserver-proxy" (dict "hosts" (list (include "pilothouse.externalHost" .)) "port" 6445) }}
+{{- with $address := include "pilothouse.nodeProxyAddress" . }}
+  {{- $host := include "pilothouse.hostOf" $address }}
+  {{- $_ := set $backends "kube-apiserver-proxy" (dict "hosts" (list $host) "port" 6445) }}
 {{- end }}
 {{- range $name, $backend := $backends }}
-{{- $service := include "pilothouse.name" (list $ $name) }}
+{{- $service := printf "%s-%s" (include "pilothouse.release" $) $name }}
 {{- if $api.tlsRoute.enabled }}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: TLSRoute
 metadata:
-  {{- include "pilothouse.exposedMetadata" (list $ $name $api.tlsRoute) | nindent 2 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" $name "custom" $api.tlsRoute) | nindent 2 }}
 spec:
   parentRefs:
     {{- toYaml $api.tlsRoute.parentRefs | nindent 4 }}
@@ -30,7 +32,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
-  {{- include "pilothouse.exposedMetadata" (list $ $name $api.ingress) | nindent 2 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" $name "custom" $api.ingress) | nindent 2 }}
 spec:
   {{- with $api.ingress.className }}
   ingressClassName: {{ . | quote }}

@@ -13,7 +13,9 @@ tests:
           pattern: '"endpoints":{"port":6443,"service":"demo-kube-apiserver"}'
         template: cluster-bootstrap/deployment.yaml
   - it: adds the node port to host names and IPs
-    set: {apiServer.service: {type: NodePort, nodePort: 30443}, apiServer.externalAddresses: [api.example.com, 192.0.2.1]}
+    set:
+      apiServer.service: {type: NodePort, nodePort: 30443}
+      apiServer.externalAddresses: [api.example.com, 192.0.2.1]
     asserts:
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
@@ -28,7 +30,9 @@ tests:
           pattern: '"port":30443}'
         template: cluster-bootstrap/deployment.yaml
   - it: resolves host names if there are no IPs
-    set: {apiServer.service: {type: NodePort, nodePort: 30443}, apiServer.externalAddresses: [api.example.com, api.example.org, "api.example.net:443"]}
+    set:
+      apiServer.service: {type: NodePort, nodePort: 30443}
+      apiServer.externalAddresses: [api.example.com, api.example.org, "api.example.net:443"]
     template: cluster-bootstrap/deployment.yaml
     asserts:
       - matchRegex:

@@ -82,7 +82,9 @@ tests:
           content: {name: supervisor, mountPath: /pilothouse, readOnly: true}
   - it: keeps the user's init containers with an image volume
     template: apiserver/deployment.yaml
-    set: {images.supervisorDelivery: ImageVolume, apiServer.pod.initContainers: [{name: sidecar, image: example.com/sidecar}]}
+    set:
+      images.supervisorDelivery: ImageVolume
+      apiServer.pod.initContainers: [{name: sidecar, image: example.com/sidecar}]
     asserts:
       - equal: {path: spec.template.spec.initContainers, value: [{name: sidecar, image: example.com/sidecar}]}
   - it: stores the audit policy in a Pod annotation
@@ -103,7 +105,8 @@ tests:
     template: apiserver/deployment.yaml
     set:
       apiServer.jwtAuthenticators:
-        - {issuer: {url: https://login.example.com, audiences: [any]}, claimMappings: {username: {claim: sub, prefix: ""}}}
+        - issuer: {url: https://login.example.com, audiences: [any]}
+          claimMappings: {username: {claim: sub, prefix: ""}}
     asserts:
       - notExists: {path: spec.template.metadata.annotations}
       - matchRegex:

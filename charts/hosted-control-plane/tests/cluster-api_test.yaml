@@ -3,17 +3,17 @@ release: {name: demo, namespace: red}
 set: {clusterAPI.enabled: true}
 tests:
   - it: needs the CRD
-    template: validation.yaml
+    template: validation/validate.yaml
     asserts:
       - failedTemplate: {errorPattern: "apply the chart's cluster-api-crd.yaml"}
   - it: rejects hibernation
-    template: validation.yaml
+    template: validation/validate.yaml
     capabilities: &crd {apiVersions: [controlplane.pilothouse.io/v1alpha1/PilothouseControlPlane]}
     set: {hibernation.after: 1h}
     asserts:
       - failedTemplate: {errorPattern: would never sleep. Remove hibernation.after}
   - it: keeps an imported CA key away from Cluster API
-    template: validation.yaml
+    template: validation/validate.yaml
     capabilities: *crd
     set: {import.secretName: demo-ca}
     asserts:

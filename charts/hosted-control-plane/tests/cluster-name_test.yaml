@@ -26,7 +26,7 @@ tests:
         template: cloud-controller-manager/deployment.yaml
   - it: rejects a restore that could rename the cluster
     set: {restore: &restore {url: "s3://backups/demo", identitySecret: identity, cluster: blue.demo}}
-    template: validation.yaml
+    template: validation/validate.yaml
     asserts: [{failedTemplate: {errorPattern: "Set clusterName .* blue.demo is demo-11b99636"}}]
   - it: keeps a given name in a restore
     set: {restore: *restore, clusterName: shop}

@@ -53,7 +53,7 @@ tests:
       - exists: {path: spec.volumeClaimTemplates}
   - it: may not evict the only copy of the data
     template: etcd/rbac.yaml
-    documentIndex: 1
+    documentSelector: {path: kind, value: Role}
     set: {etcd.storage.emptyDir: true, etcd.replicas: 1}
     asserts:
       - notContains: {path: rules, any: true, content: {resources: [pods/eviction]}}

@@ -33,7 +33,10 @@ tests:
           pattern: '"konnectivity":{"address":"tunnel.example.com:443"}'
   - it: gives Pods the load balancer of a routed API
     set:
-      apiServer: {externalAddresses: [api.example.com], ingress: {enabled: true}, service: {type: LoadBalancer, port: 443}}
+      apiServer:
+        externalAddresses: [api.example.com]
+        ingress: {enabled: true}
+        service: {type: LoadBalancer, port: 443}
       konnectivity.externalAddress: tunnel.example.com
     template: cluster-bootstrap/deployment.yaml
     asserts:
@@ -61,7 +64,8 @@ tests:
           pattern: '"address":"\[2001:db8::1\]:'
         template: certificate-authority/deployment.yaml
   - it: restricts konnectivity's load balancer like the API's
-    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24], externalTrafficPolicy: Local}}
+    set:
+      apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24], externalTrafficPolicy: Local}
     template: konnectivity/services.yaml
     documentIndex: 0
     asserts:
@@ -69,7 +73,11 @@ tests:
       - notExists: {path: spec.externalTrafficPolicy}
   - it: applies the Service's settings
     set:
-      apiServer.service: {port: 443, labels: {team: a}, ipFamilies: [IPv6, IPv4], additionalPorts: [{name: login, port: 8000}]}
+      apiServer.service:
+        port: 443
+        labels: {team: a}
+        ipFamilies: [IPv6, IPv4]
+        additionalPorts: [{name: login, port: 8000}]
     asserts:
       - isSubset:
           path: spec
@@ -98,7 +106,10 @@ tests:
       - isSubset:
           path: spec
           content:
-            selector: {app.kubernetes.io/name: hosted-control-plane, app.kubernetes.io/instance: demo, pilothouse.io/exposed: "true"}
+            selector:
+              app.kubernetes.io/name: hosted-control-plane
+              app.kubernetes.io/instance: demo
+              pilothouse.io/exposed: "true"
             ports: [{name: https, port: 6443, targetPort: https}, {name: agent, port: 8132, targetPort: agent}]
         template: apiserver/services.yaml
         documentIndex: 0
@@ -153,17 +164,17 @@ tests:
         template: cluster-bootstrap/deployment.yaml
   - it: rejects a proxy without a router
     set: {addons.apiServerProxy.externalAddress: pods.example.com}
-    template: validation.yaml
+    template: validation/validate.yaml
     asserts: [{failedTemplate: {errorPattern: "only behind a router"}}]
   - it: rejects a proxy with the API's host name
     set: {<<: *proxied, addons.apiServerProxy.externalAddress: api.example.com}
-    template: validation.yaml
+    template: validation/validate.yaml
     asserts: [{failedTemplate: {errorPattern: "need a host name of their own"}}]
   - it: rejects a proxy in the Pod subnet
     set: {<<: *proxied, addons.apiServerProxy.nodeAddress: 10.244.0.9}
-    template: validation.yaml
+    template: validation/validate.yaml
     asserts: [{failedTemplate: {errorPattern: "cannot listen at 10.244.0.9"}}]
   - it: rejects a proxy at a link-local address
     set: {<<: *proxied, addons.apiServerProxy.nodeAddress: 169.254.0.9}
-    template: validation.yaml
+    template: validation/validate.yaml
     asserts: [{failedTemplate: {errorPattern: "cannot listen at 169.254.0.9"}}]

@@ -33,7 +33,7 @@ tests:
       - matchRegexRaw: {pattern: --auto-compaction-retention}
       - notMatchRegexRaw: {pattern: 'persistentvolumeclaims|backup\.url|members'}
   - it: rejects settings of etcd's Pods
-    template: validation.yaml
+    template: validation/validate.yaml
     set: {etcd.storage.className: fast}
     asserts:
       - failedTemplate: {errorPattern: etcd.storage needs an etcd that the chart runs}

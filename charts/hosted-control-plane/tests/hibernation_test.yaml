@@ -34,7 +34,7 @@ tests:
     asserts:
       - matchRegexRaw: {pattern: compact etcd}
   - it: rejects a Service port that bypasses the port that wakes the API server
-    template: validation.yaml
+    template: validation/validate.yaml
     set: {apiServer.service.additionalPorts: [{name: web, port: 443, targetPort: 6443}]}
     asserts:
       - failedTemplate: {errorPattern: Set targetPort to https for web}
@@ -50,19 +50,41 @@ tests:
     documentSelector: {path: kind, value: NetworkPolicy}
     set: {networkPolicies.apiServerFrom: &clients [{ipBlock: {cidr: 192.0.2.0/24}}]}
     asserts:
-      - equal: {path: 'spec.ingress[0].from[0].podSelector.matchLabels["app.kubernetes.io/component"]', value: kube-apiserver}
+      - equal:
+          path: 'spec.ingress[0].from[0].podSelector.matchLabels["app.kubernetes.io/component"]'
+          value: kube-apiserver
       - contains: {path: "spec.ingress[0].ports", content: {protocol: TCP, port: 8686}}
-      - equal: {path: 'spec.ingress[1].from[0].podSelector.matchLabels["app.kubernetes.io/component"]', value: kube-controller-manager}
-      - equal: {path: 'spec.ingress[1].from[1].podSelector.matchLabels["app.kubernetes.io/component"]', value: kube-scheduler}
-      - equal: {path: 'spec.ingress[1].from[2].podSelector.matchLabels["app.kubernetes.io/component"]', value: cloud-controller-manager}
-      - equal: {path: 'spec.ingress[1].from[3].podSelector.matchLabels["app.kubernetes.io/component"]', value: konnectivity}
-      - equal: {path: 'spec.ingress[1].from[4].podSelector.matchLabels["app.kubernetes.io/component"]', value: cluster-bootstrap}
+      - equal:
+          path: 'spec.ingress[1].from[0].podSelector.matchLabels["app.kubernetes.io/component"]'
+          value: kube-controller-manager
+      - equal:
+          path: 'spec.ingress[1].from[1].podSelector.matchLabels["app.kubernetes.io/component"]'
+          value: kube-scheduler
+      - equal:
+          path: 'spec.ingress[1].from[2].podSelector.matchLabels["app.kubernetes.io/component"]'
+          value: cloud-controller-manager
+      - equal:
+          path: 'spec.ingress[1].from[3].podSelector.matchLabels["app.kubernetes.io/component"]'
+          value: konnectivity
+      - equal:
+          path: 'spec.ingress[1].from[4].podSelector.matchLabels["app.kubernetes.io/component"]'
+          value: cluster-bootstrap
       - equal: {path: "spec.ingress[1].ports", value: *api}
       - equal: {path: "spec.ingress[2]", value: {from: *clients, ports: *api}}
-      - equal: {path: 'spec.ingress[3].from[0].podSelector.matchLabels["app.kubernetes.io/component"]', value: kube-controller-manager}
-      - equal: {path: 'spec.ingress[3].from[1].podSelector.matchLabels["app.kubernetes.io/component"]', value: kube-scheduler}
-      - equal: {path: 'spec.ingress[3].from[2].podSelector.matchLabels["app.kubernetes.io/component"]', value: cloud-controller-manager}
-      - equal: {path: 'spec.ingress[3].from[3].podSelector.matchLabels["app.kubernetes.io/component"]', value: konnectivity}
-      - equal: {path: 'spec.ingress[3].from[4].podSelector.matchLabels["app.kubernetes.io/component"]', value: cluster-bootstrap}
+      - equal:
+          path: 'spec.ingress[3].from[0].podSelector.matchLabels["app.kubernetes.io/component"]'
+          value: kube-controller-manager
+      - equal:
+          path: 'spec.ingress[3].from[1].podSelector.matchLabels["app.kubernetes.io/component"]'
+          value: kube-scheduler
+      - equal:
+          path: 'spec.ingress[3].from[2].podSelector.matchLabels["app.kubernetes.io/component"]'
+          value: cloud-controller-manager
+      - equal:
+          path: 'spec.ingress[3].from[3].podSelector.matchLabels["app.kubernetes.io/component"]'
+          value: konnectivity
+      - equal:
+          path: 'spec.ingress[3].from[4].podSelector.matchLabels["app.kubernetes.io/component"]'
+          value: cluster-bootstrap
       - equal: {path: "spec.ingress[3].ports", value: [{protocol: TCP, port: 8686}]}
       - lengthEqual: {path: "spec.ingress[3].from", count: 5}

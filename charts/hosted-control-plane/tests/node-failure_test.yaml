@@ -3,31 +3,31 @@ release: {name: demo}
 tests:
   - it: allows evictions if either exposed component has two replicas
     template: certificate-authority/rbac.yaml
-    documentIndex: 1
+    documentSelector: {path: kind, value: Role}
     set: {apiServer.replicas: 1}
     asserts:
       - contains: {path: rules, any: true, content: {resources: [pods/eviction]}}
   - it: allows no eviction with single replicas
     template: certificate-authority/rbac.yaml
-    documentIndex: 1
+    documentSelector: {path: kind, value: Role}
     set: {apiServer.replicas: 1, konnectivity.replicas: 1}
     asserts:
       - notContains: {path: rules, any: true, content: {resources: [pods/eviction]}}
   - it: allows no eviction without budgets
     template: certificate-authority/rbac.yaml
-    documentIndex: 1
+    documentSelector: {path: kind, value: Role}
     set: {podDisruptionBudgets: false}
     asserts:
       - notContains: {path: rules, any: true, content: {resources: [pods/eviction]}}
   - it: allows no eviction if it is turned off
     template: certificate-authority/rbac.yaml
-    documentIndex: 1
+    documentSelector: {path: kind, value: Role}
     set: {certificateAuthority.evictUnreachablePods: false}
     asserts:
       - notContains: {path: rules, any: true, content: {resources: [pods/eviction]}}
   - it: allows no deletion of claims if it is turned off
     template: etcd/rbac.yaml
-    documentIndex: 1
+    documentSelector: {path: kind, value: Role}
     set: {etcd.lostVolumeTimeout: 0s}
     asserts:
       - notContains: {path: rules, any: true, content: {resources: [persistentvolumeclaims]}}

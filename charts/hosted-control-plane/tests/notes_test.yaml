@@ -9,14 +9,17 @@ tests:
     asserts:
       - matchRegexRaw: {pattern: "pilothouse status --namespace tenants --release demo --watch"}
       - matchRegexRaw: {pattern: "kubectl --namespace tenants wait secret/demo-kubeconfig --for=create"}
-      - matchRegexRaw: {pattern: "get secret demo-kubeconfig --output=jsonpath='\\{.data.value\\}' \\| base64 --decode > demo.kubeconfig"}
+      - matchRegexRaw:
+          pattern: "get secret demo-kubeconfig --output=jsonpath='\\{.data.value\\}' \\| base64 --decode > demo.kubeconfig"
       - matchRegexRaw: {pattern: "port-forward deployment/demo-kube-apiserver 6443:https"}
       - matchRegexRaw: {pattern: "helm test demo --namespace tenants"}
   - it: explains which state is kept and how to delete it
     asserts:
       - matchRegexRaw: {pattern: "etcd's volumes, the CA and key Secrets"}
-      - matchRegexRaw: {pattern: "delete persistentvolumeclaims --selector app.kubernetes.io/instance=demo,app.kubernetes.io/component=etcd"}
-      - matchRegexRaw: {pattern: "delete secrets demo-ca-cluster demo-ca-etcd demo-ca-etcd-peer demo-ca-front-proxy demo-ca-internal demo-keys-service-account demo-keys-encryption\n"}
+      - matchRegexRaw:
+          pattern: "delete persistentvolumeclaims --selector app.kubernetes.io/instance=demo,app.kubernetes.io/component=etcd"
+      - matchRegexRaw:
+          pattern: "delete secrets demo-ca-cluster demo-ca-etcd demo-ca-etcd-peer demo-ca-front-proxy demo-ca-internal demo-keys-service-account demo-keys-encryption\n"
       - matchRegexRaw: {pattern: "delete configmap demo-etcd-record demo-settings-record demo-version-record\n"}
       - matchRegexRaw: {pattern: "Reinstall with etcd.replicas=3 or more"}
       - notMatchRegexRaw: {pattern: "WARNING"}
@@ -40,7 +43,8 @@ tests:
   - it: mentions leftover volumes if state is not kept
     set: {keepStateOnUninstall: false}
     asserts:
-      - matchRegexRaw: {pattern: "delete persistentvolumeclaims --selector app.kubernetes.io/instance=demo,app.kubernetes.io/component=etcd\n"}
+      - matchRegexRaw:
+          pattern: "delete persistentvolumeclaims --selector app.kubernetes.io/instance=demo,app.kubernetes.io/component=etcd\n"
       - notMatchRegexRaw: {pattern: "delete secrets"}
   - it: waits for the load balancer's address
     set: {apiServer.service.type: LoadBalancer}

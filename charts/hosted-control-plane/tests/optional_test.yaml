@@ -12,7 +12,11 @@ templates:
 release: {name: demo}
 tests:
   - it: disables the PodMonitor and the cloud controller manager by default
-    templates: [monitoring/podmonitor.yaml, cloud-controller-manager/deployment.yaml, cloud-controller-manager/rbac.yaml, cloud-controller-manager/policies.yaml]
+    templates:
+      - monitoring/podmonitor.yaml
+      - cloud-controller-manager/deployment.yaml
+      - cloud-controller-manager/rbac.yaml
+      - cloud-controller-manager/policies.yaml
     asserts: [{hasDocuments: {count: 0}}]
   - it: allows ingress only from the certificate-authority and the test by default
     template: scheduler/policies.yaml

@@ -22,8 +22,13 @@ tests:
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=restore=/)]
           pattern: '"required":true'
-      - notContains: {path: "spec.template.spec.containers[0].volumeMounts", content: {name: restore-identity}, any: true}
-      - contains: {path: spec.template.spec.volumes, content: {name: restore-identity, secret: {secretName: age, optional: true}}}
+      - notContains:
+          path: "spec.template.spec.containers[0].volumeMounts"
+          content: {name: restore-identity}
+          any: true
+      - contains:
+          path: spec.template.spec.volumes
+          content: {name: restore-identity, secret: {secretName: age, optional: true}}
   - it: names the same restore to the certificate-authority, and prefers it to an import
     template: certificate-authority/deployment.yaml
     set: *restore
@@ -35,7 +40,7 @@ tests:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=import=/)]
   - it: lets the certificate-authority read the imported CA
     template: certificate-authority/rbac.yaml
-    documentIndex: 1
+    documentSelector: {path: kind, value: Role}
     set: {import.secretName: ca}
     asserts:
       - contains: {path: rules, content: {apiGroups: [""], resources: [secrets], resourceNames: [ca], verbs: [get]}}

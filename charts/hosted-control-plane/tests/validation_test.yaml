@@ -1,6 +1,6 @@
 # Rules that only the chart has. tests/chart/settings.yaml has those that it shares with the binaries.
 suite: validation
-templates: [validation.yaml]
+templates: [validation/validate.yaml]
 release: {name: demo}
 tests:
   - it: rejects unknown nested keys
@@ -73,7 +73,8 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "Remove etcd.storage.className"}}]
   - it: rejects keeping state with an emptyDir
     set: {etcd.storage.emptyDir: true}
-    asserts: [{failedTemplate: {errorPattern: "Set keepStateOnUninstall to false, or set etcd.storage.emptyDir to false"}}]
+    asserts:
+      - {failedTemplate: {errorPattern: "Set keepStateOnUninstall to false, or set etcd.storage.emptyDir to false"}}
   - it: rejects a pause with an emptyDir
     set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false, etcd.paused: true}
     asserts: [{failedTemplate: {errorPattern: "Pausing etcd would delete its data"}}]
@@ -121,12 +122,17 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "POD_IP is not allowed"}}]
   - it: rejects a route without an address for Pods
     set: {apiServer.ingress.enabled: true, apiServer.externalAddresses: [api.example.com]}
-    asserts: [{failedTemplate: {errorPattern: "Set addons.apiServerProxy.externalAddress .* or set apiServer.endpointAddresses"}}]
+    asserts:
+      - failedTemplate:
+          errorPattern: "Set addons.apiServerProxy.externalAddress .* or set apiServer.endpointAddresses"
   - it: rejects a route without a host name
     set: {apiServer.ingress.enabled: true, apiServer.externalAddresses: [192.0.2.1]}
     asserts: [{failedTemplate: {errorPattern: "Add a host name to apiServer.externalAddresses"}}]
   - it: rejects one host name for the API and konnectivity
-    set: {apiServer.ingress.enabled: true, apiServer.externalAddresses: [a.example.com], konnectivity.externalAddress: a.example.com}
+    set:
+      apiServer.ingress.enabled: true
+      apiServer.externalAddresses: [a.example.com]
+      konnectivity.externalAddress: a.example.com
     asserts: [{failedTemplate: {errorPattern: "Set konnectivity.externalAddress to a second name"}}]
   - it: rejects a TLSRoute without the Gateway API
     set: {apiServer.tlsRoute.enabled: true}
@@ -188,7 +194,11 @@ tests:
   - it: accepts host bits, a zone offset and an Azure account from a Secret
     set:
       nodes.servingCertificates.allowedCIDRs: [10.0.0.1/24, "2001:db8::/64"]
-      restore: {url: "az://backups/demo", identitySecret: age, credentialsSecret: azure, time: "2026-12-24T18:30:00.5+01:00"}
+      restore:
+        url: "az://backups/demo"
+        identitySecret: age
+        credentialsSecret: azure
+        time: "2026-12-24T18:30:00.5+01:00"
     asserts: [{notFailedTemplate: {}}]
   - it: rejects a reserved amount that is not a quantity
     set:

@@ -3,10 +3,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "pilothouse.name" (list $ "authentication") }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "pilothouse.labels" (list $ "kube-apiserver") | nindent 4 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "kube-apiserver" "suffix" "authentication") | nindent 2 }}
 data:
   jwt.json: {{ $api.jwtAuthenticators | toJson | quote }}
 {{- end }}

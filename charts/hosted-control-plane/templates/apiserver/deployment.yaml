@@ -1,28 +1,33 @@
+{{- $release := include "pilothouse.release" . }}
 {{- $api := .Values.apiServer }}
 {{- $kms := $api.encryption.kms }}
 {{- $annotations := dict }}
 {{- $direct := $api.directEgress | default list }}
 {{- if $api.audit.enabled }}
-{{- /* The policy is a Pod annotation, so each Pod keeps the policy it was created with. With a
-       ConfigMap, a restarted old API server would read the new policy, which may be invalid. */}}
-{{- $policy := dict "apiVersion" "audit.k8s.io/v1" "kind" "Policy" "omitStages" $api.audit.omitStages "rules" $api.audit.rules }}
-{{- $_ := set $annotations "pilothouse.io/audit-policy" (toJson $policy) }}
+  {{- /* The policy is a Pod annotation, so each Pod keeps the policy it was created with. With a
+         ConfigMap, a restarted old API server would read the new policy, which may be invalid. */}}
+  {{- $policy := dict
+        "apiVersion" "audit.k8s.io/v1" "kind" "Policy"
+        "omitStages" $api.audit.omitStages "rules" $api.audit.rules }}
+  {{- $_ := set $annotations "pilothouse.io/audit-policy" (toJson $policy) }}
 {{- end }}
+{{- $image := include "pilothouse.kubernetesImage" (dict "root" $ "image" $api.image "name" "kube-apiserver") }}
 {{- /* kube-apiserver does not use NET_BIND_SERVICE, but the upstream image sets it on the binary
        (build/server-image/kube-apiserver/Dockerfile). Without it, exec fails with EPERM. */}}
-{{- $component := dict "root" $ "name" "kube-apiserver" "binary" "apiserver-supervisor" "uid" 10003 "values" $api "annotations" $annotations
-      "capability" "NET_BIND_SERVICE"
-      "image" (include "pilothouse.kubernetesImage" (list $ $api.image "kube-apiserver")) }}
+{{- $component := dict
+      "root" $ "name" "kube-apiserver" "values" $api
+      "image" $image "binary" "apiserver-supervisor" "uid" 10003
+      "annotations" $annotations "capability" "NET_BIND_SERVICE" }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" (list $ "kube-apiserver") | nindent 2 }}
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
 spec:
   replicas: {{ $api.replicas }}
-  {{- include "pilothouse.rollout" 1 | nindent 2 }}
+  {{- include "pilothouse.rollout" (dict "maxSurge" 1) | nindent 2 }}
   selector:
     matchLabels:
-      {{- include "pilothouse.selector" (list $ "kube-apiserver") | nindent 6 }}
+      {{- include "pilothouse.selector" $component | nindent 6 }}
   template:
     metadata:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
@@ -34,18 +39,29 @@ spec:
       hostAliases:
         - {ip: 127.0.0.1, hostnames: [kubernetes.default.svc]}
       {{- end }}
-      terminationGracePeriodSeconds: {{ include "pilothouse.apiServerGracePeriod" . }}
+      {{- $shutdownTime := include "pilothouse.apiServerShutdownTime" . }}
+      terminationGracePeriodSeconds: {{ $api.terminationGracePeriodSeconds | default $shutdownTime | int }}
       {{- include "pilothouse.initContainers" $component | nindent 6 }}
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- $omitted := list "service" "externalAddresses" "endpointAddresses" "tlsRoute" "ingress" "certSANs" "jwtAuthenticators" "audit" }}
-            {{- include "pilothouse.arguments" (list $component "apiServer" $omitted) | nindent 12 }}
-            {{- $own := list }}
+            {{- $omitted := list
+                  "service" "externalAddresses" "endpointAddresses" "tlsRoute" "ingress" "certSANs"
+                  "jwtAuthenticators" "audit" }}
+            {{- include "pilothouse.arguments" (dict
+                  "component" $component
+                  "section" "apiServer"
+                  "omit" $omitted
+                  "settings" (include "pilothouse.settings.kube-apiserver" .)) | nindent 12 }}
+            - --
+            - /usr/local/bin/kube-apiserver
             {{- if $api.audit.enabled }}
-            {{- $own = list "--audit-policy-file=/etc/pilothouse/audit/policy.json" "--audit-log-path=-" }}
+            - "--audit-policy-file=/etc/pilothouse/audit/policy.json"
+            - "--audit-log-path=-"
             {{- end }}
-            {{- include "pilothouse.child" (list $component "/usr/local/bin/kube-apiserver" $own) | nindent 12 }}
+            {{- range $api.extraArgs }}
+            - {{ . | quote }}
+            {{- end }}
           ports:
             {{- if (.Values.hibernation).after }}
             {{- /* The Service targets the name, so old and new Pods both serve while hibernation is turned on. */}}
@@ -80,7 +96,7 @@ spec:
         {{- end }}
         {{- if $api.jwtAuthenticators }}
         - name: authentication
-          configMap: {name: {{ include "pilothouse.name" (list $ "authentication") }}}
+          configMap: {name: {{ $release }}-authentication}
         {{- end }}
         {{- if ne $kms.mode "Disabled" }}
         - name: kms
@@ -92,7 +108,9 @@ spec:
             items: [{path: policy.json, fieldRef: {fieldPath: "metadata.annotations['pilothouse.io/audit-policy']"}}]
         {{- end }}
 
+{{- /* The settings that come from outside the component's own values, as YAML. Argument: context. */}}
 {{- define "pilothouse.settings.kube-apiserver" }}
+{{- $release := include "pilothouse.release" . }}
 apiServer:
   shutdown: {delay: {{ include "pilothouse.apiServerShutdownDelay" . }}s}
   {{- if .Values.apiServer.jwtAuthenticators }}
@@ -117,21 +135,21 @@ credentials:
 peers:
   {{- if not (.Values.etcd.external).endpoints }}
   etcd:
-    url: https://{{ include "pilothouse.host" (list $ "etcd") }}:2379
-    service: {{ include "pilothouse.host" (list $ "etcd-peers") }}
+    url: https://{{ $release }}-etcd.{{ .Release.Namespace }}.svc:2379
+    service: {{ $release }}-etcd-peers.{{ .Release.Namespace }}.svc
   {{- end }}
   kube-apiserver:
-    service: {{ include "pilothouse.host" (list $ "kube-apiserver-addresses") }}
-    readyService: {{ include "pilothouse.host" (list $ "kube-apiserver-replicas") }}
+    service: {{ $release }}-kube-apiserver-addresses.{{ .Release.Namespace }}.svc
+    readyService: {{ $release }}-kube-apiserver-replicas.{{ .Release.Namespace }}.svc
     single: {{ le (int .Values.apiServer.replicas) 1 }}
   {{- if .Values.konnectivity.enabled }}
   konnectivity:
-    service: {{ include "pilothouse.host" (list $ "konnectivity-addresses") }}
+    service: {{ $release }}-konnectivity-addresses.{{ .Release.Namespace }}.svc
   {{- end }}
 state:
   {{- if (.Values.etcd.external).endpoints }}
-  clusterRecord: {object: {{ include "pilothouse.name" (list $ "etcd-record") }}}
+  clusterRecord: {object: {{ $release }}-etcd-record}
   {{- end }}
-  versionRecord: {object: {{ include "pilothouse.name" (list $ "version-record") }}}
-  settingsRecord: {object: {{ include "pilothouse.name" (list $ "settings-record") }}}
+  versionRecord: {object: {{ $release }}-version-record}
+  settingsRecord: {object: {{ $release }}-settings-record}
 {{- end }}

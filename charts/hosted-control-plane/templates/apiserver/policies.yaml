@@ -1,28 +1,42 @@
 {{- if .Values.podDisruptionBudgets }}
-{{ include "pilothouse.disruptionBudget" (list $ "kube-apiserver" "AlwaysAllow") }}
+{{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "kube-apiserver") }}
 ---
 {{- end }}
-{{ $replicas := include "pilothouse.ingressFrom" (list $ (list "kube-apiserver") (list 6443 8686)) | fromYamlArray }}
-{{- $controllers := include "pilothouse.componentNames" "leaderElected" | fromYamlArray }}
-{{- $ports := list (dict "protocol" "TCP" "port" 6443) }}
-{{- $internalPorts := list 6443 }}
-{{- if (.Values.hibernation).after }}
-{{- $ports = append $ports (dict "protocol" "TCP" "port" 6444) }}
-{{- $internalPorts = append $internalPorts 6444 }}
-{{- /* Every component that sleeps asks whether the API servers are idle. */}}
-{{- $controllers = concat $controllers (list "konnectivity" "cluster-bootstrap") }}
+{{- $hibernates := (.Values.hibernation).after }}
+
+{{- /* The other replicas. */}}
+{{- $replicas := dict "root" $ "components" (list "kube-apiserver") "ports" (list 6443 8686) }}
+{{- $ingress := list (include "pilothouse.ingressRule" $replicas | fromYaml) }}
+
+{{- /* Clients of the API. */}}
+{{- $apiPorts := list 6443 }}
+{{- $exposedPorts := list (dict "protocol" "TCP" "port" 6443) }}
+{{- if $hibernates }}
+  {{- $apiPorts = append $apiPorts 6444 }}
+  {{- $exposedPorts = append $exposedPorts (dict "protocol" "TCP" "port" 6444) }}
 {{- end }}
 {{- if include "pilothouse.nodeProxyAddress" . }}
-{{- $ports = append $ports (dict "protocol" "TCP" "port" 6445) }}
+  {{- $exposedPorts = append $exposedPorts (dict "protocol" "TCP" "port" 6445) }}
 {{- end }}
-{{- $health := include "pilothouse.ingressFrom" (list $ $controllers (list 8686)) | fromYamlArray }}
 {{- range .Values.apiServer.service.additionalPorts }}
-{{- $ports = append $ports (dict "protocol" (.protocol | default "TCP") "port" (.targetPort | default .port)) }}
+  {{- $port := dict "protocol" (.protocol | default "TCP") "port" (.targetPort | default .port) }}
+  {{- $exposedPorts = append $exposedPorts $port }}
 {{- end }}
-{{- $clients := list (dict "ports" $ports) }}
-{{- with .Values.networkPolicies.apiServerFrom }}
-{{- $names := append (include "pilothouse.componentNames" "apiServerClient" | fromYamlArray) "test" }}
-{{- $internal := include "pilothouse.ingressFrom" (list $ $names $internalPorts) | fromYamlArray }}
-{{- $clients = append $internal (dict "from" . "ports" $ports) }}
+{{- with $peers := .Values.networkPolicies.apiServerFrom }}
+  {{- $clients := include "pilothouse.componentNames" "apiServerClient" | fromYamlArray }}
+  {{- $internal := dict "root" $ "components" (append $clients "test") "ports" $apiPorts }}
+  {{- $ingress = append $ingress (include "pilothouse.ingressRule" $internal | fromYaml) }}
+  {{- $ingress = append $ingress (dict "from" $peers "ports" $exposedPorts) }}
+{{- else }}
+  {{- $ingress = append $ingress (dict "ports" $exposedPorts) }}
 {{- end }}
-{{- include "pilothouse.networkPolicy" (list $ "kube-apiserver" (concat $replicas $clients $health) (list 6443 8686)) }}
+
+{{- /* Clients of the supervisors. Every component that sleeps asks whether the API servers are idle. */}}
+{{- $readers := include "pilothouse.componentNames" "leaderElected" | fromYamlArray }}
+{{- if $hibernates }}
+  {{- $readers = concat $readers (list "konnectivity" "cluster-bootstrap") }}
+{{- end }}
+{{- $health := dict "root" $ "components" $readers "ports" (list 8686) }}
+{{- $ingress = append $ingress (include "pilothouse.ingressRule" $health | fromYaml) }}
+{{ include "pilothouse.networkPolicy" (dict
+     "root" $ "name" "kube-apiserver" "ingress" $ingress "metricsPorts" (list 6443 8686)) }}

@@ -1,10 +1,22 @@
-{{- $records := list "version-record" }}
-{{- if (.Values.etcd.external).endpoints }}
-{{- $records = append $records "etcd-record" }}
-{{- end }}
-{{- $record := include "pilothouse.rule" (list $ "" "configmaps" $records (list "get" "create" "patch" "update")) }}
-{{- $rules := list
-      (include "pilothouse.supervisorRules" (list $ "kube-apiserver"))
-      $record
-      (include "pilothouse.rule" (list $ "" "configmaps" (list "settings-record") (list "get" "update"))) }}
-{{- include "pilothouse.identity" (list $ "kube-apiserver" (join "\n" $rules)) }}
+{{- $release := include "pilothouse.release" . }}
+{{- $component := dict "root" $ "name" "kube-apiserver" }}
+{{ include "pilothouse.serviceAccount" $component }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
+rules:
+  {{- include "pilothouse.supervisorRules" $component | nindent 2 }}
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames:
+      - {{ $release }}-version-record
+      {{- if (.Values.etcd.external).endpoints }}
+      - {{ $release }}-etcd-record
+      {{- end }}
+    verbs: [get, create, patch, update]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-settings-record]
+    verbs: [get, update]

@@ -3,9 +3,9 @@
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "pilothouse.exposedMetadata" (list $ "kube-apiserver" $service) | nindent 2 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "kube-apiserver" "custom" $service) | nindent 2 }}
 spec:
-  {{- include "pilothouse.exposedServiceSpec" (list $ "kube-apiserver" $service) | nindent 2 }}
+  {{- include "pilothouse.exposedServiceSpec" (dict "root" $ "name" "kube-apiserver" "service" $service) | nindent 2 }}
   ports:
     - name: https
       port: {{ $service.port }}
@@ -24,15 +24,13 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "pilothouse.name" (list $ "kube-apiserver-replicas") }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "pilothouse.labels" (list $ "kube-apiserver") | nindent 4 }}
+  {{- include "pilothouse.metadata" (dict
+        "root" $ "name" "kube-apiserver" "suffix" "kube-apiserver-replicas") | nindent 2 }}
 spec:
   clusterIP: None
   {{- include "pilothouse.serviceFamily" . | nindent 2 }}
   selector:
-    {{- include "pilothouse.selector" (list $ "kube-apiserver") | nindent 4 }}
+    {{- include "pilothouse.selector" (dict "root" $ "name" "kube-apiserver") | nindent 4 }}
   ports:
     - {name: https, port: 6443, targetPort: https}
     - {name: health, port: 8686, targetPort: health}
@@ -43,16 +41,14 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "pilothouse.name" (list $ "kube-apiserver-addresses") }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "pilothouse.labels" (list $ "kube-apiserver") | nindent 4 }}
+  {{- include "pilothouse.metadata" (dict
+        "root" $ "name" "kube-apiserver" "suffix" "kube-apiserver-addresses") | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   {{- include "pilothouse.serviceFamily" . | nindent 2 }}
   selector:
-    {{- include "pilothouse.selector" (list $ "kube-apiserver") | nindent 4 }}
+    {{- include "pilothouse.selector" (dict "root" $ "name" "kube-apiserver") | nindent 4 }}
   ports:
     - {name: https, port: 6443, targetPort: https}
 {{- if (.Values.hibernation).after }}
@@ -61,14 +57,12 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "pilothouse.name" (list $ "kube-apiserver-internal") }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "pilothouse.labels" (list $ "kube-apiserver") | nindent 4 }}
+  {{- include "pilothouse.metadata" (dict
+        "root" $ "name" "kube-apiserver" "suffix" "kube-apiserver-internal") | nindent 2 }}
 spec:
   {{- include "pilothouse.serviceFamily" . | nindent 2 }}
   selector:
-    {{- include "pilothouse.selector" (list $ "kube-apiserver") | nindent 4 }}
+    {{- include "pilothouse.selector" (dict "root" $ "name" "kube-apiserver") | nindent 4 }}
   ports:
     - {name: https, port: 6443, targetPort: 6443}
 {{- end }}
@@ -78,12 +72,11 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "pilothouse.name" (list $ "kube-apiserver-proxy") }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "pilothouse.labels" (list $ "kube-apiserver") | nindent 4 }}
+  {{- include "pilothouse.metadata" (dict
+        "root" $ "name" "kube-apiserver" "suffix" "kube-apiserver-proxy") | nindent 2 }}
 spec:
-  {{- include "pilothouse.exposedServiceSpec" (list $ "kube-apiserver" (dict "type" "ClusterIP" "ipFamilies" $service.ipFamilies)) | nindent 2 }}
+  {{- $internal := dict "type" "ClusterIP" "ipFamilies" $service.ipFamilies }}
+  {{- include "pilothouse.exposedServiceSpec" (dict "root" $ "name" "kube-apiserver" "service" $internal) | nindent 2 }}
   ports:
     - {name: node-proxy, port: 6445, targetPort: node-proxy}
 {{- end }}

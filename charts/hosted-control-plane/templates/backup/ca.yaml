@@ -2,10 +2,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "pilothouse.name" (list $ "backup-ca") }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "pilothouse.labels" (list $ "etcd-backup") | nindent 4 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "etcd-backup" "suffix" "backup-ca") | nindent 2 }}
 data:
   ca.crt: {{ .Values.backup.caBundle | quote }}
 {{- end }}

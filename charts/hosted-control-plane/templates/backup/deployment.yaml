@@ -1,12 +1,15 @@
 {{- $values := .Values.backup }}
 {{- if $values.url }}
+{{- $release := include "pilothouse.release" . }}
 {{- $isDirectory := regexMatch "^(file://)?/" $values.url }}
-{{- $component := dict "root" $ "name" "etcd-backup" "binary" "etcd-backup" "uid" 10009 "values" $values "service" true
-      "volumeGroup" $isDirectory "image" (include "pilothouse.pilothouseImage" (list $ $values.image "etcd-backup")) }}
+{{- $image := include "pilothouse.pilothouseImage" (dict "root" $ "image" $values.image "name" "etcd-backup") }}
+{{- $component := dict
+      "root" $ "name" "etcd-backup" "values" $values
+      "image" $image "binary" "etcd-backup" "uid" 10009 "service" true "volumeGroup" $isDirectory }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" (list $ "etcd-backup") | nindent 2 }}
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
 spec:
   {{- /* A new Pod catches up from etcd's history, so a standby would only double the uploads. */}}
   replicas: 1
@@ -19,11 +22,11 @@ spec:
     rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
   {{- else }}
   {{- /* The old Pod keeps backing up until the new settings work. Both may write at once. */}}
-  {{- include "pilothouse.rollout" 1 | nindent 2 }}
+  {{- include "pilothouse.rollout" (dict "maxSurge" 1) | nindent 2 }}
   {{- end }}
   selector:
     matchLabels:
-      {{- include "pilothouse.selector" (list $ "etcd-backup") | nindent 6 }}
+      {{- include "pilothouse.selector" $component | nindent 6 }}
   template:
     metadata:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
@@ -37,8 +40,11 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- $omitted := list "recipients" "credentialsSecret" "caBundle" "egress" }}
-            {{- include "pilothouse.arguments" (list $component "backup" $omitted) | nindent 12 }}
+            {{- include "pilothouse.arguments" (dict
+                  "component" $component
+                  "section" "backup"
+                  "omit" (list "recipients" "credentialsSecret" "caBundle" "egress")
+                  "settings" (include "pilothouse.settings.etcd-backup" .)) | nindent 12 }}
           ports:
             - {name: health, containerPort: 8686}
           volumeMounts:
@@ -58,17 +64,19 @@ spec:
         {{- end }}
         {{- if $values.caBundle }}
         - name: store-ca
-          configMap: {name: {{ include "pilothouse.name" (list $ "backup-ca") }}}
+          configMap: {name: {{ $release }}-backup-ca}
         {{- end }}
 {{- end }}
 
+{{- /* The settings that come from outside the component's own values, as YAML. Argument: context. */}}
 {{- define "pilothouse.settings.etcd-backup" }}
+{{- $release := include "pilothouse.release" . }}
 backup:
   {{- include "pilothouse.backupStore" .Values.backup | nindent 2 }}
-clusterName: "{{ .Release.Namespace }}.{{ include "pilothouse.release" . }}"
+clusterName: "{{ .Release.Namespace }}.{{ $release }}"
 peers:
   etcd:
-    url: https://{{ include "pilothouse.host" (list $ "etcd") }}:2379
+    url: https://{{ $release }}-etcd.{{ .Release.Namespace }}.svc:2379
 state:
-  clusterRecord: {object: {{ include "pilothouse.name" (list $ "etcd-record") }}}
+  clusterRecord: {object: {{ $release }}-etcd-record}
 {{- end }}

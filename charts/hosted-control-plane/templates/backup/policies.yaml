@@ -1,7 +1,8 @@
 {{- if .Values.backup.url }}
 {{- if .Values.podDisruptionBudgets }}
-{{ include "pilothouse.disruptionBudget" (list $ "etcd-backup" "AlwaysAllow") }}
+{{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "etcd-backup") }}
 ---
 {{- end }}
-{{ include "pilothouse.networkPolicy" (list $ "etcd-backup" list (list 8686) .Values.backup.egress) }}
+{{ include "pilothouse.networkPolicy" (dict
+     "root" $ "name" "etcd-backup" "metricsPorts" (list 8686) "egress" .Values.backup.egress) }}
 {{- end }}

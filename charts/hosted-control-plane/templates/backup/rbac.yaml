@@ -1,6 +1,19 @@
 {{- if .Values.backup.url }}
-{{- $rules := list
-      (include "pilothouse.rule" (list $ "" "configmaps" (list "trust") (list "get" "watch")))
-      (include "pilothouse.rule" (list $ "" "configmaps" (list "etcd-record") (list "get"))) }}
-{{ include "pilothouse.identity" (list $ "etcd-backup" (join "\n" $rules) .Values.backup.serviceAccountAnnotations) }}
+{{- $release := include "pilothouse.release" . }}
+{{- $component := dict "root" $ "name" "etcd-backup" "annotations" .Values.backup.serviceAccountAnnotations }}
+{{ include "pilothouse.serviceAccount" $component }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
+rules:
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-trust]
+    verbs: [get, watch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-etcd-record]
+    verbs: [get]
 {{- end }}

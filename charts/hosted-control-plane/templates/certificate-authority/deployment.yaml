@@ -1,16 +1,19 @@
 {{- $values := .Values.certificateAuthority }}
-{{- $component := dict "root" $ "name" "certificate-authority" "binary" "certificate-authority" "uid" 10001 "values" $values "service" true
-      "image" (include "pilothouse.pilothouseImage" (list $ $values.image "certificate-authority")) }}
+{{- $image := include "pilothouse.pilothouseImage" (dict
+      "root" $ "image" $values.image "name" "certificate-authority") }}
+{{- $component := dict
+      "root" $ "name" "certificate-authority" "values" $values
+      "image" $image "binary" "certificate-authority" "uid" 10001 "service" true }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" (list $ "certificate-authority") | nindent 2 }}
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
 spec:
   replicas: {{ $values.replicas }}
-  {{- include "pilothouse.rollout" 1 | nindent 2 }}
+  {{- include "pilothouse.rollout" (dict "maxSurge" 1) | nindent 2 }}
   selector:
     matchLabels:
-      {{- include "pilothouse.selector" (list $ "certificate-authority") | nindent 6 }}
+      {{- include "pilothouse.selector" $component | nindent 6 }}
   template:
     metadata:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
@@ -24,7 +27,11 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.arguments" (list $component "certificateAuthority" (list "evictUnreachablePods" "tokenReview")) | nindent 12 }}
+            {{- include "pilothouse.arguments" (dict
+                  "component" $component
+                  "section" "certificateAuthority"
+                  "omit" (list "evictUnreachablePods" "tokenReview")
+                  "settings" (include "pilothouse.settings.certificate-authority" .)) | nindent 12 }}
             - --set=instance.podUID=$(POD_UID)
           ports:
             - {name: https, containerPort: 8443}
@@ -34,15 +41,17 @@ spec:
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
 
+{{- /* The settings that come from outside the component's own values, as YAML. Argument: context. */}}
 {{- define "pilothouse.settings.certificate-authority" }}
+{{- $release := include "pilothouse.release" . }}
 {{- $api := .Values.apiServer }}
 certificateAuthority:
   evictUnreachablePods: {{ and .Values.certificateAuthority.evictUnreachablePods .Values.podDisruptionBudgets }}
   tokenReview: {{ omit .Values.certificateAuthority.tokenReview "createClusterRole" | toJson }}
 management:
-  release: {{ include "pilothouse.release" . | quote }}
+  release: {{ $release | quote }}
 state:
-  settingsRecord: {object: {{ include "pilothouse.name" (list $ "settings-record") }}}
+  settingsRecord: {object: {{ $release }}-settings-record}
 keepStateOnUninstall: {{ toJson .Values.keepStateOnUninstall }}
 network: {{ pick .Values.network "serviceSubnets" "dnsDomain" | toJson }}
 nodes: {{ pick .Values.nodes "delayCARotation" | toJson }}
@@ -67,5 +76,13 @@ backup: {recipients: {{ toJson . }}}
 advertise:
   konnectivity: {{ include "pilothouse.advertisedKonnectivity" . }}
 {{- end }}
-{{ include "pilothouse.keySourceSettings" . }}
+{{- /* A backup has the imported keys, so a restore ignores `import`. */}}
+{{- if .Values.restore.url }}
+{{- $restore := pick .Values.restore "identitySecret" "cluster" "time" "revision" }}
+{{- /* The query of the URL only says how to reach the store. */}}
+{{- $location := splitList "?" .Values.restore.url | first }}
+restore: {{ set $restore "url" $location | toJson }}
+{{- else if .Values.import.secretName }}
+import: {{ pick .Values.import "secretName" "awaitSnapshot" | toJson }}
+{{- end }}
 {{- end }}

@@ -1,7 +1,8 @@
 {{- if .Values.podDisruptionBudgets }}
-{{ include "pilothouse.disruptionBudget" (list $ "certificate-authority" "AlwaysAllow") }}
+{{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "certificate-authority") }}
 ---
 {{- end }}
-{{ $callers := without (include "pilothouse.componentNames" "" | fromYamlArray) "certificate-authority" }}
-{{- $ingress := include "pilothouse.ingressFrom" (list $ $callers (list 8443)) | fromYamlArray }}
-{{- include "pilothouse.networkPolicy" (list $ "certificate-authority" $ingress (list 8686)) }}
+{{- $others := without (include "pilothouse.componentNames" "" | fromYamlArray) "certificate-authority" }}
+{{- $callers := include "pilothouse.ingressRule" (dict "root" $ "components" $others "ports" (list 8443)) | fromYaml }}
+{{ include "pilothouse.networkPolicy" (dict
+     "root" $ "name" "certificate-authority" "ingress" (list $callers) "metricsPorts" (list 8686)) }}

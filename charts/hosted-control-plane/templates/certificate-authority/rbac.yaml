@@ -1,28 +1,105 @@
 {{- /* The built-in `admin` role has all these permissions, so a namespace admin can install the chart. */}}
-{{- $secrets := list "ca-cluster" "ca-etcd" "ca-etcd-peer" "ca-front-proxy" "ca-internal" "keys-service-account" "keys-encryption" "kubeconfig" }}
-{{- $components := include "pilothouse.componentNames" "" | fromYamlArray }}
-{{- $rules := list
-      (include "pilothouse.rule" (list $ "" "secrets" $secrets (list "get" "create" "patch" "update")))
-      "# A change to the first key Secret triggers a check of all key Secrets."
-      (include "pilothouse.rule" (list $ "" "secrets" (list "ca-cluster" "kubeconfig") (list "watch")))
-      (include "pilothouse.rule" (list $ "" "configmaps" (list "trust") (list "get" "create" "patch" "update" "watch")))
-      (include "pilothouse.rule" (list $ "" "configmaps" (list "anchor") (list "get")))
-      (include "pilothouse.rule" (list $ "" "configmaps" (list "etcd-record" "version-record") (list "get" "update")))
-      (include "pilothouse.rule" (list $ "" "configmaps" (list "settings-record") (list "get" "create" "patch" "update")))
-      (include "pilothouse.rule" (list $ "" "serviceaccounts" $components (list "get")))
-      (include "pilothouse.rule" (list $ "" "services" (list "kube-apiserver" "konnectivity") (list "get" "watch")))
-      "# Pods are read to authenticate callers, and listed to track a rotation.\n- apiGroups: [\"\"]\n  resources: [pods]\n  verbs: [get, list]" }}
-{{- $replicas := max .Values.apiServer.replicas (.Values.konnectivity.enabled | ternary .Values.konnectivity.replicas 0) }}
-{{- if and .Values.certificateAuthority.evictUnreachablePods .Values.podDisruptionBudgets (gt $replicas 1) }}
-{{- $rules = append $rules "# Pods on a dead node are evicted. Their names are not known in advance.\n- apiGroups: [\"\"]\n  resources: [pods/eviction]\n  verbs: [create]" }}
-{{- end }}
-{{- if .Values.podMonitor.enabled }}
-{{- $rules = append $rules (include "pilothouse.rule" (list $ "" "secrets" (list "metrics-client") (list "get" "create" "patch" "update" "watch"))) }}
-{{- end }}
-{{- with concat (include "pilothouse.kubeconfigSecrets" . | fromYamlArray) (and .Values.clusterAPI.enabled (list "ca") | default list) }}
-{{- $rules = append $rules (include "pilothouse.rule" (list $ "" "secrets" . (list "get" "create" "patch" "update" "watch"))) }}
-{{- end }}
-{{- with include "pilothouse.keySourceRules" . }}
-{{- $rules = append $rules . }}
-{{- end }}
-{{- include "pilothouse.identity" (list $ "certificate-authority" (join "\n" $rules)) }}
+{{- $release := include "pilothouse.release" . }}
+{{- $component := dict "root" $ "name" "certificate-authority" }}
+{{ include "pilothouse.serviceAccount" $component }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
+rules:
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames:
+      - {{ $release }}-ca-cluster
+      - {{ $release }}-ca-etcd
+      - {{ $release }}-ca-etcd-peer
+      - {{ $release }}-ca-front-proxy
+      - {{ $release }}-ca-internal
+      - {{ $release }}-keys-service-account
+      - {{ $release }}-keys-encryption
+      - {{ $release }}-kubeconfig
+    verbs: [get, create, patch, update]
+  # A change to the first key Secret triggers a check of all key Secrets.
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [{{ $release }}-ca-cluster, {{ $release }}-kubeconfig]
+    verbs: [watch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-trust]
+    verbs: [get, create, patch, update, watch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-anchor]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-etcd-record, {{ $release }}-version-record]
+    verbs: [get, update]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-settings-record]
+    verbs: [get, create, patch, update]
+  - apiGroups: [""]
+    resources: [serviceaccounts]
+    resourceNames:
+      {{- range $name := include "pilothouse.componentNames" "" | fromYamlArray }}
+      - {{ $release }}-{{ $name }}
+      {{- end }}
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [services]
+    resourceNames: [{{ $release }}-kube-apiserver, {{ $release }}-konnectivity]
+    verbs: [get, watch]
+  # Pods are read to authenticate callers, and listed to track a rotation.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get, list]
+  {{- $konnectivityReplicas := .Values.konnectivity.enabled | ternary .Values.konnectivity.replicas 0 }}
+  {{- $hasReplicas := gt (max .Values.apiServer.replicas $konnectivityReplicas) 1 }}
+  {{- if and .Values.certificateAuthority.evictUnreachablePods .Values.podDisruptionBudgets $hasReplicas }}
+  # Pods on a dead node are evicted. Their names are not known in advance.
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    verbs: [create]
+  {{- end }}
+  {{- if .Values.podMonitor.enabled }}
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [{{ $release }}-metrics-client]
+    verbs: [get, create, patch, update, watch]
+  {{- end }}
+  {{- $kubeconfigs := include "pilothouse.kubeconfigs" . | fromJson }}
+  {{- if or $kubeconfigs .Values.clusterAPI.enabled }}
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames:
+      {{- range $name, $_ := $kubeconfigs }}
+      - {{ $release }}-kubeconfig-{{ $name }}
+      {{- end }}
+      {{- if .Values.clusterAPI.enabled }}
+      - {{ $release }}-ca
+      {{- end }}
+    verbs: [get, create, patch, update, watch]
+  {{- end }}
+  {{- /* The source of the keys. A backup has the imported keys, so a restore ignores `import`. */}}
+  {{- if .Values.restore.url }}
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [{{ quote .Values.restore.identitySecret }}]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-restore]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-version-record]
+    verbs: [create, patch]
+  {{- else if .Values.import.secretName }}
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [{{ quote .Values.import.secretName }}]
+    verbs: [get]
+  {{- end }}

@@ -1,10 +1,10 @@
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "pilothouse.metadata" (list $ "certificate-authority") | nindent 2 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "certificate-authority") | nindent 2 }}
 spec:
   {{- include "pilothouse.serviceFamily" . | nindent 2 }}
   selector:
-    {{- include "pilothouse.selector" (list $ "certificate-authority") | nindent 4 }}
+    {{- include "pilothouse.selector" (dict "root" $ "name" "certificate-authority") | nindent 4 }}
   ports:
     - {name: https, port: 8443, targetPort: https}

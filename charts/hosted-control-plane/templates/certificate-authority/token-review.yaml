@@ -1,9 +1,9 @@
 {{- /* TokenReviews have no namespace, so a Role cannot allow them. */}}
 {{- with .Values.certificateAuthority.tokenReview }}
 {{- if and .enabled .createClusterRole }}
-{{- $account := include "pilothouse.name" (list $ "certificate-authority") }}
+{{- $account := printf "%s-certificate-authority" (include "pilothouse.release" $) }}
 {{- $name := printf "pilothouse:%s:%s" $.Release.Namespace $account }}
-{{- $labels := (include "pilothouse.metadata" (list $ "certificate-authority") | fromYaml).labels }}
+{{- $labels := include "pilothouse.labels" (dict "root" $ "name" "certificate-authority") | fromYaml }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,17 +1,19 @@
 {{- if .Values.cloudControllerManager.enabled }}
 {{- $values := .Values.cloudControllerManager }}
-{{- $component := dict "root" $ "name" "cloud-controller-manager" "binary" "cloud-controller-manager-supervisor" "uid" 10006 "values" $values
-      "image" (include "pilothouse.mirroredImage" (list $ $values.image "" "")) }}
+{{- $image := include "pilothouse.image" (dict "root" $ "image" $values.image "defaultRepository" "" "defaultTag" "") }}
+{{- $component := dict
+      "root" $ "name" "cloud-controller-manager" "values" $values
+      "image" $image "binary" "cloud-controller-manager-supervisor" "uid" 10006 }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" (list $ "cloud-controller-manager") | nindent 2 }}
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
 spec:
   replicas: {{ $values.replicas }}
-  {{- include "pilothouse.rollout" "100%" | nindent 2 }}
+  {{- include "pilothouse.rollout" (dict "maxSurge" "100%") | nindent 2 }}
   selector:
     matchLabels:
-      {{- include "pilothouse.selector" (list $ "cloud-controller-manager") | nindent 6 }}
+      {{- include "pilothouse.selector" $component | nindent 6 }}
   template:
     metadata:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
@@ -22,8 +24,16 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.arguments" (list $component "cloudControllerManager" (list "enabled" "command" "serviceAccounts")) | nindent 12 }}
-            {{- include "pilothouse.child" (list $component $values.command list) | nindent 12 }}
+            {{- include "pilothouse.arguments" (dict
+                  "component" $component
+                  "section" "cloudControllerManager"
+                  "omit" (list "enabled" "command" "serviceAccounts")
+                  "settings" (include "pilothouse.settings.cloud-controller-manager" .)) | nindent 12 }}
+            - --
+            - {{ $values.command }}
+            {{- range $values.extraArgs }}
+            - {{ . | quote }}
+            {{- end }}
           ports:
             - {name: https, containerPort: 10258}
             - {name: health, containerPort: 8686}
@@ -33,9 +43,11 @@ spec:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
 {{- end }}
 
+{{- /* The settings that come from outside the component's own values, as YAML. Argument: context. */}}
 {{- define "pilothouse.settings.cloud-controller-manager" }}
-{{ include "pilothouse.leaderElectedSettings" (list . "cloudControllerManager") }}
+{{- $release := include "pilothouse.release" . }}
+{{ include "pilothouse.settings.leaderElected" (dict "root" $ "section" "cloudControllerManager") }}
 clusterName: {{ include "pilothouse.clusterName" . | quote }}
 state:
-  settingsRecord: {object: {{ include "pilothouse.name" (list $ "settings-record") }}}
+  settingsRecord: {object: {{ $release }}-settings-record}
 {{- end }}

@@ -1,7 +1,8 @@
 {{- if .Values.cloudControllerManager.enabled }}
 {{- if .Values.podDisruptionBudgets }}
-{{ include "pilothouse.disruptionBudget" (list $ "cloud-controller-manager" "AlwaysAllow") }}
+{{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "cloud-controller-manager") }}
 ---
 {{- end }}
-{{ include "pilothouse.networkPolicy" (list $ "cloud-controller-manager" list (list 8686 10258)) }}
+{{ include "pilothouse.networkPolicy" (dict
+     "root" $ "name" "cloud-controller-manager" "metricsPorts" (list 8686 10258)) }}
 {{- end }}

@@ -1,6 +1,15 @@
 {{- if .Values.cloudControllerManager.enabled }}
-{{- $rules := list
-      (include "pilothouse.leaderElectedRules" (list $ "cloud-controller-manager"))
-      (include "pilothouse.rule" (list $ "" "configmaps" (list "settings-record") (list "get"))) }}
-{{- include "pilothouse.identity" (list $ "cloud-controller-manager" (join "\n" $rules)) }}
+{{- $component := dict "root" $ "name" "cloud-controller-manager" }}
+{{ include "pilothouse.serviceAccount" $component }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
+rules:
+  {{- include "pilothouse.leaderElectedRules" $component | nindent 2 }}
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ include "pilothouse.release" . }}-settings-record]
+    verbs: [get]
 {{- end }}

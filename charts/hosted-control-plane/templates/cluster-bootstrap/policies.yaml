@@ -1,5 +1,5 @@
 {{- if .Values.podDisruptionBudgets }}
-{{ include "pilothouse.disruptionBudget" (list $ "cluster-bootstrap" "AlwaysAllow") }}
+{{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "cluster-bootstrap") }}
 ---
 {{- end }}
-{{ include "pilothouse.networkPolicy" (list $ "cluster-bootstrap" list (list 8686)) }}
+{{ include "pilothouse.networkPolicy" (dict "root" $ "name" "cluster-bootstrap" "metricsPorts" (list 8686)) }}

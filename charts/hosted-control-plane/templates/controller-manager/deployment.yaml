@@ -1,16 +1,19 @@
 {{- $values := .Values.controllerManager }}
-{{- $component := dict "root" $ "name" "kube-controller-manager" "binary" "controller-manager-supervisor" "uid" 10004 "values" $values
-      "image" (include "pilothouse.kubernetesImage" (list $ $values.image "kube-controller-manager")) }}
+{{- $image := include "pilothouse.kubernetesImage" (dict
+      "root" $ "image" $values.image "name" "kube-controller-manager") }}
+{{- $component := dict
+      "root" $ "name" "kube-controller-manager" "values" $values
+      "image" $image "binary" "controller-manager-supervisor" "uid" 10004 }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" (list $ "kube-controller-manager") | nindent 2 }}
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
 spec:
   replicas: {{ $values.replicas }}
-  {{- include "pilothouse.rollout" "100%" | nindent 2 }}
+  {{- include "pilothouse.rollout" (dict "maxSurge" "100%") | nindent 2 }}
   selector:
     matchLabels:
-      {{- include "pilothouse.selector" (list $ "kube-controller-manager") | nindent 6 }}
+      {{- include "pilothouse.selector" $component | nindent 6 }}
   template:
     metadata:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
@@ -21,14 +24,21 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.arguments" (list $component "controllerManager" list) | nindent 12 }}
+            {{- include "pilothouse.arguments" (dict
+                  "component" $component
+                  "section" "controllerManager"
+                  "settings" (include "pilothouse.settings.kube-controller-manager" .)) | nindent 12 }}
+            - --
+            - /usr/local/bin/kube-controller-manager
             {{- /* A kubelet needs 45 s to leave an API server whose node died, and its last heartbeat
                    can be 10 s older. That exceeds upstream's grace period of 50 s (ADR 56). */}}
-            {{- $own := list }}
-            {{- if and (gt (int .Values.apiServer.replicas) 1) (not (include "pilothouse.flagValue" (list $values.extraArgs "node-monitor-grace-period"))) }}
-            {{- $own = list "--node-monitor-grace-period=60s" }}
+            {{- $flag := dict "args" $values.extraArgs "flag" "node-monitor-grace-period" }}
+            {{- if and (gt (int .Values.apiServer.replicas) 1) (not (include "pilothouse.flagValue" $flag)) }}
+            - "--node-monitor-grace-period=60s"
             {{- end }}
-            {{- include "pilothouse.child" (list $component "/usr/local/bin/kube-controller-manager" $own) | nindent 12 }}
+            {{- range $values.extraArgs }}
+            - {{ . | quote }}
+            {{- end }}
           ports:
             - {name: https, containerPort: 10257}
             - {name: health, containerPort: 8686}
@@ -37,11 +47,13 @@ spec:
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
 
+{{- /* The settings that come from outside the component's own values, as YAML. Argument: context. */}}
 {{- define "pilothouse.settings.kube-controller-manager" }}
-{{ include "pilothouse.leaderElectedSettings" (list . "controllerManager") }}
+{{- $release := include "pilothouse.release" . }}
+{{ include "pilothouse.settings.leaderElected" (dict "root" $ "section" "controllerManager") }}
 clusterName: {{ include "pilothouse.clusterName" . | quote }}
 state:
-  settingsRecord: {object: {{ include "pilothouse.name" (list $ "settings-record") }}}
+  settingsRecord: {object: {{ $release }}-settings-record}
 emulatedVersion: {{ toJson .Values.emulatedVersion }}
 featureGates: {{ toJson .Values.featureGates }}
 network:

@@ -1,5 +1,6 @@
 {{- if .Values.podDisruptionBudgets }}
-{{ include "pilothouse.disruptionBudget" (list $ "kube-controller-manager" "AlwaysAllow") }}
+{{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "kube-controller-manager") }}
 ---
 {{- end }}
-{{ include "pilothouse.networkPolicy" (list $ "kube-controller-manager" list (list 8686 10257)) }}
+{{ include "pilothouse.networkPolicy" (dict
+     "root" $ "name" "kube-controller-manager" "metricsPorts" (list 8686 10257)) }}

@@ -5,7 +5,7 @@
        blocks a rollout, and the leader's supervisor reports which Pod to delete manually.
        A single member with a volume gets no budget, because a drain could never finish. */}}
 {{- if and (or .Values.podDisruptionBudgets .Values.etcd.storage.emptyDir) (gt (int .Values.etcd.replicas) 1) }}
-{{ include "pilothouse.disruptionBudget" (list $ "etcd" "IfHealthyBudget") }}
+{{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "etcd" "unhealthyPodEvictionPolicy" "IfHealthyBudget") }}
 ---
 {{- end }}
 {{- /* This budget stops drains, autoscalers and older supervisors, which evict their own Pod. It has
@@ -14,8 +14,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  {{- $metadata := include "pilothouse.metadata" (list $ "etcd") | fromYaml }}
-  {{- set $metadata "name" (include "pilothouse.name" (list $ "etcd-only-copy")) | toYaml | nindent 2 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "etcd" "suffix" "etcd-only-copy") | nindent 2 }}
   annotations:
     argocd.argoproj.io/sync-options: PruneLast=true
 spec:
@@ -23,12 +22,14 @@ spec:
   unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
     matchLabels:
-      {{- include "pilothouse.selector" (list $ "etcd") | nindent 6 }}
+      {{- include "pilothouse.selector" (dict "root" $ "name" "etcd") | nindent 6 }}
 ---
 {{- end }}
-{{ $clients := include "pilothouse.ingressFrom" (list $ (list "kube-apiserver" "etcd-backup") (list 2379)) | fromYamlArray }}
-{{- $members := include "pilothouse.ingressFrom" (list $ (list "etcd") (list 2379 2380 8686)) | fromYamlArray }}
-{{- $metrics := list 8686 }}
-{{- with include "pilothouse.etcdMetricsPort" . | int }}{{ $metrics = append $metrics . }}{{ end }}
-{{- include "pilothouse.networkPolicy" (list $ "etcd" (concat $clients $members) $metrics) }}
+{{- $clients := dict "root" $ "components" (list "kube-apiserver" "etcd-backup") "ports" (list 2379) }}
+{{- $members := dict "root" $ "components" (list "etcd") "ports" (list 2379 2380 8686) }}
+{{- $ingress := list
+      (include "pilothouse.ingressRule" $clients | fromYaml)
+      (include "pilothouse.ingressRule" $members | fromYaml) }}
+{{- $metricsPorts := list 8686 (include "pilothouse.etcdMetricsPort" . | int) | compact }}
+{{ include "pilothouse.networkPolicy" (dict "root" $ "name" "etcd" "ingress" $ingress "metricsPorts" $metricsPorts) }}
 {{- end }}

@@ -1,21 +1,53 @@
 {{- if not (.Values.etcd.external).endpoints }}
-{{- $record := include "pilothouse.rule" (list $ "" "configmaps" (list "etcd-record") (list "get" "create" "patch" "update")) }}
-{{- if .Values.restore.url }}
-{{- $record = list $record (include "pilothouse.rule" (list $ "" "configmaps" (list "restore") (list "get" "update"))) | join "\n" }}
-{{- end }}
-{{- $set := include "pilothouse.rule" (list $ "apps" "statefulsets" (list "etcd") (list "get" "watch")) }}
+{{- $release := include "pilothouse.release" . }}
+{{- $component := dict "root" $ "name" "etcd" "annotations" .Values.restore.serviceAccountAnnotations }}
 {{- /* Lists the Pods of the largest cluster, so that scaling does not change the Role. */}}
-{{- $names := list "etcd-0" "etcd-1" "etcd-2" "etcd-3" "etcd-4" }}
-{{- $pods := include "pilothouse.rule" (list $ "" "pods" $names (list "get" "watch")) }}
-{{- if and (include "pilothouse.seconds" .Values.etcd.lostVolumeTimeout | int) (not .Values.etcd.storage.emptyDir) }}
-{{- $claims := list }}
-{{- range $names }}
-{{- $claims = append $claims (printf "data-%s" (include "pilothouse.name" (list $ .))) }}
+{{- $pods := list }}
+{{- range $ordinal := until 5 }}
+  {{- $pods = append $pods (printf "%s-etcd-%d" $release $ordinal) }}
 {{- end }}
-{{- $rule := dict "apiGroups" (list "") "resources" (list "persistentvolumeclaims") "resourceNames" $claims "verbs" (list "delete") }}
-{{- $pods = list $pods (toYaml (list $rule)) | join "\n" }}
-{{- end }}
-{{- $evictions := include "pilothouse.rule" (list $ "" "pods/eviction" $names (list "create")) }}
-{{- if include "pilothouse.podHasOnlyCopy" . }}{{ $evictions = "" }}{{ end }}
-{{- include "pilothouse.identity" (list $ "etcd" (list (include "pilothouse.supervisorRules" (list $ "etcd")) $record $set $pods $evictions | join "\n") .Values.restore.serviceAccountAnnotations) }}
+{{ include "pilothouse.serviceAccount" $component }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
+rules:
+  {{- include "pilothouse.supervisorRules" $component | nindent 2 }}
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-etcd-record]
+    verbs: [get, create, patch, update]
+  {{- if .Values.restore.url }}
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-restore]
+    verbs: [get, update]
+  {{- end }}
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [{{ $release }}-etcd]
+    verbs: [get, watch]
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames:
+      {{- toYaml $pods | nindent 6 }}
+    verbs: [get, watch]
+  {{- $replacesLostVolumes := include "pilothouse.seconds" .Values.etcd.lostVolumeTimeout | int }}
+  {{- if and $replacesLostVolumes (not .Values.etcd.storage.emptyDir) }}
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames:
+      {{- range $pod := $pods }}
+      - data-{{ $pod }}
+      {{- end }}
+    verbs: [delete]
+  {{- end }}
+  {{- if not (include "pilothouse.podHasOnlyCopy" .) }}
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    resourceNames:
+      {{- toYaml $pods | nindent 6 }}
+    verbs: [create]
+  {{- end }}
 {{- end }}

@@ -3,19 +3,13 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "pilothouse.name" (list $ "restore") }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "pilothouse.labels" (list $ "etcd") | nindent 4 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "etcd" "suffix" "restore") | nindent 2 }}
 {{- with .Values.restore.caBundle }}
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "pilothouse.name" (list $ "restore-ca") }}
-  namespace: {{ $.Release.Namespace | quote }}
-  labels:
-    {{- include "pilothouse.labels" (list $ "etcd") | nindent 4 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "etcd" "suffix" "restore-ca") | nindent 2 }}
 data:
   ca.crt: {{ . | quote }}
 {{- end }}

@@ -3,11 +3,11 @@
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "pilothouse.metadata" (list $ "etcd") | nindent 2 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "etcd") | nindent 2 }}
 spec:
   {{- include "pilothouse.serviceFamily" . | nindent 2 }}
   selector:
-    {{- include "pilothouse.selector" (list $ "etcd") | nindent 4 }}
+    {{- include "pilothouse.selector" (dict "root" $ "name" "etcd") | nindent 4 }}
   ports:
     - {name: client, port: 2379, targetPort: client}
 ---
@@ -15,16 +15,13 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "pilothouse.name" (list $ "etcd-peers") }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "pilothouse.labels" (list $ "etcd") | nindent 4 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "etcd" "suffix" "etcd-peers") | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   {{- include "pilothouse.serviceFamily" . | nindent 2 }}
   selector:
-    {{- include "pilothouse.selector" (list $ "etcd") | nindent 4 }}
+    {{- include "pilothouse.selector" (dict "root" $ "name" "etcd") | nindent 4 }}
   ports:
     - {name: peer, port: 2380, targetPort: peer}
     - {name: health, port: 8686, targetPort: health}

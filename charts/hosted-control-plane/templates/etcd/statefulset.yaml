@@ -1,21 +1,36 @@
 {{- if not (.Values.etcd.external).endpoints }}
+{{- $release := include "pilothouse.release" . }}
 {{- $metricsPort := include "pilothouse.etcdMetricsPort" . | int }}
 {{- $etcd := .Values.etcd }}
 {{- $tag := printf "%s-0" (include "pilothouse.etcdVersion" .) }}
-{{- $component := dict "root" $ "name" "etcd" "binary" "etcd-supervisor" "uid" 10002 "values" $etcd "stateful" true "volumeGroup" true
-      "initContainers" (include "pilothouse.restoreContainers" . | fromYamlArray)
-      "image" (include "pilothouse.mirroredImage" (list $ $etcd.image (printf "%s/etcd" .Values.images.kubernetes) $tag)) }}
+{{- $image := include "pilothouse.kubernetesImage" (dict
+      "root" $ "image" $etcd.image "name" "etcd" "defaultTag" $tag) }}
+{{- $restore := .Values.restore }}
+{{- /* If new backups go to another store, a restore checks that store for later work. */}}
+{{- $secondStore := dict }}
+{{- if and .Values.backup.url (ne .Values.backup.url $restore.url) }}
+  {{- $secondStore = .Values.backup }}
+{{- end }}
+{{- $initContainers := list }}
+{{- if $restore.url }}
+  {{- $container := include "pilothouse.restoreContainer" (dict "root" $ "secondStore" $secondStore) }}
+  {{- $initContainers = list (fromYaml $container) }}
+{{- end }}
+{{- $component := dict
+      "root" $ "name" "etcd" "values" $etcd
+      "image" $image "binary" "etcd-supervisor" "uid" 10002
+      "stateful" true "volumeGroup" true "initContainers" $initContainers }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "pilothouse.metadata" (list $ "etcd") | nindent 2 }}
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
   annotations:
     {{- /* Pruning this object could delete the volumes. Deleting the Application still works. */}}
     argocd.argoproj.io/sync-options: Prune=false
 spec:
   {{- /* Supervisors read the count from this object, so scaling does not restart any Pod. */}}
   replicas: {{ if $etcd.paused }}0{{ else }}{{ $etcd.replicas }}{{ end }}
-  serviceName: {{ include "pilothouse.name" (list $ "etcd-peers") }}
+  serviceName: {{ $release }}-etcd-peers
   {{- /* Members must start together to bootstrap a cluster or to recover from a full outage. */}}
   podManagementPolicy: Parallel
   {{- /* The leader's supervisor evicts one Pod at a time: unhealthy members first, the leader last.
@@ -29,7 +44,7 @@ spec:
     whenDeleted: {{ .Values.keepStateOnUninstall | ternary "Retain" "Delete" }}
   selector:
     matchLabels:
-      {{- include "pilothouse.selector" (list $ "etcd") | nindent 6 }}
+      {{- include "pilothouse.selector" $component | nindent 6 }}
   template:
     metadata:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
@@ -40,13 +55,21 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- $omitted := list "paused" "external" "version" "storage" "metricsPort" }}
-            {{- include "pilothouse.arguments" (list $component "etcd" $omitted) | nindent 12 }}
-            {{- $own := list }}
+            {{- include "pilothouse.arguments" (dict
+                  "component" $component
+                  "section" "etcd"
+                  "omit" (list "paused" "external" "version" "storage" "metricsPort")
+                  "settings" (include "pilothouse.settings.etcd" .)) | nindent 12 }}
+            - --
+            - /usr/local/bin/etcd
             {{- if $metricsPort }}
-            {{- $own = append $own (printf "--listen-metrics-urls=http://%s" (include "pilothouse.listen" (list $ $metricsPort))) }}
+            {{- $address := .Values.listenAddress }}
+            {{- $host := contains ":" $address | ternary (printf "[%s]" $address) $address }}
+            - "--listen-metrics-urls=http://{{ $host }}:{{ $metricsPort }}"
             {{- end }}
-            {{- include "pilothouse.child" (list $component "/usr/local/bin/etcd" $own) | nindent 12 }}
+            {{- range $etcd.extraArgs }}
+            - {{ . | quote }}
+            {{- end }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -60,8 +83,27 @@ spec:
             - {name: data, mountPath: /var/lib/etcd}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
-        {{- if .Values.restore.url }}
-        {{- include "pilothouse.restoreVolumes" . | nindent 8 }}
+        {{- if $restore.url }}
+        {{- /* Only the init container mounts these volumes. They are optional, so that etcd's Pods
+               still start after the operator has deleted the Secrets. */}}
+        - name: restore-identity
+          secret: {secretName: {{ $restore.identitySecret | quote }}, optional: true}
+        {{- with $restore.credentialsSecret }}
+        - name: restore-credentials
+          secret: {secretName: {{ . | quote }}, optional: true}
+        {{- end }}
+        {{- with $secondStore.credentialsSecret }}
+        - name: backup-credentials
+          secret: {secretName: {{ . | quote }}, optional: true}
+        {{- end }}
+        {{- if $secondStore.caBundle }}
+        - name: backup-ca
+          configMap: {name: {{ $release }}-backup-ca, optional: true}
+        {{- end }}
+        {{- if $restore.caBundle }}
+        - name: restore-ca
+          configMap: {name: {{ $release }}-restore-ca, optional: true}
+        {{- end }}
         {{- end }}
         {{- if $etcd.storage.emptyDir }}
         {{- /* No sizeLimit: the kubelet enforces it by deleting the Pod, and a defragmentation can
@@ -77,7 +119,7 @@ spec:
       metadata:
         name: data
         labels:
-          {{- include "pilothouse.selector" (list $ "etcd") | nindent 10 }}
+          {{- include "pilothouse.selector" $component | nindent 10 }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with $etcd.storage.className }}
@@ -88,17 +130,25 @@ spec:
   {{- end }}
 {{- end }}
 
+{{- /* The settings that come from outside the component's own values, as YAML. Argument: context. */}}
 {{- define "pilothouse.settings.etcd" }}
+{{- $release := include "pilothouse.release" . }}
 etcd:
   supervision:
-    shutdownTimeout: {{ include "pilothouse.etcdShutdownTimeout" . }}s
-    maxShutdownDelay: {{ include "pilothouse.etcdMaxShutdownDelay" . }}s
+    {{- /* etcd needs 7 s to close client streams and 7 s to transfer leadership. The timeout is about
+           twice that. */}}
+    {{- $shutdownTimeout := 25 }}
+    shutdownTimeout: {{ $shutdownTimeout }}s
+    {{- /* Longest time that a member may delay its shutdown to protect quorum. It is the grace period,
+           minus the shutdown timeout, minus 10 s to confirm the shutdown with a peer and exit.
+           validation/_durations.tpl requires a grace period that leaves at least 10 s. */}}
+    maxShutdownDelay: {{ sub (int .Values.etcd.terminationGracePeriodSeconds) (add $shutdownTimeout 10) }}s
 peers:
   etcd:
-    statefulSet: {{ include "pilothouse.name" (list $ "etcd") }}
-    service: {{ include "pilothouse.host" (list $ "etcd-peers") }}
+    statefulSet: {{ $release }}-etcd
+    service: {{ $release }}-etcd-peers.{{ .Release.Namespace }}.svc
 state:
-  clusterRecord: {object: {{ include "pilothouse.name" (list $ "etcd-record") }}}
+  clusterRecord: {object: {{ $release }}-etcd-record}
 {{- if or .Values.restore.url .Values.import.awaitSnapshot }}
 restore:
   required: true

@@ -1,18 +1,22 @@
 {{- $values := .Values.konnectivity }}
 {{- if $values.enabled }}
-{{- $component := dict "root" $ "name" "konnectivity" "binary" "konnectivity-supervisor" "uid" 10008 "values" $values
-      "image" (include "pilothouse.mirroredImage" (list $ $values.image (printf "%s/kas-network-proxy/proxy-server" .Values.images.kubernetes) (printf "v%s" $values.version))) }}
+{{- $image := include "pilothouse.kubernetesImage" (dict
+      "root" $ "image" $values.image
+      "name" "kas-network-proxy/proxy-server" "defaultTag" (printf "v%s" $values.version)) }}
+{{- $component := dict
+      "root" $ "name" "konnectivity" "values" $values
+      "image" $image "binary" "konnectivity-supervisor" "uid" 10008 }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" (list $ "konnectivity") | nindent 2 }}
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
 spec:
   replicas: {{ $values.replicas }}
   {{- /* All new servers start together, so that a tunnel does not first move to another old server. */}}
-  {{- include "pilothouse.rollout" "100%" | nindent 2 }}
+  {{- include "pilothouse.rollout" (dict "maxSurge" "100%") | nindent 2 }}
   selector:
     matchLabels:
-      {{- include "pilothouse.selector" (list $ "konnectivity") | nindent 6 }}
+      {{- include "pilothouse.selector" $component | nindent 6 }}
   template:
     metadata:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
@@ -24,9 +28,16 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- $omitted := list "enabled" "version" "externalAddress" "service" }}
-            {{- include "pilothouse.arguments" (list $component "konnectivity" $omitted) | nindent 12 }}
-            {{- include "pilothouse.child" (list $component "/proxy-server" list) | nindent 12 }}
+            {{- include "pilothouse.arguments" (dict
+                  "component" $component
+                  "section" "konnectivity"
+                  "omit" (list "enabled" "version" "externalAddress" "service")
+                  "settings" (include "pilothouse.settings.konnectivity" .)) | nindent 12 }}
+            - --
+            - /proxy-server
+            {{- range $values.extraArgs }}
+            - {{ . | quote }}
+            {{- end }}
           ports:
             - {name: agent, containerPort: 8132}
             - {name: tunnel, containerPort: 8131}
@@ -38,13 +49,15 @@ spec:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
 {{- end }}
 
+{{- /* The settings that come from outside the component's own values, as YAML. Argument: context. */}}
 {{- define "pilothouse.settings.konnectivity" }}
+{{- $release := include "pilothouse.release" . }}
 {{- /* Each server reports the number of servers to the agents. */}}
 konnectivity: {{ pick .Values.konnectivity "replicas" | toJson }}
 peers:
   kube-apiserver:
     {{- include "pilothouse.internalApiServer" . | nindent 4 }}
   konnectivity:
-    service: {{ include "pilothouse.host" (list $ "konnectivity-addresses") }}
+    service: {{ $release }}-konnectivity-addresses.{{ .Release.Namespace }}.svc
     single: {{ le (int .Values.konnectivity.replicas) 1 }}
 {{- end }}

@@ -1,14 +1,19 @@
 {{- if .Values.konnectivity.enabled }}
 {{- if .Values.podDisruptionBudgets }}
-{{ include "pilothouse.disruptionBudget" (list $ "konnectivity" "AlwaysAllow") }}
+{{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "konnectivity") }}
 ---
 {{- end }}
-{{ $apiServers := include "pilothouse.ingressFrom" (list $ (list "kube-apiserver") (list 8131 8686)) | fromYamlArray }}
-{{- $replicas := include "pilothouse.ingressFrom" (list $ (list "konnectivity") (list 8686)) | fromYamlArray }}
+{{- $apiServers := dict "root" $ "components" (list "kube-apiserver") "ports" (list 8131 8686) }}
+{{- $replicas := dict "root" $ "components" (list "konnectivity") "ports" (list 8686) }}
 {{- /* Agents run on the nodes, which are clients of the API servers too. */}}
-{{- $agents := dict "ports" (list (dict "protocol" "TCP" "port" 8132)) }}
+{{- $agentRule := dict "ports" (list (dict "protocol" "TCP" "port" 8132)) }}
 {{- with .Values.networkPolicies.apiServerFrom }}
-{{- $_ := set $agents "from" . }}
+  {{- $_ := set $agentRule "from" . }}
 {{- end }}
-{{- include "pilothouse.networkPolicy" (list $ "konnectivity" (concat $apiServers $replicas (list $agents)) (list 8092 8686)) }}
+{{- $ingress := list
+      (include "pilothouse.ingressRule" $apiServers | fromYaml)
+      (include "pilothouse.ingressRule" $replicas | fromYaml)
+      $agentRule }}
+{{ include "pilothouse.networkPolicy" (dict
+     "root" $ "name" "konnectivity" "ingress" $ingress "metricsPorts" (list 8092 8686)) }}
 {{- end }}

@@ -1,3 +1,11 @@
 {{- if .Values.konnectivity.enabled }}
-{{ include "pilothouse.identity" (list $ "konnectivity" (include "pilothouse.supervisorRules" (list $ "konnectivity"))) }}
+{{- $component := dict "root" $ "name" "konnectivity" }}
+{{ include "pilothouse.serviceAccount" $component }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
+rules:
+  {{- include "pilothouse.supervisorRules" $component | nindent 2 }}
 {{- end }}

@@ -6,9 +6,9 @@
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "pilothouse.exposedMetadata" (list $ "konnectivity" $service) | nindent 2 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "konnectivity" "custom" $service) | nindent 2 }}
 spec:
-  {{- include "pilothouse.exposedServiceSpec" (list $ "konnectivity" $service) | nindent 2 }}
+  {{- include "pilothouse.exposedServiceSpec" (dict "root" $ "name" "konnectivity" "service" $service) | nindent 2 }}
   ports:
     {{- include "pilothouse.agentPort" . | nindent 4 }}
 ---
@@ -17,16 +17,14 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "pilothouse.name" (list $ "konnectivity-addresses") }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "pilothouse.labels" (list $ "konnectivity") | nindent 4 }}
+  {{- include "pilothouse.metadata" (dict
+        "root" $ "name" "konnectivity" "suffix" "konnectivity-addresses") | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   {{- include "pilothouse.serviceFamily" . | nindent 2 }}
   selector:
-    {{- include "pilothouse.selector" (list $ "konnectivity") | nindent 4 }}
+    {{- include "pilothouse.selector" (dict "root" $ "name" "konnectivity") | nindent 4 }}
   ports:
     - {name: tunnel, port: 8131, targetPort: tunnel}
 {{- end }}

@@ -1,10 +1,11 @@
 {{- if .Values.podMonitor.enabled }}
 {{- $monitor := .Values.podMonitor }}
-{{- $secret := include "pilothouse.name" (list $ "metrics-client") }}
+{{- $release := include "pilothouse.release" . }}
+{{- $secret := printf "%s-metrics-client" $release }}
 {{- /* Pod IPs change, but every serving certificate contains the name localhost. */}}
 {{- $tls := dict
       "serverName" "localhost"
-      "ca" (dict "configMap" (dict "name" (include "pilothouse.name" (list $ "trust")) "key" "cluster.crt"))
+      "ca" (dict "configMap" (dict "name" (printf "%s-trust" $release) "key" "cluster.crt"))
       "cert" (dict "secret" (dict "name" $secret "key" "tls.crt"))
       "keySecret" (dict "name" $secret "key" "tls.key") }}
 {{- /* Other components have an https port too, but serve no metrics on it. */}}
@@ -17,26 +18,29 @@
       (dict "port" "metrics")
       (dict "port" "https" "scheme" "https" "tlsConfig" $tls "relabelings" (list $upstream)) }}
 {{- if (.Values.hibernation).after }}
-{{- /* A scrape of the API servers' https port would keep them awake. */}}
-{{- $_ := set $upstream "regex" (trimPrefix "kube-apiserver|" $upstream.regex) }}
-{{- $endpoints = append $endpoints (dict "port" "direct" "scheme" "https" "tlsConfig" $tls) }}
+  {{- /* A scrape of the API servers' https port would keep them awake. */}}
+  {{- $_ := set $upstream "regex" (trimPrefix "kube-apiserver|" $upstream.regex) }}
+  {{- $endpoints = append $endpoints (dict "port" "direct" "scheme" "https" "tlsConfig" $tls) }}
 {{- end }}
 {{- range $endpoint := $endpoints }}
-{{- $_ := merge $endpoint (dict "path" "/metrics" "interval" $monitor.interval) }}
-{{- with $monitor.metricRelabelings }}{{ $_ := set $endpoint "metricRelabelings" . }}{{ end }}
+  {{- $_ := merge $endpoint (dict "path" "/metrics" "interval" $monitor.interval) }}
+  {{- with $monitor.metricRelabelings }}
+    {{- $_ := set $endpoint "metricRelabelings" . }}
+  {{- end }}
 {{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ include "pilothouse.release" . | quote }}
+  name: {{ $release | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- merge (include "pilothouse.labels" (list $ "monitoring") | fromYaml) $monitor.labels | toYaml | nindent 4 }}
+    {{- $chartLabels := include "pilothouse.labels" (dict "root" $ "name" "monitoring") | fromYaml }}
+    {{- merge $chartLabels $monitor.labels | toYaml | nindent 4 }}
 spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: hosted-control-plane
-      app.kubernetes.io/instance: {{ include "pilothouse.release" . | quote }}
+      app.kubernetes.io/instance: {{ $release | quote }}
   podMetricsEndpoints:
     {{- toYaml $endpoints | nindent 4 }}
 {{- end }}

@@ -1,16 +1,18 @@
 {{- $values := .Values.scheduler }}
-{{- $component := dict "root" $ "name" "kube-scheduler" "binary" "scheduler-supervisor" "uid" 10005 "values" $values
-      "image" (include "pilothouse.kubernetesImage" (list $ $values.image "kube-scheduler")) }}
+{{- $image := include "pilothouse.kubernetesImage" (dict "root" $ "image" $values.image "name" "kube-scheduler") }}
+{{- $component := dict
+      "root" $ "name" "kube-scheduler" "values" $values
+      "image" $image "binary" "scheduler-supervisor" "uid" 10005 }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" (list $ "kube-scheduler") | nindent 2 }}
+  {{- include "pilothouse.metadata" $component | nindent 2 }}
 spec:
   replicas: {{ $values.replicas }}
-  {{- include "pilothouse.rollout" "100%" | nindent 2 }}
+  {{- include "pilothouse.rollout" (dict "maxSurge" "100%") | nindent 2 }}
   selector:
     matchLabels:
-      {{- include "pilothouse.selector" (list $ "kube-scheduler") | nindent 6 }}
+      {{- include "pilothouse.selector" $component | nindent 6 }}
   template:
     metadata:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
@@ -21,8 +23,15 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.arguments" (list $component "scheduler" list) | nindent 12 }}
-            {{- include "pilothouse.child" (list $component "/usr/local/bin/kube-scheduler" list) | nindent 12 }}
+            {{- include "pilothouse.arguments" (dict
+                  "component" $component
+                  "section" "scheduler"
+                  "settings" (include "pilothouse.settings.kube-scheduler" .)) | nindent 12 }}
+            - --
+            - /usr/local/bin/kube-scheduler
+            {{- range $values.extraArgs }}
+            - {{ . | quote }}
+            {{- end }}
           ports:
             - {name: https, containerPort: 10259}
             - {name: health, containerPort: 8686}
@@ -31,8 +40,9 @@ spec:
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
 
+{{- /* The settings that come from outside the component's own values, as YAML. Argument: context. */}}
 {{- define "pilothouse.settings.kube-scheduler" }}
-{{ include "pilothouse.leaderElectedSettings" (list . "scheduler") }}
+{{ include "pilothouse.settings.leaderElected" (dict "root" $ "section" "scheduler") }}
 emulatedVersion: {{ toJson .Values.emulatedVersion }}
 featureGates: {{ toJson .Values.featureGates }}
 {{- end }}

@@ -1,5 +1,5 @@
 {{- if .Values.podDisruptionBudgets }}
-{{ include "pilothouse.disruptionBudget" (list $ "kube-scheduler" "AlwaysAllow") }}
+{{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "kube-scheduler") }}
 ---
 {{- end }}
-{{ include "pilothouse.networkPolicy" (list $ "kube-scheduler" list (list 8686 10259)) }}
+{{ include "pilothouse.networkPolicy" (dict "root" $ "name" "kube-scheduler" "metricsPorts" (list 8686 10259)) }}

@@ -1,9 +1,10 @@
 {{- /* The test Pod finds the release's Pods and workloads. These objects exist only during a test. */}}
-{{- $name := include "pilothouse.name" (list $ "test") }}
-{{- $metadata := include "pilothouse.metadata" (list $ "test") | fromYaml }}
-{{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-weight" "-1" }}
-{{- $_ := set $hook "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
-{{- $_ = set $metadata "annotations" $hook }}
+{{- $name := printf "%s-test" (include "pilothouse.release" .) }}
+{{- $metadata := include "pilothouse.metadata" (dict "root" $ "name" "test") | fromYaml }}
+{{- $_ := set $metadata "annotations" (dict
+      "helm.sh/hook" "test"
+      "helm.sh/hook-weight" "-1"
+      "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded") }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:

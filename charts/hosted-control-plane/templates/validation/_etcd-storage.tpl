@@ -1,0 +1,88 @@
+{{/* Errors in etcd's storage, and differences from the storage that exists. Argument: context. */}}
+{{- define "pilothouse.validate.etcdStorage" }}
+  {{- $etcd := .Values.etcd }}
+  {{- $storage := $etcd.storage }}
+  {{- $bytes := include "pilothouse.bytes" $storage.size | int64 }}
+  {{- $quota := include "pilothouse.bytes" $etcd.quota | int64 }}
+  {{- $mebibyte := 1048576 }}
+
+  {{- /* etcd keeps six WAL files of 64 MB each (server/etcdmain --max-wals, server/storage/wal). */}}
+  {{- $withoutLog := sub $bytes (mul 400 $mebibyte) }}
+  {{- $eightyPercent := div (mul $bytes 8) 10 }}
+  {{- $maximumQuota := min $withoutLog $eightyPercent | max 0 }}
+  {{- if gt $quota $maximumQuota }}
+    - etcd.quota {{ $etcd.quota }} is too large for etcd.storage.size {{ $storage.size }}. The write-ahead log and
+      snapshots need 20% of the volume, and at least 400Mi. Set etcd.quota to at most {{ $maximumQuota }} bytes, or
+      increase etcd.storage.size.
+  {{- end }}
+  {{- if lt $quota (mul 100 $mebibyte) }}
+    - etcd.quota {{ $etcd.quota }} is too small for a working cluster. Set it to at least 100Mi.
+  {{- end }}
+
+  {{- if and $storage.emptyDir $storage.className }}
+    - An emptyDir has no storage class. Remove etcd.storage.className, or set etcd.storage.emptyDir to false.
+  {{- end }}
+  {{- if and $etcd.paused $storage.emptyDir }}
+    - Pausing etcd would delete its data, because etcd.storage.emptyDir is true. Set etcd.paused to false.
+  {{- else if and $etcd.paused (not .Values.keepStateOnUninstall) }}
+    {{- /* Kubernetes removes the owner of a claim only while its Pod exists. */}}
+    - The volumes of a paused etcd cannot be protected from an uninstall later. Apply keepStateOnUninstall: true
+      first, and then set etcd.paused.
+  {{- end }}
+  {{- if and $storage.emptyDir .Values.keepStateOnUninstall }}
+    - etcd.storage.emptyDir cannot be combined with keepStateOnUninstall, because a reinstall would wait forever
+      for the deleted data. Set keepStateOnUninstall to false, or set etcd.storage.emptyDir to false.
+  {{- end }}
+
+  {{- /* Kubernetes also rejects a changed claim template, but only after Helm has applied the other
+         objects. The lookups never change the output. */}}
+  {{- if not ($etcd.external).endpoints }}
+    {{- $namespace := .Release.Namespace }}
+    {{- $name := printf "%s-etcd" (include "pilothouse.release" .) }}
+    {{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace $name }}
+    {{- $claimTemplate := dig "spec" "volumeClaimTemplates" list $statefulSet | first }}
+    {{- /* During a volume expansion, the Pods run without a StatefulSet. */}}
+    {{- $firstPod := lookup "v1" "Pod" $namespace (printf "%s-0" $name) }}
+    {{- $pod := dig "spec" "template" dict $statefulSet | default $firstPod }}
+    {{- $wantsEmptyDir := not (empty $storage.emptyDir) }}
+    {{- $hasEmptyDir := false }}
+    {{- range dig "spec" "volumes" list $pod }}
+      {{- if and (eq .name "data") (hasKey . "emptyDir") }}
+        {{- $hasEmptyDir = true }}
+      {{- end }}
+    {{- end }}
+
+    {{- if and .Release.IsUpgrade $pod (ne $hasEmptyDir $wantsEmptyDir) }}
+      - etcd.storage.emptyDir cannot change from {{ $hasEmptyDir }} to {{ $wantsEmptyDir }}. Set
+        etcd.storage.emptyDir to {{ $hasEmptyDir }}. To change it, restore a backup into a new release.
+    {{- else if $claimTemplate }}
+      {{- $class := $claimTemplate.spec.storageClassName | default "" }}
+      {{- $wantedClass := $storage.className | default "" }}
+      {{- if ne $class $wantedClass }}
+        - etcd.storage.className cannot change from {{ quote $class }} to {{ quote $wantedClass }}. Set
+          etcd.storage.className to {{ quote $class }}. To change it, restore a backup into a new release.
+      {{- end }}
+      {{- $size := $claimTemplate.spec.resources.requests.storage }}
+      {{- if ne (include "pilothouse.bytes" $size | int64) $bytes }}
+        - etcd.storage.size cannot change from {{ $size }} to {{ $storage.size }}. Set etcd.storage.size
+          to {{ $size }}, or follow "Expand etcd's volumes" in the chart's README.
+      {{- end }}
+    {{- else if not $statefulSet }}
+      {{- /* A new StatefulSet uses existing claims as they are. */}}
+      {{- range $ordinal := until (int $etcd.replicas) }}
+        {{- $claimName := printf "data-%s-%d" $name $ordinal }}
+        {{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace $claimName }}
+        {{- if and $claim (not $claim.metadata.deletionTimestamp) }}
+          {{- $size := $claim.spec.resources.requests.storage }}
+          {{- if $wantsEmptyDir }}
+            - etcd.storage.emptyDir is true, but this release has data in the claim {{ $claimName }}. Set
+              etcd.storage.emptyDir to false, or use another release name.
+          {{- else if lt (include "pilothouse.bytes" $size | int64) $bytes }}
+            - etcd.storage.size is {{ $storage.size }}, but the claim {{ $claimName }} has only {{ $size }}. Set
+              etcd.storage.size to {{ $size }}, or expand the claim first.
+          {{- end }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,36 @@
+{{/* Errors in the versions to run, and in the registry of their images. Argument: context. */}}
+{{- define "pilothouse.validate.versions" }}
+  {{- $kubernetes := include "pilothouse.kubernetesVersion" . }}
+  {{- if include "pilothouse.untestedKubernetes" . }}
+    {{- if not .Values.allowUntestedKubernetes }}
+      - Pilothouse has not been tested with Kubernetes {{ $kubernetes }}. Set kubernetesVersion to 1.35.x, 1.36.x
+        or 1.37.x, or set allowUntestedKubernetes to true.
+    {{- end }}
+  {{- else if not (regexMatch `^1\.(35|36|37)\.` $kubernetes) }}
+    - Kubernetes {{ $kubernetes }} is not supported. Set kubernetesVersion to 1.35.x, 1.36.x or 1.37.x.
+  {{- end }}
+
+  {{- with $emulated := .Values.emulatedVersion }}
+    {{- $distance := sub (semver $kubernetes).Minor (semver $emulated).Minor }}
+    {{- if or (semverCompare "<1.35.0" $emulated) (ne $distance 1) }}
+      - Kubernetes {{ $kubernetes }} cannot emulate {{ $emulated }}, only the previous minor version from 1.35 on.
+        To roll back or to finish an upgrade, remove emulatedVersion.
+    {{- end }}
+  {{- end }}
+
+  {{- $etcd := include "pilothouse.etcdVersion" . }}
+  {{- if not (regexMatch `^3\.(6|7)\.` $etcd) }}
+    - etcd {{ $etcd }} is not supported. Set etcd.version to 3.6.x or 3.7.x.
+  {{- end }}
+
+  {{- if and .Values.konnectivity.enabled (semverCompare "<0.37.2" .Values.konnectivity.version) }}
+    - Older konnectivity servers lack flags that Pilothouse needs. Set konnectivity.version to 0.37.2 or newer.
+  {{- end }}
+
+  {{- /* The schema would print the value, which may hold credentials. */}}
+  {{- $registry := (.Values.global).imageRegistry | default "" }}
+  {{- if not (regexMatch "^([^/:]+(:[0-9]+)?(/[^:@]*)?)?$" $registry) }}
+    - global.imageRegistry is not a registry. Set it to HOST[:PORT][/PATH] without a scheme, credentials or a
+      tag, such as mirror.example.com/cache.
+  {{- end }}
+{{- end }}

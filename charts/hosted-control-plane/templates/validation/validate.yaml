@@ -1,0 +1,32 @@
+{{- /*
+Rejects invalid values and reports all errors at once. This template renders no objects.
+
+values.schema.json checks most single values. The files in this folder check the rest, one file per
+topic. tests/chart/settings.yaml checks that the binaries have the same rules.
+
+Each "pilothouse.validate.*" template prints its errors as plain text. An error begins with "- " on
+a new line, may continue on the next lines, and says what to set. Indentation does not matter.
+*/}}
+{{- $report := print
+      (include "pilothouse.validate.names" .)
+      (include "pilothouse.validate.versions" .)
+      (include "pilothouse.validate.upstreamFields" .)
+      (include "pilothouse.validate.extraSettings" .)
+      (include "pilothouse.validate.subnets" .)
+      (include "pilothouse.validate.addresses" .)
+      (include "pilothouse.validate.exposure" .)
+      (include "pilothouse.validate.konnectivity" .)
+      (include "pilothouse.validate.durations" .)
+      (include "pilothouse.validate.externalEtcd" .)
+      (include "pilothouse.validate.etcdStorage" .)
+      (include "pilothouse.validate.monitoring" .)
+      (include "pilothouse.validate.backup" .)
+      (include "pilothouse.validate.integrations" .)
+      (include "pilothouse.validate.changes" .) }}
+{{- if $report }}
+  {{- $errors := list }}
+  {{- range regexSplit `\n *- ` $report -1 | compact }}
+    {{- $errors = append $errors (regexReplaceAll `\n *` . " ") }}
+  {{- end }}
+  {{- fail (printf "\n\n  %s\n" (join "\n  " $errors)) }}
+{{- end }}
