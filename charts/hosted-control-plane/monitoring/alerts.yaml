@@ -1,5 +1,5 @@
 # Alerts for one control plane. The chart replaces the variables for the job, etcd's replicas and
-# backups, and links each alert to docs/runbooks.md. tests/chart/alerts.yaml tests each alert.
+# backups, and links each alert to docs/runbooks.md. tests/system/chart/alerts.yaml tests each alert.
 #
 # Rules count the members that are ready instead of those that are down, because a Pod that cannot
 # be scheduled is no scrape target at all.

@@ -1,5 +1,5 @@
 {{/*
-Names and labels. tests/chart checks that they match crates/base/names.
+Names and labels. tests/system/chart checks that they match crates/base/names.
 
 Every object is named RELEASE-SUFFIX. A Service's host name is RELEASE-SUFFIX.NAMESPACE.svc, without
 the management cluster's DNS domain, which the chart does not know.

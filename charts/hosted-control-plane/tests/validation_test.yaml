@@ -1,4 +1,4 @@
-# Rules that only the chart has. tests/chart/settings.yaml has those that it shares with the binaries.
+# Rules that only the chart has. tests/system/chart/settings.yaml has those that it shares with the binaries.
 suite: validation
 templates: [validation/validate.yaml]
 release: {name: demo}

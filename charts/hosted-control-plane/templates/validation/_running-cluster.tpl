@@ -33,7 +33,7 @@
   {{- toJson $settingsByComponent }}
 {{- end }}
 
-{{/* The settings record as JSON, in the format of crates/supervisor/store. A release of an earlier
+{{/* The settings record as JSON, in the format of crates/supervisor/runtime. A release of an earlier
      version has none, so its ready Pods take its place. Argument: dict with root and running. */}}
 {{- define "pilothouse.settingsRecord" }}
   {{- $name := printf "%s-settings-record" (include "pilothouse.release" .root) }}

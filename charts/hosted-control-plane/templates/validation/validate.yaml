@@ -2,7 +2,7 @@
 Rejects invalid values and reports all errors at once. This template renders no objects.
 
 values.schema.json checks most single values. The files in this folder check the rest, one file per
-topic. tests/chart/settings.yaml checks that the binaries have the same rules.
+topic. tests/system/chart/settings.yaml checks that the binaries have the same rules.
 
 Each "pilothouse.validate.*" template prints its errors as plain text. An error begins with "- " on
 a new line, may continue on the next lines, and says what to set. Indentation does not matter.
