@@ -1,4 +1,4 @@
-//! Issues an emergency kubeconfig, which depends on no object in the hosted cluster (ADR 48).
+//! Issues an emergency kubeconfig, which depends on no object in the hosted cluster (ADR 35).
 //!
 //! The private key is generated here, and the certificate authority signs the certificate.
 

@@ -1,6 +1,6 @@
 //! Derives readiness from kube-apiserver's /readyz and /livez. No I/O.
 //!
-//! An API server stays ready through an etcd election (ADR 25), and tells slow from down. Otherwise
+//! An API server stays ready through an etcd election (ADR 39), and tells slow from down. Otherwise
 //! all API servers would leave the Service together, and it would refuse requests that could have
 //! succeeded a moment later.
 

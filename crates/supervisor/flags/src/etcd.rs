@@ -163,7 +163,7 @@ pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentE
         .set("peer-skip-client-san-verification", true)
         .set("tls-min-version", "TLS1.2")
         // These notifications keep the API server's watch cache current. The interval must be well
-        // below the 5 minutes between compactions. kubeadm's 5 s cost a tenth of the idle CPU (ADR 67).
+        // below the 5 minutes between compactions. kubeadm's 5 s cost a tenth of the idle CPU (ADR 43).
         .set("watch-progress-notify-interval", "60s")
         // The leader compares the members' compaction hashes once a minute (ADR 5).
         .set("feature-gates", "CompactHashCheck=true")

@@ -68,7 +68,7 @@ impl KubernetesVersion {
         Ok(Self { minor, patch, emulated: None })
     }
 
-    /// Applies `emulatedVersion` to the version of a binary (ADR 65). The binary's own minor version is
+    /// Applies `emulatedVersion` to the version of a binary (ADR 14). The binary's own minor version is
     /// rejected too, because it would finish an upgrade that the operator expects to be reversible.
     pub fn emulating(self, emulated: Option<Self>) -> Result<Self, VersionError> {
         let binary = Self { emulated: None, ..self };
