@@ -15,5 +15,6 @@ mod chart;
 mod hosted;
 #[cfg(feature = "all-suites")]
 mod local;
+#[cfg(feature = "all-suites")]
 mod scenarios;
 mod smoke;
