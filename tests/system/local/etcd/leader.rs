@@ -71,7 +71,7 @@ async fn writes_wait_while_a_watch_delays_the_transfer_of_leadership() {
 
     // The transfer drops only the writes of a few milliseconds, so look for the cause instead: a
     // write that a follower forwards to the old leader. The two pauses are the injected delay.
-    let mut revision = async || follower.instances().await.unwrap().header().unwrap().revision();
+    let mut revision = async || follower.status().await.unwrap().header().unwrap().revision();
     tokio::time::sleep(Duration::from_millis(700)).await;
     let before = revision().await;
     tokio::time::sleep(Duration::from_millis(1300)).await;

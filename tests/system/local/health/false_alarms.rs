@@ -171,7 +171,7 @@ async fn overload_never_empties_the_service_and_a_frozen_replica_leaves_it() {
     until_responsive(&plane).await;
     let (health, frozen, began) = (health(), Frozen::of(&servers[0]), Instant::now());
     while health.is_ready(&servers[0].endpoint).await {
-        assert!(began.elapsed() < LEAVES_WITHIN, "{:#?}", plane.status().await);
+        assert!(began.elapsed() < LEAVES_WITHIN, "{:#?}", plane.instances().await);
         sleep(SAMPLE_INTERVAL).await;
     }
     println!("a frozen API server was unready after {:?}", began.elapsed());

@@ -39,7 +39,7 @@ fn stored_object(number: usize) -> (String, Vec<u8>) {
 }
 
 async fn print_memory(plane: &LocalPlane, etcd: &mut Client, what: &str) {
-    let status = etcd.instances().await.unwrap();
+    let status = etcd.status().await.unwrap();
     println!("{what}: file {} MiB, in use {} MiB", status.db_size() >> 20, status.raft_used_db_size() >> 20);
     for instance in plane.instances().await.unwrap() {
         let Some(pid) = instance.pid else { continue };
@@ -73,7 +73,7 @@ async fn a_large_database_is_defragmented_without_disruption() {
     }
 
     // In total, 680 MiB stay in use in a file of 1.5 GiB.
-    let in_use = usize::try_from(etcd.instances().await.unwrap().raft_used_db_size()).unwrap();
+    let in_use = usize::try_from(etcd.status().await.unwrap().raft_used_db_size()).unwrap();
     let value = vec![b'x'; MIB / 4];
     for (prefix, bytes) in [("kept", (680 * MIB).saturating_sub(in_use)), ("deleted", 860 * MIB)] {
         fill_etcd(&mut etcd, bytes / value.len(), |number| (format!("{prefix}/{number:05}"), value.clone()))

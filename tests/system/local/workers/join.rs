@@ -262,7 +262,7 @@ async fn in_own_network() -> bool {
 
 async fn join_command(plane: &LocalPlane, ttl: &str) -> String {
     let (code, command, error) = plane.command(&["join-command", "--ttl", ttl]).await;
-    assert_eq!(code, 0, "{error}{:#?}", plane.status().await);
+    assert_eq!(code, 0, "{error}{:#?}", plane.instances().await);
     command
 }
 
