@@ -64,7 +64,7 @@ async fn check_and_serve(
     registry: &StatusRegistry,
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
-    let Some(record) = SettingsOwner::new(config)? else {
+    let Some(record) = SettingsOwner::new(config, registry)? else {
         return Ok(serve(settings, registry.clone(), stop.clone()).await?);
     };
     if stop.run_until_cancelled(record.until_accepted(config, registry)).await.is_none() {

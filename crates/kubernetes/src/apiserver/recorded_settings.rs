@@ -116,14 +116,8 @@ impl RecordedApiServer {
             (updated != stored).then_some(updated)
         };
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
-        loop {
-            match self.check.record.try_update(update).await {
-                Ok(Update::Written | Update::Skipped) => return,
-                Ok(Update::Conflict) => {}
-                Err(error) => {
-                    tracing::debug!(error = error_chain(&error), "the settings are not recorded yet");
-                }
-            }
+        // The writer reports a failure as a problem.
+        while !matches!(self.check.record.try_update(update).await, Ok(Update::Written | Update::Skipped)) {
             tokio::time::sleep(backoff.next_delay()).await;
         }
     }

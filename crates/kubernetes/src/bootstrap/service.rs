@@ -9,7 +9,7 @@ use pki_certificates::{Authority, Profile, SubjectAltName};
 use supervisor_runtime::config::process::Location;
 use supervisor_runtime::config::{Config, ConfigError, ensure, parse};
 use supervisor_runtime::{
-    Context, Credentials, Hibernation, RuntimeError, Service, SettingsCheck, settings_record,
+    Context, Credentials, Hibernation, RuntimeError, Service, SettingsCheck, SettingsWriter,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -63,7 +63,8 @@ impl Service for ClusterBootstrap {
 
     async fn serve(self, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
         let (config, endpoints) = (&context.config, &context.config.advertise.endpoints);
-        if let Some(settings) = SettingsCheck::new(&context)? {
+        let settings = SettingsCheck::new(&context)?;
+        if let Some(settings) = &settings {
             let accepted = settings.until_accepted(Component::ClusterBootstrap, config, &[]);
             if stop.run_until_cancelled(accepted).await.is_none() {
                 return Ok(());
@@ -83,7 +84,8 @@ impl Service for ClusterBootstrap {
             );
         }
         let identity = context.paths.tls_files(Profile::ClusterBootstrapClient, Authority::Cluster);
-        let mut nodes = node_support(self.api_server.clone(), identity.clone(), &context)?;
+        let settings_record = settings.map(|check| check.record);
+        let mut nodes = node_support(self.api_server.clone(), identity.clone(), settings_record, &context)?;
         source.share_watch_with(&mut nodes.join);
         let reconciler = Reconciler::new(self.api_server.clone(), identity.clone());
         let reencryptor =
@@ -119,7 +121,12 @@ impl Service for ClusterBootstrap {
     }
 }
 
-fn node_support(server: String, identity: TlsFiles, context: &Context) -> Result<NodeSupport, RuntimeError> {
+fn node_support(
+    server: String,
+    identity: TlsFiles,
+    settings_record: Option<SettingsWriter>,
+    context: &Context,
+) -> Result<NodeSupport, RuntimeError> {
     let Config { advertise, network, nodes, state, cluster_name, .. } = Config::clone(&context.config);
     let advertised = |address, service: Option<String>, port| match service {
         Some(name) => {
@@ -145,7 +152,7 @@ fn node_support(server: String, identity: TlsFiles, context: &Context) -> Result
             Some(Location::Path(file)) => VersionSource::File(file),
             None => VersionSource::ApiServer,
         },
-        settings_record: settings_record(&context.config, &context.management)?,
+        settings_record,
         join: advertised(nodes.join_address.or(advertise.join.address), advertise.join.service, "https")?,
         tunnel: advertised(advertise.konnectivity.address, advertise.konnectivity.service, "agent")?,
         release: match &context.config.management.release {

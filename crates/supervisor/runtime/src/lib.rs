@@ -28,6 +28,7 @@ mod run;
 mod settings;
 mod settings_check;
 mod settings_owner;
+mod settings_writer;
 mod trust_mirror;
 
 pub use command_line::{
@@ -45,5 +46,6 @@ pub use pod_events::PodEvents;
 pub use replica_service::{InvalidReplicaService, ReplicaService, ResolveError};
 pub use restart::peers::Replicas;
 pub use settings::{instance_name, management_access};
-pub use settings_check::{NotAccepted, SettingsCheck, settings_record};
+pub use settings_check::{NotAccepted, SettingsCheck};
 pub use settings_owner::SettingsOwner;
+pub use settings_writer::SettingsWriter;

@@ -4,7 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use net::management_api::{ManagementAccess, ManagementApi};
 
-use crate::RuntimeError;
+use crate::config::process::Location;
+use crate::error::RuntimeError;
+use crate::store::{Record, Store};
 
 /// A shared client of the management cluster, created on first use. A local control plane has no
 /// management cluster and never creates it.
@@ -26,5 +28,15 @@ impl Management {
         }
         let api = self.access.connect()?;
         Ok(self.api.get_or_init(|| api).clone())
+    }
+
+    /// Returns the store that a key such as `state.versionRecord` names. Fails if that is a ConfigMap,
+    /// and the instance has no access to a management cluster.
+    pub fn store<R: Record>(&self, location: Option<&Location>) -> Result<Option<Store<R>>, RuntimeError> {
+        Ok(match location {
+            Some(Location::Object(name)) => Some(Store::config_map(self.api()?, name)),
+            Some(Location::Path(file)) => Some(Store::file(file)),
+            None => None,
+        })
     }
 }

@@ -13,12 +13,11 @@ use net::health::{Problem, Reason, State, StatusRegistry};
 use time::OffsetDateTime;
 
 use crate::config::Config;
-use crate::config::process::Location;
 use crate::context::Context;
 use crate::error::RuntimeError;
-use crate::management::Management;
 use crate::pod_events::PodEvents;
 use crate::run::StatusProgress;
+use crate::settings_writer::SettingsWriter;
 use crate::store::{RecordedSettings, RejectedChange, SettingsRecord};
 
 /// A rejection can last for days, and each check reads the management API. An API server's check may
@@ -46,7 +45,7 @@ pub enum NotAccepted {
 #[derive(Debug, Clone)]
 pub struct SettingsCheck {
     /// The record.
-    pub record: SettingsRecord,
+    pub record: SettingsWriter,
     /// A file on the Pod's memory volume that exists once the check has passed.
     passed: Option<PathBuf>,
     registry: StatusRegistry,
@@ -57,18 +56,19 @@ impl SettingsCheck {
     /// Returns `None` without `state.settingsRecord`. Fails if that names a ConfigMap, and the
     /// instance has no access to a management cluster.
     pub fn new(context: &Context) -> Result<Option<Self>, RuntimeError> {
-        let record = settings_record(&context.config, &context.management)?;
+        let location = context.config.state.settings_record.as_ref();
+        let record: Option<SettingsRecord> = context.management.store(location)?;
         Ok(record.map(|record| Self {
             // On one machine, the directory outlives a change of the values.
             passed: record.is_remote().then(|| context.paths.runtime_directory().join("settings-accepted")),
-            record,
+            record: SettingsWriter::new(record, context.registry.clone()),
             registry: context.registry.clone(),
             events: context.events.clone(),
         }))
     }
 
     /// Returns the check of a process that has no runtime directory.
-    pub(crate) fn stateless(record: SettingsRecord, registry: StatusRegistry, events: PodEvents) -> Self {
+    pub(crate) fn stateless(record: SettingsWriter, registry: StatusRegistry, events: PodEvents) -> Self {
         Self { record, passed: None, registry, events }
     }
 
@@ -93,18 +93,6 @@ impl SettingsCheck {
             tracing::warn!(error = error_chain(&error), "cannot save the result of the settings check");
         }
     }
-}
-
-/// Returns the store that `state.settingsRecord` names.
-pub fn settings_record(
-    config: &Config,
-    management: &Management,
-) -> Result<Option<SettingsRecord>, RuntimeError> {
-    Ok(match &config.state.settings_record {
-        Some(Location::Object(name)) => Some(SettingsRecord::config_map(management.api()?, name)),
-        Some(Location::Path(file)) => Some(SettingsRecord::file(file)),
-        None => None,
-    })
 }
 
 struct Accepted<'a, F> {

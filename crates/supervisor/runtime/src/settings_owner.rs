@@ -23,8 +23,9 @@ use crate::management::Management;
 use crate::pod_events::PodEvents;
 use crate::run::StatusProgress;
 use crate::settings::management_access;
-use crate::settings_check::{SettingsCheck, settings_record};
-use crate::store::{RecordedSettings, SettingsRecord, Update, cloud_cluster_name};
+use crate::settings_check::SettingsCheck;
+use crate::settings_writer::SettingsWriter;
+use crate::store::{RecordedSettings, Update, cloud_cluster_name};
 
 /// The time between reads, before jitter. New Pods wait for this long if the record has been deleted.
 const POLL_INTERVAL: Duration = Duration::from_secs(120);
@@ -36,7 +37,7 @@ const SOURCES: [Component; 3] =
 /// The settings record, as the certificate authority uses it.
 #[derive(Debug)]
 pub struct SettingsOwner {
-    record: SettingsRecord,
+    record: SettingsWriter,
     /// `None` on one machine, where `pilothouse up` creates the record.
     release: Option<(ManagementApi, ReleaseObjects)>,
     node_hosts: watch::Sender<Vec<SubjectAltName>>,
@@ -45,9 +46,10 @@ pub struct SettingsOwner {
 impl SettingsOwner {
     /// Returns `None` without `state.settingsRecord`. Fails if the management cluster is needed and
     /// no client can be created.
-    pub fn new(config: &Config) -> Result<Option<Self>, RuntimeError> {
+    pub fn new(config: &Config, registry: &StatusRegistry) -> Result<Option<Self>, RuntimeError> {
         let management = Management::new(management_access(config));
-        let Some(record) = settings_record(config, &management)? else { return Ok(None) };
+        let Some(record) = management.store(config.state.settings_record.as_ref())? else { return Ok(None) };
+        let record = SettingsWriter::new(record, registry.clone());
         let release = match &config.management.release {
             Some(name) => Some((management.api()?, ReleaseObjects::of(name))),
             None => None,
@@ -90,14 +92,16 @@ impl SettingsOwner {
     /// The error is a status message.
     async fn read_or_create(&self) -> Result<(), String> {
         if let Some(recorded) = self.record.read().await.map_err(|error| error_chain(&error))? {
+            self.record.clear_problem();
             self.publish_hosts(&recorded);
             return Ok(());
         }
         let Some((api, objects)) = &self.release else { return Ok(()) };
-        let found = pods(api, &selector(objects, &SOURCES)).await.map_err(|error| error.summary())?;
+        let found = pods(api, &selector(objects, &SOURCES)).await.map_err(|error| error.summary());
+        let found = found.inspect_err(|cause| self.record.report_problem(cause))?;
         let running = running_settings(found);
         self.publish_hosts(&running);
-        let created = self.record.try_update(|stored| stored.is_none().then_some(running)).await;
+        let created = self.record.try_update(|stored| stored.is_none().then(|| running.clone())).await;
         if created.map_err(|error| error_chain(&error))? == Update::Written {
             tracing::info!(record = self.record.origin(), "created the settings record");
         }

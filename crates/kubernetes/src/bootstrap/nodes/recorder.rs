@@ -8,7 +8,8 @@ use base_telemetry::error_chain;
 use kube::Client;
 use net::health::{Problem, Reason};
 use serde_json::json;
-use supervisor_runtime::store::{RecordedSettings, SettingsRecord, Update, cloud_cluster_name};
+use supervisor_runtime::SettingsWriter;
+use supervisor_runtime::store::{RecordedSettings, Update, cloud_cluster_name};
 use tokio::time::Instant;
 
 use super::node::{NODES, Node, names};
@@ -40,6 +41,8 @@ impl<'a> Recorder<'a> {
             read_at.elapsed() < CACHE_TTL && self.next(cached, nodes) == *cached
         });
         if !is_current {
+            // After a failure, each pass tries again. That also clears a problem whose cause is gone.
+            self.cached = None;
             let Some(written) = self.write(record, nodes).await else { return };
             self.cached = Some((written, Instant::now()));
         }
@@ -67,7 +70,7 @@ impl<'a> Recorder<'a> {
     }
 
     /// Returns the stored record, or `None` after a failure.
-    async fn write(&self, record: &SettingsRecord, nodes: &[Node]) -> Option<RecordedSettings> {
+    async fn write(&self, record: &SettingsWriter, nodes: &[Node]) -> Option<RecordedSettings> {
         let mut result = None;
         let update = |stored: Option<RecordedSettings>| {
             let stored = stored?;
@@ -77,9 +80,8 @@ impl<'a> Recorder<'a> {
         match record.try_update(update).await {
             Ok(Update::Written | Update::Skipped) => return result,
             Ok(Update::Conflict) => self.shared.changed.notify_one(),
-            Err(error) => {
-                tracing::debug!(error = error_chain(&error), "the nodes' settings are not recorded yet");
-            }
+            // The writer has reported the problem.
+            Err(_) => {}
         }
         None
     }

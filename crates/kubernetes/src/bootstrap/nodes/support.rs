@@ -15,8 +15,9 @@ use net::management_api::{Followed, ManagementApi, follow};
 use net::tls::{TlsFiles, kubernetes_client};
 use pki_certificates::fingerprints_without_parents;
 use supervisor_flags::Release;
+use supervisor_runtime::SettingsWriter;
 use supervisor_runtime::config::{Config, HostPort};
-use supervisor_runtime::store::{NotAVersion, SettingsRecord};
+use supervisor_runtime::store::NotAVersion;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -68,7 +69,7 @@ pub(crate) struct NodeSupport {
     /// The version that nodes and kube-proxy follow.
     pub(crate) version: VersionSource,
     /// The record of the settings that the nodes depend on, if the control plane has one.
-    pub(crate) settings_record: Option<SettingsRecord>,
+    pub(crate) settings_record: Option<SettingsWriter>,
     /// The API servers' address for nodes. Without one, nodes cannot join with kubeadm.
     pub(crate) join: Advertised,
     /// The konnectivity servers' address, if there are any.
