@@ -1,23 +1,14 @@
-//! TLS clients and server configurations built from PEM files, for reqwest, rustls, etcd-client
-//! and kube.
+//! TLS clients and server configurations built from PEM files, for reqwest, rustls and kube.
 //!
 //! Every constructor reads the files again. Use [`CachedClient`] to reuse a client until they
 //! change.
 
 mod cached;
-#[cfg(feature = "etcd")]
-mod etcd;
-#[cfg(feature = "etcd")]
-mod etcd_pages;
 mod files;
 mod kubernetes;
 mod rustls_configuration;
 
 pub use cached::CachedClient;
-#[cfg(feature = "etcd")]
-pub use etcd::{etcd_client, etcd_client_for_address, etcd_client_without_timeout};
-#[cfg(feature = "etcd")]
-pub use etcd_pages::EtcdPages;
 pub use files::{TlsError, TlsFiles, TlsMaterial};
 pub use kubernetes::{
     Streamed, bearer_client, kube_cause, kubernetes_client, limit_responses, watching_client,

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use etcd_api::{ConnectError, EtcdError};
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]
     Store(#[from] crate::store::StoreError),
     #[error(transparent)]
-    Tls(#[from] net::tls::TlsError),
+    Connect(ConnectError),
+    #[error(transparent)]
+    Response(EtcdError),
     #[error("cannot {action} at {endpoint}: {reason}")]
     Etcd { action: &'static str, endpoint: String, reason: String },
     #[error("cannot get the backup keys")]
@@ -33,4 +37,24 @@ pub(crate) enum Error {
          can be restored only by revision; synchronize both clocks"
     )]
     Clocks(i64),
+}
+
+/// Words a failed request like the service's other errors, which the backup guide lists.
+impl From<EtcdError> for Error {
+    fn from(error: EtcdError) -> Self {
+        match error {
+            EtcdError::Request { endpoint, action, cause } => {
+                let reason = match *cause {
+                    etcd_client::Error::GRpcStatus(status) => status.message().to_owned(),
+                    other => other.to_string(),
+                };
+                Self::Etcd { action, endpoint, reason }
+            }
+            EtcdError::Timeout { endpoint, action, timeout } => {
+                Self::Etcd { action, endpoint, reason: format!("no response within {timeout:?}") }
+            }
+            EtcdError::Client { cause, .. } => Self::Connect(cause),
+            error @ EtcdError::MissingHeader { .. } => Self::Response(error),
+        }
+    }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use etcd_client::{Client, EventType, GetOptions, KeyValue, ResponseHeader, WatchOptions, WatchStream};
+use etcd_api::MemberClient;
+use etcd_client::{EventType, GetOptions, KeyValue, ResponseHeader, WatchOptions, WatchStream};
 use futures_util::{StreamExt as _, stream};
 use net::tls::TlsFiles;
 
@@ -27,8 +28,7 @@ const EXPIRED_LEASE_TTL: i64 = 60;
 const CACHED_LEASES: usize = 1024;
 
 pub(crate) struct Connection {
-    client: Client,
-    endpoint: String,
+    client: MemberClient,
     id: u64,
     cluster_id: u64,
     revision: i64,
@@ -37,9 +37,8 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects, and checks that the member has a quorum.
     pub(crate) async fn connect(endpoint: &str, files: &TlsFiles) -> Result<Self, Error> {
-        let endpoint = endpoint.to_owned();
-        let client = net::tls::etcd_client_without_timeout(std::slice::from_ref(&endpoint), files).await?;
-        let member = Self { client, endpoint, id: 0, cluster_id: 0, revision: 0 };
+        let client = MemberClient::new(endpoint, files).await?;
+        let member = Self { client, id: 0, cluster_id: 0, revision: 0 };
         let header = member.read().await?;
         Ok(Self {
             id: header.member_id(),
@@ -50,7 +49,7 @@ impl Connection {
     }
 
     async fn read(&self) -> Result<ResponseHeader, Error> {
-        let (mut client, options) = (self.client.kv_client(), GetOptions::new().with_count_only());
+        let (mut client, options) = (self.client.inner().kv_client(), GetOptions::new().with_count_only());
         let mut response = self.request("read from etcd", client.get("health", Some(options))).await?;
         response.take_header().ok_or_else(|| self.error("read from etcd", "the response has no header"))
     }
@@ -60,21 +59,7 @@ impl Connection {
         action: &'static str,
         response: impl Future<Output = Result<T, etcd_client::Error>>,
     ) -> Result<T, Error> {
-        self.request_within(REQUEST_TIMEOUT, action, response).await
-    }
-
-    async fn request_within<T>(
-        &self,
-        timeout: Duration,
-        action: &'static str,
-        response: impl Future<Output = Result<T, etcd_client::Error>>,
-    ) -> Result<T, Error> {
-        match tokio::time::timeout(timeout, response).await {
-            Ok(Ok(response)) => Ok(response),
-            Ok(Err(etcd_client::Error::GRpcStatus(status))) => Err(self.error(action, status.message())),
-            Ok(Err(error)) => Err(self.error(action, &error.to_string())),
-            Err(_elapsed) => Err(self.error(action, &format!("no response within {timeout:?}"))),
-        }
+        Ok(self.client.request(REQUEST_TIMEOUT, action, response).await?)
     }
 }
 
@@ -100,7 +85,7 @@ impl Member for Connection {
 
     async fn names(&self, prefix: &str) -> Result<BTreeSet<String>, Error> {
         let (mut client, options) =
-            (self.client.kv_client(), GetOptions::new().with_prefix().with_keys_only());
+            (self.client.inner().kv_client(), GetOptions::new().with_prefix().with_keys_only());
         let response = self.request("read from etcd", client.get(prefix, Some(options))).await?;
         Ok(response
             .kvs()
@@ -112,7 +97,7 @@ impl Member for Connection {
     async fn watch(&self, first: i64) -> Result<Responses<'_, Watched>, Error> {
         // Without fragments, a watch that catches up gets 1000 revisions of any size in one response.
         let options = WatchOptions::new().with_all_keys().with_start_revision(first).with_fragment();
-        let mut client = self.client.watch_client().max_decoding_message_size(MAX_RESPONSE_SIZE);
+        let mut client = self.client.inner().watch_client().max_decoding_message_size(MAX_RESPONSE_SIZE);
         let stream = self.request("watch etcd", client.watch("", Some(options))).await?;
         let watch = Watch { member: self, stream, leases: HashMap::new(), incomplete: None };
         Ok(stream::try_unfold(watch, |mut watch| async { Ok(watch.next().await?.map(|it| (it, watch))) })
@@ -121,18 +106,18 @@ impl Member for Connection {
 
     async fn snapshot(&self) -> Result<(String, Responses<'_, Bytes>), Error> {
         const ACTION: &str = "take a snapshot";
-        let mut client = self.client.maintenance_client();
+        let mut client = self.client.inner().maintenance_client();
         let version = self.request(ACTION, client.status()).await?.version().to_owned();
-        let chunks = self.request_within(CHUNK_TIMEOUT, ACTION, client.snapshot()).await?;
+        let chunks = self.client.request(CHUNK_TIMEOUT, ACTION, client.snapshot()).await?;
         let chunks = stream::try_unfold(chunks, move |mut chunks| async move {
-            let chunk = self.request_within(CHUNK_TIMEOUT, ACTION, chunks.message()).await?;
+            let chunk = self.client.request(CHUNK_TIMEOUT, ACTION, chunks.message()).await?;
             Ok(chunk.map(|chunk| (Bytes::from(chunk.0.blob), chunks)))
         });
         Ok((version, chunks.boxed_local()))
     }
 
     fn error(&self, action: &'static str, reason: &str) -> Error {
-        Error::Etcd { action, endpoint: self.endpoint.clone(), reason: reason.to_owned() }
+        Error::Etcd { action, endpoint: self.client.endpoint().to_owned(), reason: reason.to_owned() }
     }
 }
 
@@ -149,7 +134,7 @@ struct Watch<'a> {
 impl Watch<'_> {
     async fn next(&mut self) -> Result<Option<Watched>, Error> {
         let member = self.member;
-        let response = member.request_within(Duration::MAX, "watch etcd", self.stream.message()).await?;
+        let response = member.client.request(Duration::MAX, "watch etcd", self.stream.message()).await?;
         let Some(response) = response else { return Ok(None) };
         if response.compact_revision() > 0 {
             return Ok(Some(Watched::Compacted(response.compact_revision())));
@@ -185,7 +170,7 @@ async fn change(
     let value = (kind == EventType::Put).then(|| Bytes::copy_from_slice(pair.value()));
     let id = pair.lease();
     if id != 0 && !leases.contains_key(&id) {
-        let mut client = member.client.lease_client();
+        let mut client = member.client.inner().lease_client();
         let granted = member.request("look up a lease", client.time_to_live(id, None)).await?.granted_ttl();
         if leases.len() >= CACHED_LEASES {
             leases.clear();

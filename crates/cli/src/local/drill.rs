@@ -78,7 +78,7 @@ pub enum DrillError {
     #[error(transparent)]
     Probes(#[from] net::health::HealthClientError),
     #[error(transparent)]
-    Connect(#[from] net::tls::TlsError),
+    Connect(#[from] etcd_api::ConnectError),
     #[error("cannot read from the restored etcd")]
     Read(#[source] Box<etcd_client::Error>),
     #[error("the restore failed in {instance}: {reason}")]
@@ -213,8 +213,8 @@ async fn read(member: &Instance, paths: &StatePaths, content: &mut Content) -> R
     let authority = paths.trust().join(Authority::Etcd.bundle());
     let files = net::tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };
     let url = format!("https://{}", member.listener(PortUse::Secure));
-    let client = net::tls::etcd_client_without_timeout(&[url], &files).await?;
-    let (client, mut pages) = (client.kv_client(), net::tls::EtcdPages::new(PAGE));
+    let client = etcd_api::etcd_client_without_timeout(&[url], &files).await?;
+    let (client, mut pages) = (client.kv_client(), etcd_api::EtcdPages::new(PAGE));
     let mut from = b"/registry/".to_vec();
     loop {
         let options = GetOptions::new().with_range("/registry0");

@@ -8,8 +8,9 @@ use etcd_client::{
 };
 use etcd_planner::recovery::Position;
 use etcd_planner::{ClusterId, ListedMember, MemberId, Quorum};
-use net::tls::{TlsFiles, etcd_client_without_timeout};
+use net::tls::TlsFiles;
 
+use crate::connect::etcd_client_without_timeout;
 use crate::error::EtcdError;
 
 /// The key used for linearizable reads. It does not have to exist.
@@ -238,7 +239,20 @@ impl MemberClient {
         Ok(SnapshotStream { member: self.clone(), chunks })
     }
 
-    pub(crate) async fn request<T>(
+    /// Returns the library's client, for other requests. Await them with [`Self::request`].
+    #[must_use]
+    pub fn inner(&self) -> &Client {
+        &self.client
+    }
+
+    /// Returns the client URLs, comma-separated.
+    #[must_use]
+    pub fn endpoint(&self) -> &str {
+        &self.endpoint
+    }
+
+    /// Awaits a response for at most `timeout`. `action` is a verb phrase for the error.
+    pub async fn request<T>(
         &self,
         timeout: Duration,
         action: &'static str,

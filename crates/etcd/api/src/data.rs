@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use etcd_client::{GetOptions, PutOptions, Txn, TxnOp};
 
+use crate::pages::EtcdPages;
 use crate::staging::Change;
 use crate::{EtcdError, MemberClient};
 
@@ -39,7 +40,7 @@ impl MemberClient {
 
     /// Calls `visit` with each value whose key is in `start..end`, in the order of the keys.
     pub async fn scan(&self, start: &str, end: &str, mut visit: impl FnMut(&[u8])) -> Result<(), EtcdError> {
-        let (client, mut pages) = (self.client.kv_client(), net::tls::EtcdPages::new(PAGE));
+        let (client, mut pages) = (self.client.kv_client(), EtcdPages::new(PAGE));
         let mut from = start.as_bytes().to_vec();
         loop {
             let read = pages.read(&client, &from, GetOptions::new().with_range(end));

@@ -5,6 +5,22 @@ use std::time::Duration;
 
 use net::tls::TlsError;
 
+/// A failure to create an etcd client.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    /// The TLS files are unusable.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The client library rejected the endpoints or the certificates.
+    #[error("cannot create an etcd client for {endpoints}")]
+    Client {
+        /// The endpoints, comma-separated.
+        endpoints: String,
+        /// The client library's error.
+        source: etcd_client::Error,
+    },
+}
+
 /// A failed request to an etcd member. Each message is a complete line that includes the cause.
 #[derive(Debug, thiserror::Error)]
 pub enum EtcdError {
@@ -14,7 +30,7 @@ pub enum EtcdError {
         /// The member's client URL.
         endpoint: String,
         /// The underlying error.
-        cause: TlsError,
+        cause: ConnectError,
     },
     /// etcd returned an error or was unreachable.
     #[error("{endpoint} failed to {action}: {}", describe_error(cause))]

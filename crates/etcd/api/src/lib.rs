@@ -1,13 +1,20 @@
-//! Client for etcd's membership, status and maintenance APIs. It returns the observation types of
-//! `etcd-planner`. Every request has a timeout, and retries are left to the caller.
+//! All clients of etcd, and the files in which a restore reaches a member.
+//!
+//! [`MemberClient`] wraps the membership, status and maintenance APIs, and returns the observation
+//! types of `etcd-planner`. [`etcd_client()`] returns a client of the underlying library. Retries are
+//! left to the caller.
 
 pub mod staging;
 
 mod client;
+mod connect;
 mod data;
 mod error;
+mod pages;
 mod rejoin_lock;
 
 pub use client::{Alarms, DEFRAGMENT_TIMEOUT, MemberClient, MemberStatus, SnapshotStream};
-pub use error::{EtcdError, describe_error};
+pub use connect::{etcd_client, etcd_client_for_address, etcd_client_without_timeout};
+pub use error::{ConnectError, EtcdError, describe_error};
+pub use pages::EtcdPages;
 pub use rejoin_lock::{LockAttempt, RejoinLock};

@@ -9,8 +9,7 @@ use std::path::{Path, PathBuf};
 
 use base_telemetry::{error_chain, print_stderr};
 use etcd_api::staging::SnapshotHash;
-use etcd_api::{EtcdError, MemberClient};
-use net::tls::TlsError;
+use etcd_api::{ConnectError, EtcdError, MemberClient};
 use pki_certificates::{Authority, Profile};
 use supervisor_runtime::Paths;
 use tokio::io::AsyncWriteExt as _;
@@ -35,7 +34,7 @@ enum SaveError {
     #[error(
         "cannot create a client for {endpoint}; pass the supervisor's certificates with --runtime-directory"
     )]
-    Certificates { endpoint: String, source: TlsError },
+    Certificates { endpoint: String, source: ConnectError },
     #[error(transparent)]
     Etcd(#[from] EtcdError),
     #[error("{endpoint} sent an invalid snapshot; discard the output")]

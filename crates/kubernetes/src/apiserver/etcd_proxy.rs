@@ -7,9 +7,10 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use etcd_api::etcd_client_for_address;
 use net::health::StatusRegistry;
 use net::proxy::{BackendState, Backends, DisconnectAfter, LookupError, Proxy, Resolved, resolve_all};
-use net::tls::{TlsFiles, etcd_client_for_address};
+use net::tls::TlsFiles;
 use supervisor_runtime::{ReplicaService, RuntimeError};
 
 use crate::apiserver::etcd_read::{EtcdCluster, linearizable_read};

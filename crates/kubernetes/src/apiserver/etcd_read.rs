@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_wait::{CheckResult, Condition};
-use etcd_api::describe_error;
+use etcd_api::{ConnectError, describe_error, etcd_client};
 use net::health::StatusRegistry;
 use net::proxy::ProxyWatch;
-use net::tls::{TlsFiles, etcd_client};
+use net::tls::TlsFiles;
 use tokio::task::{JoinSet, spawn_local};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -24,7 +24,7 @@ pub(crate) struct EtcdCluster(pub(crate) u64);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EtcdError {
     #[error("{}", base_telemetry::error_chain(.0))]
-    Client(#[from] net::tls::TlsError),
+    Client(#[from] ConnectError),
     #[error("{}", describe_error(.0))]
     Request(#[from] etcd_client::Error),
     #[error("etcd's response has no header")]

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use base_names::files;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use etcd_api::etcd_client;
 use etcd_client::{Client, Compare, CompareOp, GetOptions, KvClient, Txn, TxnOp};
 use futures_util::future::join_all;
 use net::health::StatusRegistry;
-use net::tls::etcd_client;
 use pki_certificates::PublishedGenerations;
 use supervisor_flags::Release;
 use supervisor_runtime::config::process::Location;

@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_names::files;
+use etcd_api::{EtcdPages, etcd_client_without_timeout};
 use etcd_client::{GetOptions, KvClient};
 use net::health::StatusRegistry;
-use net::tls::{EtcdPages, etcd_client_without_timeout};
 use pki_certificates::PublishedGenerations;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -60,16 +60,6 @@ pub enum TlsError {
     /// The HTTP client could not be created.
     #[error("cannot create an HTTP client")]
     Http(#[source] reqwest::Error),
-    /// The etcd client could not be created.
-    #[cfg(feature = "etcd")]
-    #[error("cannot create an etcd client for {endpoints}")]
-    Etcd {
-        /// The endpoints, comma-separated.
-        endpoints: String,
-        /// The etcd client's error.
-        #[source]
-        source: etcd_client::Error,
-    },
     /// The Kubernetes client could not be created.
     #[error("cannot create a Kubernetes client for {server}")]
     Kubernetes {

@@ -112,7 +112,7 @@ impl LocalEtcd {
         let make = async || {
             let endpoint = self.client_url.clone();
             let http = http_client(&self.files.authority, Some(&self.files), HTTP_TIMEOUT)
-                .map_err(|cause| EtcdError::Client { endpoint, cause })?;
+                .map_err(|cause| EtcdError::Client { endpoint, cause: cause.into() })?;
             let grpc = MemberClient::new(&self.client_url, &self.files).await?;
             Ok(Clients { grpc, http })
         };

@@ -4,20 +4,24 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
+use net::tls::TlsFiles;
 
-use crate::tls::files::{TlsError, TlsFiles};
+use crate::error::ConnectError;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects to `endpoints` (HTTPS URLs) with the identity in `files`.
 ///
 /// The timeouts are 2s to connect, 5s per request and 5s for a keepalive ping.
-pub async fn etcd_client(endpoints: &[String], files: &TlsFiles) -> Result<Client, TlsError> {
+pub async fn etcd_client(endpoints: &[String], files: &TlsFiles) -> Result<Client, ConnectError> {
     connect(endpoints, tls(files)?, Some(REQUEST_TIMEOUT)).await
 }
 
 /// Like [`etcd_client()`], but without a request timeout, for requests that take minutes.
-pub async fn etcd_client_without_timeout(endpoints: &[String], files: &TlsFiles) -> Result<Client, TlsError> {
+pub async fn etcd_client_without_timeout(
+    endpoints: &[String],
+    files: &TlsFiles,
+) -> Result<Client, ConnectError> {
     connect(endpoints, tls(files)?, None).await
 }
 
@@ -26,11 +30,11 @@ pub async fn etcd_client_for_address(
     name: &str,
     address: SocketAddr,
     files: &TlsFiles,
-) -> Result<Client, TlsError> {
+) -> Result<Client, ConnectError> {
     connect(&[format!("https://{address}")], tls(files)?.domain_name(name), Some(REQUEST_TIMEOUT)).await
 }
 
-fn tls(files: &TlsFiles) -> Result<TlsOptions, TlsError> {
+fn tls(files: &TlsFiles) -> Result<TlsOptions, ConnectError> {
     let material = files.read()?;
     Ok(TlsOptions::new()
         .ca_certificate(Certificate::from_pem(material.authority_pem))
@@ -41,7 +45,7 @@ async fn connect(
     endpoints: &[String],
     tls: TlsOptions,
     request_timeout: Option<Duration>,
-) -> Result<Client, TlsError> {
+) -> Result<Client, ConnectError> {
     let mut options = ConnectOptions::new()
         .with_tls(tls)
         .with_connect_timeout(Duration::from_secs(2))
@@ -52,5 +56,5 @@ async fn connect(
     }
     Client::connect(endpoints, Some(options))
         .await
-        .map_err(|source| TlsError::Etcd { endpoints: endpoints.join(","), source })
+        .map_err(|source| ConnectError::Client { endpoints: endpoints.join(","), source })
 }
