@@ -175,7 +175,7 @@ impl LocalPlane {
         let members = instances.iter().filter(|instance| instance.component == "etcd");
         let url = |member: &crate::Instance| member.child_flag("advertise-client-urls").expect("a URL");
         let endpoints: Vec<String> = members.map(url).collect();
-        net::tls::etcd_client_without_timeout(&endpoints, &files).await.expect("an etcd client")
+        etcd_api::etcd_client_without_timeout(&endpoints, &files).await.expect("an etcd client")
     }
 }
 

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base_names::Component;
+use etcd_api::etcd_client_for_address;
 use etcd_client::GetOptions;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ListParams};
-use net::tls::{TlsFiles, etcd_client_for_address};
+use net::tls::TlsFiles;
 
 use crate::{Endpoint, Plane, Replica};
 

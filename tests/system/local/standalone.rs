@@ -25,7 +25,7 @@ async fn etcd_client(machine: &Machine) -> etcd_client::Client {
     let [authority, certificate, key] =
         ["ca.crt", "tls.crt", "tls.key"].map(|it| machine.path("tls/server").join(it));
     let files = TlsFiles { authority, certificate, key };
-    net::tls::etcd_client(&["https://etcd:2379".to_owned()], &files).await.unwrap()
+    etcd_api::etcd_client(&["https://etcd:2379".to_owned()], &files).await.unwrap()
 }
 
 fn rejects(status: &StatusDocument, text: &str) -> bool {

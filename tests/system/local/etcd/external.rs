@@ -62,7 +62,7 @@ impl Etcd {
     async fn client(&self, user: &str) -> Client {
         let [authority, certificate, key] =
             ["ca.crt", "tls.crt", "tls.key"].map(|it| self.directory.path().join(user).join(it));
-        net::tls::etcd_client(std::slice::from_ref(&self.url), &TlsFiles { authority, certificate, key })
+        etcd_api::etcd_client(std::slice::from_ref(&self.url), &TlsFiles { authority, certificate, key })
             .await
             .unwrap()
     }

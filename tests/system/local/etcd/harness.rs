@@ -7,9 +7,10 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use etcd_api::etcd_client;
 use etcd_client::{Client, GetOptions};
 use net::health::{HealthClient, StatusDocument};
-use net::tls::{TlsFiles, etcd_client};
+use net::tls::TlsFiles;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};

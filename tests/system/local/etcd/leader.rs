@@ -94,7 +94,7 @@ pub(crate) async fn connect(plane: &LocalPlane, member: &Instance) -> etcd_clien
         key: runtime.join("certificates/etcd-member-client/tls.key"),
     };
     let url = member.child_flag("advertise-client-urls").unwrap();
-    net::tls::etcd_client_without_timeout(&[url], &files).await.unwrap()
+    etcd_api::etcd_client_without_timeout(&[url], &files).await.unwrap()
 }
 
 fn leads(instance: &Instance) -> bool {
