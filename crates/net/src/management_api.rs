@@ -19,5 +19,5 @@ pub use error::{ManagementError, RecentFailure};
 pub use event::{PodReference, create_warning_event};
 pub use evict::{Evicted, evict};
 pub use follow::{Followed, follow};
-pub use object::{Creation, Object, create_only, find, list, merge_patch, pods, replace};
+pub use object::{Creation, Object, create_only, find, list, merge_patch, replace};
 pub use service::load_balancer;

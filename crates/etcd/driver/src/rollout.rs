@@ -21,7 +21,7 @@ use crate::cluster::objects::{Pod, StatefulSet};
 use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
 use crate::member::Member;
 use crate::membership::remove_surplus;
-use crate::status_line::StatusLine;
+use crate::status_line::{ProblemGuard, StatusLine};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How often a StatefulSet that is missing or cannot be read is tried again.
@@ -31,8 +31,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const PEER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const REVISION_LABEL: &str = "controller-revision-hash";
-const ONLY_COPY_CHECK: &str = "onlyCopy";
-const QUOTA_CHECK: &str = "lowerQuota";
 /// How often a rejected quota is compared with the database, which may shrink.
 const QUOTA_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -53,6 +51,8 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         eviction_error: None,
         update_status: StatusLine::new(&member.status, "update", "rolling update"),
         surplus_status: StatusLine::new(&member.status, "surplus", "scale-down"),
+        only_copy_problem: ProblemGuard::new(&member.status, "onlyCopy"),
+        quota_problem: ProblemGuard::new(&member.status, "lowerQuota"),
     };
     loop {
         while !child.leads() {
@@ -83,8 +83,8 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         }
         rollout.reset();
         child.maintenance.borrow_mut().pod_change = None;
-        member.status.problem(ONLY_COPY_CHECK, None);
-        member.status.problem(QUOTA_CHECK, None);
+        rollout.only_copy_problem.set(None);
+        rollout.quota_problem.set(None);
     }
 }
 
@@ -104,6 +104,8 @@ struct Rollout<'a> {
     eviction_error: Option<String>,
     update_status: StatusLine,
     surplus_status: StatusLine,
+    only_copy_problem: ProblemGuard,
+    quota_problem: ProblemGuard,
 }
 
 impl Rollout<'_> {
@@ -171,7 +173,7 @@ impl Rollout<'_> {
         };
         remove_surplus(member, set, &etcd, status.member, &listed, &mut self.surplus_status).await?;
         let rejection = quota_rejection(&object, member.config.etcd.quota.0, status.database_bytes);
-        member.status.problem(QUOTA_CHECK, rejection.clone());
+        self.quota_problem.set(rejection.clone());
         let text = if rejection.is_some() {
             self.next_read = Some(Instant::now() + QUOTA_RETRY_INTERVAL);
             None
@@ -228,7 +230,7 @@ impl Rollout<'_> {
         };
         let plan = self.planner.plan(&view, self.started.elapsed());
         // A blocked update has no status, so it neither polls nor delays a defragmentation.
-        member.status.problem(ONLY_COPY_CHECK, plan.blocked.as_deref().map(update_blocked));
+        self.only_copy_problem.set(plan.blocked.as_deref().map(update_blocked));
         let status = plan.status?;
         let Some(target) = plan.evict else { return Some(status) };
         match self.evict(etcd, &target).await {

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use base_fs::{read_limited, write_private};
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
-use net::health::{HealthClient, Problem, StatusRegistry};
+use net::health::{HealthClient, StatusRegistry};
 use net::tls::TlsFiles;
-use supervisor_flags::skew::{SkewCheck, version_to_record};
+use supervisor_flags::skew::version_to_record;
 use supervisor_flags::{KubernetesVersion, Release};
 use supervisor_runtime::probes::api_servers::{ServerVersions, ServingApiServers};
 use supervisor_runtime::store::VersionRecord;
-use supervisor_runtime::{PodEvents, ReplicaService};
+use supervisor_runtime::{PodEvents, ReplicaService, report_skew};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -132,19 +132,9 @@ impl Upgrades {
             Err(why) => return Err(why),
         };
         let skew = supervisor_flags::skew::api_server(own, record, &serving.versions);
-        let problem = if let SkewCheck::Rejected(why) = &skew { Some(Problem::rejected(why)) } else { None };
-        self.registry.problem("version", problem);
-        match skew {
-            SkewCheck::Allowed => {
-                self.note(own);
-                Ok(())
-            }
-            SkewCheck::Wait(why) => Err(why),
-            SkewCheck::Rejected(why) => {
-                self.events.report_rejection(&why);
-                Err(why)
-            }
-        }
+        report_skew(skew, &self.registry, &self.events)?;
+        self.note(own);
+        Ok(())
     }
 
     /// Checks that no API server of an older minor version is left. An unready one counts, because

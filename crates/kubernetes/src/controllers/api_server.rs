@@ -6,14 +6,13 @@ use std::pin::pin;
 use std::time::Duration;
 
 use base_wait::{CheckResult, Condition};
-use net::health::{Problem, StatusRegistry};
+use net::health::StatusRegistry;
 use net::proxy::ProxyWatch;
 use net::tls::TlsFiles;
 use supervisor_flags::Release;
-use supervisor_flags::skew::SkewCheck;
-use supervisor_runtime::PodEvents;
 use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
 use supervisor_runtime::probes::health::{HealthResponse, get_health};
+use supervisor_runtime::{PodEvents, report_skew};
 use tokio::task::JoinSet;
 
 /// /readyz takes 4 s on an API server that has just lost etcd.
@@ -103,16 +102,7 @@ impl Condition for NewEnoughApiServers<'_> {
             Err(error) => return CheckResult::NotYet(base_telemetry::error_chain(&error)),
         };
         let skew = supervisor_flags::skew::controller(self.own, &serving);
-        let problem = if let SkewCheck::Rejected(why) = &skew { Some(Problem::rejected(why)) } else { None };
-        self.registry.problem("version", problem);
-        match skew {
-            SkewCheck::Allowed => CheckResult::Met(()),
-            SkewCheck::Wait(why) => CheckResult::NotYet(why),
-            SkewCheck::Rejected(why) => {
-                self.events.report_rejection(&why);
-                CheckResult::NotYet(why)
-            }
-        }
+        report_skew(skew, self.registry, self.events).map_or_else(CheckResult::NotYet, CheckResult::Met)
     }
 }
 

@@ -10,8 +10,9 @@ use std::time::Duration;
 use base_names::{Component, ReleaseObjects, labels};
 use base_wait::{Backoff, next_tick};
 use futures_util::future::{join, join_all};
+use k8s_openapi::api::core::v1::Pod;
 use net::health::{HealthClient, HealthClientError, Problem, Reason, SLOW_INTERVAL, StatusRegistry};
-use net::management_api::{Evicted, ManagementApi, ManagementError, evict, pods};
+use net::management_api::{Evicted, ManagementApi, ManagementError, evict, list};
 use tokio::time::Instant;
 
 use crate::eviction::observe::{health_url, probe, read_statuses, replica};
@@ -113,7 +114,8 @@ impl Monitor {
             return Ok(String::new());
         }
         let selector = labels::selector(&self.objects, &Component::ALL);
-        let mut all: Vec<_> = pods(&self.api, &selector).await?.into_iter().filter_map(replica).collect();
+        let mut all: Vec<_> =
+            list::<Pod>(&self.api, &selector).await?.into_iter().filter_map(replica).collect();
         let serves = |pod: &Replica, address: &IpAddr| pod.in_service && pod.addresses.contains(address);
         self.monitored
             .borrow_mut()

@@ -7,7 +7,6 @@ use std::fmt::Debug;
 use std::future::Future;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Pod;
 use kube::Resource;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::core::NamespaceResourceScope;
@@ -50,11 +49,6 @@ impl<K> Object for K where
 pub async fn find<K: Object>(api: &ManagementApi, name: &str) -> Result<Option<K>, ManagementError> {
     let objects = api.objects::<K>();
     with_timeout::<K, _>("read", api, name, objects.get_opt(name)).await
-}
-
-/// Lists the Pods that match the label selector.
-pub async fn pods(api: &ManagementApi, labels: &str) -> Result<Vec<Pod>, ManagementError> {
-    list(api, labels).await
 }
 
 /// Lists the objects that match the label selector.

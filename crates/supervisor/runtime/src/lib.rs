@@ -29,6 +29,7 @@ mod settings;
 mod settings_check;
 mod settings_owner;
 mod settings_writer;
+mod skew;
 mod trust_mirror;
 
 pub use command_line::{
@@ -49,3 +50,4 @@ pub use settings::{instance_name, management_access};
 pub use settings_check::{NotAccepted, SettingsCheck};
 pub use settings_owner::SettingsOwner;
 pub use settings_writer::SettingsWriter;
+pub use skew::report_skew;

@@ -13,7 +13,7 @@ use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, jitter, wait_for};
 use k8s_openapi::api::core::v1::Pod;
 use net::health::{State, StatusRegistry};
-use net::management_api::{ManagementApi, pods};
+use net::management_api::{ManagementApi, list};
 use pki_certificates::SubjectAltName;
 use tokio::sync::watch;
 
@@ -97,7 +97,7 @@ impl SettingsOwner {
             return Ok(());
         }
         let Some((api, objects)) = &self.release else { return Ok(()) };
-        let found = pods(api, &selector(objects, &SOURCES)).await.map_err(|error| error.summary());
+        let found = list::<Pod>(api, &selector(objects, &SOURCES)).await.map_err(|error| error.summary());
         let found = found.inspect_err(|cause| self.record.report_problem(cause))?;
         let running = running_settings(found);
         self.publish_hosts(&running);

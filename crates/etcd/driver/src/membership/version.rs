@@ -4,10 +4,9 @@
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use etcd_api::MemberStatus;
-use net::health::Problem;
 use supervisor_flags::Release;
 use supervisor_flags::skew::{self, SkewCheck};
-use supervisor_runtime::PodEvents;
+use supervisor_runtime::{PodEvents, report_skew};
 
 use crate::member::Member;
 use crate::volume::VolumeFiles;
@@ -46,16 +45,7 @@ impl Condition for Compatible<'_> {
             Err(error) => return CheckResult::NotYet(error_chain(&error)),
         };
         let skew = check_skew(self.version, stored, async || peers_version(self.member).await).await;
-        let problem = if let SkewCheck::Rejected(why) = &skew { Some(Problem::rejected(why)) } else { None };
-        self.member.status.problem("version", problem);
-        match skew {
-            SkewCheck::Allowed => CheckResult::Met(()),
-            SkewCheck::Wait(reason) => CheckResult::NotYet(reason),
-            SkewCheck::Rejected(reason) => {
-                self.events.report_rejection(&reason);
-                CheckResult::NotYet(reason)
-            }
-        }
+        report_skew(skew, &self.member.status, self.events).map_or_else(CheckResult::NotYet, CheckResult::Met)
     }
 }
 

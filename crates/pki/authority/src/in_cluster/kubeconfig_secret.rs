@@ -14,10 +14,10 @@ use base_names::objects::KUBECONFIG_KEY;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::ObjectMeta;
 use net::health::{AuthorityInUse, StatusRegistry};
-use net::management_api::{create_only, find, pods, replace};
+use net::management_api::{create_only, find, list, replace};
 use pki_certificates::identities::ADMINISTRATOR_USER;
 use pki_certificates::kubeconfig::admin_number;
 use pki_certificates::{
@@ -111,7 +111,7 @@ impl Release {
         let mut number = present.and_then(|secret| admin_number(&text(secret))).unwrap_or(desired);
         if number < desired {
             let component = Component::ClusterBootstrap;
-            for pod in pods(&self.api, &selector(&self.objects, &[component])).await? {
+            for pod in list::<Pod>(&self.api, &selector(&self.objects, &[component])).await? {
                 let bound = self.status_of(&pod, component).await.bound_admin_kubeconfig();
                 number = number.max(bound.unwrap_or_default());
             }
@@ -154,7 +154,7 @@ impl Release {
             return Ok(Some(discovered));
         }
         let labels = selector(&self.objects, &[Component::KubeApiserver]);
-        let replicas = serving(&pods(&self.api, &labels).await?);
+        let replicas = serving(&list::<Pod>(&self.api, &labels).await?);
         Ok(match check_name(&replicas, &address.host, bundle).await {
             NameCheck::Valid => Some(discovered),
             NameCheck::InvalidAt(replica) => {

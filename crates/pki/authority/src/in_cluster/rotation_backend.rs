@@ -12,7 +12,7 @@ use base_names::{Component, labels, ports};
 use base_wait::Backoff;
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use net::management_api::{find, pods, replace};
+use net::management_api::{find, list, replace};
 use pki_certificates::{DesiredKeys, PublishedGenerations, RotationTarget};
 use time::OffsetDateTime;
 use tokio::sync::Notify;
@@ -78,7 +78,7 @@ impl RotationBackend for ClusterBackend {
         let labels = labels::selector(&self.release.objects, concerned);
         let now = OffsetDateTime::now_utc().unix_timestamp();
         let mut statuses = Vec::new();
-        for pod in pods(&self.release.api, &labels).await.map_err(|error| error.summary())? {
+        for pod in list::<Pod>(&self.release.api, &labels).await.map_err(|error| error.summary())? {
             let Some(component) = component_of(&pod) else { continue };
             if !may_hold_keys(&pod) {
                 continue;
