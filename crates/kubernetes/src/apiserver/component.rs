@@ -21,7 +21,6 @@ use supervisor_runtime::probes::health::HealthProbe;
 use supervisor_runtime::probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
-use supervisor_runtime::store::VersionRecord;
 use supervisor_runtime::{Context, Fence, HIBERNATION_POLL_INTERVAL, RuntimeError};
 use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
@@ -95,12 +94,7 @@ impl Apiserver {
         );
         let record = context.config.state.version_record.as_ref();
         let upgrades = Upgrades {
-            record: match record {
-                Some(Location::Object(name)) => {
-                    Some(VersionRecord::config_map(context.management.api()?, name))
-                }
-                other => other.and_then(Location::path).map(VersionRecord::file),
-            },
+            record: context.management.store(record)?,
             serving: configuration.serving_api_servers.clone(),
             supervisors: configuration.api_server_supervisors.clone(),
             health: supervisors.clone(),

@@ -6,7 +6,6 @@ use base_names::{Component, ReleaseObjects};
 use net::health::ReloadBehavior::OwnClient;
 use net::tls::TlsFiles;
 use pki_certificates::{Authority, Profile, SubjectAltName};
-use supervisor_runtime::config::process::Location;
 use supervisor_runtime::config::{Config, ConfigError, ensure, parse};
 use supervisor_runtime::{
     Context, Credentials, Hibernation, RuntimeError, Service, SettingsCheck, SettingsWriter,
@@ -22,7 +21,7 @@ use crate::bootstrap::endpoints::source::{EndpointService, EndpointSource};
 use crate::bootstrap::hibernation::while_awake;
 use crate::bootstrap::node_inputs::Network;
 use crate::bootstrap::nodes::manifests::ReadFiles;
-use crate::bootstrap::nodes::support::{NodeSupport, VersionSource};
+use crate::bootstrap::nodes::support::NodeSupport;
 use crate::bootstrap::reconcile::Reconciler;
 use crate::bootstrap::reencryption::Reencryptor;
 
@@ -147,11 +146,7 @@ fn node_support(
             pod_subnets: network.pod_subnets,
             dns_domain: network.dns_domain,
         },
-        version: match state.version_record {
-            Some(Location::Object(name)) => VersionSource::ConfigMap(context.management.api()?, name),
-            Some(Location::Path(file)) => VersionSource::File(file),
-            None => VersionSource::ApiServer,
-        },
+        version_record: context.management.store(state.version_record.as_ref())?,
         settings_record,
         join: advertised(nodes.join_address.or(advertise.join.address), advertise.join.service, "https")?,
         tunnel: advertised(advertise.konnectivity.address, advertise.konnectivity.service, "agent")?,

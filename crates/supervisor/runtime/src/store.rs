@@ -15,7 +15,9 @@ use base_names::labels::recommended;
 use base_names::{Component, ReleaseObjects};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::ObjectMeta;
-use net::management_api::{Creation, ManagementApi, ManagementError, create_only, find, replace};
+use net::management_api::{
+    Creation, Followed, ManagementApi, ManagementError, create_only, find, follow, replace,
+};
 pub use settings_record::{
     ApiServerSettings, KmsSettings, NodeSettings, NotSettings, RecordedSettings, RejectedChange,
     SettingsRecord, check_service_subnets, cloud_cluster_name,
@@ -141,6 +143,18 @@ impl<R: Record> Store<R> {
                 found.map(|map| self.parse_map(&map)).transpose()
             }
         }
+    }
+
+    /// Calls `on_change` with what [`Self::read`] would return, now and after each change of the
+    /// ConfigMap. It is not called during an outage. For a file, this returns at once.
+    pub async fn follow(&self, mut on_change: impl FnMut(Result<Option<R>, StoreError>)) {
+        let Backend::ConfigMap { api, name, .. } = &self.backend else { return };
+        follow::<ConfigMap>(api, name, |followed| match followed {
+            Followed::Present(map) => on_change(self.parse_map(&map).map(Some)),
+            Followed::Absent => on_change(Ok(None)),
+            Followed::Unavailable(_) => {}
+        })
+        .await;
     }
 
     /// Makes one compare-and-swap attempt. `next` receives the stored record, if any, and returns

@@ -1,23 +1,21 @@
 //! The state that the jobs for nodes share, and the loop that maintains their objects.
 
 use std::cell::{Cell, RefCell};
-use std::path::PathBuf;
 use std::time::Duration;
 
-use base_names::objects::VERSION_RECORD_KEY;
 use base_telemetry::error_chain;
 use base_wait::Backoff;
 use futures_util::FutureExt as _;
 use futures_util::future::Fuse;
-use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::apimachinery::pkg::version::Info;
 use net::health::StatusRegistry;
-use net::management_api::{Followed, ManagementApi, follow};
+use net::management_api::ManagementApi;
 use net::tls::{TlsFiles, kubernetes_client};
 use pki_certificates::fingerprints_without_parents;
 use supervisor_flags::Release;
 use supervisor_runtime::SettingsWriter;
 use supervisor_runtime::config::{Config, HostPort};
-use supervisor_runtime::store::NotAVersion;
+use supervisor_runtime::store::{NotAVersion, StoreError, VersionRecord};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -40,16 +38,6 @@ const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// Timeout of the requests that precede a round.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The location of the version record (ADR 14).
-pub(crate) enum VersionSource {
-    /// There is no record, so the API server's own version is used.
-    ApiServer,
-    /// A file.
-    File(PathBuf),
-    /// A ConfigMap in the management cluster, by name.
-    ConfigMap(ManagementApi, String),
-}
-
 /// Lets nodes join, runs their add-ons, and approves their serving certificates.
 pub(crate) struct NodeSupport {
     /// The URL at which this process reaches the API servers.
@@ -66,8 +54,9 @@ pub(crate) struct NodeSupport {
     pub(crate) settings: std::sync::Arc<Config>,
     /// The release in the management cluster, if there is one.
     pub(crate) release: Option<(ManagementApi, base_names::ReleaseObjects)>,
-    /// The version that nodes and kube-proxy follow.
-    pub(crate) version: VersionSource,
+    /// The version that nodes and kube-proxy follow (ADR 14). Without a record, the API server's own
+    /// version is used.
+    pub(crate) version_record: Option<VersionRecord>,
     /// The record of the settings that the nodes depend on, if the control plane has one.
     pub(crate) settings_record: Option<SettingsWriter>,
     /// The API servers' address for nodes. Without one, nodes cannot join with kubeadm.
@@ -92,16 +81,32 @@ pub(crate) struct Shared {
     /// The recorded addresses with which the existing nodes have joined.
     pub(crate) node_addresses: RefCell<Vec<HostPort>>,
     /// The content of the version record's ConfigMap.
-    record: Cell<Record>,
+    recorded_version: Cell<RecordedVersion>,
 }
 
+/// What the version record holds.
 #[derive(Clone, Copy, Default)]
-enum Record {
+enum RecordedVersion {
     #[default]
     Unread,
     Missing,
-    Newer,
+    NewerFormat,
     At(Release),
+}
+
+impl RecordedVersion {
+    /// A damaged record counts as missing, because the API servers report it.
+    fn of(read: Result<Option<Release>, StoreError>) -> Self {
+        match read {
+            Ok(Some(version)) => Self::At(version),
+            Err(StoreError::Invalid { reason, .. })
+                if matches!(reason.downcast_ref(), Some(NotAVersion::Newer)) =>
+            {
+                Self::NewerFormat
+            }
+            Ok(None) | Err(_) => Self::Missing,
+        }
+    }
 }
 
 /// What earlier rounds have found.
@@ -129,15 +134,8 @@ impl NodeSupport {
     }
 
     pub(super) async fn watch_version(&self, shared: &Shared) {
-        let VersionSource::ConfigMap(api, name) = &self.version else { return };
-        follow::<ConfigMap>(api, name, |followed| match followed {
-            Followed::Present(map) => {
-                shared.record.set(record(map.data.as_ref().and_then(|data| data.get(VERSION_RECORD_KEY))));
-            }
-            Followed::Absent => shared.record.set(Record::Missing),
-            Followed::Unavailable(_) => {}
-        })
-        .await;
+        let Some(record) = &self.version_record else { return };
+        record.follow(|read| shared.recorded_version.set(RecordedVersion::of(read))).await;
     }
 
     pub(super) async fn maintain_objects(&self, shared: &Shared) {
@@ -235,23 +233,30 @@ impl NodeSupport {
     }
 
     async fn version(&self, shared: &Shared) -> Result<Release, String> {
-        let recorded = match &self.version {
-            VersionSource::ApiServer => Record::Missing,
-            VersionSource::File(path) => record(std::fs::read_to_string(path).ok().as_ref()),
-            VersionSource::ConfigMap(..) => shared.record.get(),
+        let recorded = match &self.version_record {
+            Some(record) if record.is_remote() => shared.recorded_version.get(),
+            Some(record) => RecordedVersion::of(record.read().await),
+            None => RecordedVersion::Missing,
         };
         match recorded {
-            Record::At(version) => Ok(version),
-            Record::Newer => Err(format!("cannot use the version record: {}", NotAVersion::Newer)),
-            Record::Unread => Err("cannot read the version record from the management cluster".to_owned()),
+            RecordedVersion::At(version) => Ok(version),
+            RecordedVersion::NewerFormat => {
+                Err(format!("cannot use the version record: {}", NotAVersion::Newer))
+            }
+            RecordedVersion::Unread => {
+                Err("cannot read the version record from the management cluster".to_owned())
+            }
             // The record appears shortly after the first start, when all API servers are equal.
-            Record::Missing => {
-                let info =
-                    self.client(None)?.apiserver_version().await.map_err(|it| failed("get /version", it))?;
+            RecordedVersion::Missing => {
+                let info = self.api_server_version().await?;
                 Release::served(&info.git_version, info.emulation_minor.as_deref())
                     .map_err(|error| error.to_string())
             }
         }
+    }
+
+    async fn api_server_version(&self) -> Result<Info, String> {
+        self.client(None)?.apiserver_version().await.map_err(|error| failed("get /version", error))
     }
 
     /// Returns the join address once an API server's certificate covers it. A wrong address would
@@ -262,7 +267,7 @@ impl NodeSupport {
             let host = address.host.to_string();
             if let Err(error) = self.client(Some(&host))?.apiserver_version().await {
                 // Tell a wrong name from an outage.
-                self.client(None)?.apiserver_version().await.map_err(|it| failed("get /version", it))?;
+                self.api_server_version().await?;
                 tracing::debug!(host, error = error_chain(&error), "cannot verify the join address");
                 return Err(format!(
                     "the join address {host} is not in the API servers' certificate; add it to \
@@ -306,15 +311,6 @@ pub(super) fn first_of(problems: &[String], count: usize) -> String {
 async fn within<T>(lookup: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let timed_out = |_elapsed| Err(format!("the API server did not respond within {LOOKUP_TIMEOUT:?}"));
     timeout(LOOKUP_TIMEOUT, lookup).await.unwrap_or_else(timed_out)
-}
-
-/// The API servers report a damaged record.
-fn record(text: Option<&String>) -> Record {
-    match text.map(|text| <Release as supervisor_runtime::store::Record>::parse(text.as_bytes())) {
-        Some(Ok(version)) => Record::At(version),
-        Some(Err(NotAVersion::Newer)) => Record::Newer,
-        Some(Err(NotAVersion::Damaged(_))) | None => Record::Missing,
-    }
 }
 
 /// Hashes the CAs, so that neither PEM formatting nor the parents that only Pods get count.

@@ -39,7 +39,7 @@ async fn round_without(rejected: &'static str) -> (String, bool) {
                 dns_domain: "cluster.local".to_owned(),
             },
             settings: Config::new(&supervisor_runtime::config::Document::default()).unwrap().into(),
-            version: VersionSource::File(version),
+            version_record: Some(VersionRecord::file(version)),
             join: Advertised::new(Some(address.clone())),
             tunnel: Advertised::default(),
             release: None,
