@@ -12,12 +12,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use http::Method;
+use http::{Method, StatusCode};
 use kube::Client;
 use kube::core::Status;
 use net::tls::{TlsError, TlsFiles, kube_cause, kubernetes_client, watching_client};
 use serde_json::{Value, json};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use self::desired::{Desired, short_hash};
 use self::subset::contains_fields;
@@ -32,15 +32,35 @@ pub(crate) const FIELD_MANAGER: &str = "pilothouse-cluster-bootstrap";
 pub(crate) const MANIFESTS_MANAGER: &str = "pilothouse-manifests";
 /// A round that takes longer has failed.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(20);
+/// The fields that only a new object can change.
+const IMMUTABLE_FIELDS: [&str; 2] = ["roleRef", "addressType"];
 
 /// Applies desired objects to the hosted cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct Reconciler {
     server: String,
     files: TlsFiles,
-    /// For each path, the hash of the last desired state that was reached, and the [`fingerprint`] of
-    /// the live object if it was seen to be correct.
-    reconciled: RefCell<BTreeMap<String, (String, Option<String>)>>,
+    /// What earlier rounds have reached, by the path of the object.
+    reached: RefCell<BTreeMap<String, Reached>>,
+}
+
+/// The last desired state that an object has reached.
+#[derive(Debug, Clone)]
+struct Reached {
+    /// The hash of the [`Desired`].
+    desired_hash: String,
+    /// The [`fingerprint`] of the live object, if it was seen to be correct.
+    correct_fingerprint: Option<String>,
+}
+
+/// The result of [`repair`].
+struct Repair {
+    /// The object as the API server has stored it.
+    stored: Projected,
+    /// The body that was applied. It lacks the editable fields that a tenant has changed.
+    body: Value,
+    /// The other fields that a tenant had changed.
+    reverted_fields: Vec<String>,
 }
 
 /// The result of reconciling one object.
@@ -95,7 +115,7 @@ impl Reconciler {
     /// Returns a reconciler for the API server at `server`, with the identity in `files`.
     #[must_use]
     pub(crate) fn new(server: String, files: TlsFiles) -> Self {
-        Self { server, files, reconciled: RefCell::default() }
+        Self { server, files, reached: RefCell::default() }
     }
 
     /// Reconciles all objects in order. Each round has a new client, because the certificate may
@@ -109,7 +129,7 @@ impl Reconciler {
     pub(crate) async fn is_applied(&self, desired: &Desired) -> bool {
         let Ok(client) = self.client() else { return false };
         let fields = Projection::new(&[], MAX_OBJECT_BYTES).with_fields_of(&desired.body);
-        let read = tokio::time::timeout(ROUND_TIMEOUT, bounded::get(&client, &desired.path(), &fields)).await;
+        let read = timeout(ROUND_TIMEOUT, bounded::get(&client, &desired.path(), &fields)).await;
         matches!(read, Ok(Ok(Some(live))) if has_fields(&live, &desired.body))
     }
 
@@ -126,108 +146,182 @@ impl Reconciler {
     /// The first rejection takes precedence over later errors.
     async fn round_with(&self, client: &Client, list: &[Desired]) -> Result<Vec<Outcome>, ReconcileError> {
         let mut outcomes = Vec::with_capacity(list.len());
-        let mut rejected = None;
-        let until = Instant::now() + ROUND_TIMEOUT;
+        let mut first_rejection = None;
+        let deadline = Instant::now() + ROUND_TIMEOUT;
         for desired in list {
-            let (server, object) = (self.server.clone(), desired.describe());
-            let result = match timeout_at(until, Box::pin(self.reconcile(client, desired))).await {
-                Ok(result) => {
-                    result.map_err(|it| ReconcileError::Request { server, object, source: kube_cause(it) })
-                }
-                Err(_elapsed) => Err(ReconcileError::Timeout { server, object }),
-            };
-            match result {
+            match self.reconcile_before(deadline, client, desired).await {
                 Ok(outcome) => {
                     if outcome != Outcome::Unchanged {
                         tracing::info!(object = desired.describe(), ?outcome, "reconciled an object");
                     }
                     outcomes.push(outcome);
                 }
-                Err(error) if error.is_rejection() => rejected = rejected.or(Some(error)),
-                Err(error) => return Err(rejected.unwrap_or(error)),
+                Err(error) if error.is_rejection() => {
+                    first_rejection.get_or_insert(error);
+                }
+                Err(error) => return Err(first_rejection.unwrap_or(error)),
             }
         }
-        rejected.map_or(Ok(outcomes), Err)
+        match first_rejection {
+            Some(rejection) => Err(rejection),
+            None => Ok(outcomes),
+        }
+    }
+
+    async fn reconcile_before(
+        &self,
+        deadline: Instant,
+        client: &Client,
+        desired: &Desired,
+    ) -> Result<Outcome, ReconcileError> {
+        let server = self.server.clone();
+        let object = desired.describe();
+        match timeout_at(deadline, Box::pin(self.reconcile(client, desired))).await {
+            Ok(Ok(outcome)) => Ok(outcome),
+            Ok(Err(error)) => Err(ReconcileError::Request { server, object, source: kube_cause(error) }),
+            Err(_elapsed) => Err(ReconcileError::Timeout { server, object }),
+        }
     }
 
     async fn reconcile(&self, client: &Client, desired: &Desired) -> kube::Result<Outcome> {
-        let (path, wanted) = (desired.path(), short_hash(&format!("{desired:?}")));
-        let live = bounded::get(client, &path, &fields(desired)).await?;
-        if !desired.exists {
-            self.reconciled.borrow_mut().remove(&path);
-            return match live.filter(may_delete) {
-                Some(live) => delete(client, &path, &live).await.map(|()| Outcome::Repaired),
-                None => Ok(Outcome::Unchanged),
-            };
+        let live = bounded::get(client, &desired.path(), &fields(desired)).await?;
+        if desired.exists {
+            self.ensure_present(client, desired, live.as_ref()).await
+        } else {
+            self.ensure_absent(client, desired, live).await
         }
-        let before = live.as_ref().map(fingerprint);
-        let known = self.reconciled.borrow().get(&path).filter(|it| it.0 == wanted).map(|it| it.1.clone());
-        let remember = |state| self.reconciled.borrow_mut().insert(path.clone(), (wanted.clone(), state));
-        let seems_correct = live.as_ref().is_some_and(|it| has_fields(it, &desired.body));
-        // Only the API server knows whether an added field conflicts with ours, as in a selector. Such
-        // a field must go now, and not with some later change.
-        let is_edited = live.iter().flat_map(managers).any(|name| name != FIELD_MANAGER);
-        if (seems_correct && !is_edited) || (before.is_some() && known.as_ref() == Some(&before)) {
-            remember(before);
+    }
+
+    async fn ensure_absent(
+        &self,
+        client: &Client,
+        desired: &Desired,
+        live: Option<Projected>,
+    ) -> kube::Result<Outcome> {
+        let path = desired.path();
+        self.reached.borrow_mut().remove(&path);
+        let Some(live) = live.filter(may_delete) else { return Ok(Outcome::Unchanged) };
+        delete(client, &path, &live).await?;
+        Ok(Outcome::Repaired)
+    }
+
+    async fn ensure_present(
+        &self,
+        client: &Client,
+        desired: &Desired,
+        live: Option<&Projected>,
+    ) -> kube::Result<Outcome> {
+        let reached = self.reached(desired);
+        if let Some(live) = live
+            && is_known_correct(live, desired, reached.as_ref())
+        {
+            self.remember(desired, Some(fingerprint(live)));
             return Ok(Outcome::Unchanged);
         }
-        let mut body = desired.body.clone();
-        let (new, reverted) = match repair(client, desired, &mut body, live.as_ref()).await {
+
+        let seems_correct = live.is_some_and(|live| has_fields(live, &desired.body));
+        let Repair { stored, body, reverted_fields } = match repair(client, desired, live).await {
+            Ok(repair) => repair,
             // A webhook that fails closed must not make correct objects count as failed.
             Err(_) if seems_correct => return Ok(Outcome::Unchanged),
-            other => other?,
+            Err(error) => return Err(error),
         };
-        let after = Some(fingerprint(&new));
+
         // A mutating webhook can undo the write, and the API server normalizes quantities.
-        remember(after.clone().filter(|_| has_fields(&new, &body)));
-        if after == before {
+        let is_correct = has_fields(&stored, &body);
+        let new_fingerprint = fingerprint(&stored);
+        self.remember(desired, is_correct.then(|| new_fingerprint.clone()));
+        if live.is_some_and(|live| fingerprint(live) == new_fingerprint) {
             return Ok(Outcome::Unchanged);
         }
-        if known.is_some() || !reverted.is_empty() {
-            reverted_event(desired, &new, &reverted).publish(client).await;
+
+        // If the desired state was reached before, the difference came from a tenant.
+        if reached.is_some() || !reverted_fields.is_empty() {
+            reverted_event(desired, &stored, &reverted_fields).publish(client).await;
         }
         Ok(if live.is_some() { Outcome::Repaired } else { Outcome::Created })
     }
+
+    /// Returns what an earlier round has reached, unless the desired state has changed since.
+    fn reached(&self, desired: &Desired) -> Option<Reached> {
+        let reached = self.reached.borrow().get(&desired.path()).cloned()?;
+        (reached.desired_hash == desired_hash(desired)).then_some(reached)
+    }
+
+    fn remember(&self, desired: &Desired, correct_fingerprint: Option<String>) {
+        let reached = Reached { desired_hash: desired_hash(desired), correct_fingerprint };
+        self.reached.borrow_mut().insert(desired.path(), reached);
+    }
 }
 
-/// Applies `body`, from which it removes the editable fields that a tenant has changed. Returns the
-/// new object, and the other fields that a tenant had changed.
-async fn repair(
-    client: &Client,
-    desired: &Desired,
-    body: &mut Value,
-    live: Option<&Projected>,
-) -> kube::Result<(Projected, Vec<String>)> {
-    let apply = async |body: &Value, force: bool| {
-        let path = format!("{}?fieldManager={FIELD_MANAGER}&force={force}", desired.path());
-        bounded::send(client, request(Method::PATCH, &path, APPLY, body.to_string())?, &fields(desired)).await
-    };
-    let (mut result, mut reverted) = (apply(body, false).await, Vec::new());
-    if let Err(kube::Error::Api(status)) = &result
-        && status.code == 409
-    {
-        let conflicts = status.details.iter().flat_map(|it| &it.causes).map(|it| it.field.clone());
-        reverted = edits::give_way(body, &desired.editable, conflicts.collect());
-        result = apply(body, !reverted.is_empty()).await;
+/// Returns whether the live object needs no write.
+fn is_known_correct(live: &Projected, desired: &Desired, reached: Option<&Reached>) -> bool {
+    // Only the API server knows whether an added field conflicts with ours, as in a selector. Such
+    // a field must go now, and not with some later change.
+    let is_edited = managers(live).any(|name| name != FIELD_MANAGER);
+    if !is_edited && has_fields(live, &desired.body) {
+        return true;
     }
-    if let (Err(kube::Error::Api(status)), Some(live)) = (&result, live)
-        && status.code == 422
-        // Only these immutable fields need a new object. An admission policy also rejects with 422.
-        && ["roleRef", "addressType"].iter().any(|field| live.value[field] != body[field])
+    let last_correct = reached.and_then(|reached| reached.correct_fingerprint.as_ref());
+    last_correct.is_some_and(|last_correct| *last_correct == fingerprint(live))
+}
+
+/// Applies the desired object. A tenant keeps the editable fields, and loses all others.
+async fn repair(client: &Client, desired: &Desired, live: Option<&Projected>) -> kube::Result<Repair> {
+    let mut body = desired.body.clone();
+    let mut reverted_fields = Vec::new();
+    let mut result = apply(client, desired, &body, false).await;
+
+    if let Some(conflict) = rejection_with(StatusCode::CONFLICT, &result) {
+        reverted_fields = edits::give_way(&mut body, &desired.editable, conflicting_fields(conflict));
+        let force = !reverted_fields.is_empty();
+        result = apply(client, desired, &body, force).await;
+    }
+
+    // An admission policy also rejects with 422, and a new object would not help then.
+    if rejection_with(StatusCode::UNPROCESSABLE_ENTITY, &result).is_some()
+        && let Some(live) = live
+        && IMMUTABLE_FIELDS.iter().any(|field| live.value[field] != body[field])
     {
         delete(client, &desired.path(), live).await?;
-        result = apply(body, true).await;
+        result = apply(client, desired, &body, true).await;
     }
-    Ok((result?, reverted))
+    Ok(Repair { stored: result?, body, reverted_fields })
+}
+
+/// Sends a server-side apply. With `force`, it takes fields from other managers.
+async fn apply(client: &Client, desired: &Desired, body: &Value, force: bool) -> kube::Result<Projected> {
+    let path = format!("{}?fieldManager={FIELD_MANAGER}&force={force}", desired.path());
+    let patch = request(Method::PATCH, &path, APPLY, body.to_string())?;
+    bounded::send(client, patch, &fields(desired)).await
+}
+
+/// Returns the API server's response if it has rejected the request with `code`.
+fn rejection_with(code: StatusCode, result: &kube::Result<Projected>) -> Option<&Status> {
+    match result {
+        Err(kube::Error::Api(status)) if status.code == code.as_u16() => Some(status),
+        _ => None,
+    }
+}
+
+fn conflicting_fields(conflict: &Status) -> Vec<String> {
+    let causes = conflict.details.iter().flat_map(|details| &details.causes);
+    causes.map(|cause| cause.field.clone()).collect()
+}
+
+fn desired_hash(desired: &Desired) -> String {
+    short_hash(&format!("{desired:?}"))
 }
 
 /// Deletes only the object that was read.
 async fn delete(client: &Client, path: &str, live: &Projected) -> kube::Result<()> {
-    let (uid, version) = (live.text("/metadata/uid"), live.text("/metadata/resourceVersion"));
+    let uid = live.text("/metadata/uid");
+    let version = live.text("/metadata/resourceVersion");
     let options = json!({ "preconditions": { "uid": uid, "resourceVersion": version } });
     bounded::write(client, request(Method::DELETE, path, "application/json", options.to_string())?).await
 }
 
+/// Returns the fields of a live object that a round reads.
 fn fields(desired: &Desired) -> Projection {
     #[rustfmt::skip]
     let paths = [
@@ -244,7 +338,7 @@ fn has_fields(live: &Projected, body: &Value) -> bool {
 /// Returns the field managers that have written more than the status.
 fn managers(live: &Projected) -> impl Iterator<Item = &Value> {
     let entries = live.items("/metadata/managedFields").iter();
-    entries.filter(|it| it["subresource"] != "status").map(|it| &it["manager"])
+    entries.filter(|entry| entry["subresource"] != "status").map(|entry| &entry["manager"])
 }
 
 /// A manifest that replaces an add-on is applied only once, so a deleted object would not return.

@@ -25,15 +25,17 @@ mod trust;
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
+use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
 use base_names::Component;
 use base_wait::{Backoff, Pace, jitter, wait_for};
+use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service};
 use net::health::{HealthClient, StatusRegistry};
 use net::management_api::{Followed, follow};
-use pki_certificates::{InvalidName, Profile, SubjectAltName, pod_names};
+use pki_certificates::{NamingSettings, Profile, Requester, SubjectAltName, TokenAlgorithm, pod_names};
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -42,7 +44,7 @@ use tokio_util::sync::CancellationToken;
 use self::addresses::{Addresses, load_balancer_names, reachable_names};
 use self::ownership::Owner;
 use self::readiness::Reports;
-use self::reconcile::{RESYNC_INTERVAL, ReconcileError, Triggers, reconcile_forever};
+use self::reconcile::{RESYNC_INTERVAL, Triggers, reconcile_forever};
 use self::release::{ClientSecret, LONGEST_RETRY, Release};
 use self::rotation_backend::{ClusterBackend, FRESH_FOR};
 use self::secret_store::{OpenedSecrets, SecretStore};
@@ -53,7 +55,7 @@ use crate::listener::{CHECK_INTERVAL, ServeError, serving_reason, sign};
 use crate::rotation::Rotations;
 use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
 use crate::settings::{ReleaseSettings, ServerSettings};
-use crate::{AuthorityKeys, IssueError, Signer, SigningService};
+use crate::{AuthorityKeys, IssueError, Lifetimes, ServedNames, Signer, SigningService};
 
 /// Timeout for a Pod's `/statusz`, which is served from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -64,109 +66,113 @@ const PACE: Pace = Pace {
     probe_timeout: Duration::from_secs(35),
     ..Pace::DEFAULT
 };
+const LOAD_BALANCER_TASK: &str = "load balancer";
 
+/// What a replica has read before it can sign.
+struct Prerequisites {
+    secrets: OpenedSecrets,
+    /// The addresses of the API servers' load balancer.
+    load_balancer_names: Vec<SubjectAltName>,
+    /// The addresses at which agents reach the konnectivity servers.
+    konnectivity_names: Vec<SubjectAltName>,
+}
+
+/// What the reconcilers of the client Secrets need to issue a certificate.
+struct Issuer<'a> {
+    keys: &'a AuthorityKeys,
+    signer: &'a Signer,
+    instance: &'a str,
+    registry: &'a StatusRegistry,
+    /// The longest time between two checks of a Secret.
+    resync: Duration,
+}
+
+/// Waits for the keys, then signs certificates and maintains the release's objects until `stop`.
 pub(crate) async fn serve_release(
     listener: TcpListener,
     settings: ServerSettings,
-    release: ReleaseSettings,
+    release_settings: ReleaseSettings,
     registry: StatusRegistry,
     stop: CancellationToken,
 ) -> Result<(), ServeError> {
-    let api = release.management.connect()?;
     let ServerSettings {
-        instance, listen_address, mut naming, lifetimes, rotation, backup_recipients, ..
+        instance,
+        listen_address,
+        mut naming,
+        node_hosts,
+        lifetimes,
+        rotation,
+        backup_recipients,
+        ..
     } = settings;
-    naming.extra_names.extend(release.external_addresses.iter().map(|address| address.host.clone()));
-    let (objects, verification) = (release.objects, release.token_verification);
-    let bundler = Bundler {
-        recipients: backup_recipients,
-        service_subnets: naming.service_subnets.clone(),
-        version_record: VersionRecord::ConfigMap(api.clone(), objects.version_record()),
-    };
-    let release = Rc::new(Release {
-        key_source: release.key_source,
-        creator: release.pod_uid.clone(),
-        metrics_client: release.metrics_client,
-        client_secrets: ClientSecret::all(&objects, release.kubeconfigs, release.cluster_api),
-        token_algorithm: rotation.token_algorithm,
-        owner: Owner::new(api.clone(), &objects, release.keep_state),
-        addresses: Addresses::new(
-            release.external_addresses,
-            release.service_port,
-            &objects,
-            api.namespace(),
-        ),
-        konnectivity_service: release.konnectivity_service,
-        settings_record: release.settings_record,
-        reports: Reports::new(registry.clone()),
-        published: RefCell::default(),
-        rolled_back: Cell::default(),
-        health: HealthClient::new(STATUS_TIMEOUT)?,
-        kubeconfig_due: Notify::new(),
-        metrics_client_due: Notify::new(),
-        self_check_due: Notify::new(),
-        trust_version: Rc::default(),
-        api,
-        objects,
-    });
+    let external_hosts = release_settings.external_addresses.iter().map(|address| address.host.clone());
+    naming.extra_names.extend(external_hosts);
+    let verification = release_settings.token_verification;
+    let release = Rc::new(Release::connect(release_settings, rotation.token_algorithm, &registry)?);
     let callers =
         Rc::new(ServiceAccountCallers::new(release.api.clone(), release.objects.clone(), verification));
     let store = release.store();
-    let (opened, discovered, for_agents) = tokio::select! {
-        found = release.wait(&store, &callers, &naming, &instance, &registry) => found,
+    let bundler = Bundler {
+        recipients: backup_recipients,
+        service_subnets: naming.service_subnets.clone(),
+        version_record: VersionRecord::ConfigMap(release.api.clone(), release.objects.version_record()),
+    };
+
+    let Prerequisites { secrets, load_balancer_names, konnectivity_names } = tokio::select! {
+        found = release.wait_for_prerequisites(&store, &callers, &naming, &instance, &registry) => found,
         () = stop.cancelled() => return Ok(()),
     };
-    let keys = Rc::new(opened.keys);
+    let keys = Rc::new(secrets.keys);
     // Another replica may have stored newer keys during the wait.
-    keys.mark_fresh(opened.read_from, FRESH_FOR);
-    // A certificate in a Secret is due at half of its lifetime.
-    let resync = [Profile::Administrator, Profile::MetricsClient]
-        .into_iter()
-        .fold(RESYNC_INTERVAL, |resync, profile| resync.min(lifetimes.of(profile) / 12));
-    let ca = Rc::new(Signer::new(Rc::clone(&keys), naming, lifetimes).with_node_hosts(settings.node_hosts));
-    ca.set_discovered_names(discovered.clone());
-    ca.set_discovered_konnectivity_names(for_agents);
-    release.addresses.set_load_balancer(discovered);
-    let own_names = release
-        .own_names(&instance)
-        .map_err(|error| ServingCertificateError::from(IssueError::from(error)))?;
-    let now = OffsetDateTime::now_utc();
-    let cert = ServingCertificate::new(Rc::clone(&ca), &instance, own_names, registry.clone(), now)?;
-    let self_checks = self_check(&release, Rc::clone(&callers), &instance);
-    let contents = Rc::new(RefCell::new(opened.contents));
-    let published = Rc::new(Notify::new());
+    keys.mark_fresh(secrets.read_from, FRESH_FOR);
+    let contents = Rc::new(RefCell::new(secrets.contents));
+
+    let resync = client_secret_resync(&lifetimes);
+    let signer = Rc::new(Signer::new(Rc::clone(&keys), naming, lifetimes).with_node_hosts(node_hosts));
+    signer.set_discovered_names(load_balancer_names.clone());
+    signer.set_discovered_konnectivity_names(konnectivity_names);
+    release.addresses.set_load_balancer(load_balancer_names);
+    let certificate = release.serving_certificate(&signer, &instance, &registry)?;
+
+    let trust_due = Rc::new(Notify::new());
     let backend = ClusterBackend {
         release: Rc::clone(&release),
         contents: Rc::clone(&contents),
-        published: Rc::clone(&published),
+        published: Rc::clone(&trust_due),
         keys: Rc::clone(&keys),
         backed_up: !bundler.recipients.is_empty(),
     };
     let rotations =
         Rotations::new(Rc::clone(&keys), backend, rotation, registry.clone(), serving_reason(listen_address));
     release.published.replace(rotations.published());
-    let reconciling = release.reconcile_all(&keys, &ca, &instance, &published, resync, &registry);
-    let reconciling_secrets = release.reconcile_secrets_forever(&store, &keys, &contents);
-    let service = SigningService::new(callers, Rc::clone(&ca), OffsetDateTime::now_utc)
+
+    let service = SigningService::new(Rc::clone(&callers), Rc::clone(&signer), OffsetDateTime::now_utc)
         .with_bundler(bundler)
         .with_trust_version(Rc::clone(&release.trust_version));
-    let stopping = stop.clone();
-    let closing = async {
-        stopping.cancelled().await;
-        release.trust_version.close();
-        std::future::pending().await
-    };
-    let serving = sign(listener, service, cert, listen_address, registry.clone(), stop);
+    let issuer = Issuer { keys: &keys, signer: &signer, instance: &instance, registry: &registry, resync };
     tokio::select! {
-        () = serving => Ok(()),
-        never = reconciling => match never {},
-        never = reconciling_secrets => match never {},
-        never = self_checks => never,
-        never = closing => never,
-        never = rotations.run() => match never {},
+        () = sign(listener, service, certificate, listen_address, registry.clone(), stop.clone()) => Ok(()),
+        never = release.reconcile_all(&issuer, &trust_due) => match never {},
+        never = release.reconcile_secrets_forever(&store, &keys, &contents) => match never {},
         never = release.refresh_keys(&keys, &contents) => never,
+        never = rotations.run() => match never {},
+        never = self_check(&release, &callers, &instance) => match never {},
         never = report_readiness(&release, &registry) => match never {},
+        never = close_trust_version(&release, &stop) => match never {},
     }
+}
+
+/// A certificate in a Secret is due at half of its lifetime, so a short one needs frequent checks.
+fn client_secret_resync(lifetimes: &Lifetimes) -> Duration {
+    let shortest = lifetimes.of(Profile::Administrator).min(lifetimes.of(Profile::MetricsClient));
+    RESYNC_INTERVAL.min(shortest / 12)
+}
+
+/// Ends the requests that wait for a new trust bundle, so that they do not delay the shutdown.
+async fn close_trust_version(release: &Release, stop: &CancellationToken) -> Infallible {
+    stop.cancelled().await;
+    release.trust_version.close();
+    pending().await
 }
 
 async fn report_readiness(release: &Release, registry: &StatusRegistry) -> Infallible {
@@ -178,7 +184,7 @@ async fn report_readiness(release: &Release, registry: &StatusRegistry) -> Infal
 
 /// Checks that authentication works, and reports the result for readiness. A check runs at the
 /// start, after any sign of trouble, and at each resync.
-async fn self_check<T>(release: &Release, callers: Rc<ServiceAccountCallers>, own_pod: &str) -> T {
+async fn self_check(release: &Release, callers: &ServiceAccountCallers, own_pod: &str) -> Infallible {
     let mut backoff = Backoff::growing(Duration::from_secs(1), LONGEST_RETRY, 1.5);
     loop {
         let result = callers.self_check(own_pod).await;
@@ -201,6 +207,41 @@ async fn self_check<T>(release: &Release, callers: Rc<ServiceAccountCallers>, ow
 }
 
 impl Release {
+    fn connect(
+        settings: ReleaseSettings,
+        token_algorithm: Option<TokenAlgorithm>,
+        registry: &StatusRegistry,
+    ) -> Result<Self, ServeError> {
+        let api = settings.management.connect()?;
+        let objects = settings.objects;
+        Ok(Self {
+            key_source: settings.key_source,
+            creator: settings.pod_uid,
+            metrics_client: settings.metrics_client,
+            client_secrets: ClientSecret::all(&objects, settings.kubeconfigs, settings.cluster_api),
+            token_algorithm,
+            owner: Owner::new(api.clone(), &objects, settings.keep_state),
+            addresses: Addresses::new(
+                settings.external_addresses,
+                settings.service_port,
+                &objects,
+                api.namespace(),
+            ),
+            konnectivity_service: settings.konnectivity_service,
+            settings_record: settings.settings_record,
+            reports: Reports::new(registry.clone()),
+            published: RefCell::default(),
+            rolled_back: Cell::default(),
+            health: HealthClient::new(STATUS_TIMEOUT)?,
+            kubeconfig_due: Notify::new(),
+            metrics_client_due: Notify::new(),
+            self_check_due: Notify::new(),
+            trust_version: Rc::default(),
+            api,
+            objects,
+        })
+    }
+
     fn store(&self) -> SecretStore {
         SecretStore {
             api: self.api.clone(),
@@ -211,124 +252,164 @@ impl Release {
     }
 
     /// Waits for everything that is needed to sign certificates with the complete list of names.
-    async fn wait(
+    async fn wait_for_prerequisites(
         &self,
         store: &SecretStore,
         callers: &ServiceAccountCallers,
-        naming: &pki_certificates::NamingSettings,
+        naming: &NamingSettings,
         own_pod: &str,
         registry: &StatusRegistry,
-    ) -> (OpenedSecrets, Vec<SubjectAltName>, Vec<SubjectAltName>) {
+    ) -> Prerequisites {
         let progress = StatusProgress { registry };
-        let mut names = crate::ServedNames::default();
+        let mut keys_opened = KeysOpened {
+            store: store.clone(),
+            source: self.key_source.clone(),
+            names: self.served_names(naming),
+            last_error: None,
+        };
+        let secrets = wait_for(&mut keys_opened, PACE, &progress).await;
+        wait_for(&mut AuthenticationWorks { callers, own_pod }, PACE, &progress).await;
+
+        let read_names = async |service, names| {
+            wait_for(&mut ServiceRead { api: &self.api, service, names }, PACE, &progress).await
+        };
+        let api_server_service = self.objects.component(Component::KubeApiserver);
+        let load_balancer_names = read_names(api_server_service, load_balancer_names).await;
+        let konnectivity_names = match self.konnectivity_service.clone() {
+            Some(service) => read_names(service, reachable_names).await,
+            None => Vec::new(),
+        };
+        Prerequisites { secrets, load_balancer_names, konnectivity_names }
+    }
+
+    /// Returns the names that an imported CA must be allowed to sign.
+    fn served_names(&self, naming: &NamingSettings) -> ServedNames {
+        let mut served = ServedNames::default();
         for component in [Component::KubeApiserver, Component::Konnectivity] {
             // Stands for the random name of a Pod.
             let instance = &format!("{component}-pod-name");
-            let own = pod_names(component, instance, self.api.namespace(), &self.objects).unwrap_or_default();
-            names.add(component, pki_certificates::Requester { instance, names: &own }, naming);
+            let names =
+                pod_names(component, instance, self.api.namespace(), &self.objects).unwrap_or_default();
+            served.add(component, Requester { instance, names: &names }, naming);
         }
-        let opened = wait_for(
-            &mut KeysOpened {
-                store: store.clone(),
-                source: self.key_source.clone(),
-                names,
-                last_error: None,
-            },
-            PACE,
-            &progress,
-        )
-        .await;
-        wait_for(&mut AuthenticationWorks { callers, own_pod }, PACE, &progress).await;
-        let service = self.objects.component(Component::KubeApiserver);
-        let read = async |service, names| {
-            wait_for(&mut ServiceRead { api: &self.api, service, names }, PACE, &progress).await
-        };
-        let discovered = read(service, load_balancer_names).await;
-        let for_agents = match self.konnectivity_service.clone() {
-            Some(service) => read(service, reachable_names).await,
-            None => Vec::new(),
-        };
-        (opened, discovered, for_agents)
+        served
     }
 
-    /// Watches the address of the konnectivity servers' Service.
-    async fn follow_konnectivity_service(&self, ca: &Signer) -> Infallible {
-        let Some(name) = &self.konnectivity_service else { return std::future::pending().await };
-        follow::<Service>(&self.api, name, |seen| match seen {
-            Followed::Present(service) => ca.set_discovered_konnectivity_names(reachable_names(&service)),
-            // New names restart the servers, which would not help agents without a Service.
-            Followed::Absent | Followed::Unavailable(_) => {}
+    /// Issues the certificate of this replica's own HTTPS server.
+    fn serving_certificate(
+        &self,
+        signer: &Rc<Signer>,
+        instance: &str,
+        registry: &StatusRegistry,
+    ) -> Result<ServingCertificate, ServingCertificateError> {
+        let names = pod_names(Component::CertificateAuthority, instance, self.api.namespace(), &self.objects)
+            .map_err(IssueError::from)?;
+        ServingCertificate::new(
+            Rc::clone(signer),
+            instance,
+            names,
+            registry.clone(),
+            OffsetDateTime::now_utc(),
+        )
+    }
+
+    /// Reconciles the trust bundles and the client Secrets, and watches the Services.
+    async fn reconcile_all(&self, issuer: &Issuer<'_>, trust_due: &Notify) -> Infallible {
+        tokio::select! {
+            never = self.maintain_trust(issuer.keys, trust_due) => never,
+            never = self.maintain_admin_kubeconfig(issuer) => never,
+            never = self.maintain_metrics_client(issuer), if self.metrics_client => never,
+            never = self.maintain_client_secrets(issuer) => never,
+            never = self.follow_load_balancer(issuer.signer) => never,
+            never = self.follow_konnectivity_service(issuer.signer) => never,
+        }
+    }
+
+    async fn maintain_trust(&self, keys: &AuthorityKeys, due: &Notify) -> Infallible {
+        reconcile_forever::<ConfigMap>(
+            &self.api,
+            &self.objects.trust(),
+            Triggers { wake: due, resync: RESYNC_INTERVAL },
+            |version| self.trust_version.set(version),
+            |outcome| self.reports.required("trust", outcome),
+            async || self.publish(keys).await,
+        )
+        .await
+    }
+
+    async fn maintain_admin_kubeconfig(&self, issuer: &Issuer<'_>) -> Infallible {
+        reconcile_forever::<Secret>(
+            &self.api,
+            &self.objects.kubeconfig(),
+            Triggers { wake: &self.kubeconfig_due, resync: issuer.resync },
+            |_version| (),
+            |outcome| self.reports.optional("kubeconfig", outcome),
+            async || {
+                self.write_kubeconfig(issuer.keys, issuer.signer, issuer.instance, issuer.registry).await
+            },
+        )
+        .await
+    }
+
+    async fn maintain_metrics_client(&self, issuer: &Issuer<'_>) -> Infallible {
+        reconcile_forever::<Secret>(
+            &self.api,
+            &self.objects.metrics_client(),
+            Triggers { wake: &self.metrics_client_due, resync: issuer.resync },
+            |_version| (),
+            |outcome| self.reports.optional("metrics client", outcome),
+            async || self.write_metrics_secret(issuer.keys, issuer.signer, issuer.instance).await,
+        )
+        .await
+    }
+
+    async fn maintain_client_secrets(&self, issuer: &Issuer<'_>) -> Infallible {
+        join_all(self.client_secrets.iter().map(|secret| self.maintain_client_secret(secret, issuer))).await;
+        // The release has no such Secret.
+        pending().await
+    }
+
+    async fn maintain_client_secret(&self, secret: &ClientSecret, issuer: &Issuer<'_>) -> Infallible {
+        reconcile_forever::<Secret>(
+            &self.api,
+            &secret.name,
+            Triggers { wake: &secret.due, resync: issuer.resync },
+            |_version| (),
+            |outcome| self.reports.optional(&secret.name, outcome),
+            async || self.write_client_secret(secret, issuer.signer, issuer.registry).await,
+        )
+        .await
+    }
+
+    /// Watches the addresses of the API servers' Service.
+    async fn follow_load_balancer(&self, signer: &Signer) -> Infallible {
+        let name = self.objects.component(Component::KubeApiserver);
+        follow::<Service>(&self.api, &name, |seen| match seen {
+            Followed::Present(service) => self.set_load_balancer(signer, load_balancer_names(&service)),
+            Followed::Absent => self.set_load_balancer(signer, Vec::new()),
+            Followed::Unavailable(error) => self.reports.optional(LOAD_BALANCER_TASK, Err(error.summary())),
         })
         .await
     }
 
-    fn own_names(&self, instance: &str) -> Result<Vec<SubjectAltName>, InvalidName> {
-        pod_names(Component::CertificateAuthority, instance, self.api.namespace(), &self.objects)
+    fn set_load_balancer(&self, signer: &Signer, names: Vec<SubjectAltName>) {
+        self.reports.optional(LOAD_BALANCER_TASK, Ok(()));
+        let has_changed = self.addresses.set_load_balancer(names.clone());
+        if has_changed {
+            tracing::info!(addresses = ?names, "API server load balancer changed");
+            signer.set_discovered_names(names);
+            self.kubeconfig_due.notify_one();
+        }
     }
 
-    /// Reconciles the trust bundles and the client Secrets, and watches the API server Service.
-    async fn reconcile_all(
-        &self,
-        keys: &AuthorityKeys,
-        ca: &Signer,
-        instance: &str,
-        published: &Notify,
-        resync: Duration,
-        registry: &StatusRegistry,
-    ) -> Infallible {
-        let (trust, kubeconfig) = (self.objects.trust(), self.objects.kubeconfig());
-        let trust = reconcile_forever::<ConfigMap>(
-            &self.api,
-            &trust,
-            Triggers { wake: published, resync: RESYNC_INTERVAL },
-            |version| self.trust_version.set(version),
-            |outcome| self.reports.required("trust", outcome),
-            async || self.publish(keys).await,
-        );
-        let kubeconfig = reconcile_forever::<Secret>(
-            &self.api,
-            &kubeconfig,
-            Triggers { wake: &self.kubeconfig_due, resync },
-            |_| (),
-            |outcome| self.reports.optional("kubeconfig", outcome),
-            async || self.write_kubeconfig(keys, ca, instance, registry).await,
-        );
-        let metrics = async {
-            let name = self.objects.metrics_client();
-            let report = |outcome| self.reports.optional("metrics client", outcome);
-            let write = async || self.write_metrics_secret(keys, ca, instance).await;
-            let triggers = Triggers { wake: &self.metrics_client_due, resync };
-            reconcile_forever::<Secret>(&self.api, &name, triggers, |_| (), report, write).await
-        };
-        let clients = futures_util::future::join_all(self.client_secrets.iter().map(async |secret| {
-            let report = |outcome| self.reports.optional(&secret.name, outcome);
-            let write = async || self.write_client_secret(secret, ca, registry).await;
-            let triggers = Triggers { wake: &secret.due, resync };
-            reconcile_forever::<Secret>(&self.api, &secret.name, triggers, |_| (), report, write).await
-        }));
-        let service = self.objects.component(Component::KubeApiserver);
-        let service = follow::<Service>(&self.api, &service, |seen| {
-            let discovered = match &seen {
-                Followed::Present(service) => load_balancer_names(service),
-                Followed::Absent => Vec::new(),
-                Followed::Unavailable(error) => {
-                    return self.reports.optional("load balancer", Err(error.summary()));
-                }
-            };
-            self.reports.optional("load balancer", Ok(()));
-            if self.addresses.set_load_balancer(discovered.clone()) {
-                tracing::info!(addresses = ?discovered, "API server load balancer changed");
-                ca.set_discovered_names(discovered);
-                self.kubeconfig_due.notify_one();
-            }
-        });
-        tokio::select! {
-            never = trust => never,
-            never = kubeconfig => never,
-            never = metrics, if self.metrics_client => never,
-            Some(never) = async { clients.await.pop() } => never,
-            never = service => never,
-            never = self.follow_konnectivity_service(ca) => never,
-        }
+    /// Watches the address of the konnectivity servers' Service.
+    async fn follow_konnectivity_service(&self, signer: &Signer) -> Infallible {
+        let Some(name) = &self.konnectivity_service else { return pending().await };
+        follow::<Service>(&self.api, name, |seen| match seen {
+            Followed::Present(service) => signer.set_discovered_konnectivity_names(reachable_names(&service)),
+            // New names restart the servers, which would not help agents without a Service.
+            Followed::Absent | Followed::Unavailable(_) => {}
+        })
+        .await
     }
 }

@@ -1,8 +1,10 @@
 //! The state that the jobs for nodes share, and the loop that maintains their objects.
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 use std::time::Duration;
 
+use base_names::ReleaseObjects;
 use base_telemetry::error_chain;
 use base_wait::Backoff;
 use futures_util::FutureExt as _;
@@ -10,8 +12,9 @@ use futures_util::future::Fuse;
 use k8s_openapi::apimachinery::pkg::version::Info;
 use net::health::StatusRegistry;
 use net::management_api::ManagementApi;
-use net::tls::{TlsFiles, kubernetes_client};
+use net::tls::{TlsFiles, kubernetes_client, watching_client};
 use pki_certificates::fingerprints_without_parents;
+use serde_json::json;
 use supervisor_flags::Release;
 use supervisor_runtime::SettingsWriter;
 use supervisor_runtime::config::{Config, HostPort};
@@ -37,6 +40,8 @@ const UNREADY_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// Timeout of the requests that precede a round.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Memory for the CA bundle in `kube-root-ca.crt`.
+const MAX_BUNDLE_BYTES: usize = 256 * 1024;
 
 /// Lets nodes join, runs their add-ons, and approves their serving certificates.
 pub(crate) struct NodeSupport {
@@ -51,9 +56,9 @@ pub(crate) struct NodeSupport {
     /// The networks of the hosted cluster.
     pub(crate) network: Network,
     /// The operator's settings.
-    pub(crate) settings: std::sync::Arc<Config>,
+    pub(crate) settings: Arc<Config>,
     /// The release in the management cluster, if there is one.
-    pub(crate) release: Option<(ManagementApi, base_names::ReleaseObjects)>,
+    pub(crate) release: Option<(ManagementApi, ReleaseObjects)>,
     /// The version that nodes and kube-proxy follow (ADR 14). Without a record, the API server's own
     /// version is used.
     pub(crate) version_record: Option<VersionRecord>,
@@ -84,6 +89,15 @@ pub(crate) struct Shared {
     recorded_version: Cell<RecordedVersion>,
 }
 
+impl Shared {
+    fn set_join_address(&self, address: Option<&HostPort>) {
+        let previous = self.join_address.replace(address.cloned());
+        if previous.as_ref() != address {
+            self.changed.notify_one();
+        }
+    }
+}
+
 /// What the version record holds.
 #[derive(Clone, Copy, Default)]
 enum RecordedVersion {
@@ -111,13 +125,15 @@ impl RecordedVersion {
 
 /// What earlier rounds have found.
 #[derive(Default)]
-struct Known {
+struct RoundState {
     /// The join address that the API servers' certificate was found to cover.
-    verified: Option<HostPort>,
+    verified_address: Option<HostPort>,
+    /// The cluster CA bundle as PEM.
     bundle: String,
+    /// Identifies the bundle that new Pods get.
     pod_bundle_hash: String,
-    /// The list of the last round.
-    list: Vec<Desired>,
+    /// The objects of the last round.
+    objects: Vec<Desired>,
     /// Whether that round succeeded, and no object has changed since.
     is_applied: bool,
     /// The watches from before that round, until they are started.
@@ -138,41 +154,52 @@ impl NodeSupport {
         record.follow(|read| shared.recorded_version.set(RecordedVersion::of(read))).await;
     }
 
+    /// Applies the objects for nodes, and applies them again after each change. Runs forever.
     pub(super) async fn maintain_objects(&self, shared: &Shared) {
         let reconciler = Reconciler::new(self.server.clone(), self.identity.clone());
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
-        let mut known = Known { addons_due: Some(Instant::now()), ..Known::default() };
-        let mut drift = Box::pin(Fuse::terminated());
+        let mut state = RoundState { addons_due: Some(Instant::now()), ..RoundState::default() };
+        let mut object_changed = Box::pin(Fuse::terminated());
         loop {
-            let result = self.round(&reconciler, shared, &mut known).await;
-            checks::NODE_OBJECTS.report(&self.registry, result.as_ref().err().map_or("", String::as_str));
-            if result.is_ok() {
-                backoff.reset();
+            let pause = match self.round(&reconciler, shared, &mut state).await {
+                Ok(()) => {
+                    checks::NODE_OBJECTS.report(&self.registry, "");
+                    backoff.reset();
+                    INPUT_INTERVAL
+                }
+                Err(failure) => {
+                    checks::NODE_OBJECTS.report(&self.registry, &failure);
+                    backoff.next_delay()
+                }
+            };
+            self.check_addons(&mut state).await;
+            if let Some(watches) = state.drift.take() {
+                object_changed.set(watches.wait(&reconciler).fuse());
             }
-            self.check_addons(&mut known).await;
-            if let Some(watches) = known.drift.take() {
-                drift.set(watches.wait(&reconciler).fuse());
+            let next_round = Instant::now() + pause;
+            if timeout_at(next_round, &mut object_changed).await.is_ok() {
+                state.is_applied = false;
             }
             // The pause is never shortened, so a controller that fights back causes little load.
-            let until = Instant::now() + if result.is_ok() { INPUT_INTERVAL } else { backoff.next_delay() };
-            known.is_applied &= timeout_at(until, &mut drift).await.is_err();
-            sleep_until(until).await;
+            sleep_until(next_round).await;
         }
     }
 
-    /// The node monitor clears both problems while there are no nodes.
-    async fn check_addons(&self, known: &mut Known) {
-        let has_nodes = || self.registry.document().signals.nodes.is_some_and(|it| it.total > 0);
-        if !has_nodes() || known.addons_due.is_none_or(|due| due > Instant::now()) {
+    /// Reports add-ons that are not ready. The node monitor clears both problems while there are no
+    /// nodes.
+    async fn check_addons(&self, state: &mut RoundState) {
+        let is_due = state.addons_due.is_some_and(|due| due <= Instant::now());
+        if !is_due || !self.has_nodes() {
             return;
         }
-        let check = async { addon_health::check(&self.client(None)?, &known.list).await };
-        let result = within(check).await;
-        if !has_nodes() {
+        let check = async { addon_health::check(&self.client(None)?, &state.objects).await };
+        let result = with_timeout(check).await;
+        // The last node can leave during the check.
+        if !self.has_nodes() {
             return;
         }
         let is_ready = result.as_ref().is_ok_and(|unready| *unready == Unready::default());
-        known.addons_due = (!is_ready).then(|| Instant::now() + UNREADY_INTERVAL);
+        state.addons_due = if is_ready { None } else { Some(Instant::now() + UNREADY_INTERVAL) };
         match result {
             Ok(Unready { dns, others }) => {
                 checks::DNS.report(&self.registry, &dns);
@@ -182,56 +209,70 @@ impl NodeSupport {
         }
     }
 
+    fn has_nodes(&self) -> bool {
+        self.registry.document().signals.nodes.is_some_and(|nodes| nodes.total > 0)
+    }
+
     /// Applies the objects if they or the inputs have changed. The error is a status message.
-    async fn round(&self, reconciler: &Reconciler, shared: &Shared, known: &mut Known) -> Result<(), String> {
-        let (version, bundle) = (within(self.version(shared)).await?, self.bundle()?);
-        if shared.version.replace(Some(version)) != Some(version) || bundle != known.bundle {
+    async fn round(
+        &self,
+        reconciler: &Reconciler,
+        shared: &Shared,
+        state: &mut RoundState,
+    ) -> Result<(), String> {
+        let version = with_timeout(self.version(shared)).await?;
+        let bundle = self.bundle()?;
+        let previous_version = shared.version.replace(Some(version));
+        if previous_version != Some(version) || bundle != state.bundle {
             shared.changed.notify_one();
         }
-        known.bundle = bundle;
+        state.bundle = bundle;
         if !self.join.is_configured() && !self.tunnel.is_configured() {
             return Ok(());
         }
-        let join_address = within(self.join_address(known)).await;
-        if shared.join_address.replace(known.verified.clone()) != known.verified {
-            shared.changed.notify_one();
-        }
+
+        // An unusable address fails the round only at its end, so that the other objects are applied.
+        let join_address = with_timeout(self.join_address(state)).await;
+        shared.set_join_address(state.verified_address.as_ref());
         let tunnel_address = self.tunnel.address();
-        if known.pod_bundle_hash != bundle_hash(&known.bundle) {
-            known.pod_bundle_hash = bundle_hash(&within(self.pod_bundle(&known.bundle)).await?);
-        }
-        let list = NodeObjects {
+        self.update_pod_bundle_hash(state).await?;
+
+        let inputs = NodeObjects {
             cluster_name: &self.cluster_name,
             network: &self.network,
             settings: &self.settings,
             version,
-            bundle: &known.bundle,
-            pod_bundle_hash: known.pod_bundle_hash.clone(),
+            bundle: &state.bundle,
+            pod_bundle_hash: state.pod_bundle_hash.clone(),
             join_address: join_address.clone().unwrap_or_default(),
             tunnel: self.tunnel.is_configured(),
             tunnel_address: tunnel_address.clone().unwrap_or_default(),
+        };
+        let has_cluster_info = inputs.join_address.is_some();
+        let objects = inputs.desired();
+        if !state.is_applied || state.objects != objects {
+            state.objects = objects;
+            apply_objects(reconciler, shared, state, has_cluster_info).await?;
         }
-        .desired();
-        if !known.is_applied || known.list != list {
-            known.list.clone_from(&list);
-            (known.is_applied, known.addons_due) = (false, Some(Instant::now()));
-            known.drift = Some(Drift::from_now(reconciler, &list).await);
-            // cluster-info has its own round, so that a rejected add-on cannot stall a CA rotation.
-            let (public, others): (Vec<_>, Vec<_>) =
-                list.iter().cloned().partition(|object| object.name == CLUSTER_INFO);
-            let published = reconciler.round(&public).await;
-            if published.is_ok() && matches!(join_address, Ok(Some(_))) {
-                shared.published_bundle.replace(known.bundle.clone());
-            }
-            published.and(reconciler.round(&others).await).map_err(|error| one_line(&error_chain(&error)))?;
-            known.is_applied = true;
-        }
+
         if self.network.dns_address().is_none() {
             return Err("the Service subnet has no tenth address for DNS, which kubeadm needs".to_owned());
         }
-        join_address.and(tunnel_address).map(drop)
+        join_address?;
+        tunnel_address?;
+        Ok(())
     }
 
+    /// Reads the bundle for Pods until it has caught up with this process's own.
+    async fn update_pod_bundle_hash(&self, state: &mut RoundState) -> Result<(), String> {
+        if state.pod_bundle_hash != bundle_hash(&state.bundle) {
+            let pod_bundle = with_timeout(self.pod_bundle(&state.bundle)).await?;
+            state.pod_bundle_hash = bundle_hash(&pod_bundle);
+        }
+        Ok(())
+    }
+
+    /// Returns the version that all API servers have reached.
     async fn version(&self, shared: &Shared) -> Result<Release, String> {
         let recorded = match &self.version_record {
             Some(record) if record.is_remote() => shared.recorded_version.get(),
@@ -261,12 +302,12 @@ impl NodeSupport {
 
     /// Returns the join address once an API server's certificate covers it. A wrong address would
     /// reach every kube-proxy, and disconnect it.
-    async fn join_address(&self, known: &mut Known) -> Result<Option<HostPort>, String> {
+    async fn join_address(&self, state: &mut RoundState) -> Result<Option<HostPort>, String> {
         let Some(address) = self.join.address()? else { return Ok(None) };
-        if known.verified.as_ref() != Some(&address) {
+        if state.verified_address.as_ref() != Some(&address) {
             let host = address.host.to_string();
             if let Err(error) = self.client(Some(&host))?.apiserver_version().await {
-                // Tell a wrong name from an outage.
+                // Distinguish a wrong name from an outage.
                 self.api_server_version().await?;
                 tracing::debug!(host, error = error_chain(&error), "cannot verify the join address");
                 return Err(format!(
@@ -274,7 +315,7 @@ impl NodeSupport {
                      apiServer.certSANs, and allow a minute for the renewal"
                 ));
             }
-            known.verified = Some(address.clone());
+            state.verified_address = Some(address.clone());
         }
         Ok(Some(address))
     }
@@ -282,22 +323,46 @@ impl NodeSupport {
     /// Returns the bundle that kube-controller-manager publishes for Pods. It lags behind `own`, and
     /// an add-on that restarted too early would keep the old bundle.
     async fn pod_bundle(&self, own: &str) -> Result<String, String> {
-        let fields =
-            Projection::new(&[], 256 * 1024).with_fields_of(&serde_json::json!({"data": {"ca.crt": ""}}));
+        let fields = Projection::new(&[], MAX_BUNDLE_BYTES).with_fields_of(&json!({"data": {"ca.crt": ""}}));
         let path = "/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt";
         let found = bounded::get(&self.client(None)?, path, &fields).await;
         let found = found.map_err(|error| failed("get ConfigMap kube-system/kube-root-ca.crt", error))?;
-        Ok(found.as_ref().and_then(|map| map.value["data"]["ca.crt"].as_str()).unwrap_or(own).to_owned())
+        let published = found.as_ref().and_then(|map| map.value["data"]["ca.crt"].as_str());
+        Ok(published.unwrap_or(own).to_owned())
     }
 
     /// Returns a client without a read timeout.
     pub(crate) fn watching_client(&self) -> Result<kube::Client, String> {
-        net::tls::watching_client(&self.server, &self.identity).map_err(|error| error_chain(&error))
+        watching_client(&self.server, &self.identity).map_err(|error| error_chain(&error))
     }
 
     pub(super) fn client(&self, server_name: Option<&str>) -> Result<kube::Client, String> {
         kubernetes_client(&self.server, server_name, &self.identity).map_err(|error| error_chain(&error))
     }
+}
+
+/// Applies `state.objects`, and starts the watches that find later changes to them.
+async fn apply_objects(
+    reconciler: &Reconciler,
+    shared: &Shared,
+    state: &mut RoundState,
+    has_cluster_info: bool,
+) -> Result<(), String> {
+    state.is_applied = false;
+    state.addons_due = Some(Instant::now());
+    state.drift = Some(Drift::from_now(reconciler, &state.objects).await);
+
+    // cluster-info has its own round, so that a rejected add-on cannot stall a CA rotation.
+    let (cluster_info, others): (Vec<_>, Vec<_>) =
+        state.objects.iter().cloned().partition(|object| object.name == CLUSTER_INFO);
+    let cluster_info_result = reconciler.round(&cluster_info).await;
+    if has_cluster_info && cluster_info_result.is_ok() {
+        shared.published_bundle.replace(state.bundle.clone());
+    }
+    let others_result = reconciler.round(&others).await;
+    cluster_info_result.and(others_result).map_err(|error| one_line(&error_chain(&error)))?;
+    state.is_applied = true;
+    Ok(())
 }
 
 /// Summarizes `count` problems, of which `problems` are the first.
@@ -308,7 +373,7 @@ pub(super) fn first_of(problems: &[String], count: usize) -> String {
     }
 }
 
-async fn within<T>(lookup: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+async fn with_timeout<T>(lookup: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let timed_out = |_elapsed| Err(format!("the API server did not respond within {LOOKUP_TIMEOUT:?}"));
     timeout(LOOKUP_TIMEOUT, lookup).await.unwrap_or_else(timed_out)
 }

@@ -18,7 +18,7 @@ use time::OffsetDateTime;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::ReconcileError;
+use super::reconcile::ReconcileError;
 use super::release::{LONGEST_RETRY, Release};
 use super::secret_contents::{Contents, Data, stored_data, without_manifest};
 use crate::AuthorityKeys;

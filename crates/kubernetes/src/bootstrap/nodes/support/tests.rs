@@ -3,7 +3,6 @@
 use base_names::Component;
 use http::Method;
 use net::http::Request;
-use serde_json::json;
 
 use super::*;
 use crate::bootstrap::fake_api_server::{against, rejection};
@@ -46,8 +45,8 @@ async fn round_without(rejected: &'static str) -> (String, bool) {
             settings_record: None,
             reserved_names: Vec::new(),
         };
-        let mut known = Known { verified: Some(address), ..Known::default() };
-        warning = support.round(&Reconciler::new(server, identity), &shared, &mut known).await.unwrap_err();
+        let mut state = RoundState { verified_address: Some(address), ..RoundState::default() };
+        warning = support.round(&Reconciler::new(server, identity), &shared, &mut state).await.unwrap_err();
     }))
     .await;
     (warning, shared.published_bundle.take() == own.cert.pem())
