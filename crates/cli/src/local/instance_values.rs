@@ -7,13 +7,12 @@ use std::path::PathBuf;
 use base_fs::FileError;
 use base_names::Component;
 use serde_json::{Value, json};
-use supervisor_runtime::config::Document;
+use supervisor_runtime::config::{Document, ETCD_CLIENT, Scope, key_scopes};
 
 use crate::local::manifest::Manifest;
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::plan::{Instance, LOOPBACK, Plan, shutdown_timings};
 use crate::local::ports::PortUse;
-use crate::local::values::{ETCD_CLIENT, INLINE};
 
 /// Creates the instances' directories and files. `values` are those for the supervisors.
 pub(crate) fn write(
@@ -90,7 +89,8 @@ fn write_inline_files(
         let path: PathBuf = paths.instance(SELF).join(key);
         base_fs::write_private(&path, content.as_bytes()).map(|()| path.display().to_string())
     };
-    for (key, path_key) in INLINE {
+    for (key, scope) in key_scopes() {
+        let Scope::FileContent { path_key } = scope else { continue };
         match values.remove(key) {
             Some(Value::String(text)) if !text.is_empty() => values.set(path_key, file(key, &text)?),
             Some(Value::Array(list)) if !list.is_empty() => {

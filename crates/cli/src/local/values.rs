@@ -10,14 +10,14 @@ use base_names::Component;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use supervisor_runtime::config::nodes::ManifestSource;
-use supervisor_runtime::config::{Config, ConfigError, Document, HostPort, ensure, parse};
+use supervisor_runtime::config::{
+    Config, ConfigError, Document, ETCD_CLIENT, HostPort, Scope, ensure, key_scopes, parse,
+};
 
 use crate::local::ports::max_replicas;
 
 /// The key behind `--advertise-address`.
 pub const ADVERTISED: &str = "advertise.endpoints.addresses";
-/// The directory with the client certificate for an external etcd.
-pub(crate) const ETCD_CLIENT: &str = "credentials.files.apiserver-etcd-client";
 
 /// The section of each component that has one. `extraEnv` applies in these sections.
 const SECTIONS: [(Component, &str); 7] = [
@@ -28,40 +28,6 @@ const SECTIONS: [(Component, &str); 7] = [
     (Component::KubeScheduler, "scheduler"),
     (Component::CloudControllerManager, "cloudControllerManager"),
     (Component::EtcdBackup, "backup"),
-];
-
-/// Keys that `up` sets for each instance.
-#[rustfmt::skip]
-const DERIVED: &[&str] = &[
-    "listenAddress", "instance", "credentials", "peers", "state", "management", "advertise",
-    "restore.required", "restore.expect",
-];
-
-/// Keys that need a management cluster, each with the key that takes its place. One values file may
-/// have both.
-const REPLACED: &[(&str, &str)] = &[
-    ("backup.credentialsSecret", "backup.credentialsDirectory"),
-    ("restore.credentialsSecret", "restore.credentialsDirectory"),
-    ("restore.identitySecret", "restore.identityFile"),
-    ("etcd.external.secretName", ETCD_CLIENT),
-    ("import.secretName", "import.directory"),
-    ("import.awaitSnapshot", "import.snapshotFile"),
-];
-
-/// Keys with the content of a file, each with the key for the path of such a file.
-pub(crate) const INLINE: [(&str, &str); 3] = [
-    ("apiServer.jwtAuthenticators", "apiServer.jwtAuthenticatorsFile"),
-    ("backup.caBundle", "backup.caFile"),
-    ("restore.caBundle", "restore.caFile"),
-];
-
-/// Keys that processes read only in a management cluster. Local API servers need no tunnel to nodes.
-#[rustfmt::skip]
-const HOSTED_ONLY: &[&str] = &[
-    "etcd.lostVolumeTimeout", "certificateAuthority.evictUnreachablePods",
-    "keepStateOnUninstall", "podMonitor", "certificateAuthority.tokenReview", "konnectivity",
-    "addons.konnectivityAgent", "addons.apiServerProxy", "apiServer.directEgress", "kubeconfigs",
-    "clusterAPI",
 ];
 
 /// The values that a user has set, and what follows from them.
@@ -192,7 +158,9 @@ impl Values {
             // The backup has the imported keys and data.
             self.config.restore.url.is_some().then_some("import"),
         ];
-        off.into_iter().flatten().chain(HOSTED_ONLY.iter().copied()).chain(REPLACED.iter().map(|it| it.0))
+        let hosted =
+            key_scopes().filter(|(_, scope)| matches!(scope, Scope::Hosted | Scope::HostedOr { .. }));
+        off.into_iter().flatten().chain(hosted.map(|(key, _)| key))
     }
 }
 
@@ -270,23 +238,22 @@ fn check_keys(mut values: Document) -> Result<(), ConfigError> {
         ETCD_CLIENT,
         "set etcd.external.endpoints, or remove this key",
     )?;
-    for key in DERIVED {
-        ensure(
-            !has(key),
-            key,
-            "`pilothouse up` derives this from its flags, such as --name and --advertise-address; remove it",
-        )?;
+    for (key, scope) in key_scopes().filter(|(key, _)| has(key)) {
+        let problem = match scope {
+            Scope::Derived => {
+                "`pilothouse up` derives this from its flags, such as --name and --advertise-address; remove it".to_owned()
+            }
+            Scope::HostedOr { local_key } if !has(local_key) => {
+                format!("this key needs a management cluster; set {local_key}")
+            }
+            Scope::FileContent { path_key } if has(path_key) => {
+                format!("{path_key} is also set; set one of them to null")
+            }
+            _ => continue,
+        };
+        return Err(ConfigError::new(key, problem));
     }
-    for (key, local) in REPLACED {
-        ensure(
-            !has(key) || has(local),
-            key,
-            format_args!("this key needs a management cluster; set {local}"),
-        )?;
-    }
-    INLINE.iter().try_for_each(|(key, file)| {
-        ensure(!has(key) || !has(file), key, format_args!("{file} is also set; set one of them to null"))
-    })
+    Ok(())
 }
 
 fn check_advertised(config: &Config) -> Result<(), ConfigError> {

@@ -13,7 +13,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use tokio::task::LocalSet;
 
 use crate::component::{Service, SupervisedComponent};
-use crate::config::{Config, ConfigError, ValueArguments};
+use crate::config::{Config, ConfigError, Scope, ValueArguments};
 use crate::context::ChildBinary;
 use crate::error::RuntimeError;
 use crate::lifecycle::{EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED};
@@ -22,15 +22,6 @@ use crate::settings::Settings;
 
 /// Time that blocking threads get at exit. Long enough to write a small file.
 const THREAD_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
-
-/// The keys that apply to an adopted kube-apiserver.
-#[rustfmt::skip]
-const ADOPTED_KEYS: &[&str] = &[
-    "logging", "listenAddress", "featureGates", "management", "state.restartLock", "peers.kube-apiserver",
-    "instance.name", "instance.addresses", "instance.podUID", "instance.ports.health",
-    "instance.runtimeDirectory", "instance.terminationMessagePath",
-    "apiServer.certSANs", "apiServer.extraArgs", "apiServer.minRestartDelay", "apiServer.supervision",
-];
 
 /// One-shot subcommands that a binary has in addition to `run`, `check` and `install`.
 pub trait ExtraCommand: Subcommand {
@@ -144,7 +135,7 @@ pub fn load_config(
     }
     let config = Config::new(&document)?;
     let arguments = [&config.child_arguments(component), arguments].concat();
-    if let Some(key) = document.key_outside(ADOPTED_KEYS).filter(|_| config.adopts(component, &arguments)) {
+    if let Some(key) = document.key_outside(Scope::Adopted).filter(|_| config.adopts(component, &arguments)) {
         return Err(ConfigError::new(
             key,
             "an API server with --etcd-servers keeps its own flags; use a flag instead",

@@ -13,6 +13,7 @@ mod field_types;
 pub mod nodes;
 pub mod process;
 mod scalars;
+mod scope;
 mod set;
 mod subnets;
 #[cfg(test)]
@@ -25,3 +26,4 @@ pub use config::Config;
 pub use document::Document;
 pub use error::{ConfigError, ensure, parse, required};
 pub use scalars::{Bytes, CertificateName, HostPort, InvalidScalar, Period, Text};
+pub use scope::{ETCD_CLIENT, Scope, key_scopes};

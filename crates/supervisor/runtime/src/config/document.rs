@@ -4,40 +4,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::config::error::{ConfigError, ensure};
+use crate::config::scope::{Scope, is_pod_only};
 
 /// The chart's values.yaml without its comments, which would add 45 kB to every binary.
 /// `cargo xtask chart generate` writes the file.
 const CHART_VALUES: &str = include_str!("chart-defaults.json");
 const PROCESS_VALUES: &str = include_str!("process.yaml");
 const PRIVATE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
-
-/// The values that only shape objects in the management cluster, by the key of their parent. `*` is
-/// any section. Every other value must have a field in `Config`.
-#[rustfmt::skip]
-const POD_ONLY: &[(&str, &[&str])] = &[
-    ("", &[
-        "global", "nameOverride", "images", "pods", "platformAssignedIDs", "serviceAccountAnnotations",
-        "nodeFailureToleration", "readinessProbePeriodSeconds", "ipFamilyPolicy", "clusterBootstrap",
-        "podDisruptionBudgets", "networkPolicies", "prometheusRule", "grafanaDashboard", "test",
-    ]),
-    ("*", &[
-        "image", "supervisorImage", "resources", "pod", "extraEnv", "serviceAccountAnnotations",
-        "terminationGracePeriodSeconds",
-    ]),
-    ("etcd", &["paused", "version", "storage", "metricsPort"]),
-    ("apiServer", &["endpointAddresses", "tlsRoute", "ingress"]),
-    ("apiServer.service", &[
-        "type", "labels", "ipFamilies", "additionalPorts", "annotations", "loadBalancerClass",
-        "loadBalancerSourceRanges", "nodePort", "externalTrafficPolicy",
-    ]),
-    ("konnectivity", &["enabled", "version", "externalAddress", "service"]),
-    ("certificateAuthority", &["replicas"]),
-    ("certificateAuthority.tokenReview", &["createClusterRole"]),
-    ("addons.apiServerProxy", &["externalAddress", "nodeAddress"]),
-    ("backup", &["egress"]),
-    ("clusterAPI", &["bootstrapServiceAccount"]),
-    ("podMonitor", &["labels", "interval", "metricRelabelings"]),
-];
 
 /// The keys that a user has set, without defaults.
 ///
@@ -122,10 +95,10 @@ impl Document {
         Ok(found)
     }
 
-    /// Returns a key that is neither one of `allowed` nor below one of them.
+    /// Returns a key that does not have `scope`.
     #[must_use]
-    pub fn key_outside(&self, allowed: &[&str]) -> Option<String> {
-        key_outside(&self.0, "", allowed)
+    pub fn key_outside(&self, scope: Scope) -> Option<String> {
+        key_outside(&self.0, "", scope)
     }
 
     /// Returns the document with defaults, and without the keys that apply only to Pods.
@@ -201,17 +174,12 @@ fn reset_sections(given: &Map<String, Value>, defaults: &Map<String, Value>, par
         .collect()
 }
 
-fn key_outside(keys: &Map<String, Value>, parent: &str, allowed: &[&str]) -> Option<String> {
+fn key_outside(keys: &Map<String, Value>, parent: &str, scope: Scope) -> Option<String> {
     keys.iter().find_map(|(name, value)| match (join(parent, name), value) {
-        (key, _) if allowed.contains(&key.as_str()) => None,
-        (key, Value::Object(inner)) => key_outside(inner, &key, allowed),
+        (key, _) if scope.keys().any(|allowed| allowed == key) => None,
+        (key, Value::Object(inner)) => key_outside(inner, &key, scope),
         (key, _) => Some(key),
     })
-}
-
-fn is_pod_only(parent: &str, name: &str) -> bool {
-    let matches = |pattern: &str| pattern == parent || (pattern == "*" && !parent.contains('.'));
-    POD_ONLY.iter().any(|(pattern, names)| matches(pattern) && names.contains(&name))
 }
 
 /// Finds misspelled keys in a value that has no type. Maps that take any key are not checked.
