@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
-use cli::commands::Target;
-use cli::download::{Download, Mirror, Release};
-use cli::local::{ClusterName, DEFAULT_NAME, StatePaths, shell_quote};
-use cli::status::{Access, ObjectName};
+
+use crate::commands::Target;
+use crate::download::{Download, Mirror, Release};
+use crate::local::{ClusterName, DEFAULT_NAME, StatePaths, shell_quote};
+use crate::status::{Access, ObjectName};
 
 const NAME_VARIABLE: &str = "PILOTHOUSE_NAME";
 
@@ -37,7 +38,7 @@ impl Selection {
             return Ok(StatePaths::new(absolute).with_flags(flags));
         }
         let root =
-            cli::local::state_root().context("neither XDG_STATE_HOME nor HOME is set; use --state-dir")?;
+            crate::local::state_root().context("neither XDG_STATE_HOME nor HOME is set; use --state-dir")?;
         Ok(StatePaths::new(root.join(self.name.as_str())).with_flags(name))
     }
 }
@@ -128,7 +129,7 @@ impl DownloadArguments {
         Ok(Download {
             release,
             mirror: self.mirror,
-            cache: cli::download::cache_directory()?,
+            cache: crate::download::cache_directory()?,
             report: base_telemetry::print_stderr,
         })
     }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use cli::local::{ADVERTISED, PrepareError, UpRequest};
 use serde_json::Value;
 use supervisor_runtime::config::{Document, ValueArguments};
 
 use super::selection::{DownloadArguments, Selection, own_directory, positive_duration};
+use crate::local::{ADVERTISED, PrepareError, UpRequest};
 
 /// Largest size, in bytes, of the merged values that `--detach` passes on.
 const MAX_VALUES_SIZE: u64 = 1024 * 1024;

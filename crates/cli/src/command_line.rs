@@ -1,0 +1,136 @@
+//! Parses the arguments of `pilothouse`, runs a subcommand, prints its result and picks the exit code.
+//!
+//! This is the only module that uses `anyhow`, because it only prints the errors.
+
+mod args;
+mod backup;
+mod credentials;
+mod diagnose;
+mod exit_code;
+mod interrupt;
+mod output;
+mod status;
+mod up;
+
+use std::process::ExitCode;
+
+use anyhow::{Context as _, Result};
+use base_process::{InstalledSignals, Signals};
+use clap::CommandFactory as _;
+use supervisor_runtime::block_on;
+
+use self::args::{Action, CommandLine, LogsArguments};
+use self::backup::backup;
+use self::credentials::{join_command, kubeconfig};
+use self::diagnose::diagnose;
+use self::exit_code::SUCCESS;
+use self::interrupt::interruptible;
+use self::output::{print, print_error, print_line};
+use self::status::{completion, list, status};
+use self::up::{up, up_detached};
+use crate::backup::{fence, unfence};
+use crate::local::{self, Display, LogRequest};
+
+/// Three ConfigMaps of up to 1 MiB each, and their metadata.
+const MAX_CONFIG_MAPS_BYTES: u64 = 4 << 20;
+
+/// Runs the `pilothouse` command with the arguments of this process.
+#[must_use]
+pub fn main() -> ExitCode {
+    // This comes first so that a signal that arrives during argument parsing is not lost.
+    let installed = InstalledSignals::install();
+    let action = CommandLine::read().action;
+    net::tls::install_provider();
+    let outcome = installed.map_err(Into::into).and_then(|installed| {
+        block_on(installed, async move |signals| Box::pin(run(action, &signals)).await)
+    });
+    ExitCode::from(outcome.unwrap_or_else(|error| {
+        print_error(format_args!("{error:#}"));
+        exit_code::of_error(&error)
+    }))
+}
+
+async fn run(action: Action, signals: &Signals) -> Result<u8> {
+    match action {
+        Action::Up(arguments) if arguments.dry_run => {
+            print_line(local::dry_run(&arguments.request()?).await?.trim_end())
+        }
+        Action::Up(arguments) if arguments.detach && arguments.background.is_none() => {
+            up_detached(*arguments, signals).await
+        }
+        Action::Up(arguments) => up(*arguments, signals).await,
+        Action::Env { ttl, plane } => {
+            interruptible(signals, async { print_line(&plane.target()?.env(ttl).await?) }, None).await
+        }
+        Action::List(arguments) => interruptible(signals, list(arguments), None).await,
+        Action::Wait { timeout, ignore_rotations, plane } => {
+            let wait =
+                async { print_line(&completion(&plane.target()?.wait(timeout, !ignore_rotations).await?)) };
+            interruptible(signals, wait, None).await
+        }
+        Action::Status(arguments) => status(arguments, signals).await,
+        Action::Kubeconfig(arguments) => interruptible(signals, kubeconfig(arguments), None).await,
+        Action::Diagnose(arguments) => interruptible(signals, diagnose(arguments), None).await,
+        Action::Backup(command) => backup(command, signals).await,
+        Action::Fence(hosted) => {
+            let access = hosted.access().context("set --release")?;
+            let work = async { print_line(fence(&access, base_telemetry::print_stderr).await?.trim_end()) };
+            let hint = "the API may be down; run `fence` again, or `unfence` to abort".to_owned();
+            interruptible(signals, work, Some(hint)).await
+        }
+        Action::Unfence(hosted) => {
+            unfence(&hosted.access().context("set --release")?).await?;
+            print_line("Removed the fence. Follow the start with `pilothouse status`.")
+        }
+        Action::Logs(LogsArguments { target, follow, tail, plane }) => {
+            let (plane, request) = (plane.target()?, LogRequest { target, follow, tail });
+            tokio::select! {
+                printed = plane.logs(&request) => printed?,
+                _ = signals.stop_requested() => {}
+            }
+            Ok(SUCCESS)
+        }
+        Action::JoinCommand(arguments) => interruptible(signals, join_command(arguments), None).await,
+        Action::NodeCredentials(arguments) => {
+            let (paths, request) = (arguments.selection.paths()?, arguments.request());
+            let issue = async {
+                local::node_credentials(&paths, &arguments.selection.name, &request).await?;
+                Ok(SUCCESS)
+            };
+            interruptible(signals, issue, None).await
+        }
+        Action::Rotate(arguments) => {
+            let rotate =
+                async { print_line(&arguments.plane.target()?.rotate(arguments.keys.staged()).await?) };
+            interruptible(signals, rotate, None).await
+        }
+        Action::ImportValues { file } => {
+            let list = base_fs::read_limited(&file, MAX_CONFIG_MAPS_BYTES)?;
+            print_line(etcd_import::values_file(&String::from_utf8_lossy(&list))?.trim_end())
+        }
+        Action::Down(arguments) => {
+            let paths = arguments.selection.paths()?;
+            let down = async {
+                let mut display = Display::on_stdout();
+                local::down(&paths, &arguments.selection.name, arguments.purge, &mut display).await?;
+                Ok(SUCCESS)
+            };
+            let command = paths.command(if arguments.purge { "down --purge" } else { "down" });
+            interruptible(signals, down, Some(format!("the shutdown continues; run `{command}` to finish")))
+                .await
+        }
+        Action::Download(arguments) => {
+            let download = arguments.download()?;
+            let run = async {
+                download.run().await?;
+                print_line(&download.directory().to_string_lossy())
+            };
+            interruptible(signals, run, None).await
+        }
+        Action::Completion { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut CommandLine::command(), "pilothouse", &mut script);
+            print(&script).map(|_| SUCCESS)
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Runs the subcommands of `pilothouse backup`.
+
+use anyhow::Result;
+use base_process::Signals;
+
+use super::args::{BackupCommand, Output};
+use super::exit_code::interrupted;
+use super::interrupt::interruptible;
+use super::output::print_result;
+use crate::backup::{self, Request, Response};
+
+pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<u8> {
+    match command {
+        BackupCommand::List { output, store, plane } => match store.config() {
+            Some(store) => respond(signals, backup::list(&store, output == Output::Json)).await,
+            None => {
+                respond(signals, plane.target()?.ask_backup(Request::List { json: output == Output::Json }))
+                    .await
+            }
+        },
+        BackupCommand::Verify { identity, cluster, store, plane } => match store.config().zip(identity) {
+            Some((store, identity)) => {
+                respond(signals, backup::verify(&store, &identity, cluster.as_deref())).await
+            }
+            None => respond(signals, plane.target()?.ask_backup(Request::Verify)).await,
+        },
+        BackupCommand::Create(plane) => respond(signals, plane.target()?.ask_backup(Request::Create)).await,
+        // A drill has to clean up after a signal.
+        BackupCommand::Drill(arguments) => match arguments.drill()?.run(signals.stop_requested()).await? {
+            Ok(report) => print_result(&report.text, report.passed),
+            Err(signal) => Ok(interrupted(signal)),
+        },
+    }
+}
+
+fn respond<E: Into<anyhow::Error>>(
+    signals: &Signals,
+    response: impl Future<Output = Result<Response, E>>,
+) -> impl Future<Output = Result<u8>> {
+    let work = async {
+        let response = response.await.map_err(Into::into)?;
+        print_result(&response.text, response.success)
+    };
+    interruptible(signals, work, None)
+}

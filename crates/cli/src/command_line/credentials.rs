@@ -1,0 +1,54 @@
+//! Runs `pilothouse kubeconfig` and `join-command`.
+
+use anyhow::Result;
+use time::OffsetDateTime;
+
+use super::args::{JoinArguments, KubeconfigArguments};
+use super::exit_code::SUCCESS;
+use super::output::{print, print_error, print_line};
+use crate::commands::Target;
+use crate::join::JoinCommand;
+use crate::local;
+
+pub(super) async fn kubeconfig(
+    KubeconfigArguments { path, ttl, emergency, plane }: KubeconfigArguments,
+) -> Result<u8> {
+    let target = plane.target()?;
+    let text = match ttl {
+        Some(ttl) => report_expiry(target.administrator().await?.short_lived_kubeconfig(ttl).await?),
+        None if emergency => report_expiry(target.emergency_kubeconfig().await?),
+        None if path => target.kubeconfig().await?.origin + "\n",
+        None => target.kubeconfig().await?.text,
+    };
+    print(text.as_bytes()).map(|_| SUCCESS)
+}
+
+fn report_expiry((text, expires): (String, OffsetDateTime)) -> String {
+    print_error(format_args!(
+        "the kubeconfig expires at {}",
+        humantime::format_rfc3339_seconds(expires.into())
+    ));
+    text
+}
+
+pub(super) async fn join_command(JoinArguments { ttl, refresh, plane }: JoinArguments) -> Result<u8> {
+    let target = plane.target()?;
+    if let Target::Local(paths, name) = &target {
+        anyhow::ensure!(
+            local::read_manifest(paths, name)?.settings.advertised().is_some(),
+            "nodes cannot reach a control plane on 127.0.0.1; run `{}`, then `{} --advertise-address IP`",
+            paths.command("down"),
+            paths.command("up"),
+        );
+    }
+    let administrator = target.administrator().await?;
+    let command = JoinCommand::create(administrator.client(), ttl).await?;
+    if command.is_internal() {
+        print_error(format_args!(
+            "{} is reachable only inside the management cluster; for other nodes, set \
+             apiServer.service.type and apiServer.externalAddresses",
+            command.address
+        ));
+    }
+    print_line(&if refresh { command.refresh_script() } else { command.to_string() })
+}

@@ -1,0 +1,29 @@
+//! Prints results to stdout and errors to stderr.
+
+use std::io::{ErrorKind, Write as _};
+
+use anyhow::{Context as _, Result};
+
+use super::exit_code::{FAILURE, SUCCESS};
+
+/// Writes to stdout. Returns false if the reader has closed the pipe, as `| head` does.
+pub(super) fn print(text: &[u8]) -> Result<bool> {
+    let mut stdout = std::io::stdout();
+    match stdout.write_all(text).and_then(|()| stdout.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(error).context("cannot write to stdout"),
+    }
+}
+
+pub(super) fn print_line(line: &str) -> Result<u8> {
+    print(format!("{line}\n").as_bytes()).map(|_| SUCCESS)
+}
+
+pub(super) fn print_result(text: &str, success: bool) -> Result<u8> {
+    print(text.as_bytes()).map(|_| if success { SUCCESS } else { FAILURE })
+}
+
+pub(super) fn print_error(message: std::fmt::Arguments<'_>) {
+    base_telemetry::print_stderr(&format!("pilothouse: {message}"));
+}

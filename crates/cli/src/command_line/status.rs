@@ -1,0 +1,107 @@
+//! Runs `pilothouse status` and `list`, and words the result of `wait`.
+
+use std::io::IsTerminal as _;
+
+use anyhow::Result;
+use base_process::Signals;
+use time::OffsetDateTime;
+use verdict::{ControlPlaneStatus, Report, Verdict, problem_list, table_for_terminal};
+
+use super::args::{ListArguments, Output, StatusArguments};
+use super::exit_code::{FAILURE, NOT_READY, SUCCESS};
+use super::output::{print, print_error};
+use crate::commands::{self, Summary};
+use crate::status::HostedError;
+
+/// Prints the status once, or repeatedly with `--watch`. Returns the exit code of the last round.
+pub(super) async fn status(
+    StatusArguments { output, watch, plane }: StatusArguments,
+    signals: &Signals,
+) -> Result<u8> {
+    let target = plane.target()?;
+    let mut observer = target.observer().await?;
+    let mut last_code = None;
+    loop {
+        let status = tokio::select! {
+            status = observer.status() => status.map_err(anyhow::Error::from),
+            _ = signals.stop_requested() => return Ok(last_code.unwrap_or(FAILURE)),
+        };
+        let code = match status {
+            Ok(status) => {
+                let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
+                let code = if verdict.is_healthy() { SUCCESS } else { NOT_READY };
+                if !print(render_status(output, watch, &status, &verdict)?.as_bytes())? || !watch {
+                    return Ok(code);
+                }
+                code
+            }
+            // A watch that has worked once continues through errors, which are common during a
+            // rollout.
+            Err(error) if last_code.is_some() => {
+                print_error(format_args!("{error:#}"));
+                NOT_READY
+            }
+            Err(error) => return Err(error),
+        };
+        last_code = Some(code);
+        if tokio::time::timeout(observer.interval(), signals.stop_requested()).await.is_ok() {
+            return Ok(code);
+        }
+    }
+}
+
+fn render_status(
+    output: Output,
+    watch: bool,
+    status: &ControlPlaneStatus,
+    verdict: &Verdict,
+) -> Result<String> {
+    let mut text = match output {
+        Output::Table => {
+            let size = terminal_size::terminal_size_of(std::io::stdout());
+            table_for_terminal(
+                status,
+                verdict,
+                OffsetDateTime::now_utc(),
+                size.map(|(width, _)| width.0.into()),
+            )
+        }
+        Output::Json => {
+            serde_json::to_string_pretty(&Report { verdict, instances: &status.instances })? + "\n"
+        }
+    };
+    if watch && std::io::stdout().is_terminal() {
+        // Move the cursor to the top left and clear the screen.
+        text.insert_str(0, "\x1b[H\x1b[J");
+    }
+    Ok(text)
+}
+
+pub(super) async fn list(ListArguments { all_namespaces, output, management }: ListArguments) -> Result<u8> {
+    let is_optional = !all_namespaces && management.is_default();
+    let mut summaries = commands::list_local().await;
+    let hosted = commands::list_hosted(&management.access(), all_namespaces)
+        .await
+        .map(|hosted| summaries.extend(hosted));
+    let text = match output {
+        Output::Table => commands::list_table(&summaries),
+        Output::Json => serde_json::to_string_pretty(&summaries)? + "\n",
+    };
+    print(text.as_bytes())?;
+    let code = if summaries.iter().all(Summary::is_healthy) { SUCCESS } else { NOT_READY };
+    match hosted {
+        Err(HostedError::NoKubeconfig { .. }) if is_optional => Ok(code),
+        hosted => Ok(hosted.map(|()| code)?),
+    }
+}
+
+/// A problem that the change did not cause does not fail `wait`, but is printed.
+pub(super) fn completion(verdict: &Verdict) -> String {
+    if verdict.is_healthy() {
+        return "The control plane is ready and up to date.".to_owned();
+    }
+    format!(
+        "The control plane is up to date, but degraded.\n\n{}",
+        problem_list(&verdict.problems).trim_end()
+    )
+}
