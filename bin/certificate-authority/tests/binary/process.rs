@@ -144,7 +144,7 @@ fn text(path: impl AsRef<Path>) -> String {
 /// Re-executes itself in new namespaces, where the only DNS server accepts queries but never
 /// responds.
 #[test]
-#[ignore = "needs root: run by the install suite"]
+#[ignore = "needs root"]
 fn a_pending_dns_query_does_not_delay_shutdown() {
     const SERVERS: &str = "PILOTHOUSE_TEST_NAME_SERVERS";
     if std::env::var_os(SERVERS).is_some() {

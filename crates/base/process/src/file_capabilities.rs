@@ -27,7 +27,7 @@ mod tests {
     const KUBE_APISERVER_CAPABILITIES: [u32; 5] = [0x0200_0001, 1 << 10, 0, 0, 0];
 
     #[test]
-    #[ignore = "needs root: run by the install suite"]
+    #[ignore = "needs root"]
     fn a_dropped_file_capability_is_named_in_the_error() {
         let directory = tempfile::tempdir().unwrap();
         let program = directory.path().join("kube-apiserver");

@@ -7,6 +7,7 @@
 )]
 
 mod api;
+mod embedded;
 mod fixture;
 mod renewer;
 mod state_directory;
