@@ -115,7 +115,7 @@ featureGates: {}
 
 logging:
   # -- Log level of the Pilothouse processes: off, error, warn, info, debug or trace. You can add
-  # levels for single Rust crates, for example `info,supervisor_lifecycle=debug`.
+  # levels for single Rust modules, for example `info,net::proxy=debug`.
   # @schema {pattern: '^([A-Za-z0-9_:]+=)?(off|error|warn|info|debug|trace)(,([A-Za-z0-9_:]+=)?(off|error|warn|info|debug|trace))*$'}
   # @change safe
   level: info

@@ -1,4 +1,4 @@
-//! The supervisor of kube-apiserver. The logic is in `kubernetes-apiserver`.
+//! The supervisor of kube-apiserver. The logic is in `kubernetes::apiserver`.
 
 use std::process::ExitCode;
 

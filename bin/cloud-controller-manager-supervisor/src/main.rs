@@ -1,4 +1,4 @@
-//! The supervisor of any cloud-controller-manager. The logic is in `kubernetes-controllers`.
+//! The supervisor of any cloud-controller-manager. The logic is in `kubernetes::controllers`.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,5 @@
 //! The service that reconciles objects inside a hosted cluster. The logic is in
-//! `kubernetes-bootstrap`.
+//! `kubernetes::bootstrap`.
 
 mod args;
 

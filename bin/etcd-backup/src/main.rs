@@ -1,5 +1,5 @@
 //! The service that backs up etcd, and the init container that restores it. The logic is in
-//! `backup-service` and `backup-restore`.
+//! `backup::service` and `backup::restore`.
 
 mod args;
 

@@ -1,4 +1,4 @@
-//! The supervisor of the konnectivity server. The logic is in `kubernetes-konnectivity`.
+//! The supervisor of the konnectivity server. The logic is in `kubernetes::konnectivity`.
 
 use std::process::ExitCode;
 

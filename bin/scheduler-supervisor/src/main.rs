@@ -1,4 +1,4 @@
-//! The supervisor of kube-scheduler. The logic is in `kubernetes-controllers`.
+//! The supervisor of kube-scheduler. The logic is in `kubernetes::controllers`.
 
 use std::process::ExitCode;
 

@@ -1,6 +1,6 @@
-//! Runs a control plane on one machine. This crate implements `pilothouse up` and related commands.
+//! Runs a control plane on one machine, for `pilothouse up` and related commands.
 //!
-//! It takes the place of the kubelet: it starts, probes and restarts the supervisors. It also
+//! `up` takes the place of the kubelet: it starts, probes and restarts the supervisors. It also
 //! proxies the API servers and stores the settings in a state directory.
 
 mod admin_kubeconfig;

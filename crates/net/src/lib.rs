@@ -1,4 +1,10 @@
-//! TLS, the HTTP server, health endpoints, the TCP proxy and access to the management API.
+//! The network code that all binaries share.
+//!
+//! - [`tls`]: clients and server configurations from PEM files.
+//! - [`http`](mod@crate::http): the HTTP server, with limits on connections, time and size.
+//! - [`health`]: the health, status and metrics endpoints.
+//! - [`proxy`]: the health-checking TCP proxy between a child and its dependencies.
+//! - [`management_api`]: access to named objects in the management cluster.
 
 pub mod health;
 pub mod http;

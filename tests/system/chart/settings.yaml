@@ -50,7 +50,7 @@ valid:
     apiServer.certSANs: [*long, "*.example.com", 192.0.2.1, "2001:db8::1", a-b]
     apiServer.serviceAccountIssuers: [kubernetes/serviceaccount]
     network.dnsDomain: a-1.b2
-    logging.level: info,supervisor_lifecycle=debug,kube_client::client=off
+    logging.level: info,supervisor_runtime::lifecycle=debug,kube_client::client=off
   - apiServer.externalAddresses: ["[2001:db8::1]:1", 192.0.2.1, 127.0.0.1, "[::1]"]
     nodes.joinAddress: "[2001:db8::9]:6443"
     nodes.servingCertificates: {allowedCIDRs: [10.0.0.1/24, "2001:db8::/64"], allowedDNSSuffixes: [*long]}

@@ -28,7 +28,7 @@ pub enum LogFormat {
 pub struct Logging {
     /// The format of each line.
     pub format: LogFormat,
-    /// A level, or a filter such as `info,net_proxy=debug`.
+    /// A level, or a filter such as `info,net::proxy=debug`.
     pub level: String,
 }
 
@@ -36,7 +36,7 @@ pub struct Logging {
 #[derive(Debug, thiserror::Error)]
 pub enum TelemetryError {
     /// The filter is invalid.
-    #[error("use a level such as info, or a filter such as info,net_proxy=debug")]
+    #[error("use a level such as info, or a filter such as info,net::proxy=debug")]
     Filter,
     /// A subscriber is already installed.
     #[error("logging was set up twice")]

@@ -1,4 +1,4 @@
-//! The errors of this crate.
+//! The errors of access to a hosted cluster.
 
 use std::time::Duration;
 

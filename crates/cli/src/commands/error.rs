@@ -1,4 +1,4 @@
-//! The errors of this crate.
+//! The errors of the commands for local and hosted control planes.
 
 /// A command could not be carried out.
 #[derive(Debug, thiserror::Error)]

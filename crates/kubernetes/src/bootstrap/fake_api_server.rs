@@ -1,4 +1,4 @@
-//! A plain-HTTP fake API server for this crate's tests.
+//! A plain-HTTP fake API server for the tests of cluster-bootstrap.
 
 use std::future::ready;
 

@@ -1,4 +1,4 @@
-//! The cluster-bootstrap service, which runs all jobs of this crate while the API servers are awake.
+//! The cluster-bootstrap service, which runs all of its jobs while the API servers are awake.
 
 use std::sync::Arc;
 

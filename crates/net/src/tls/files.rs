@@ -1,4 +1,4 @@
-//! The PEM files of a TLS identity, and the errors of this crate.
+//! The PEM files of a TLS identity, and the errors of TLS clients and servers.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -35,7 +35,7 @@ pub fn client_configuration(authority: &Path, identity: Option<&TlsFiles>) -> Re
     }
 }
 
-/// Verifies a server's chain at the time `now`, as the clients of this crate do. Names are not checked.
+/// Verifies a server's chain at the time `now`, as the clients of this module do. Names are not checked.
 pub fn verify_server(chain_pem: &[u8], bundle_pem: &[u8], now: SystemTime) -> Result<(), TlsError> {
     let (origin, mut roots) = ("the certificate", RootCertStore::empty());
     roots.add_parsable_certificates(certificates(bundle_pem, "the trust bundle")?);

@@ -2,10 +2,9 @@
 //!
 //! The chart, `pilothouse up` and every supervisor use the same keys. [`ValueArguments`] collects them
 //! into a [`Document`], which [`Config::new`] merges with the defaults. The chart's `values.yaml` and
-//! this crate's `process.yaml` hold the default and the description of each key.
+//! this module's `process.yaml` hold the default and the description of each key.
 
 mod arguments;
-mod config;
 mod document;
 mod error;
 mod external_etcd;
@@ -18,12 +17,13 @@ mod set;
 mod subnets;
 #[cfg(test)]
 mod tests;
+mod typed;
 mod validation;
 pub mod values;
 
 pub use arguments::{ContainerArguments, ValueArguments};
-pub use config::Config;
 pub use document::Document;
 pub use error::{ConfigError, ensure, parse, required};
 pub use scalars::{Bytes, CertificateName, HostPort, InvalidScalar, Period, Text};
 pub use scope::{ETCD_CLIENT, Scope, key_scopes};
+pub use typed::Config;

@@ -3,6 +3,11 @@
 //!
 //! A binary implements [`SupervisedComponent`] or [`Service`] and calls [`supervisor_main`] or
 //! [`service_main`].
+//!
+//! - [`config`]: the types, defaults and validation of all settings.
+//! - [`lifecycle`]: the state machine for one child, and its driver.
+//! - [`probes`]: preflight checks and health probes of the upstream components.
+//! - [`store`]: small records in a file or a ConfigMap.
 
 pub mod config;
 pub mod lifecycle;

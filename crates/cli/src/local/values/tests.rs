@@ -1,4 +1,4 @@
-//! Tests the rules that hold only on one machine. `supervisor/config` tests the shared ones.
+//! Tests the rules that hold only on one machine. `supervisor-runtime` tests the shared ones.
 
 use proptest::prelude::*;
 

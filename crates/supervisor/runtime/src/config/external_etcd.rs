@@ -2,10 +2,10 @@
 
 use supervisor_flags::flag_value;
 
-use crate::config::config::Config;
 use crate::config::document::Document;
 use crate::config::error::{ConfigError, ensure};
 use crate::config::scalars::HostPort;
+use crate::config::typed::Config;
 
 const MAX_ENDPOINTS: usize = 9;
 const MAX_PREFIX_LENGTH: usize = 128;

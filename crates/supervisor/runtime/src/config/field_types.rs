@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::config::config::Config;
 use crate::config::document::Document;
 use crate::config::error::{ConfigError, ensure};
+use crate::config::typed::Config;
 
 /// `tests/support/upstream/configuration-types` generates this file and describes its format.
 const TYPES: &str = include_str!("../../../../../charts/hosted-control-plane/upstream-types.json");

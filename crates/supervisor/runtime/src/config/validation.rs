@@ -12,10 +12,10 @@ use base_names::objects::MAX_RELEASE_NAME_LENGTH;
 use base_names::{Component, is_dns_label, timings};
 use supervisor_flags::{check_extra_arguments, flag_value};
 
-use crate::config::config::Config;
 use crate::config::error::{ConfigError, ensure};
 use crate::config::process::Peer;
 use crate::config::scalars::{HostPort, Period};
+use crate::config::typed::Config;
 use crate::config::{external_etcd, subnets};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -192,7 +192,7 @@ pub struct Hibernation {
     pub after: Option<Period>,
 }
 
-/// `backup-store` parses the URL and `pki-age` the recipients. No supervisor links those crates.
+/// The crate `backup` parses the URL and `pki-age` the recipients. No supervisor links those crates.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Backup {
