@@ -1,8 +1,8 @@
 //! The health of a control plane: a row for each instance, and one [`Verdict`] for all (ADR 71).
 //!
 //! The CLI collects the rows of a local control plane, or of a release from outside its cluster.
-//! [`check_release`] collects them from inside, for `helm test`. The crate is separate so that the
-//! binary of that test does not link the CLI.
+//! [`check_release`] collects them from inside, for `helm test`. The crate is separate so that
+//! cluster-bootstrap, which runs that test, does not link the CLI.
 
 mod helm_test;
 mod release;

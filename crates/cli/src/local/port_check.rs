@@ -2,11 +2,10 @@
 //!
 //! Another process can still take a port after the check. The listener then reports the error.
 
-use std::fs;
-use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::UnixListener;
+use std::{fs, io};
 
 use crate::local::plan::Plan;
 use crate::local::ports::PortBlock;

@@ -2,9 +2,8 @@
 //!
 //! A directory that holds other files is never modified.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use base_fs::{FileError, FileLock};
 use serde::Deserialize;

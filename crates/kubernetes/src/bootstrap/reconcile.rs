@@ -292,8 +292,8 @@ async fn repair(client: &Client, desired: &Desired, live: Option<&Projected>) ->
 /// Sends a server-side apply. With `force`, it takes fields from other managers.
 async fn apply(client: &Client, desired: &Desired, body: &Value, force: bool) -> kube::Result<Projected> {
     let path = format!("{}?fieldManager={FIELD_MANAGER}&force={force}", desired.path());
-    let patch = request(Method::PATCH, &path, APPLY, body.to_string())?;
-    bounded::send(client, patch, &fields(desired)).await
+    let apply_request = request(Method::PATCH, &path, APPLY, body.to_string())?;
+    bounded::send(client, apply_request, &fields(desired)).await
 }
 
 /// Returns the API server's response if it has rejected the request with `code`.

@@ -8,9 +8,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use base_fs::{FileError, write_private};
-use base_names::Component;
 use base_names::environment::NO_PROXY;
-use base_names::ports;
+use base_names::{Component, ports};
 use base_wait::{CheckResult, Condition, Pace, Progress, Silent, wait_for};
 use futures_util::future::join_all;
 use net::health::{HealthClient, State};

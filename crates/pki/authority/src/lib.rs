@@ -40,8 +40,7 @@ pub use listener::ServeError;
 pub use rotation::{PlannedInstance, RotationSettings};
 pub use server::{serve, serve_on};
 pub use service::SigningService;
-pub use settings::ReleaseSettings;
-pub use settings::{Directories, Environment, ServerSettings};
+pub use settings::{Directories, Environment, ReleaseSettings, ServerSettings};
 pub use signer::{IssueError, Signer};
 
 pub use crate::authn::TokenVerification;

@@ -114,7 +114,7 @@ impl World {
         let stop = CancellationToken::new();
         let stopped = stop.clone();
         let task = tokio::task::spawn_local(async move {
-            Box::pin(crate::service::tasks::run(&service, &stopped)).await
+            Box::pin(crate::service::tasks::run(&service, &stopped)).await;
         });
         self.writers.push(Writer { registry, stop, task: AbortOnDropHandle::new(task) });
     }
