@@ -27,17 +27,17 @@ mod store_url;
 #[cfg(test)]
 mod tests;
 
-pub use base::{BaseReader, BaseWriter};
+pub use base::BaseReader;
 pub use catalog::{Base, BaseContext, BaseManifest, Catalog, Gap, Point, Range, Segment, Timeline};
 pub use connect::StoreConfig;
 pub use error::StoreError;
 pub use fold::Fold;
-pub use layout::{
-    ANCESTOR_PREFIX, BaseName, BundleName, Checkpoint, SegmentName, TimelineInfo, rfc3339, whole_milliseconds,
-};
+pub(crate) use layout::{ANCESTOR_PREFIX, whole_milliseconds};
+pub use layout::{BaseName, BundleName, Checkpoint, SegmentName, TimelineInfo, rfc3339};
 pub use listing::Listing;
 pub use objects::{Store, Verification};
 pub use plan::{Plan, PlanError, Target};
 pub use resolve::Resolved;
-pub use segment::{Change, Lease, MAX_SEGMENT_SIZE, Revision, SealedSegment, SegmentBuilder};
+pub(crate) use segment::SegmentBuilder;
+pub use segment::{Change, Lease, Revision, SealedSegment};
 pub use store_url::{InvalidStoreUrl, StoreUrl};

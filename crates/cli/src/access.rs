@@ -6,6 +6,6 @@ mod error;
 mod port_forward;
 mod short_lived;
 
-pub use administrator::{AdminKubeconfig, Administrator};
-pub use error::{AccessError, request};
-pub use short_lived::MIN_TTL;
+pub(crate) use administrator::{AdminKubeconfig, Administrator};
+pub(crate) use error::{AccessError, request};
+pub(crate) use short_lived::MIN_TTL;

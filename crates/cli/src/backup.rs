@@ -6,10 +6,10 @@ mod in_pod;
 use std::fmt::Write as _;
 use std::path::Path;
 
-pub use backup::service::control::{Request, Response, send as ask_local};
+pub(crate) use backup::service::control::{Request, Response, send as ask_local};
 use backup::store::{Listing, PlanError, Store, StoreConfig, StoreError, Timeline};
-pub use fence::{fence, unfence};
-pub use in_pod::ask_hosted;
+pub(crate) use fence::{fence, unfence};
+pub(crate) use in_pod::ask_hosted;
 use pki_age::{AgeError, Identity, KeyBundle};
 
 /// An identity file with many post-quantum keys and their comments is still far smaller.
@@ -17,7 +17,7 @@ const MAX_IDENTITY_SIZE: u64 = 256 * 1024;
 
 /// A command could not be carried out.
 #[derive(Debug, thiserror::Error)]
-pub enum BackupError {
+pub(crate) enum BackupError {
     /// The store is unavailable.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -71,13 +71,13 @@ pub enum BackupError {
 }
 
 /// Describes all timelines in a store.
-pub async fn list(store: &StoreConfig, json: bool) -> Result<Response, BackupError> {
+pub(crate) async fn list(store: &StoreConfig, json: bool) -> Result<Response, BackupError> {
     let catalog = Store::open(store)?.catalog().await?;
     Ok(Response { success: true, text: Listing::from(&catalog).render(json) })
 }
 
 /// Reads every object of the selected cluster with the operator's identity. Changes nothing.
-pub async fn verify(
+pub(crate) async fn verify(
     store: &StoreConfig,
     identity_file: &Path,
     cluster: Option<&str>,

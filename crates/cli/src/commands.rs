@@ -8,6 +8,6 @@ mod rotate;
 mod target;
 mod wait;
 
-pub use error::CommandError;
-pub use list::{Summary, list_hosted, list_local, list_table};
-pub use target::{Observer, Target};
+pub(crate) use error::CommandError;
+pub(crate) use list::{Summary, list_hosted, list_local, list_table};
+pub(crate) use target::Target;

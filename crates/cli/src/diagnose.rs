@@ -9,6 +9,7 @@ mod hosted;
 mod local;
 mod redact;
 
-pub use archive::{Archive, DiagnoseError};
-pub use hosted::collect_hosted;
-pub use local::collect_local;
+pub(crate) use archive::Archive;
+pub(crate) use archive::DiagnoseError;
+pub(crate) use hosted::collect_hosted;
+pub(crate) use local::collect_local;

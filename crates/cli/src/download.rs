@@ -8,6 +8,7 @@ mod client;
 mod error;
 mod release;
 
-pub use cache::{Download, cache_directory};
+pub use cache::Download;
+pub(crate) use cache::cache_directory;
 pub use error::DownloadError;
 pub use release::{InvalidMirror, Mirror, Release, UnsupportedVersion};

@@ -21,9 +21,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A `kubeadm join` command. `Display` prints it, including the secret token.
-pub struct JoinCommand {
+pub(crate) struct JoinCommand {
     /// The API servers' address, as `HOST:PORT`.
-    pub address: String,
+    pub(crate) address: String,
     token: String,
     /// The SHA-256 of each CA's public key, in hexadecimal.
     pins: Vec<String>,
@@ -33,7 +33,7 @@ pub struct JoinCommand {
 
 /// The command cannot be created.
 #[derive(Debug, thiserror::Error)]
-pub enum JoinError {
+pub(crate) enum JoinError {
     /// cluster-bootstrap has not published cluster-info.
     #[error(
         "ConfigMap kube-public/cluster-info did not appear within {TIMEOUT:?}; `pilothouse status` shows why, \
@@ -61,7 +61,7 @@ pub enum JoinError {
 impl JoinCommand {
     /// Creates a token that expires after `lifetime`. `client` is an administrator of the cluster
     /// that the node joins.
-    pub async fn create(client: kube::Client, lifetime: Duration) -> Result<Self, JoinError> {
+    pub(crate) async fn create(client: kube::Client, lifetime: Duration) -> Result<Self, JoinError> {
         let (address, pins, bundle) =
             discover(&cluster_info(&client).await?).ok_or(JoinError::InvalidClusterInfo)?;
         let expiry = lifetime.try_into().ok().and_then(|it| OffsetDateTime::now_utc().checked_add(it));
@@ -90,14 +90,14 @@ impl JoinCommand {
     /// Returns a shell script that gives a joined node the current CAs and new certificates, while its
     /// Pods keep running. The script includes the secret token.
     #[must_use]
-    pub fn refresh_script(&self) -> String {
+    pub(crate) fn refresh_script(&self) -> String {
         let script = include_str!("join/refresh.sh").trim_end().replace("@ADDRESS@", &self.address);
         script.replace("@BUNDLE@", &self.bundle).replace("@TOKEN@", &self.token)
     }
 
     /// Returns whether the address is a Service's name, which only resolves in the management cluster.
     #[must_use]
-    pub fn is_internal(&self) -> bool {
+    pub(crate) fn is_internal(&self) -> bool {
         self.address.contains(".svc:")
     }
 }

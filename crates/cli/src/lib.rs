@@ -11,14 +11,14 @@
 //!
 //! The crate is separate because it links the CA's code and the object stores, which no supervisor may.
 
-pub mod access;
-pub mod backup;
+mod access;
+mod backup;
 mod command_line;
-pub mod commands;
-pub mod diagnose;
+mod commands;
+mod diagnose;
 pub mod download;
-pub mod join;
+mod join;
 pub mod local;
-pub mod status;
+mod status;
 
 pub use command_line::main;

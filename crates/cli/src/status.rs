@@ -5,7 +5,5 @@
 
 mod hosted;
 
-pub use hosted::{
-    Access, Connection, HostedControlPlane, HostedError, KubeconfigSource, ObjectName, ObjectNameError,
-    describe_kube_error,
-};
+pub(crate) use hosted::describe_kube_error;
+pub(crate) use hosted::{Access, Connection, HostedControlPlane, HostedError, KubeconfigSource, ObjectName};

@@ -21,5 +21,5 @@ pub use document::{
     State, StatusDocument,
 };
 pub use problem::{Effect, OnWait, Problem, Reason};
-pub use registry::{MAX_READINESS_AGE, SLOW_INTERVAL, StatusRegistry};
+pub use registry::{SLOW_INTERVAL, StatusRegistry};
 pub use server::{BindError, HealthServer};

@@ -79,7 +79,7 @@ impl Drop for Parts {
 }
 
 /// Compresses, encrypts and uploads a snapshot. The base exists only after [`Self::finish`].
-pub struct BaseWriter {
+pub(crate) struct BaseWriter {
     store: Store,
     timeline: String,
     name: BaseName,
@@ -91,14 +91,14 @@ pub struct BaseWriter {
 
 impl BaseWriter {
     /// Appends a part of the snapshot.
-    pub async fn write(&mut self, chunk: &[u8]) -> Result<(), StoreError> {
+    pub(crate) async fn write(&mut self, chunk: &[u8]) -> Result<(), StoreError> {
         self.hash.update(chunk);
         self.encoder.write_all(chunk).map_err(|error| cannot_encode(&self.parts.object, &error))?;
         self.parts.send(false).await
     }
 
     /// Checks the snapshot's hash, completes the upload, reads it back and writes the manifest.
-    pub async fn finish(
+    pub(crate) async fn finish(
         self,
         point: Point,
         etcd_version: &str,
@@ -187,7 +187,7 @@ impl Read for Download {
 
 impl Store {
     /// Starts the upload of a snapshot.
-    pub async fn write_base(
+    pub(crate) async fn write_base(
         &self,
         timeline: &str,
         name: BaseName,
@@ -244,7 +244,7 @@ impl Store {
     }
 
     /// Reads the whole snapshot of `base`, and checks it against its hash and its manifest.
-    pub async fn verify_base(
+    pub(crate) async fn verify_base(
         &self,
         timeline: &str,
         base: &Base,

@@ -51,7 +51,7 @@ pub struct Base {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BaseManifest {
-    /// The version of the store format, [`Self::FORMAT`].
+    /// The version of the store format, `Self::FORMAT`.
     pub format: u32,
     /// etcd's revision and the time just after the snapshot began. A snapshot does not tell its own
     /// revision, which lies between [`BaseName::start`] and this one.
@@ -86,7 +86,7 @@ pub struct BaseContext {
 
 impl BaseManifest {
     /// The format that this version reads and writes.
-    pub const FORMAT: u32 = 1;
+    pub(crate) const FORMAT: u32 = 1;
 
     /// The content of the object, with a checksum. Unlike other objects, a manifest is not encrypted.
     pub(crate) fn to_json(&self) -> serde_json::Result<Vec<u8>> {
@@ -195,35 +195,35 @@ impl Timeline {
     }
 
     /// Adds a segment unless it is known.
-    pub fn add_segment(&mut self, segment: Segment) {
+    pub(crate) fn add_segment(&mut self, segment: Segment) {
         if let Err(place) = self.segments.binary_search_by_key(&segment.name, |known| known.name) {
             self.segments.insert(place, segment);
         }
     }
 
     /// Adds a base unless it is known.
-    pub fn add_base(&mut self, base: Base) {
+    pub(crate) fn add_base(&mut self, base: Base) {
         if let Err(place) = self.bases.binary_search_by_key(&base.name, |known| known.name) {
             self.bases.insert(place, base);
         }
     }
 
     /// Adds a checkpoint unless it is known.
-    pub fn add_checkpoint(&mut self, checkpoint: Checkpoint) {
+    pub(crate) fn add_checkpoint(&mut self, checkpoint: Checkpoint) {
         if let Err(place) = self.checkpoints.binary_search(&checkpoint) {
             self.checkpoints.insert(place, checkpoint);
         }
     }
 
     /// Adds a key bundle unless it is known.
-    pub fn add_bundle(&mut self, bundle: BundleName) {
+    pub(crate) fn add_bundle(&mut self, bundle: BundleName) {
         if let Err(place) = self.bundles.binary_search(&bundle) {
             self.bundles.insert(place, bundle);
         }
     }
 
     /// Excludes the object at `path` from restores. Either object of a base excludes the base.
-    pub fn add_damaged(&mut self, path: &str) {
+    pub(crate) fn add_damaged(&mut self, path: &str) {
         let Some(name) = ObjectName::parse(path) else { return };
         match &name {
             ObjectName::BaseData(base) | ObjectName::BaseManifest(base) => {
@@ -279,7 +279,7 @@ impl Timeline {
     /// Adjusts the name of a new bundle so that it sorts last even if the clock went back. A copy of
     /// the last bundle gets that bundle's revision, so that it replaces a damaged one.
     #[must_use]
-    pub fn place_bundle(&self, mut name: BundleName) -> BundleName {
+    pub(crate) fn place_bundle(&self, mut name: BundleName) -> BundleName {
         if let Some(last) = self.damaged_bundles().chain(self.bundles.last().cloned()).max() {
             name.time = name.time.max(last.time + time::Duration::MILLISECOND);
             name.revision = if name.id == last.id { last.revision } else { name.revision.max(last.revision) };
@@ -288,7 +288,7 @@ impl Timeline {
     }
 
     /// The key bundles of which no copy is intact.
-    pub fn damaged_bundles(&self) -> impl Iterator<Item = BundleName> {
+    pub(crate) fn damaged_bundles(&self) -> impl Iterator<Item = BundleName> {
         self.damaged.iter().filter_map(|(path, _)| match ObjectName::parse(path)? {
             ObjectName::Bundle(name) => Some(name),
             _ => None,
@@ -297,7 +297,7 @@ impl Timeline {
 
     /// The first revision from `revision` on that has no usable key bundle.
     #[must_use]
-    pub fn first_without_keys(&self, revision: i64) -> Option<i64> {
+    pub(crate) fn first_without_keys(&self, revision: i64) -> Option<i64> {
         let later = self.damaged_bundles().map(|it| it.revision).filter(|it| *it > revision);
         later.chain([revision]).filter(|it| self.bundle_at(*it).is_none()).min()
     }
@@ -312,7 +312,7 @@ impl Timeline {
 
     /// The last time at which etcd-backup is known to have followed etcd.
     #[must_use]
-    pub fn last_active(&self) -> Option<OffsetDateTime> {
+    pub(crate) fn last_active(&self) -> Option<OffsetDateTime> {
         let bases = self.bases.iter().map(|base| base.manifest.point.time);
         bases
             .chain(self.segments.iter().map(|it| it.name.until))
@@ -327,12 +327,12 @@ impl Timeline {
 
     /// False if the timeline has at most key bundles, as after a control plane that ran for seconds.
     #[must_use]
-    pub fn has_data(&self) -> bool {
+    pub(crate) fn has_data(&self) -> bool {
         self.last_active().is_some() || !self.damaged.is_empty()
     }
 
     /// Returns each segment that no other one contains, with the segments that it contains.
-    pub fn covers(&self) -> impl Iterator<Item = (Segment, Vec<Segment>)> {
+    pub(crate) fn covers(&self) -> impl Iterator<Item = (Segment, Vec<Segment>)> {
         let mut rest = self.segments.as_slice();
         std::iter::from_fn(move || {
             let first = rest.first()?.name.first;

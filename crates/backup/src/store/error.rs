@@ -29,7 +29,7 @@ const DENIED: &str = "access was denied; check the credentials and their permiss
 impl StoreError {
     /// The path in its timeline of the object that is missing or damaged.
     #[must_use]
-    pub fn lost_path(&self) -> Option<&str> {
+    pub(crate) fn lost_path(&self) -> Option<&str> {
         let (Self::Missing { object } | Self::Damaged { object, .. }) = self else { return None };
         path_of(object)
     }
@@ -37,7 +37,7 @@ impl StoreError {
     /// Like [`Self::lost_path`], and also for a base or a segment whose read has failed. A bad disk or
     /// an archive tier gives such errors. A key bundle is left out, because no other has its content.
     #[must_use]
-    pub fn unreadable_path(&self) -> Option<&str> {
+    pub(crate) fn unreadable_path(&self) -> Option<&str> {
         match self {
             Self::Request { action: "read", object, .. } => {
                 path_of(object).filter(|path| !path.contains("keys/"))

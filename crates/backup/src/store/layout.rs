@@ -21,11 +21,11 @@ pub(crate) const DAMAGED: &str = ".damaged";
 
 /// The prefix of the etcd keys that name the timelines from which a cluster was restored. Each
 /// restore adds one key, whose value describes the restored state.
-pub const ANCESTOR_PREFIX: &str = "/pilothouse/restored-from/";
+pub(crate) const ANCESTOR_PREFIX: &str = "/pilothouse/restored-from/";
 
 /// Rounds down to the precision of names and segments.
 #[must_use]
-pub fn whole_milliseconds(time: OffsetDateTime) -> OffsetDateTime {
+pub(crate) fn whole_milliseconds(time: OffsetDateTime) -> OffsetDateTime {
     from_milliseconds(milliseconds(time)).unwrap_or(time)
 }
 
@@ -163,7 +163,7 @@ impl BundleName {
     /// The paths of both copies. With one copy, the loss of the newest bundle would look like keys
     /// that never changed.
     #[must_use]
-    pub fn copies(&self) -> [String; 2] {
+    pub(crate) fn copies(&self) -> [String; 2] {
         [self.path(), format!("{SPARE}{}", self.path())]
     }
 }

@@ -84,8 +84,8 @@ impl Store {
     }
 
     /// Uses an existing client. `url` names the store in messages.
-    #[must_use]
-    pub fn with_client(url: StoreUrl, objects: Arc<dyn ObjectStore>) -> Self {
+    #[cfg(test)]
+    pub(crate) fn with_client(url: StoreUrl, objects: Arc<dyn ObjectStore>) -> Self {
         Self { url, objects }
     }
 
@@ -129,7 +129,7 @@ impl Store {
     }
 
     /// Reads both copies of a key bundle. If only one is intact, returns the error of the other.
-    pub async fn verify_bundle(
+    pub(crate) async fn verify_bundle(
         &self,
         timeline: &str,
         name: &BundleName,
@@ -146,7 +146,7 @@ impl Store {
     }
 
     /// Stores each copy of a key bundle that is not intact, and reads it back.
-    pub async fn write_bundle(
+    pub(crate) async fn write_bundle(
         &self,
         timeline: &str,
         name: &BundleName,
@@ -169,12 +169,16 @@ impl Store {
     }
 
     /// Stores a checkpoint.
-    pub async fn write_checkpoint(&self, timeline: &str, checkpoint: Checkpoint) -> Result<(), StoreError> {
+    pub(crate) async fn write_checkpoint(
+        &self,
+        timeline: &str,
+        checkpoint: Checkpoint,
+    ) -> Result<(), StoreError> {
         self.put(timeline, &checkpoint.path(), Bytes::new()).await
     }
 
     /// Returns the revisions of a segment, oldest first.
-    pub async fn read_segment(
+    pub(crate) async fn read_segment(
         &self,
         timeline: &str,
         name: SegmentName,
@@ -195,7 +199,7 @@ impl Store {
     }
 
     /// Excludes the object at `path` from all later catalogs. The object itself is kept.
-    pub async fn mark_damaged(
+    pub(crate) async fn mark_damaged(
         &self,
         timeline: &str,
         path: &str,

@@ -188,7 +188,7 @@ impl Timeline {
     ///
     /// `ignored` must name the newest of them. The restore begins a newer one, so a setting that
     /// stays in the values does not apply to the next restore.
-    pub fn check_replaces<'a>(
+    pub(crate) fn check_replaces<'a>(
         &self,
         current: impl IntoIterator<Item = &'a Self>,
         source: Option<&str>,

@@ -36,7 +36,7 @@ impl Resolved {
 
     /// Whether the state may be older than the time of its point.
     #[must_use]
-    pub fn is_late(&self) -> bool {
+    pub(crate) fn is_late(&self) -> bool {
         self.point.time - self.current_at > PRECISION
     }
 }

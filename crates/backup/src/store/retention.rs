@@ -17,25 +17,25 @@ const MAX_DELETES: usize = 20_000;
 
 /// The objects before the retention period.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Expired {
+pub(crate) struct Expired {
     /// The oldest base that remains.
-    pub base: Base,
+    pub(crate) base: Base,
     /// The segments without which that base cannot be restored.
-    pub segments: Vec<Segment>,
+    pub(crate) segments: Vec<Segment>,
     /// The paths to delete, in an order that keeps every listed base restorable.
-    pub paths: Vec<String>,
+    pub(crate) paths: Vec<String>,
 }
 
 /// The newest restorable base that is certainly not later than `cutoff`.
 #[must_use]
-pub fn oldest_needed(timeline: &Timeline, cutoff: OffsetDateTime) -> Option<&Base> {
+pub(crate) fn oldest_needed(timeline: &Timeline, cutoff: OffsetDateTime) -> Option<&Base> {
     timeline.bases.iter().rfind(|base| base.manifest.not_after() <= cutoff && timeline.reach(base).is_some())
 }
 
 /// Returns what can be deleted while every state from `cutoff` on stays restorable. The log from
 /// the revision `kept` on stays too.
 #[must_use]
-pub fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) -> Option<Expired> {
+pub(crate) fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) -> Option<Expired> {
     let base = oldest_needed(timeline, cutoff)?;
     let older = timeline.bases.iter().map(|it| it.name).filter(|name| *name < base.name);
     let mut paths: Vec<_> = older.flat_map(|name| [name.manifest_path(), name.data_path()]).collect();
@@ -59,7 +59,7 @@ pub fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) -> Option
 
 /// The paths of incomplete snapshots and of checkpoints that later ones have replaced.
 #[must_use]
-pub fn abandoned(timeline: &Timeline) -> Vec<String> {
+pub(crate) fn abandoned(timeline: &Timeline) -> Vec<String> {
     let is_replaced = |name: &&crate::store::BaseName| {
         timeline.bases.last().is_some_and(|newest| newest.name.began - name.began > UNFINISHED_AGE)
     };
@@ -74,7 +74,7 @@ pub fn abandoned(timeline: &Timeline) -> Vec<String> {
 /// The name alone is no proof: an empty reinstallation must not delete the only backup of the
 /// cluster that had its name.
 #[must_use]
-pub fn predecessors(
+pub(crate) fn predecessors(
     current: &TimelineInfo,
     all: &[TimelineInfo],
     ancestors: &BTreeSet<String>,
@@ -92,7 +92,7 @@ pub fn predecessors(
 /// All paths of `old`, if it had ended when `current` began. A timeline that went on belongs to a
 /// control plane of which `current` is only a clone.
 #[must_use]
-pub fn ended(old: &Timeline, current: &TimelineInfo) -> Vec<String> {
+pub(crate) fn ended(old: &Timeline, current: &TimelineInfo) -> Vec<String> {
     if old.last_active() > Some(current.created) {
         return Vec::new();
     }

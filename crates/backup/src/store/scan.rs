@@ -54,7 +54,7 @@ impl Store {
 
     /// Like [`Self::timeline`]. Also passes the path of each object to `visit`, with its
     /// modification time by the store's clock.
-    pub async fn scan(
+    pub(crate) async fn scan(
         &self,
         info: TimelineInfo,
         mut visit: impl FnMut(&str, OffsetDateTime),

@@ -11,7 +11,7 @@ use crate::store::layout::{SegmentName, from_milliseconds, milliseconds, whole_m
 
 /// The size in bytes, before compression, at which a segment is closed. It bounds the memory of
 /// writers and readers. A revision is never split, so a segment can be larger by one revision.
-pub const MAX_SEGMENT_SIZE: usize = 2 << 20;
+pub(crate) const MAX_SEGMENT_SIZE: usize = 2 << 20;
 /// zstd's fastest regular level, which needs about 1 MiB of memory.
 pub(crate) const COMPRESSION_LEVEL: i32 = 1;
 
@@ -69,7 +69,7 @@ pub struct SealedSegment {
 
 /// Collects consecutive revisions.
 #[derive(Debug, Default)]
-pub struct SegmentBuilder {
+pub(crate) struct SegmentBuilder {
     name: Option<SegmentName>,
     encoded: Vec<u8>,
 }
@@ -77,18 +77,18 @@ pub struct SegmentBuilder {
 impl SegmentBuilder {
     /// The name that the segment would have now. `None` while it is empty.
     #[must_use]
-    pub fn name(&self) -> Option<SegmentName> {
+    pub(crate) fn name(&self) -> Option<SegmentName> {
         self.name
     }
 
     /// Whether the segment has reached [`MAX_SEGMENT_SIZE`].
     #[must_use]
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.encoded.len() >= MAX_SEGMENT_SIZE
     }
 
     /// Appends the revision that follows the last one. Its time is raised to that of the last one.
-    pub fn push(&mut self, revision: &Revision) {
+    pub(crate) fn push(&mut self, revision: &Revision) {
         let (number, time) = (revision.number, whole_milliseconds(revision.time));
         let name =
             self.name.get_or_insert(SegmentName { first: number, last: number, from: time, until: time });
@@ -115,7 +115,7 @@ impl SegmentBuilder {
     }
 
     /// Compresses and encrypts the revisions, and empties the builder. `None` if it was empty.
-    pub fn seal(&mut self, identity: &Identity) -> Result<Option<SealedSegment>, AgeError> {
+    pub(crate) fn seal(&mut self, identity: &Identity) -> Result<Option<SealedSegment>, AgeError> {
         let Some(name) = self.name else { return Ok(None) };
         let encrypted = pki_age::encrypting(std::slice::from_ref(identity.recipient()), Vec::new())?;
         let mut compressed = zstd::Encoder::new(encrypted, COMPRESSION_LEVEL)?;

@@ -15,15 +15,15 @@ use crate::access::port_forward::PortForward;
 use crate::status::{Access, describe_kube_error};
 
 /// The text of an admin kubeconfig. It contains a private key.
-pub struct AdminKubeconfig {
+pub(crate) struct AdminKubeconfig {
     /// The file or Secret, for messages.
-    pub origin: String,
+    pub(crate) origin: String,
     /// The YAML document.
-    pub text: String,
+    pub(crate) text: String,
 }
 
 /// A client of the hosted cluster with the credentials of the admin kubeconfig.
-pub struct Administrator {
+pub(crate) struct Administrator {
     pub(crate) client: Client,
     pub(crate) identity: Identity,
     /// The timeout of each request.
@@ -47,7 +47,7 @@ pub(crate) struct Identity {
 
 impl AdminKubeconfig {
     /// Reads the kubeconfig Secret of a release.
-    pub async fn of_release(access: &Access) -> Result<Self, AccessError> {
+    pub(crate) async fn of_release(access: &Access) -> Result<Self, AccessError> {
         let management = access.connect().await?;
         let name = ReleaseObjects::of(access.release.as_str()).kubeconfig();
         let origin = format!("Secret {}/{name}", management.namespace);
@@ -86,13 +86,13 @@ impl AdminKubeconfig {
 
 impl Administrator {
     /// Connects to the server in the kubeconfig. `timeout` applies to each request.
-    pub fn direct(kubeconfig: &AdminKubeconfig, timeout: Duration) -> Result<Self, AccessError> {
+    pub(crate) fn direct(kubeconfig: &AdminKubeconfig, timeout: Duration) -> Result<Self, AccessError> {
         Self::new(kubeconfig.identity()?, timeout, None)
     }
 
     /// Connects to a release through the management cluster, like `kubectl port-forward`. This also
     /// works if the server in its kubeconfig is reachable only inside that cluster.
-    pub async fn of_release(access: &Access) -> Result<Self, AccessError> {
+    pub(crate) async fn of_release(access: &Access) -> Result<Self, AccessError> {
         let identity = AdminKubeconfig::of_release(access).await?.identity()?;
         Self::new(
             identity,
@@ -103,18 +103,18 @@ impl Administrator {
 
     /// The client. It stops working when this value is dropped.
     #[must_use]
-    pub fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         self.client.clone()
     }
 
     /// The URL of the API in the kubeconfigs that are issued.
     #[must_use]
-    pub fn server(&self) -> &str {
+    pub(crate) fn server(&self) -> &str {
         &self.identity.server
     }
 
     /// Changes [`Self::server`]. The client keeps its connection.
-    pub fn set_server(&mut self, url: String) {
+    pub(crate) fn set_server(&mut self, url: String) {
         self.identity.server = url;
     }
 

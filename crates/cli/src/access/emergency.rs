@@ -23,7 +23,7 @@ const TOKEN_SECONDS: u32 = 600;
 
 impl AdminKubeconfig {
     /// Returns an emergency kubeconfig for the same server, and the time at which it expires.
-    pub async fn emergency(
+    pub(crate) async fn emergency(
         &self,
         authority: &AuthorityClient,
     ) -> Result<(String, OffsetDateTime), AccessError> {
@@ -37,7 +37,9 @@ impl AdminKubeconfig {
 
     /// Like [`Self::emergency`], through a forwarded port to the certificate authority of a release.
     /// Authenticates with a token of that Pod, which no other server accepts.
-    pub async fn emergency_of_release(access: &Access) -> Result<(String, OffsetDateTime), AccessError> {
+    pub(crate) async fn emergency_of_release(
+        access: &Access,
+    ) -> Result<(String, OffsetDateTime), AccessError> {
         let stored = Self::of_release(access).await?;
         let component = Component::CertificateAuthority;
         let forward = PortForward::to(access, component, ports::CERTIFICATE_AUTHORITY).await?;

@@ -8,7 +8,7 @@ use crate::status::{HostedError, describe_kube_error};
 
 /// The hosted cluster cannot be reached, or does not issue a certificate.
 #[derive(Debug, thiserror::Error)]
-pub enum AccessError {
+pub(crate) enum AccessError {
     /// The management cluster's kubeconfig cannot be used.
     #[error(transparent)]
     Management(#[from] HostedError),
@@ -74,7 +74,7 @@ fn as_flag_value(duration: Duration) -> String {
 }
 
 /// Awaits a request for at most `limit`. `action` completes the phrase "cannot".
-pub async fn request<T>(
+pub(crate) async fn request<T>(
     action: &str,
     limit: Duration,
     response: impl Future<Output = kube::Result<T>>,

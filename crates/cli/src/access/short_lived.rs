@@ -21,7 +21,7 @@ use crate::access::Administrator;
 use crate::access::error::{AccessError, request};
 
 /// The shortest lifetime that Kubernetes accepts in `spec.expirationSeconds`.
-pub const MIN_TTL: Duration = Duration::from_secs(10 * 60);
+pub(crate) const MIN_TTL: Duration = Duration::from_secs(10 * 60);
 /// Signing takes milliseconds, but a controller manager may have to win its election first.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
 /// The shortest timeout of the first request. A sleeping control plane holds it for up to 9 s.
@@ -33,7 +33,7 @@ impl Administrator {
     ///
     /// It has the group of the admin kubeconfig, so one revocation covers both. `ttl` must be at
     /// least [`MIN_TTL`]. From 8 hours on, Kubernetes ends the validity 5 minutes early.
-    pub async fn short_lived_kubeconfig(
+    pub(crate) async fn short_lived_kubeconfig(
         &self,
         ttl: Duration,
     ) -> Result<(String, OffsetDateTime), AccessError> {

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Stops the API servers, stores the last revision and stops the backup. Returns the Helm values that
 /// restore that revision. After an error or an interruption, another call continues.
-pub async fn fence(access: &Access, report: fn(&str)) -> Result<String, BackupError> {
+pub(crate) async fn fence(access: &Access, report: fn(&str)) -> Result<String, BackupError> {
     let source = Source::open(access).await?;
     let (version_record, cluster_record) = (source.objects.version_record(), source.objects.cluster_record());
     if source.annotation(&version_record).await?.is_none() {
@@ -55,7 +55,7 @@ pub async fn fence(access: &Access, report: fn(&str)) -> Result<String, BackupEr
 }
 
 /// Lets the API servers and the backup of a fenced release start again.
-pub async fn unfence(access: &Access) -> Result<(), BackupError> {
+pub(crate) async fn unfence(access: &Access) -> Result<(), BackupError> {
     let source = Source::open(access).await?;
     // The recorded revision must be gone before an API server can write.
     source.annotate(&source.objects.cluster_record(), None).await?;

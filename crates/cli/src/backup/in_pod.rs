@@ -10,7 +10,7 @@ use crate::backup::{BackupError, Request, Response};
 use crate::status::{Access, describe_kube_error};
 
 /// Sends `request` to the etcd-backup of a release. Needs `list pods` and `create pods/exec`.
-pub async fn ask_hosted(access: &Access, request: Request) -> Result<Response, BackupError> {
+pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Response, BackupError> {
     let management = access.connect().await?;
     let pods: Api<Pod> = Api::namespaced(management.client, &management.namespace);
     let component = Component::EtcdBackup;

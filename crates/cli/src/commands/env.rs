@@ -19,7 +19,7 @@ const FIRST_PORT: u16 = 12_000;
 impl Target {
     /// Returns the commands. For a release, first writes a kubeconfig that expires after `ttl`, and
     /// prints instructions on stderr.
-    pub async fn env(&self, ttl: Duration) -> Result<String, CommandError> {
+    pub(crate) async fn env(&self, ttl: Duration) -> Result<String, CommandError> {
         let access = match self {
             Self::Local(paths, name) => {
                 return Ok(shell_exports(&read_manifest(paths, name)?, paths).join("\n"));

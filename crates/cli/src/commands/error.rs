@@ -2,8 +2,7 @@
 
 /// A command could not be carried out.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "each variant has a message, or wraps a documented error")]
-pub enum CommandError {
+pub(crate) enum CommandError {
     #[error(transparent)]
     State(#[from] crate::local::StateError),
     #[error(transparent)]

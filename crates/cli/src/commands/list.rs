@@ -21,7 +21,7 @@ const CONCURRENCY: usize = 4;
 
 /// One control plane, as printed by `pilothouse list -o json`.
 #[derive(Debug, Default, Serialize)]
-pub struct Summary {
+pub(crate) struct Summary {
     /// Null for a local control plane.
     namespace: Option<String>,
     name: String,
@@ -42,13 +42,13 @@ pub struct Summary {
 impl Summary {
     /// Returns whether the control plane is known to be available and not degraded.
     #[must_use]
-    pub fn is_healthy(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         self.is_healthy
     }
 }
 
 /// Summarizes the control planes in the default state directories.
-pub async fn list_local() -> Vec<Summary> {
+pub(crate) async fn list_local() -> Vec<Summary> {
     let entries = state_root().and_then(|root| root.read_dir().ok()).into_iter().flatten().flatten();
     let mut summaries = Vec::new();
     for path in entries.map(|entry| entry.path()).collect::<BTreeSet<_>>() {
@@ -64,7 +64,10 @@ pub async fn list_local() -> Vec<Summary> {
 }
 
 /// Summarizes the releases of the chart. A release whose status cannot be read is listed as unknown.
-pub async fn list_hosted(access: &Access<()>, all_namespaces: bool) -> Result<Vec<Summary>, HostedError> {
+pub(crate) async fn list_hosted(
+    access: &Access<()>,
+    all_namespaces: bool,
+) -> Result<Vec<Summary>, HostedError> {
     let releases = HostedControlPlane::find_all(access, all_namespaces).await?;
     let summaries = stream::iter(releases).map(async |(name, mut hosted)| {
         summarize(
@@ -119,7 +122,7 @@ fn summarize(
 
 /// Formats the summaries with aligned columns.
 #[must_use]
-pub fn list_table(summaries: &[Summary]) -> String {
+pub(crate) fn list_table(summaries: &[Summary]) -> String {
     let mut writer = TabWriter::new(Vec::new());
     // Writing to a Vec cannot fail.
     let _ = writeln!(writer, "NAMESPACE\tNAME\tVERSION\tHEALTH\tNODES\tBACKUP\tREASON");

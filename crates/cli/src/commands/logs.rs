@@ -21,7 +21,7 @@ const MAX_LINE_BYTES: u64 = 1 << 20;
 
 impl Target {
     /// Prints logs on stdout. With several instances, each line has a prefix.
-    pub async fn logs(&self, wanted: &LogRequest) -> Result<(), CommandError> {
+    pub(crate) async fn logs(&self, wanted: &LogRequest) -> Result<(), CommandError> {
         let access = match self {
             Self::Hosted(access) => access,
             Self::Local(paths, name) => {

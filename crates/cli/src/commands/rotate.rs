@@ -12,7 +12,7 @@ use crate::status::{Access, HostedControlPlane};
 impl Target {
     /// Starts a rotation of `keys`, or without them revokes the admin kubeconfigs, and returns a
     /// message. For a release, returns the Helm value instead, and explains it on stderr.
-    pub async fn rotate(&self, keys: Option<RotationTarget>) -> Result<String, CommandError> {
+    pub(crate) async fn rotate(&self, keys: Option<RotationTarget>) -> Result<String, CommandError> {
         match (self, keys) {
             (Self::Hosted(access), _) => self.helm_value(access, keys).await,
             (Self::Local(paths, name), Some(keys)) => {

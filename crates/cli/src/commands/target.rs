@@ -19,7 +19,7 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The control plane on which a command works.
 #[derive(Debug, Clone)]
-pub enum Target {
+pub(crate) enum Target {
     /// A control plane of `pilothouse up`.
     Local(StatePaths, ClusterName),
     /// A release in a management cluster.
@@ -27,7 +27,7 @@ pub enum Target {
 }
 
 /// Reads the status of a control plane repeatedly, through one client.
-pub enum Observer<'a> {
+pub(crate) enum Observer<'a> {
     /// Asks the supervisors directly.
     Local(&'a StatePaths, &'a ClusterName),
     /// Asks through the management cluster.
@@ -36,7 +36,7 @@ pub enum Observer<'a> {
 
 impl Observer<'_> {
     /// Returns the current status.
-    pub async fn status(&mut self) -> Result<ControlPlaneStatus, CommandError> {
+    pub(crate) async fn status(&mut self) -> Result<ControlPlaneStatus, CommandError> {
         match self {
             Self::Hosted(hosted) => Ok(hosted.status().await?),
             Self::Local(paths, name) => {
@@ -47,7 +47,7 @@ impl Observer<'_> {
 
     /// The time between rounds. Each round costs a management cluster one connection per Pod.
     #[must_use]
-    pub fn interval(&self) -> Duration {
+    pub(crate) fn interval(&self) -> Duration {
         Duration::from_secs(if matches!(self, Self::Hosted(_)) { 2 } else { 1 })
     }
 }
@@ -55,7 +55,7 @@ impl Observer<'_> {
 impl Target {
     /// The name of the control plane or release.
     #[must_use]
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         match self {
             Self::Local(_, name) => name.as_str(),
             Self::Hosted(access) => access.release.as_str(),
@@ -64,7 +64,7 @@ impl Target {
 
     /// Formats `pilothouse ACTION` for a message, with the flags that select this control plane.
     #[must_use]
-    pub fn command(&self, action: &str) -> String {
+    pub(crate) fn command(&self, action: &str) -> String {
         match self {
             Self::Local(paths, _) => paths.command(action),
             Self::Hosted(access) => format!(
@@ -78,7 +78,7 @@ impl Target {
     }
 
     /// Prepares to read the status. Sends no request.
-    pub async fn observer(&self) -> Result<Observer<'_>, CommandError> {
+    pub(crate) async fn observer(&self) -> Result<Observer<'_>, CommandError> {
         Ok(match self {
             Self::Local(paths, name) => Observer::Local(paths, name),
             Self::Hosted(access) => Observer::Hosted(Box::new(HostedControlPlane::open(access).await?)),
@@ -86,7 +86,7 @@ impl Target {
     }
 
     /// Reads the stored admin kubeconfig. The origin of a local one is its path.
-    pub async fn kubeconfig(&self) -> Result<AdminKubeconfig, CommandError> {
+    pub(crate) async fn kubeconfig(&self) -> Result<AdminKubeconfig, CommandError> {
         match self {
             Self::Hosted(access) => Ok(AdminKubeconfig::of_release(access).await?),
             Self::Local(paths, name) => {
@@ -101,7 +101,7 @@ impl Target {
     }
 
     /// Issues an emergency kubeconfig, and returns it with the time at which it expires.
-    pub async fn emergency_kubeconfig(&self) -> Result<(String, OffsetDateTime), CommandError> {
+    pub(crate) async fn emergency_kubeconfig(&self) -> Result<(String, OffsetDateTime), CommandError> {
         Ok(match self {
             Self::Hosted(access) => AdminKubeconfig::emergency_of_release(access).await?,
             Self::Local(paths, name) => {
@@ -112,7 +112,7 @@ impl Target {
     }
 
     /// Connects to the control plane's API with the admin kubeconfig.
-    pub async fn administrator(&self) -> Result<Administrator, CommandError> {
+    pub(crate) async fn administrator(&self) -> Result<Administrator, CommandError> {
         Ok(match self {
             Self::Hosted(access) => Administrator::of_release(access).await?,
             Self::Local(..) => Administrator::direct(&self.kubeconfig().await?, LOCAL_TIMEOUT)?,
@@ -120,7 +120,7 @@ impl Target {
     }
 
     /// Collects the archive of `pilothouse diagnose`.
-    pub async fn diagnose(&self) -> Result<Archive, DiagnoseError> {
+    pub(crate) async fn diagnose(&self) -> Result<Archive, DiagnoseError> {
         match self {
             Self::Hosted(access) => crate::diagnose::collect_hosted(access).await,
             Self::Local(paths, name) => crate::diagnose::collect_local(paths, name).await,
@@ -128,7 +128,7 @@ impl Target {
     }
 
     /// Sends a request to the running etcd-backup.
-    pub async fn ask_backup(&self, request: Request) -> Result<Response, CommandError> {
+    pub(crate) async fn ask_backup(&self, request: Request) -> Result<Response, CommandError> {
         match self {
             Self::Hosted(access) => Ok(crate::backup::ask_hosted(access, request).await?),
             Self::Local(paths, name) => {

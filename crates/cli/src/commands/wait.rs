@@ -20,7 +20,11 @@ const FAIL_AFTER: Duration = Duration::from_secs(10);
 impl Target {
     /// Returns the verdict once no change is outstanding, and reports the progress on stderr. Returns
     /// [`CommandError::Incomplete`] after `timeout`, or [`CommandError::Blocked`] earlier.
-    pub async fn wait(&self, timeout: Duration, with_rotations: bool) -> Result<Verdict, CommandError> {
+    pub(crate) async fn wait(
+        &self,
+        timeout: Duration,
+        with_rotations: bool,
+    ) -> Result<Verdict, CommandError> {
         let mut outstanding = vec!["the first status".to_owned()];
         let polling = async {
             let mut observer = self.observer().await?;

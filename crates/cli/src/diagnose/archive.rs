@@ -16,7 +16,7 @@ const MAX_LOG_BYTES: usize = 1024 * 1024;
 
 /// The files that were collected, and the reasons why others are missing.
 #[derive(Debug)]
-pub struct Archive {
+pub(crate) struct Archive {
     redactor: Redactor,
     files: BTreeMap<String, String>,
     problems: Vec<String>,
@@ -24,7 +24,7 @@ pub struct Archive {
 
 /// No archive can be created. A single source that cannot be read is only a problem in the archive.
 #[derive(Debug, thiserror::Error)]
-pub enum DiagnoseError {
+pub(crate) enum DiagnoseError {
     /// The release cannot be found.
     #[error(transparent)]
     Hosted(#[from] HostedError),
@@ -48,12 +48,12 @@ impl Archive {
 
     /// Describes each source that could not be read. The archive has them in `problems.txt`.
     #[must_use]
-    pub fn problems(&self) -> &[String] {
+    pub(crate) fn problems(&self) -> &[String] {
         &self.problems
     }
 
     /// Returns a gzip-compressed tar file with all files in the directory `root`.
-    pub fn pack(&self, root: &str, now: OffsetDateTime) -> Result<Vec<u8>, DiagnoseError> {
+    pub(crate) fn pack(&self, root: &str, now: OffsetDateTime) -> Result<Vec<u8>, DiagnoseError> {
         let problems = (!self.problems.is_empty()).then(|| self.problems.join("\n") + "\n");
         let files = self.files.iter().map(|(name, content)| (name.as_str(), content));
         let mut builder = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));

@@ -35,7 +35,7 @@ const MAX_LOG_BYTES: u32 = 16 << 20;
 const MIN_LOG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Collects the status, the objects, their Events, the records and the logs of the chart's containers.
-pub async fn collect_hosted(access: &Access) -> Result<Archive, DiagnoseError> {
+pub(crate) async fn collect_hosted(access: &Access) -> Result<Archive, DiagnoseError> {
     let mut archive = Archive::new()?;
     match HostedControlPlane::open(access).await?.status().await {
         Ok(status) => archive.add_status(&status),

@@ -9,7 +9,7 @@ use crate::diagnose::{Archive, DiagnoseError};
 use crate::local::{ClusterName, Plan, SELF, StatePaths, control_plane_status};
 
 /// Collects the status, the settings, the records and the logs.
-pub async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Result<Archive, DiagnoseError> {
+pub(crate) async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Result<Archive, DiagnoseError> {
     let plan = Plan::load(paths, name)?;
     let mut archive = Archive::new()?;
     match control_plane_status(&plan, paths).await {

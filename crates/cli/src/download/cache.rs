@@ -18,7 +18,7 @@ use crate::download::release::{Artifact, ETCD_BINARIES, KUBERNETES_BINARIES, Mir
 const LOCK_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Returns `$PILOTHOUSE_CACHE/downloads`, or else `pilothouse/downloads` in the XDG cache directory.
-pub fn cache_directory() -> Result<PathBuf, DownloadError> {
+pub(crate) fn cache_directory() -> Result<PathBuf, DownloadError> {
     let variable = |name| std::env::var_os(name).and_then(|path| std::path::absolute(path).ok());
     variable("PILOTHOUSE_CACHE")
         .or_else(|| variable("XDG_CACHE_HOME").map(|cache| cache.join("pilothouse")))
@@ -34,14 +34,14 @@ pub struct Download {
     pub release: Release,
     /// Replaces the official hosts.
     pub mirror: Option<Mirror>,
-    /// The cache, usually [`cache_directory`].
+    /// The cache, usually `cache_directory`.
     pub cache: PathBuf,
     /// Receives a line of text for each step.
     pub report: fn(&str),
 }
 
 impl Download {
-    /// The directory that holds the binaries after [`run`](Self::run) has succeeded.
+    /// The directory that holds the binaries after `run` has succeeded.
     #[must_use]
     pub fn directory(&self) -> PathBuf {
         self.cache.join(self.release.directory_name())

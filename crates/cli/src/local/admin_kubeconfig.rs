@@ -48,7 +48,7 @@ pub(crate) async fn maintain(
 
 /// A client of the running certificate authority, with the token of `pilothouse up`.
 #[must_use]
-pub fn authority_client(plan: &Plan, paths: &StatePaths) -> AuthorityClient {
+pub(crate) fn authority_client(plan: &Plan, paths: &StatePaths) -> AuthorityClient {
     let bundle = paths.trust().join(Authority::Internal.bundle());
     AuthorityClient::new(&authority_url(plan), paths.caller_token(SELF), bundle)
 }

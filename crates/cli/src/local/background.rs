@@ -22,24 +22,24 @@ use crate::local::status::collect_status;
 
 /// The background process to start.
 #[derive(Debug, Clone)]
-pub struct Daemon {
+pub(crate) struct Daemon {
     /// The `pilothouse` binary.
-    pub program: PathBuf,
+    pub(crate) program: PathBuf,
     /// The arguments of a foreground `up`.
-    pub arguments: Vec<OsString>,
+    pub(crate) arguments: Vec<OsString>,
     /// The values from those arguments. A pipe such as `/dev/stdin` cannot be read twice.
-    pub values: Document,
+    pub(crate) values: Document,
     /// The name of the control plane.
-    pub name: ClusterName,
+    pub(crate) name: ClusterName,
     /// The state directory.
-    pub paths: StatePaths,
+    pub(crate) paths: StatePaths,
     /// The longest wait for all instances to become ready.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// The background process did not start, exited, or did not become ready.
 #[derive(Debug, thiserror::Error)]
-pub enum DaemonError {
+pub(crate) enum DaemonError {
     /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
@@ -96,7 +96,7 @@ const LOGS: &str = "logs pilothouse";
 /// Starts the background process and waits until all instances are ready.
 ///
 /// Dropping the future leaves the process running.
-pub async fn start_in_background(daemon: &Daemon, display: &mut Display) -> Result<(), DaemonError> {
+pub(crate) async fn start_in_background(daemon: &Daemon, display: &mut Display) -> Result<(), DaemonError> {
     // Reject a foreign or locked directory before starting anything. The lock is released at once.
     drop(StateDirectory::open_or_create(daemon.paths.clone(), &daemon.name)?);
     base_fs::create_private_directory(&daemon.paths.instance(SELF))?;

@@ -17,7 +17,7 @@ pub struct ClusterName(String);
 pub struct NameError(String);
 
 /// The name that is used when `--name` is not given.
-pub const DEFAULT_NAME: &str = "local";
+pub(crate) const DEFAULT_NAME: &str = "local";
 /// Object names and hostnames append a suffix to the name and must fit into 63 characters.
 const MAX_LENGTH: usize = 40;
 

@@ -13,7 +13,7 @@ use crate::local::plan::Plan;
 
 /// A binary cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum ComponentError {
+pub(crate) enum ComponentError {
     /// The file does not exist.
     #[error("cannot find {}; {remedy}", path.display())]
     Missing {

@@ -124,7 +124,7 @@ enum Event {
 /// A separate thread writes the output, and write errors are ignored. `pilothouse up` also proxies
 /// the API servers' connections, so a paused (Ctrl-S) or closed terminal must not affect it.
 #[derive(Default)]
-pub struct Display {
+pub(crate) struct Display {
     /// The queue of the thread, and a channel that closes when the thread exits.
     thread: Option<(SyncSender<Event>, Receiver<()>)>,
     queued: Vec<Row>,
@@ -133,13 +133,13 @@ pub struct Display {
 impl Display {
     /// Creates a display on stdout.
     #[must_use]
-    pub fn on_stdout() -> Self {
+    pub(crate) fn on_stdout() -> Self {
         Self::new(io::stdout(), !ProgressDrawTarget::stdout().is_hidden())
     }
 
     /// Creates a display that shows nothing.
     #[must_use]
-    pub fn quiet() -> Self {
+    pub(crate) fn quiet() -> Self {
         Self::default()
     }
 

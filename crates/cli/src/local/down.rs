@@ -20,7 +20,7 @@ use crate::local::status::collect_status;
 
 /// A control plane could not be stopped or removed.
 #[derive(Debug, thiserror::Error)]
-pub enum DownError {
+pub(crate) enum DownError {
     /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
@@ -57,7 +57,7 @@ const PID_FILE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Stops the control plane and any leftover processes. With `purge`, also removes the state
 /// directory.
-pub async fn down(
+pub(crate) async fn down(
     paths: &StatePaths,
     name: &ClusterName,
     purge: bool,

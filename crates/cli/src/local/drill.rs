@@ -37,34 +37,33 @@ const QUOTA: &str = "64Gi";
 const PAGE: usize = 128;
 
 /// The arguments of a drill.
-pub struct Drill {
+pub(crate) struct Drill {
     /// What to restore.
-    pub source: Source,
+    pub(crate) source: Source,
     /// The name of the source's KMS provider, if it has one.
-    pub kms_name: Option<String>,
+    pub(crate) kms_name: Option<String>,
     /// The directory with etcd and etcdutl.
-    pub components: PathBuf,
+    pub(crate) components: PathBuf,
     /// The download that fills that directory, if needed.
-    pub download: Option<Download>,
+    pub(crate) download: Option<Download>,
     /// The directory of the Pilothouse binaries.
-    pub supervisors: PathBuf,
+    pub(crate) supervisors: PathBuf,
     /// The longest time for the whole drill.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// What a drill found.
 #[derive(Debug)]
-pub struct DrillReport {
+pub(crate) struct DrillReport {
     /// Whether the data is usable.
-    pub passed: bool,
+    pub(crate) passed: bool,
     /// The findings, ending with a line break.
-    pub text: String,
+    pub(crate) text: String,
 }
 
 /// A drill could not be completed.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages describe the variants")]
-pub enum DrillError {
+pub(crate) enum DrillError {
     #[error("cannot restore the backup")]
     Restore(#[from] backup::restore::RestoreError),
     #[error(transparent)]
@@ -94,7 +93,7 @@ pub enum DrillError {
 impl Drill {
     /// Runs the drill, and removes its processes and files. If `interrupt` resolves first, its output
     /// takes the place of the report. Must run in a `LocalSet` on the main thread.
-    pub async fn run<T>(
+    pub(crate) async fn run<T>(
         &self,
         interrupt: impl Future<Output = T>,
     ) -> Result<Result<DrillReport, T>, DrillError> {

@@ -10,7 +10,7 @@ use crate::local::rotate::desired_keys;
 use crate::local::status::collect_status;
 
 /// Returns the instances, the requested rotations, and whether `up` serves the API.
-pub async fn control_plane_status(
+pub(crate) async fn control_plane_status(
     plan: &Plan,
     paths: &StatePaths,
 ) -> Result<ControlPlaneStatus, HealthClientError> {

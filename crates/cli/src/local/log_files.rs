@@ -73,18 +73,18 @@ fn is_disk_full(error: &io::Error) -> bool {
 
 /// The arguments of `pilothouse logs`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LogRequest {
+pub(crate) struct LogRequest {
     /// A component, an instance, or `pilothouse`.
-    pub target: String,
+    pub(crate) target: String,
     /// Whether to keep printing new lines.
-    pub follow: bool,
+    pub(crate) follow: bool,
     /// The number of existing lines to print from each log. `None` prints all.
-    pub tail: Option<usize>,
+    pub(crate) tail: Option<usize>,
 }
 
 /// A log cannot be written or printed.
 #[derive(Debug, thiserror::Error)]
-pub enum LogError {
+pub(crate) enum LogError {
     /// The target is neither a component nor an instance.
     #[error("there is no {target} in this control plane; choose one of {}", known.join(", "))]
     Unknown {
@@ -118,7 +118,7 @@ pub enum LogError {
 }
 
 /// Prints logs. With several instances, each line has a prefix. Returns when `output` is closed.
-pub async fn print_logs(
+pub(crate) async fn print_logs(
     plan: &Plan,
     paths: &StatePaths,
     request: &LogRequest,

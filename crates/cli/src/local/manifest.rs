@@ -12,13 +12,13 @@ use crate::local::ports::PortBlock;
 use crate::local::values::Values;
 
 /// The version of the state directory layout that this code supports.
-pub const FORMAT_VERSION: u32 = 2;
+pub(crate) const FORMAT_VERSION: u32 = 2;
 
 /// The content of `pilothouse.json`, which identifies a state directory.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
-    /// The [`FORMAT_VERSION`] with which the directory was created.
+    /// The `FORMAT_VERSION` with which the directory was created.
     pub format_version: u32,
     /// The name of the control plane.
     pub name: ClusterName,
@@ -61,7 +61,7 @@ impl Settings {
 
     /// Returns the address for clients on other machines, if there is one.
     #[must_use]
-    pub fn advertised(&self) -> Option<HostPort> {
+    pub(crate) fn advertised(&self) -> Option<HostPort> {
         self.addresses().next()
     }
 

@@ -26,20 +26,20 @@ const MAX_BUNDLE_BYTES: u64 = 256 * 1024;
 
 /// The arguments of `pilothouse node-credentials`.
 #[derive(Debug, Clone)]
-pub struct NodeRequest {
+pub(crate) struct NodeRequest {
     /// The node's name, a lowercase DNS name.
-    pub node: String,
+    pub(crate) node: String,
     /// The IP addresses for the node's serving certificate.
-    pub addresses: Vec<IpAddr>,
+    pub(crate) addresses: Vec<IpAddr>,
     /// The HTTPS URL at which the node reaches the API server. Defaults to the advertised address.
-    pub server: Option<String>,
+    pub(crate) server: Option<String>,
     /// The output directory. It is created, or replaced if it holds only node credentials.
-    pub output: PathBuf,
+    pub(crate) output: PathBuf,
 }
 
 /// Node credentials could not be issued.
 #[derive(Debug, thiserror::Error)]
-pub enum NodeError {
+pub(crate) enum NodeError {
     /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
@@ -122,7 +122,7 @@ pub mod node_files {
 }
 
 /// Requests a node's certificates from the running control plane and writes them to a directory.
-pub async fn node_credentials(
+pub(crate) async fn node_credentials(
     paths: &StatePaths,
     name: &ClusterName,
     request: &NodeRequest,

@@ -21,7 +21,7 @@ impl StatePaths {
 
     /// Sets the flags that select this control plane, each with a leading space.
     #[must_use]
-    pub fn with_flags(self, flags: String) -> Self {
+    pub(crate) fn with_flags(self, flags: String) -> Self {
         Self { flags, ..self }
     }
 
@@ -122,7 +122,7 @@ impl StatePaths {
 
     /// The pid file of an instance's supervisor, or of `pilothouse` itself.
     #[must_use]
-    pub fn pid_file(&self, instance: &str) -> PathBuf {
+    pub(crate) fn pid_file(&self, instance: &str) -> PathBuf {
         self.run().join(format!("{instance}.json"))
     }
 
@@ -140,7 +140,7 @@ impl StatePaths {
 
     /// The token with which an instance authenticates to the certificate authority.
     #[must_use]
-    pub fn caller_token(&self, instance: &str) -> PathBuf {
+    pub(crate) fn caller_token(&self, instance: &str) -> PathBuf {
         self.instance(instance).join(files::CALLER_TOKEN)
     }
 
@@ -164,7 +164,7 @@ impl StatePaths {
 
     /// The directory of the locks that let replicas restart one at a time.
     #[must_use]
-    pub fn restart_locks(&self) -> PathBuf {
+    pub(crate) fn restart_locks(&self) -> PathBuf {
         self.root.join("restart-locks")
     }
 
@@ -176,7 +176,7 @@ impl StatePaths {
 
     /// The log file from before the last rotation.
     #[must_use]
-    pub fn rotated_log(&self, instance: &str) -> PathBuf {
+    pub(crate) fn rotated_log(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("log.1")
     }
 }

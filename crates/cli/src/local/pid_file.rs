@@ -52,13 +52,13 @@ impl PidFile {
 
     /// Reads the pid file of an instance if the recorded process is running.
     #[must_use]
-    pub fn read_running(paths: &StatePaths, instance: &str) -> Option<Self> {
+    pub(crate) fn read_running(paths: &StatePaths, instance: &str) -> Option<Self> {
         Self::read(paths, instance).filter(Self::is_running)
     }
 
     /// Returns whether the recorded process is running.
     #[must_use]
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.process.is_alive().unwrap_or(false)
     }
 

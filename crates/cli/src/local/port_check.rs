@@ -12,7 +12,7 @@ use crate::local::ports::PortBlock;
 
 /// A planned address is not available.
 #[derive(Debug, thiserror::Error)]
-pub enum PortError {
+pub(crate) enum PortError {
     /// Another listener has the address.
     #[error("cannot listen on {address} for {needed_by}: the port is in use by {holder}; {remedy}")]
     Taken {

@@ -79,7 +79,7 @@ impl PortBlock {
 
     /// Returns whether two blocks share a port.
     #[must_use]
-    pub fn overlaps(self, other: Self) -> bool {
+    pub(crate) fn overlaps(self, other: Self) -> bool {
         self.first.abs_diff(other.first) < BLOCK_SIZE
     }
 

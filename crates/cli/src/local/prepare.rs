@@ -37,25 +37,25 @@ const EMULATED: &str = "emulatedVersion";
 
 /// The arguments of `pilothouse up`.
 #[derive(Debug, Clone)]
-pub struct UpRequest {
+pub(crate) struct UpRequest {
     /// The name of the control plane.
-    pub name: ClusterName,
+    pub(crate) name: ClusterName,
     /// The state directory.
-    pub paths: StatePaths,
+    pub(crate) paths: StatePaths,
     /// The values to merge over the saved ones.
-    pub values: Document,
+    pub(crate) values: Document,
     /// The directory of the upstream binaries. If `None`, `kubernetesVersion` is downloaded. Without that
     /// key, an existing control plane keeps its binaries and a new one gets the default release.
-    pub components: Option<PathBuf>,
+    pub(crate) components: Option<PathBuf>,
     /// The directory of the Pilothouse binaries.
-    pub supervisors: PathBuf,
+    pub(crate) supervisors: PathBuf,
     /// The mirror to download from.
-    pub mirror: Option<Mirror>,
+    pub(crate) mirror: Option<Mirror>,
 }
 
 /// A control plane cannot be started.
 #[derive(Debug, thiserror::Error)]
-pub enum PrepareError {
+pub(crate) enum PrepareError {
     /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
@@ -107,7 +107,7 @@ pub enum PrepareError {
 
 /// A control plane that is ready to start. It holds the lock on the state directory.
 #[derive(Debug)]
-pub struct Prepared {
+pub(crate) struct Prepared {
     pub(crate) directory: StateDirectory,
     pub(crate) manifest: Manifest,
     /// The manifest from before this start.
@@ -117,7 +117,7 @@ pub struct Prepared {
 }
 
 /// Validates the values, and returns those that a start would save, as YAML. Contacts and writes nothing.
-pub async fn dry_run(request: &UpRequest) -> Result<String, PrepareError> {
+pub(crate) async fn dry_run(request: &UpRequest) -> Result<String, PrepareError> {
     let recorded = recorded(request)?;
     let values = merged_values(request, recorded.as_ref()).await?;
     print_notices(request, &values, recorded.is_some())?;
@@ -129,7 +129,7 @@ pub async fn dry_run(request: &UpRequest) -> Result<String, PrepareError> {
 /// Validates the values and downloads the binaries if necessary, without touching the state directory.
 ///
 /// `up --detach` calls this first, so that errors, warnings and download progress reach the terminal.
-pub async fn validate_and_download(request: &UpRequest) -> Result<(), PrepareError> {
+pub(crate) async fn validate_and_download(request: &UpRequest) -> Result<(), PrepareError> {
     let recorded = recorded(request)?;
     let settings = resolve_settings(request, recorded.as_ref()).await?;
     print_notices(request, &settings.values, recorded.is_some())?;
@@ -190,7 +190,7 @@ async fn warn_if_untested(settings: &Settings) {
 /// Prepares a control plane for [`up`](crate::local::up). Reports leftover processes on `display`.
 ///
 /// The process logs to the state directory, starting before a restore.
-pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepared, PrepareError> {
+pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepared, PrepareError> {
     // Invalid values or binaries must not leave a state directory behind.
     let recorded = recorded(&request)?;
     let mut settings = checked_settings(&request, recorded.as_ref()).await?;

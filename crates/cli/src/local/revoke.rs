@@ -25,7 +25,7 @@ const MAX_BYTES: u64 = 256 * 1024;
 
 /// The earlier kubeconfigs may still work, now or after a restore.
 #[derive(Debug, thiserror::Error)]
-pub enum RevokeError {
+pub(crate) enum RevokeError {
     /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
@@ -59,7 +59,10 @@ pub enum RevokeError {
 
 /// Raises the admin kubeconfig number, and returns it once only the new kubeconfig is authorized
 /// and the backup, if there is one, has the number.
-pub async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterName) -> Result<u64, RevokeError> {
+pub(crate) async fn revoke_admin_kubeconfigs(
+    paths: &StatePaths,
+    name: &ClusterName,
+) -> Result<u64, RevokeError> {
     let plan = Plan::load(paths, name)?;
     let published = read_limited(&paths.trust().join(files::GENERATIONS), MAX_BYTES)?;
     let number = PublishedGenerations::parse(&published).admin_kubeconfig.unwrap_or(1).saturating_add(1);

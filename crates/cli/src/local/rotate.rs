@@ -25,7 +25,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A rotation could not be started.
 #[derive(Debug, thiserror::Error)]
-pub enum RotateError {
+pub(crate) enum RotateError {
     /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
@@ -64,7 +64,7 @@ pub enum RotateError {
 }
 
 /// Starts a rotation and returns the number of the new key or CAs.
-pub async fn rotate(
+pub(crate) async fn rotate(
     paths: &StatePaths,
     name: &ClusterName,
     target: RotationTarget,
@@ -96,7 +96,7 @@ async fn request_key(path: &Path, target: RotationTarget, number: u64) -> Result
 
 /// Reads the file of desired keys. An invalid file requests nothing: the certificate authority reports
 /// it and keeps the current keys.
-pub fn desired_keys(path: &Path) -> Result<DesiredKeys, FileError> {
+pub(crate) fn desired_keys(path: &Path) -> Result<DesiredKeys, FileError> {
     match read_limited(path, MAX_BYTES) {
         Err(error) if error.is_not_found() => Ok(DesiredKeys::default()),
         content => Ok(serde_json::from_slice(&content?).unwrap_or_default()),

@@ -25,7 +25,7 @@ const MAX_PEM_BYTES: u64 = 256 * 1024;
 
 /// A control plane cannot be restored or imported. It was not created.
 #[derive(Debug, thiserror::Error)]
-pub enum SeedError {
+pub(crate) enum SeedError {
     /// The state directory holds a control plane.
     #[error(
         "the control plane in {} already exists, and nothing was changed; omit the values `restore` and \

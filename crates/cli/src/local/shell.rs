@@ -8,7 +8,7 @@ use crate::local::plan::proxy_url;
 
 /// Returns the `export` lines that put `kubectl` and `pilothouse` on the `PATH` and set `KUBECONFIG`.
 #[must_use]
-pub fn shell_exports(manifest: &Manifest, paths: &StatePaths) -> [String; 2] {
+pub(crate) fn shell_exports(manifest: &Manifest, paths: &StatePaths) -> [String; 2] {
     let own_directory = std::env::current_exe().ok().and_then(|path| Some(path.parent()?.to_owned()));
     let directories = own_directory.iter().chain([&manifest.settings.components]);
     let directories: Vec<String> = directories.map(|directory| shell_quote(directory)).collect();
@@ -50,7 +50,7 @@ pub(crate) fn ready_message(manifest: &Manifest, paths: &StatePaths) -> String {
 
 /// Quotes a path for a POSIX shell, if it needs quoting.
 #[must_use]
-pub fn shell_quote(path: &Path) -> String {
+pub(crate) fn shell_quote(path: &Path) -> String {
     let text = path.to_string_lossy();
     let is_plain = |character: char| character.is_ascii_alphanumeric() || "/._-+@,".contains(character);
     if !text.is_empty() && text.chars().all(is_plain) {

@@ -144,7 +144,7 @@ impl StateDirectory {
 
     /// The paths in the directory.
     #[must_use]
-    pub fn paths(&self) -> &StatePaths {
+    pub(crate) fn paths(&self) -> &StatePaths {
         &self.paths
     }
 
@@ -207,7 +207,7 @@ impl Plan {
 }
 
 /// Reads the manifest without locking the directory.
-pub fn read_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Manifest, StateError> {
+pub(crate) fn read_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Manifest, StateError> {
     let root = || paths.root().to_owned();
     let path = paths.manifest();
     let bytes = match base_fs::read_limited(&path, MAX_MANIFEST_BYTES) {
@@ -288,7 +288,7 @@ fn reject_foreign(paths: &StatePaths) -> Result<(), StateError> {
 
 /// Returns the parent of the default state directories, if `XDG_STATE_HOME` or `HOME` is set.
 #[must_use]
-pub fn state_root() -> Option<PathBuf> {
+pub(crate) fn state_root() -> Option<PathBuf> {
     let set = |variable| std::env::var_os(variable).and_then(|value| std::path::absolute(value).ok());
     Some(set("XDG_STATE_HOME").or_else(|| Some(set("HOME")?.join(".local/state")))?.join("pilothouse"))
 }

@@ -17,7 +17,7 @@ pub(crate) fn health_client() -> Result<HealthClient, HealthClientError> {
 }
 
 /// Requests `/statusz` from all supervisors concurrently, with a timeout of one second.
-pub async fn collect_status(
+pub(crate) async fn collect_status(
     plan: &Plan,
     paths: &StatePaths,
 ) -> Result<Vec<InstanceStatus>, HealthClientError> {

@@ -27,7 +27,7 @@ use crate::local::{admin_kubeconfig, caller_tokens, log_files, shell, status};
 
 /// A prepared control plane failed to start.
 #[derive(Debug, thiserror::Error)]
-pub enum UpError {
+pub(crate) enum UpError {
     /// Another process took the proxy's address after the port check.
     #[error("cannot listen on {address} for the API server; use another --port or --advertise-address")]
     Proxy {
@@ -63,7 +63,7 @@ pub(crate) struct Running {
 /// Runs the control plane until a stop is requested and all processes have exited.
 ///
 /// Must run in a `LocalSet` on the main thread.
-pub async fn up(prepared: Prepared, signals: &Signals, display: &mut Display) -> Result<(), UpError> {
+pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Display) -> Result<(), UpError> {
     let Prepared { mut directory, manifest, previous, plan, ports: _reserved } = prepared;
     let paths = directory.paths().clone();
     let views = Views::new(&plan.instances);

@@ -17,7 +17,7 @@ use supervisor_runtime::config::{
 use crate::local::ports::max_replicas;
 
 /// The key behind `--advertise-address`.
-pub const ADVERTISED: &str = "advertise.endpoints.addresses";
+pub(crate) const ADVERTISED: &str = "advertise.endpoints.addresses";
 
 /// The section of each component that has one. `extraEnv` applies in these sections.
 const SECTIONS: [(Component, &str); 7] = [

@@ -5,8 +5,7 @@ mod control_plane;
 mod error;
 mod statusz;
 
-pub use access::{
-    Access, Connection, KubeconfigSource, ObjectName, ObjectNameError, describe as describe_kube_error,
-};
-pub use control_plane::HostedControlPlane;
-pub use error::HostedError;
+pub(crate) use access::describe as describe_kube_error;
+pub(crate) use access::{Access, Connection, KubeconfigSource, ObjectName};
+pub(crate) use control_plane::HostedControlPlane;
+pub(crate) use error::HostedError;

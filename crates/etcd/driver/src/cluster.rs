@@ -10,7 +10,7 @@ mod peers;
 
 pub(crate) use addresses::{Addresses, listen_url};
 pub(crate) use desired::{DesiredMembers, Lookup, count_voters, display_name};
-pub use desired::{KnownMember, MemberSource, StatefulSetMembers};
+pub(crate) use desired::{KnownMember, MemberSource, StatefulSetMembers};
 pub(crate) use local::LocalEtcd;
 pub(crate) use peer_status::PeerStatusPublisher;
 pub(crate) use peers::{Peers, REQUEST_TIMEOUT};

@@ -30,7 +30,6 @@ mod status_line;
 mod supervisor;
 mod volume;
 
-pub use cluster::{KnownMember, MemberSource, StatefulSetMembers};
 pub use configuration::EtcdConfiguration;
 pub use recovery::{DEFAULT_BUMP_REVISION, RecoverCommand, Snapshot};
 pub use snapshot::SnapshotCommand;

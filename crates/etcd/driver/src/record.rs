@@ -16,7 +16,7 @@ pub use supervisor_runtime::store::StoreError as RecordError;
 use supervisor_runtime::store::{Record, Store, Update};
 
 /// The format that this version writes.
-pub const FORMAT_VERSION: u32 = 1;
+pub(crate) const FORMAT_VERSION: u32 = 1;
 /// Attempts of a change that conflicts with other writers.
 const CHANGE_ATTEMPTS: u32 = 20;
 
@@ -24,7 +24,7 @@ const CHANGE_ATTEMPTS: u32 = 20;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterRecord {
-    /// [`FORMAT_VERSION`] of the writer.
+    /// `FORMAT_VERSION` of the writer.
     pub format_version: u32,
     /// Incremented by each change, for compare-and-swap.
     pub version: u64,
@@ -143,7 +143,7 @@ impl ClusterRecord {
     /// `seed` is the name and volume ID of the only member that has the new cluster's data. Without
     /// it, the initial members bootstrap an empty cluster together. `previous` is the ID of the
     /// abandoned cluster, if the caller knows it from another source.
-    pub fn apply_recovery(
+    pub(crate) fn apply_recovery(
         &mut self,
         recovery: &str,
         token: &str,
@@ -174,7 +174,7 @@ impl ClusterRecord {
     /// bootstrapping. The recovery history comes from `last`, the survivor's last copy of the
     /// record.
     #[must_use]
-    pub fn from_survivor(
+    pub(crate) fn from_survivor(
         initial_members: Vec<InitialMember>,
         survivor: &str,
         volume_id: Option<&str>,
@@ -199,7 +199,7 @@ impl ClusterRecord {
 
 /// Returns 128 random bits as 32 hexadecimal digits, for tokens and volume IDs.
 #[must_use]
-pub fn random_identifier() -> String {
+pub(crate) fn random_identifier() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 
@@ -222,14 +222,14 @@ impl RecordStore {
 
     /// Returns the interval at which an idle member checks that the record still exists.
     #[must_use]
-    pub fn poll_interval(&self) -> Duration {
+    pub(crate) fn poll_interval(&self) -> Duration {
         // One management API server may serve three members each of a hundred control planes.
         Duration::from_secs(if self.0.is_remote() { 60 } else { 10 })
     }
 
     /// Returns the path or the ConfigMap, for messages.
     #[must_use]
-    pub fn origin(&self) -> String {
+    pub(crate) fn origin(&self) -> String {
         self.0.origin()
     }
 

@@ -17,23 +17,23 @@ use crate::quorum::has_quorum;
 
 /// Disk space needed in addition to the new file. etcd crashes if it cannot allocate the next
 /// segment of its write-ahead log (64 MB).
-pub const DISK_RESERVE: u64 = 100 * MIB;
+pub(crate) const DISK_RESERVE: u64 = 100 * MIB;
 /// The stable period during a NOSPACE alarm, when members that do not serve are skipped. A former
 /// leader may be defragmenting such a member: its request takes up to 5 s to arrive, and the
 /// member's supervisor reports it up to 4 s later.
 const NOSPACE_STABLE_PERIOD: Duration = Duration::from_secs(10);
 /// How often the history is compacted during a NOSPACE alarm while objects are being deleted.
 /// Deleting objects is then enough to free space.
-pub const COMPACTION_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const COMPACTION_INTERVAL: Duration = Duration::from_secs(10);
 /// For this long after a compaction, reported database sizes may still predate it.
 const STALE_SIZE_PERIOD: Duration = Duration::from_secs(4);
 /// A file of at least this share of the quota is near the quota. etcd compares the quota with the
 /// file size, including reclaimable space.
-pub const NEAR_QUOTA_PERCENT: u64 = 80;
+pub(crate) const NEAR_QUOTA_PERCENT: u64 = 80;
 /// The reclaimable share of the file that triggers defragmentation near the quota.
-pub const NEAR_QUOTA_FREE_PERCENT: u64 = 10;
+pub(crate) const NEAR_QUOTA_FREE_PERCENT: u64 = 10;
 /// A database of at least this share of the quota would soon raise NOSPACE again.
-pub const STILL_FULL_PERCENT: u64 = 90;
+pub(crate) const STILL_FULL_PERCENT: u64 = 90;
 /// With this much data in use, a defragmentation blocks the member's clients about as long as a
 /// restart of the leader pauses writes (0.7 s, ADR 18).
 const RESTART_FIRST_BYTES: u64 = 100 * MIB;
@@ -409,7 +409,7 @@ impl Candidate<'_> {
 
 /// Whether the free disk space can hold a second copy of the data in use, plus [`DISK_RESERVE`].
 #[must_use]
-pub fn has_disk_space(disk_free_bytes: u64, database: DatabaseSpace) -> bool {
+pub(crate) fn has_disk_space(disk_free_bytes: u64, database: DatabaseSpace) -> bool {
     disk_free_bytes >= database.used_bytes.saturating_add(DISK_RESERVE)
 }
 

@@ -18,9 +18,8 @@ mod shutdown;
 mod startup;
 
 pub use defragmentation::{
-    COMPACTION_INTERVAL, DISK_RESERVE, DatabaseSpace, DefragmentationAction, DefragmentationPlan,
-    DefragmentationPolicy, Defragmenter, MemberSpace, NEAR_QUOTA_FREE_PERCENT, NEAR_QUOTA_PERCENT,
-    STILL_FULL_PERCENT, SpaceView, has_disk_space,
+    DatabaseSpace, DefragmentationAction, DefragmentationPlan, DefragmentationPolicy, Defragmenter,
+    MemberSpace, SpaceView,
 };
 pub use ids::{ClusterId, MemberId};
 pub use learners::{ClusterView, LEARNER_STALL_TIMEOUT, LearnerAction, LearnerMonitor};
@@ -40,4 +39,4 @@ pub use shutdown::{
     ELECTION_GRACE_PERIOD, LocalState, PeerIntent, PeerState, QuorumAtRisk, ShutdownDecision, check_restart,
     plan_shutdown,
 };
-pub use startup::{CRASH_LOOP_RETRY_INTERVAL, CRASH_LOOP_THRESHOLD, QuarantineReason, Step, next_step};
+pub use startup::{QuarantineReason, Step, next_step};

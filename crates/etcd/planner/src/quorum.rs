@@ -20,7 +20,7 @@ pub const fn has_quorum(serving: usize, voters: usize) -> bool {
 
 /// Whether the cluster has quorum after one voter is removed. `serving` excludes that voter.
 #[must_use]
-pub const fn removal_is_safe(serving: usize, voters: usize) -> bool {
+pub(crate) const fn removal_is_safe(serving: usize, voters: usize) -> bool {
     voters > 1 && has_quorum(serving, voters - 1)
 }
 
@@ -28,7 +28,7 @@ pub const fn removal_is_safe(serving: usize, voters: usize) -> bool {
 /// voters that answer a linearizable read. A quorum of them has every acknowledged write, and can
 /// give the member a new copy.
 #[must_use]
-pub const fn may_delete_copy(others_serving: usize, voters: usize) -> bool {
+pub(crate) const fn may_delete_copy(others_serving: usize, voters: usize) -> bool {
     has_quorum(others_serving, voters)
 }
 

@@ -17,9 +17,9 @@ use crate::observation::{Data, ListedMember, Observation, PeerVolume, Quorum, Re
 
 /// After this many consecutive crashes, the member is in a crash loop. By default, the supervisor
 /// exits after the same number of crashes.
-pub const CRASH_LOOP_THRESHOLD: u32 = 5;
+pub(crate) const CRASH_LOOP_THRESHOLD: u32 = 5;
 /// The time between starts in a crash loop.
-pub const CRASH_LOOP_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+pub(crate) const CRASH_LOOP_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Decides the next step.
 #[must_use]

@@ -86,7 +86,7 @@ impl ControllerConfiguration {
 
     /// Returns the listen address and port.
     #[must_use]
-    pub fn listen_address(&self) -> SocketAddr {
+    pub(crate) fn listen_address(&self) -> SocketAddr {
         SocketAddr::new(self.bind_address, self.secure_port)
     }
 

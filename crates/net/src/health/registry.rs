@@ -15,7 +15,7 @@ use crate::health::document::{
 use crate::health::problem::{Effect, OnWait, Problem};
 
 /// A readiness result that is older than this counts as not ready. Low power adds [`SLOW_INTERVAL`].
-pub const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
+pub(crate) const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
 
 /// The shortest interval of [`StatusRegistry::next_check`] while an instance is asleep or saves
 /// power. A health server closes a connection that is idle for 5 s.
@@ -320,7 +320,7 @@ impl StatusRegistry {
         self.lock().document.peer = Some(document);
     }
 
-    /// Returns the current document. Readiness expires after [`MAX_READINESS_AGE`]. An instance that
+    /// Returns the current document. Readiness expires after `MAX_READINESS_AGE`. An instance that
     /// is asleep or has just been woken is ready while its certificates are valid.
     #[must_use]
     pub fn document(&self) -> StatusDocument {

@@ -95,7 +95,7 @@ impl ManagementError {
     /// Returns whether the request can be retried later (429), as with an exhausted disruption
     /// budget.
     #[must_use]
-    pub fn is_too_many_requests(&self) -> bool {
+    pub(crate) fn is_too_many_requests(&self) -> bool {
         self.code() == Some(429)
     }
 

@@ -69,7 +69,7 @@ fn identity(files: &TlsFiles) -> AuthInfo {
 ///
 /// The connect timeout is 2s. There is no read timeout, because a watch can be idle for minutes, so
 /// callers must set a timeout on other requests.
-pub fn bearer_client(server: &str, authority: &Path, token: &Path) -> Result<kube::Client, TlsError> {
+pub(crate) fn bearer_client(server: &str, authority: &Path, token: &Path) -> Result<kube::Client, TlsError> {
     let identity = AuthInfo { token_file: Some(token.display().to_string()), ..AuthInfo::default() };
     client(server, None, authority, identity, None)
 }

@@ -1,7 +1,7 @@
 //! Authenticates callers of the certificate-authority by bearer token.
 //!
 //! There are two [`Authenticator`]s. [`EmbeddedCallers`] checks token files on one machine.
-//! [`ServiceAccountCallers`] checks the projected tokens of Pods in a management cluster. The
+//! `ServiceAccountCallers` checks the projected tokens of Pods in a management cluster. The
 //! authorization rules are in `pki-certificates`.
 
 mod caller;
@@ -13,8 +13,7 @@ mod token;
 
 pub use caller::{Authenticator, AuthnError, Caller};
 pub use enrollment::{Enrollment, enroll, rotate_if_due, unenroll};
-pub use rate_limit::RateLimit;
+pub(crate) use rate_limit::RateLimit;
 pub use registry::{EmbeddedCallers, RegistryError};
-pub use service_account::{
-    PublishedKeysError, ServiceAccountCallers, TokenError, TokenVerification, Unavailable,
-};
+pub(crate) use service_account::ServiceAccountCallers;
+pub use service_account::{PublishedKeysError, TokenError, TokenVerification, Unavailable};

@@ -94,7 +94,7 @@ impl Signer {
 
     /// Replaces the API server names that were discovered at run time. Supervisors pick them up
     /// with their next poll.
-    pub fn set_discovered_names(&self, discovered: Vec<SubjectAltName>) {
+    pub(crate) fn set_discovered_names(&self, discovered: Vec<SubjectAltName>) {
         self.naming.borrow_mut().extra_names = self.given_names.iter().cloned().chain(discovered).collect();
     }
 

@@ -97,7 +97,7 @@ impl PublishedGenerations {
 
     /// Whether a generation of `set` higher than `known` is published.
     #[must_use]
-    pub fn has_newer(&self, set: SharedKeySet, known: Option<u64>) -> bool {
+    pub(crate) fn has_newer(&self, set: SharedKeySet, known: Option<u64>) -> bool {
         self.key_sets.get(set.name()).is_some_and(|published| known.is_none_or(|known| known < *published))
     }
 

@@ -1,7 +1,7 @@
 //! User and group names in client certificates. RBAC bindings in the hosted cluster refer to them.
 
 /// Group of administrators until the first revocation. See [`administrators_group`].
-pub const ADMINISTRATORS_GROUP: &str = "pilothouse:cluster-admins";
+pub(crate) const ADMINISTRATORS_GROUP: &str = "pilothouse:cluster-admins";
 /// User of the admin kubeconfig.
 pub const ADMINISTRATOR_USER: &str = "pilothouse-administrator";
 /// User of emergency kubeconfigs.
@@ -9,24 +9,24 @@ pub const EMERGENCY_USER: &str = "pilothouse:emergency-administrator";
 /// Group that may use the kubelet API. cluster-bootstrap binds it to system:kubelet-api-admin.
 pub const KUBELET_CLIENTS_GROUP: &str = "pilothouse:kubelet-clients";
 /// User of API servers when they connect to kubelets.
-pub const KUBELET_CLIENT_USER: &str = "pilothouse:kube-apiserver-kubelet-client";
+pub(crate) const KUBELET_CLIENT_USER: &str = "pilothouse:kube-apiserver-kubelet-client";
 /// User of kube-controller-manager, covered by the default RBAC bindings of Kubernetes.
-pub const CONTROLLER_MANAGER_USER: &str = "system:kube-controller-manager";
+pub(crate) const CONTROLLER_MANAGER_USER: &str = "system:kube-controller-manager";
 /// User of kube-scheduler, covered by the default RBAC bindings of Kubernetes.
-pub const SCHEDULER_USER: &str = "system:kube-scheduler";
+pub(crate) const SCHEDULER_USER: &str = "system:kube-scheduler";
 /// User of the cloud controller manager. Kubernetes has no role for it, so cluster-bootstrap
 /// creates a role.
 pub const CLOUD_CONTROLLER_MANAGER_USER: &str = "system:cloud-controller-manager";
 /// User of the konnectivity server. cluster-bootstrap lets it review tokens and write its Leases.
 pub const KONNECTIVITY_USER: &str = "system:konnectivity-server";
 /// User of cluster-bootstrap.
-pub const CLUSTER_BOOTSTRAP_USER: &str = "pilothouse:cluster-bootstrap";
+pub(crate) const CLUSTER_BOOTSTRAP_USER: &str = "pilothouse:cluster-bootstrap";
 /// The group that bypasses authorization. Only cluster-bootstrap and emergency kubeconfigs have it.
 ///
 /// cluster-bootstrap must bind cluster-admin before any other binding exists, and Kubernetes does
 /// not let a user grant permissions that the user lacks. Its certificate is valid for 72 hours and
 /// stays in the memory of one Pod. Administrators get the revocable [`administrators_group`].
-pub const MASTERS_GROUP: &str = "system:masters";
+pub(crate) const MASTERS_GROUP: &str = "system:masters";
 /// User of Prometheus when it scrapes the API servers and the controllers.
 pub const METRICS_USER: &str = "pilothouse:metrics";
 /// Group that the default RBAC bindings of Kubernetes allow to read metrics and health endpoints.
@@ -34,11 +34,11 @@ pub const MONITORING_GROUP: &str = "system:monitoring";
 /// User of API servers when they connect to aggregated API servers.
 pub const FRONT_PROXY_USER: &str = "front-proxy-client";
 /// User of API servers when they connect to etcd.
-pub const ETCD_CLIENT_USER: &str = "kube-apiserver-etcd-client";
+pub(crate) const ETCD_CLIENT_USER: &str = "kube-apiserver-etcd-client";
 /// User of etcd supervisors when they connect to etcd.
-pub const ETCD_MEMBER_USER: &str = "pilothouse:etcd-supervisor";
+pub(crate) const ETCD_MEMBER_USER: &str = "pilothouse:etcd-supervisor";
 /// User of etcd-backup when it connects to etcd.
-pub const ETCD_BACKUP_USER: &str = "pilothouse:etcd-backup";
+pub(crate) const ETCD_BACKUP_USER: &str = "pilothouse:etcd-backup";
 /// Prefix of a kubelet's user name, followed by the node name. Required by the Node authorizer.
 pub const NODE_USER_PREFIX: &str = "system:node:";
 /// Group of kubelets. Required by the Node authorizer.

@@ -7,7 +7,7 @@
 use serde_json::{Value, json};
 
 /// The paths that always allow anonymous requests. `kubeadm join` starts by reading `cluster-info`.
-pub const ANONYMOUS_PATHS: [&str; 4] =
+pub(crate) const ANONYMOUS_PATHS: [&str; 4] =
     ["/livez", "/readyz", "/healthz", "/api/v1/namespaces/kube-public/configmaps/cluster-info"];
 
 /// The path of the public keys that verify ServiceAccount tokens.

@@ -23,7 +23,7 @@ mod version;
 
 pub use apiserver::{ApiserverFlags, EtcdClientFiles, ServiceAccountFiles, kube_apiserver};
 pub use argument::{ArgumentError, entries as flag_entries, flag_value, parse as parse_flags};
-pub use authentication::{ANONYMOUS_PATHS, authentication_configuration};
+pub use authentication::authentication_configuration;
 pub use client_go::client_go_environment;
 pub use cloud_controller_manager::{CloudControllerManagerFlags, cloud_controller_manager};
 pub use controller_manager::{ControllerManagerFlags, kube_controller_manager};

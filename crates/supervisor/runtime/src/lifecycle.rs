@@ -9,6 +9,7 @@ mod timings;
 
 pub use base_process::ChildExit;
 pub use driver::{Configuration, ExitReport, RestartReason, run};
-pub use exit::{CleanExits, EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED};
+pub(crate) use exit::EXIT_CODE_INTERRUPTED;
+pub use exit::{CleanExits, EXIT_CODE_CONFIG};
 pub use supervised::{ChildCommand, Health, PrepareError, Supervised};
 pub use timings::Timings;

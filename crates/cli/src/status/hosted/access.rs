@@ -17,41 +17,41 @@ use crate::status::hosted::error::{HostedError, KubeMessage};
 /// Identifies a hosted control plane and how to reach its management cluster. `Access<()>` selects
 /// no release.
 #[derive(Debug, Clone)]
-pub struct Access<R = ObjectName> {
+pub(crate) struct Access<R = ObjectName> {
     /// The namespace. Defaults to the context's namespace.
-    pub namespace: Option<ObjectName>,
+    pub(crate) namespace: Option<ObjectName>,
     /// The value of the Pods' `app.kubernetes.io/instance` label.
-    pub release: R,
+    pub(crate) release: R,
     /// The management cluster's kubeconfig. Defaults to `$KUBECONFIG`, then `~/.kube/config`.
-    pub kubeconfig: Option<PathBuf>,
+    pub(crate) kubeconfig: Option<PathBuf>,
     /// The kubeconfig context. Defaults to the current context.
-    pub context: Option<String>,
+    pub(crate) context: Option<String>,
     /// The timeout for each request to the API server or a Pod.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// A DNS label, which is safe to use in a URL and in a label selector.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ObjectName(String);
+pub(crate) struct ObjectName(String);
 
 /// The text is not a valid [`ObjectName`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid namespace or release name `{name}`: use at most 63 lowercase letters, digits and `-`")]
-pub struct ObjectNameError {
+pub(crate) struct ObjectNameError {
     name: String,
 }
 
 /// A client and the kubeconfig values that it was built from.
 #[derive(Clone)]
-pub struct Connection {
+pub(crate) struct Connection {
     /// The client of the management cluster.
-    pub client: Client,
+    pub(crate) client: Client,
     /// The URL of its API server.
-    pub server: String,
+    pub(crate) server: String,
     /// The namespace of the release.
-    pub namespace: String,
+    pub(crate) namespace: String,
     /// The kubeconfig and context in use.
-    pub source: KubeconfigSource,
+    pub(crate) source: KubeconfigSource,
 }
 
 /// The kubeconfig files and the context of a management cluster.
@@ -59,11 +59,11 @@ pub struct Connection {
 /// `pilothouse env` stores this next to the hosted cluster's kubeconfig. Unlike an environment
 /// variable, it has no effect once the user has set `KUBECONFIG` to something else.
 #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
-pub struct KubeconfigSource {
+pub(crate) struct KubeconfigSource {
     /// A value for `KUBECONFIG`, with absolute paths.
-    pub files: String,
+    pub(crate) files: String,
     /// The name of the context.
-    pub context: Option<String>,
+    pub(crate) context: Option<String>,
 }
 
 impl KubeconfigSource {
@@ -71,7 +71,7 @@ impl KubeconfigSource {
 
     /// Returns the file that stores the source of a hosted cluster's kubeconfig.
     #[must_use]
-    pub fn path_for(kubeconfig: &OsStr) -> PathBuf {
+    pub(crate) fn path_for(kubeconfig: &OsStr) -> PathBuf {
         [kubeconfig, "management".as_ref()].join(OsStr::new(".")).into()
     }
 
@@ -94,7 +94,7 @@ impl KubeconfigSource {
 impl ObjectName {
     /// Returns the name as a string.
     #[must_use]
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 }
@@ -119,7 +119,7 @@ impl fmt::Display for ObjectName {
 
 impl<R> Access<R> {
     /// Selects a release in the same management cluster.
-    pub fn with_release(self, release: ObjectName) -> Access {
+    pub(crate) fn with_release(self, release: ObjectName) -> Access {
         let Self { namespace, kubeconfig, context, timeout, .. } = self;
         Access { namespace, release, kubeconfig, context, timeout }
     }
@@ -137,7 +137,7 @@ impl<R> Access<R> {
     }
 
     /// Reads the kubeconfig and runs its credential plugin, if any. Sends no request.
-    pub async fn connect(&self) -> Result<Connection, HostedError> {
+    pub(crate) async fn connect(&self) -> Result<Connection, HostedError> {
         let unusable =
             |message: String| HostedError::Kubeconfig { origin: self.origin(), source: KubeMessage(message) };
         let KubeconfigSource { files, context } = self.source();
@@ -214,7 +214,7 @@ fn read_listed(list: &OsStr) -> Result<Kubeconfig, KubeconfigError> {
 
 /// Formats a kube error without the causes that it would repeat.
 #[must_use]
-pub fn describe(error: &kube::Error) -> String {
+pub(crate) fn describe(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => format!("{} {}", status.code, status.message),
         kube::Error::Service(cause) => base_telemetry::error_chain(cause.as_ref()),

@@ -20,7 +20,7 @@ use crate::status::hosted::error::{HostedError, KubeMessage};
 use crate::status::hosted::statusz::{self, FetchError};
 
 /// A control plane in a management cluster.
-pub struct HostedControlPlane {
+pub(crate) struct HostedControlPlane {
     access: Access,
     connection: Connection,
     last_attempt_failed: bool,
@@ -28,7 +28,7 @@ pub struct HostedControlPlane {
 
 impl HostedControlPlane {
     /// Reads the kubeconfig. Only [`status`](Self::status) checks that the control plane exists.
-    pub async fn open(access: &Access) -> Result<Self, HostedError> {
+    pub(crate) async fn open(access: &Access) -> Result<Self, HostedError> {
         let connection = access.connect().await?;
         // Pin the context, because the user can switch the current one during a watch.
         let access = Access { context: connection.source.context.clone(), ..access.clone() };
@@ -36,7 +36,7 @@ impl HostedControlPlane {
     }
 
     /// Finds the releases of the chart by their Deployments, and returns them with their names.
-    pub async fn find_all(
+    pub(crate) async fn find_all(
         access: &Access<()>,
         all_namespaces: bool,
     ) -> Result<Vec<(String, Self)>, HostedError> {
@@ -65,12 +65,12 @@ impl HostedControlPlane {
 
     /// The connection to the management cluster.
     #[must_use]
-    pub fn connection(&self) -> &Connection {
+    pub(crate) fn connection(&self) -> &Connection {
         &self.connection
     }
 
     /// Returns the Pods that run a component. There is at least one.
-    pub async fn pods(&self) -> Result<Vec<Pod>, HostedError> {
+    pub(crate) async fn pods(&self) -> Result<Vec<Pod>, HostedError> {
         let mut pods = self.list::<Pod>("pods").await?;
         pods.retain(|pod| component_of_pod(pod).is_some());
         if pods.is_empty() { Err(self.not_found().await?) } else { Ok(pods) }
@@ -80,7 +80,7 @@ impl HostedControlPlane {
     ///
     /// Takes at most three times the timeout. After a failure, the next call rereads the kubeconfig, so it
     /// picks up renewed credentials.
-    pub async fn status(&mut self) -> Result<ControlPlaneStatus, HostedError> {
+    pub(crate) async fn status(&mut self) -> Result<ControlPlaneStatus, HostedError> {
         if self.last_attempt_failed {
             let connection = self.access.connect().await?;
             (self.connection.client, self.connection.server) = (connection.client, connection.server);
@@ -131,7 +131,7 @@ impl HostedControlPlane {
     }
 
     /// Lists the release's objects of one kind. `resource` is its plural name, for messages.
-    pub async fn list<K>(&self, resource: &'static str) -> Result<Vec<K>, HostedError>
+    pub(crate) async fn list<K>(&self, resource: &'static str) -> Result<Vec<K>, HostedError>
     where
         K: Clone + Debug + DeserializeOwned + Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
     {
@@ -144,7 +144,7 @@ impl HostedControlPlane {
 
     /// Returns a client for the release's namespace.
     #[must_use]
-    pub fn objects<K>(&self) -> Api<K>
+    pub(crate) fn objects<K>(&self) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
     {

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 /// A kube error as text. kube's errors repeat their causes in their own message.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct KubeMessage(pub(crate) String);
+pub(crate) struct KubeMessage(pub(crate) String);
 
 /// The status of a hosted control plane cannot be collected.
 #[derive(Debug, thiserror::Error)]
-pub enum HostedError {
+pub(crate) enum HostedError {
     /// The kubeconfig does not exist.
     #[error(
         "there is no kubeconfig {}; set --kubeconfig or KUBECONFIG to the management cluster's kubeconfig",

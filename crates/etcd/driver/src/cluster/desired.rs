@@ -26,7 +26,7 @@ const LARGEST_SET: u32 = 5;
 
 /// Where the list of members comes from.
 #[derive(Debug, Clone)]
-pub enum MemberSource {
+pub(crate) enum MemberSource {
     /// A fixed list.
     Listed(Vec<KnownMember>),
     /// The Pods of a `StatefulSet`.
@@ -35,27 +35,27 @@ pub enum MemberSource {
 
 /// A `StatefulSet` whose Pods are the members.
 #[derive(Debug, Clone)]
-pub struct StatefulSetMembers {
+pub(crate) struct StatefulSetMembers {
     /// The management cluster.
-    pub api: ManagementApi,
+    pub(crate) api: ManagementApi,
     /// The name of the `StatefulSet`. Its Pods are named `<name>-<ordinal>`.
-    pub name: String,
+    pub(crate) name: String,
     /// The DNS name of its headless Service. A Pod is reachable at `<pod>.<peer_domain>`.
-    pub peer_domain: String,
+    pub(crate) peer_domain: String,
 }
 
 /// A member's name and endpoints.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct KnownMember {
+pub(crate) struct KnownMember {
     /// The instance name.
-    pub name: String,
+    pub(crate) name: String,
     /// etcd's peer URL.
-    pub peer_url: String,
+    pub(crate) peer_url: String,
     /// etcd's client URL.
-    pub client_url: String,
+    pub(crate) client_url: String,
     /// The base URL of the supervisor's health endpoints, if known.
-    pub health_url: Option<String>,
+    pub(crate) health_url: Option<String>,
 }
 
 impl KnownMember {

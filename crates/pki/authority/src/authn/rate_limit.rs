@@ -12,13 +12,13 @@ const MAX_BUCKETS: usize = 1024;
 
 /// The remaining request allowance of each caller.
 #[derive(Debug, Default)]
-pub struct RateLimit {
+pub(crate) struct RateLimit {
     buckets: BTreeMap<String, (f64, Duration)>,
 }
 
 impl RateLimit {
     /// Counts a request by `caller` and returns whether it is allowed. `now` is monotonic time.
-    pub fn allows(&mut self, caller: &str, now: Duration) -> bool {
+    pub(crate) fn allows(&mut self, caller: &str, now: Duration) -> bool {
         if self.buckets.len() >= MAX_BUCKETS {
             self.buckets.retain(|_, (_, at)| now.saturating_sub(*at) < Duration::from_secs(60));
         }

@@ -64,7 +64,7 @@ enum Check {
 /// A user who can create Pods or `ServiceAccount` tokens in the release's namespace can impersonate
 /// any component, and therefore controls the control plane.
 #[derive(Debug)]
-pub struct ServiceAccountCallers {
+pub(crate) struct ServiceAccountCallers {
     api: ManagementApi,
     objects: ReleaseObjects,
     audience: String,
@@ -78,7 +78,7 @@ pub struct ServiceAccountCallers {
 impl ServiceAccountCallers {
     /// Authenticates the Pods of the release `objects` in the namespace of `api`. Performs no I/O.
     #[must_use]
-    pub fn new(api: ManagementApi, objects: ReleaseObjects, verification: TokenVerification) -> Self {
+    pub(crate) fn new(api: ManagementApi, objects: ReleaseObjects, verification: TokenVerification) -> Self {
         let audience = objects.audience(api.namespace());
         let keys = PublishedKeys::new(api.clone());
         let (rate, started, failed) = (RefCell::default(), Instant::now(), Notify::new());
@@ -86,7 +86,7 @@ impl ServiceAccountCallers {
     }
 
     /// Resolves after a caller could not be checked against the management cluster.
-    pub async fn failed(&self) {
+    pub(crate) async fn failed(&self) {
         self.failed.notified().await;
     }
 
@@ -94,7 +94,7 @@ impl ServiceAccountCallers {
     ///
     /// The error names the object that cannot be read. A 403 means that an RBAC permission is
     /// missing.
-    pub async fn self_check(&self, own_pod: &str) -> Result<(), Unavailable> {
+    pub(crate) async fn self_check(&self, own_pod: &str) -> Result<(), Unavailable> {
         match self.verification {
             TokenVerification::PublishedKeys => drop(self.keys.find(None, OffsetDateTime::now_utc()).await?),
             // Only the permission matters, so the result of the review is ignored.

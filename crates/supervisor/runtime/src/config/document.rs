@@ -97,7 +97,7 @@ impl Document {
 
     /// Returns a key that does not have `scope`.
     #[must_use]
-    pub fn key_outside(&self, scope: Scope) -> Option<String> {
+    pub(crate) fn key_outside(&self, scope: Scope) -> Option<String> {
         key_outside(&self.0, "", scope)
     }
 

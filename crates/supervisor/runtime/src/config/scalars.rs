@@ -105,7 +105,7 @@ pub struct HostPort {
 impl HostPort {
     /// Parses `https://HOST:PORT`. Returns `None` for any other form.
     #[must_use]
-    pub fn from_https_url(url: &str) -> Option<Self> {
+    pub(crate) fn from_https_url(url: &str) -> Option<Self> {
         url.strip_prefix("https://")?.parse().ok()
     }
 }

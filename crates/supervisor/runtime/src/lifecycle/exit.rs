@@ -9,7 +9,7 @@ pub(crate) const EXIT_CODE_CANNOT_EXECUTE: u8 = 126;
 /// The child's binary does not exist. Shells use the same code.
 pub(crate) const EXIT_CODE_NOT_FOUND: u8 = 127;
 /// A one-shot command was interrupted: 128 + SIGINT, as in shells.
-pub const EXIT_CODE_INTERRUPTED: u8 = 130;
+pub(crate) const EXIT_CODE_INTERRUPTED: u8 = 130;
 
 /// The child exits that count as success after a requested stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
