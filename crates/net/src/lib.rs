@@ -1,7 +1,7 @@
 //! The network code that all binaries share.
 //!
 //! - [`tls`]: clients and server configurations from PEM files.
-//! - [`http`](mod@crate::http): the HTTP server, with limits on connections, time and size.
+//! - [`http`]: the HTTP server, with limits on connections, time and size.
 //! - [`health`]: the health, status and metrics endpoints.
 //! - [`proxy`]: the health-checking TCP proxy between a child and its dependencies.
 //! - [`management_api`]: access to named objects in the management cluster.

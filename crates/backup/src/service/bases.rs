@@ -10,6 +10,7 @@ use crate::service::error::Error;
 use crate::service::schedule::base_is_due;
 use crate::service::session::Session;
 use crate::service::state::{Service, Task, signed};
+use crate::service::upload;
 use crate::store::{Base, BaseContext, BaseName, BundleName, Point, whole_milliseconds};
 
 /// A failed attempt can cost a transfer of the whole database.
@@ -89,6 +90,6 @@ async fn store_log(session: &Session, watch: u64, revision: i64) -> Result<(), E
     if session.log.borrow().watch() != Some(watch) {
         return Err(Error::Interrupted);
     }
-    crate::service::upload::drain(session).await;
+    upload::drain(session).await;
     Ok(())
 }

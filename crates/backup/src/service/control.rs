@@ -16,6 +16,7 @@ use tokio::net::{UnixListener, UnixStream};
 use crate::service::error::Error;
 use crate::service::session::Session;
 use crate::service::state::Service;
+use crate::service::{bases, keys, upload, verify};
 use crate::store::{Listing, Target};
 
 const SOCKET: &str = "control.sock";
@@ -103,8 +104,7 @@ async fn respond(service: &Service, request: Request) -> Response {
     let result = match (request, session) {
         (Request::List { json }, _) => list(service, json).await,
         (Request::Verify, Some(session)) => {
-            let verify =
-                session.ended.run_until_cancelled(crate::service::verify::verify_all(service, &session));
+            let verify = session.ended.run_until_cancelled(verify::verify_all(service, &session));
             verify.await.unwrap_or(Err(Error::Diverged))
         }
         (Request::Create, Some(session)) => {
@@ -129,10 +129,10 @@ async fn flush(service: &Service, session: &Session) -> Result<(String, bool), E
     let revision = session.connect(&*service.environment).await?.revision();
     let target = Target::Revision(revision);
     let store = async {
-        crate::service::keys::flush(service).await;
+        keys::flush(service).await;
         while !session.log.borrow().has_received(revision) || session.timeline.borrow().plan(target).is_err()
         {
-            crate::service::upload::flush(service, session).await;
+            upload::flush(service, session).await;
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
@@ -158,8 +158,8 @@ async fn list(service: &Service, json: bool) -> Result<(String, bool), Error> {
 
 async fn create(service: &Service, session: &Session) -> Result<(String, bool), Error> {
     // A base is useless without its keys.
-    crate::service::verify::Verifier::new(service, session)?.refresh(|_, _| ()).await?;
-    let base = Box::pin(crate::service::bases::take_base(service, session, "requested")).await?;
+    verify::Verifier::new(service, session)?.refresh(|_, _| ()).await?;
+    let base = Box::pin(bases::take_base(service, session, "requested")).await?;
     let mut timeline = session.timeline.subscribe();
     let restorable = timeline.wait_for(|timeline| timeline.reach(&base).is_some());
     drop(tokio::time::timeout(LOG_TIMEOUT, restorable).await.map_err(|_| Error::LogBehind(LOG_TIMEOUT))?);

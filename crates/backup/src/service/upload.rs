@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::service::error::Error;
 use crate::service::log::Log;
 use crate::service::session::Session;
-use crate::service::state::{Service, Task};
+use crate::service::state::{Service, Task, signed};
 use crate::store::{Checkpoint, whole_milliseconds};
 
 /// The part of the shutdown in which etcd-backup waits for etcd.
@@ -15,7 +15,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 const CHECKPOINT_INTERVAL: time::Duration = time::Duration::MINUTE;
 
 pub(crate) async fn upload(service: &Service, session: &Session) -> Infallible {
-    let max_delay = crate::service::state::signed(service.settings.max_upload_delay);
+    let max_delay = signed(service.settings.max_upload_delay);
     let mut uploaded = service.now();
     loop {
         let due = session.log.borrow().due(max_delay);

@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use pki_age::Identity;
 use sha2::{Digest as _, Sha256};
 
-use crate::store::{Change, Plan, Point, Revision, Store, StoreError};
+use crate::store::{Change, Plan, Point, Revision, Segment, Store, StoreError};
 
 /// Segments that are downloaded at once. The newest part of a log has many small ones, and each
 /// costs a round trip. Full segments take about 2 MiB of memory each.
@@ -60,7 +60,7 @@ impl Store {
     #[must_use]
     pub fn fold(&self, plan: &Plan, identity: &Identity) -> Fold {
         let (store, timeline, identity) = (self.clone(), plan.timeline.id.clone(), identity.clone());
-        let read = move |segment: crate::store::Segment| {
+        let read = move |segment: Segment| {
             let (store, timeline, identity) = (store.clone(), timeline.clone(), identity.clone());
             async move { store.read_segment(&timeline, segment.name, &identity).await }
         };

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use time::{Duration, OffsetDateTime};
 
+use crate::store::BaseName;
 use crate::store::catalog::{Base, Segment, Timeline};
 use crate::store::layout::{BundleName, Checkpoint, DAMAGED, ObjectName, TimelineInfo};
 
@@ -60,10 +61,10 @@ pub(crate) fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) ->
 /// The paths of incomplete snapshots and of checkpoints that later ones have replaced.
 #[must_use]
 pub(crate) fn abandoned(timeline: &Timeline) -> Vec<String> {
-    let is_replaced = |name: &&crate::store::BaseName| {
+    let is_replaced = |name: &&BaseName| {
         timeline.bases.last().is_some_and(|newest| newest.name.began - name.began > UNFINISHED_AGE)
     };
-    let snapshots = timeline.unfinished.iter().filter(is_replaced).map(crate::store::BaseName::data_path);
+    let snapshots = timeline.unfinished.iter().filter(is_replaced).map(BaseName::data_path);
     let checkpoints = timeline.checkpoints.windows(2).filter(|pair| pair[0].revision == pair[1].revision);
     snapshots.chain(checkpoints.map(|pair| pair[0].path())).collect()
 }

@@ -19,7 +19,8 @@ use self::selection::{
     ControlPlane, DownloadArguments, HostedArguments, Management, Selection, own_directory, positive_duration,
 };
 pub(crate) use self::up::UpArguments;
-use crate::local::NodeRequest;
+use crate::access::MIN_TTL;
+use crate::local::{Drill, NodeRequest};
 
 /// Run Kubernetes control planes on this machine, and manage those installed with Helm
 ///
@@ -399,13 +400,13 @@ pub(crate) struct DrillArguments {
 }
 
 impl DrillArguments {
-    pub(crate) fn drill(self) -> Result<crate::local::Drill> {
+    pub(crate) fn drill(self) -> Result<Drill> {
         let (components, download) = match self.components {
             Some(directory) => (std::path::absolute(directory)?, None),
             None => self.download.download().map(|download| (download.directory(), Some(download)))?,
         };
         let supervisors = self.supervisors.or_else(own_directory);
-        Ok(crate::local::Drill {
+        Ok(Drill {
             source: backup::restore::Source {
                 store: self.store.config().context("set --store-url")?,
                 identity_file: self.identity,
@@ -454,7 +455,7 @@ pub(crate) struct DownArguments {
 
 fn kubeconfig_ttl(text: &str) -> Result<Duration> {
     let duration = humantime::parse_duration(text)?;
-    anyhow::ensure!(duration >= crate::access::MIN_TTL, "Kubernetes signs certificates for at least 10m");
+    anyhow::ensure!(duration >= MIN_TTL, "Kubernetes signs certificates for at least 10m");
     Ok(duration)
 }
 

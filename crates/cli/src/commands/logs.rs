@@ -13,7 +13,7 @@ use kube::api::LogParams;
 use crate::access::request;
 use crate::commands::error::CommandError;
 use crate::commands::target::Target;
-use crate::local::{LogError, LogRequest, Plan};
+use crate::local::{LogError, LogRequest, Plan, print_logs};
 use crate::status::HostedControlPlane;
 
 /// A longer line is split.
@@ -25,13 +25,9 @@ impl Target {
         let access = match self {
             Self::Hosted(access) => access,
             Self::Local(paths, name) => {
-                return Ok(crate::local::print_logs(
-                    &Plan::load(paths, name)?,
-                    paths,
-                    wanted,
-                    &mut std::io::stdout(),
-                )
-                .await?);
+                return Ok(
+                    print_logs(&Plan::load(paths, name)?, paths, wanted, &mut std::io::stdout()).await?
+                );
             }
         };
         let hosted = HostedControlPlane::open(access).await?;

@@ -6,7 +6,7 @@ use pki_certificates::{PublishedGenerations, RotationTarget};
 
 use crate::commands::error::CommandError;
 use crate::commands::target::Target;
-use crate::local::RotateError;
+use crate::local::{RotateError, revoke_admin_kubeconfigs, rotate};
 use crate::status::{Access, HostedControlPlane};
 
 impl Target {
@@ -16,7 +16,7 @@ impl Target {
         match (self, keys) {
             (Self::Hosted(access), _) => self.helm_value(access, keys).await,
             (Self::Local(paths, name), Some(keys)) => {
-                let (key, number) = (keys.singular(), crate::local::rotate(paths, name, keys).await?);
+                let (key, number) = (keys.singular(), rotate(paths, name, keys).await?);
                 Ok(format!(
                     "Started the rotation to {key} {number}. Follow it with `{}`.",
                     self.command("status")
@@ -24,7 +24,7 @@ impl Target {
             }
             (Self::Local(paths, name), None) => Ok(format!(
                 "Revoked all earlier admin kubeconfigs, and wrote a new one (sequence number {}) to {}.",
-                crate::local::revoke_admin_kubeconfigs(paths, name).await?,
+                revoke_admin_kubeconfigs(paths, name).await?,
                 paths.kubeconfig().display()
             )),
         }

@@ -8,11 +8,13 @@ use time::OffsetDateTime;
 use verdict::ControlPlaneStatus;
 
 use crate::access::{AdminKubeconfig, Administrator};
-use crate::backup::{Request, Response};
+use crate::backup::{Request, Response, ask_hosted, ask_local};
 use crate::commands::error::CommandError;
-use crate::diagnose::{Archive, DiagnoseError};
-use crate::local::{ClusterName, Plan, StatePaths, read_manifest, shell_quote};
-use crate::status::{Access, HostedControlPlane};
+use crate::diagnose::{Archive, DiagnoseError, collect_hosted, collect_local};
+use crate::local::{
+    ClusterName, Plan, StatePaths, authority_client, control_plane_status, read_manifest, shell_quote,
+};
+use crate::status::{Access, Connection, HostedControlPlane};
 
 /// The timeout of each request to a local API server.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,9 +41,7 @@ impl Observer<'_> {
     pub(crate) async fn status(&mut self) -> Result<ControlPlaneStatus, CommandError> {
         match self {
             Self::Hosted(hosted) => Ok(hosted.status().await?),
-            Self::Local(paths, name) => {
-                Ok(crate::local::control_plane_status(&Plan::load(paths, name)?, paths).await?)
-            }
+            Self::Local(paths, name) => Ok(control_plane_status(&Plan::load(paths, name)?, paths).await?),
         }
     }
 
@@ -105,7 +105,7 @@ impl Target {
         Ok(match self {
             Self::Hosted(access) => AdminKubeconfig::emergency_of_release(access).await?,
             Self::Local(paths, name) => {
-                let authority = crate::local::authority_client(&Plan::load(paths, name)?, paths);
+                let authority = authority_client(&Plan::load(paths, name)?, paths);
                 self.kubeconfig().await?.emergency(&authority).await?
             }
         })
@@ -122,15 +122,15 @@ impl Target {
     /// Collects the archive of `pilothouse diagnose`.
     pub(crate) async fn diagnose(&self) -> Result<Archive, DiagnoseError> {
         match self {
-            Self::Hosted(access) => crate::diagnose::collect_hosted(access).await,
-            Self::Local(paths, name) => crate::diagnose::collect_local(paths, name).await,
+            Self::Hosted(access) => collect_hosted(access).await,
+            Self::Local(paths, name) => collect_local(paths, name).await,
         }
     }
 
     /// Sends a request to the running etcd-backup.
     pub(crate) async fn ask_backup(&self, request: Request) -> Result<Response, CommandError> {
         match self {
-            Self::Hosted(access) => Ok(crate::backup::ask_hosted(access, request).await?),
+            Self::Hosted(access) => Ok(ask_hosted(access, request).await?),
             Self::Local(paths, name) => {
                 read_manifest(paths, name)?
                     .settings
@@ -139,8 +139,7 @@ impl Target {
                     .url
                     .as_ref()
                     .ok_or(CommandError::NoBackup)?;
-                Ok(crate::backup::ask_local(&paths.runtime(&Component::EtcdBackup.instance(0)), request)
-                    .await?)
+                Ok(ask_local(&paths.runtime(&Component::EtcdBackup.instance(0)), request).await?)
             }
         }
     }
@@ -152,7 +151,7 @@ fn flag(name: &str, value: Option<impl AsRef<Path>>) -> String {
 }
 
 /// Starts a command line that reaches the release's namespace from any shell.
-pub(crate) fn management_kubectl(to: &crate::status::Connection) -> String {
+pub(crate) fn management_kubectl(to: &Connection) -> String {
     let (files, context) =
         (shell_quote(to.source.files.as_ref()), flag("--context", to.source.context.as_ref()));
     format!("KUBECONFIG={files} kubectl{context}{}", flag("--namespace", Some(&to.namespace)))

@@ -17,6 +17,8 @@ use crate::local::log_files;
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::pid_file::PidFile;
 use crate::local::plan::Plan;
+use crate::local::runner::signal_name;
+use crate::local::shell::ready_message;
 use crate::local::state_directory::{StateDirectory, StateError, read_manifest};
 use crate::local::status::collect_status;
 
@@ -138,7 +140,7 @@ async fn until_ready(pid: u32, daemon: &Daemon, display: &mut Display) -> Result
             let statuses = collect_status(&plan, &daemon.paths).await?;
             display.show(statuses.iter().map(Row::starting).collect());
             if own.ready {
-                display.message(&crate::local::shell::ready_message(&manifest, &daemon.paths));
+                display.message(&ready_message(&manifest, &daemon.paths));
                 return Ok(());
             }
         }
@@ -152,7 +154,7 @@ fn exit_error(exit: ChildExit, tail: &str, daemon: &Daemon) -> DaemonError {
         ChildExit::Exited(0) => "stopped".to_owned(),
         ChildExit::Exited(_) => return DaemonError::Failed { message: error_message(tail) },
         ChildExit::Signaled(number) => {
-            format!("killed by signal {}", crate::local::runner::signal_name(number))
+            format!("killed by signal {}", signal_name(number))
         }
     };
     DaemonError::Stopped { name: daemon.name.clone(), paths: daemon.paths.clone(), how }

@@ -25,7 +25,6 @@ use supervisor_runtime::{Context, Fence, HIBERNATION_POLL_INTERVAL, RuntimeError
 use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::audit_policy;
 use crate::apiserver::config_files::{ConfigFiles, RenderError};
 use crate::apiserver::configuration::ApiserverConfiguration;
 use crate::apiserver::deprecated_apis::DeprecatedApis;
@@ -41,6 +40,7 @@ use crate::apiserver::hibernation::Hibernator;
 use crate::apiserver::recorded_settings::RecordedApiServer;
 use crate::apiserver::reload::ReloadTracker;
 use crate::apiserver::upgrade::{Recording, Upgrades};
+use crate::apiserver::{audit_policy, key_scan, node_proxy};
 
 /// One kube-apiserver.
 #[derive(Debug)]
@@ -123,8 +123,8 @@ impl Apiserver {
         Ok(Self {
             hibernator: context.config.hibernation.after.map(hibernate).transpose()?,
             _egress: Egress::start(&configuration.egress, peers, paths, &context.registry)?,
-            _node_proxy: crate::apiserver::node_proxy::start(configuration.listen_address, &context)?,
-            _key_scan: crate::apiserver::key_scan::start(
+            _node_proxy: node_proxy::start(configuration.listen_address, &context)?,
+            _key_scan: key_scan::start(
                 etcd.clone(),
                 external.clone(),
                 Rc::clone(&serving),

@@ -21,6 +21,7 @@ use pki_certificates::PublishedGenerations;
 use crate::bootstrap::bounded::{
     self, MERGE, Projected, Projection, Query, api_path, object_path, one_line, request,
 };
+use crate::bootstrap::checks;
 use crate::bootstrap::reconcile::ReconcileError;
 
 /// Poll interval for a request from the certificate authority.
@@ -130,7 +131,7 @@ impl Reencryptor {
     /// An empty text clears the failure. The certificate authority quotes the detail in its rotation.
     fn report_failure(&self, why: &str) {
         self.registry.detail(PublishedGenerations::REWRITE_FAILURE_DETAIL, why);
-        crate::bootstrap::checks::REENCRYPTION.report(&self.registry, why);
+        checks::REENCRYPTION.report(&self.registry, why);
     }
 
     /// Resolves when the request has changed, or a resource is served that `pass` did not cover.

@@ -20,6 +20,7 @@ use crate::bootstrap::endpoints::routes::check_routes;
 use crate::bootstrap::endpoints::source::{EndpointService, EndpointSource};
 use crate::bootstrap::hibernation::while_awake;
 use crate::bootstrap::node_inputs::Network;
+use crate::bootstrap::nodes;
 use crate::bootstrap::nodes::manifests::ReadFiles;
 use crate::bootstrap::nodes::support::NodeSupport;
 use crate::bootstrap::reconcile::Reconciler;
@@ -93,7 +94,7 @@ impl Service for ClusterBootstrap {
                     config.api_server.encryption.resources.iter().map(|it| it.0.clone()).collect(),
                 );
         let bindings = ClientBindings::new(&nodes);
-        crate::bootstrap::nodes::report_pending(&nodes);
+        nodes::report_pending(&nodes);
         let manifest_files = ReadFiles::default();
         let work = async || {
             tokio::join!(
@@ -101,7 +102,7 @@ impl Service for ClusterBootstrap {
                 reencryptor.run(),
                 Box::pin(bindings.run()),
                 check_routes(config, &nodes.identity.authority, &context.registry),
-                crate::bootstrap::nodes::run(&nodes, &manifest_files),
+                nodes::run(&nodes, &manifest_files),
             )
         };
         let hibernation = Hibernation::new(&context)?;

@@ -40,8 +40,8 @@ impl SettingsWriter {
         Ok(stored)
     }
 
-    /// Like [`SettingsRecord::try_update`], but also sets or clears the problem. The caller retries
-    /// after an error or a conflict.
+    /// Like [`Store::try_update`](crate::store::Store::try_update), but also sets or clears the
+    /// problem. The caller retries after an error or a conflict.
     ///
     /// After an error, `next` is also called with the cached record.
     pub async fn try_update(
