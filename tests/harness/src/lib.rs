@@ -45,6 +45,7 @@ mod permissions;
 mod plain_etcd;
 mod plane;
 mod ports;
+mod process;
 mod process_clock;
 mod readme;
 mod replica;
@@ -87,6 +88,7 @@ pub use permissions::{Permission, kubeconfig_permission, metrics_client_permissi
 pub use plain_etcd::PlainEtcd;
 pub use plane::{Admin, CHANGE_TIMEOUT, Plane, SETTLE_TIMEOUT, Settled, rotation_argument};
 pub use ports::free_port;
+pub use process::{Process, kill_if_running, output_of, send_signal};
 pub use process_clock::ProcessClock;
 pub use readme::{readme_block, repository_root};
 pub use replica::Replica;

@@ -1,9 +1,9 @@
 //! A standby releases the Lease of a container that has exited, and of no other (ADR 57).
 
 use base_names::Component::KubeControllerManager;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use test_harness::hosted::{PodView, Release, Takeover, TestNodes, kill_whole_container, with_release_on};
+use test_harness::send_signal;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_standby_releases_the_lease_of_a_killed_container_but_not_of_a_frozen_one() {
@@ -21,7 +21,7 @@ async fn a_standby_releases_the_lease_of_a_killed_container_but_not_of_a_frozen_
         }
         let freeze = |pod: &PodView| {
             for process in plane.cluster.pod_processes(1, &pod.uid).unwrap() {
-                kill(Pid::from_raw(process.pid.cast_signed()), Signal::SIGSTOP).unwrap();
+                send_signal(process.pid, Signal::SIGSTOP);
             }
         };
         assert!(!Takeover::after(plane, tenant, KubeControllerManager, freeze).await.released_by_standby);

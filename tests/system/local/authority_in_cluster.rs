@@ -14,12 +14,11 @@ use std::time::Duration;
 use authority::Authority;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service};
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use net::health::State;
 use pki_certificates::{CertificateInfo, Profile};
 use serde_json::json;
 use tenancy::{AUDIENCE, Tenancy};
-use test_harness::{LocalPlane, SMALLEST, eventually};
+use test_harness::{Frozen, LocalPlane, SMALLEST, eventually};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
@@ -57,7 +56,7 @@ async fn waits_for_missing_permissions(tenancy: &Tenancy) {
         })
         .await;
     println!("without permissions: {}", document.reason);
-    assert!(!document.ready && document.state == "Waiting", "{document:?}");
+    assert!(!document.ready && document.state == State::Waiting, "{document:?}");
     tenancy.grant("demo").await;
     authority.until("ready once the Role exists", |document| document.ready).await;
     drop(authority);
@@ -164,15 +163,13 @@ async fn nothing_is_issued_during_an_api_outage(
     let token = tenancy.token(&pod, AUDIENCE).await;
     let client = authority.http_client().await;
     authority.issue_by(&client, Profile::EtcdPeer, &token).await.unwrap();
-    let frozen = plane.instance("kube-apiserver-0").await.pid.unwrap();
-    let frozen = Pid::from_raw(frozen.cast_signed());
-    kill(frozen, Signal::SIGSTOP).unwrap();
+    let frozen = Frozen::of(&plane.instance("kube-apiserver-0").await);
     let began = Instant::now();
     let why = authority.issue_once(&client, Profile::EtcdPeer, &token).await.unwrap_err();
     println!("during the API outage, after {:?}: {why}", began.elapsed());
     let document = authority.until("the authority is not ready", |document| !document.ready).await;
     println!("during the API outage: {}", document.not_ready_reason);
-    kill(frozen, Signal::SIGCONT).unwrap();
+    drop(frozen);
     assert!(why.contains("503") && why.contains("retry later"), "{why}");
     authority.until("the API is back", |document| document.ready).await;
     authority.issue_by(&client, Profile::EtcdPeer, &token).await.unwrap();

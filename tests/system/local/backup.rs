@@ -16,8 +16,6 @@ mod two_writers;
 
 use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use test_harness::{Backups, LocalPlane};
 
 /// Timeout for a start on two busy cores.
@@ -29,11 +27,4 @@ async fn start(backups: &Backups, arguments: &[&str]) -> LocalPlane {
     plane.start();
     plane.until_ready(TIMEOUT).await;
     plane
-}
-
-/// Kills a process if it runs. `pilothouse up` or its supervisor starts it again.
-fn kill_process(pid: Option<u32>) {
-    if let Some(pid) = pid {
-        let _gone = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
-    }
 }

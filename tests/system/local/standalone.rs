@@ -2,19 +2,23 @@
 
 mod machine;
 
+use base_process::{ChildExit, Signal};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use net::health::{State, StatusDocument};
 use net::tls::TlsFiles;
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
-use test_harness::{TestCa, TlsSecret, create_namespace, eventually, repository_root, shell};
+use supervisor_runtime::lifecycle::EXIT_CODE_CONFIG;
+use test_harness::{
+    Process, TestCa, TlsSecret, create_namespace, eventually, repository_root, send_signal, shell,
+};
 
-use self::machine::{Machine, POD_IP, Supervisor, TIMEOUT};
+use self::machine::{Machine, POD_IP, TIMEOUT};
 
 const ETCD_NAMES: &[&str] = &["*.db.shop.svc", "127.0.0.1", "etcd"];
 const API_NAME: &str = "api.example.com";
 
-fn start_etcd(machine: &Machine, ca: &TestCa) -> Supervisor {
+fn start_etcd(machine: &Machine, ca: &TestCa) -> Process {
     machine.mount("server", &ca.issue("etcd", ETCD_NAMES));
     machine.mount("peer", &TestCa::new("peers").issue("peer", ETCD_NAMES));
     machine.mount("etcd-client", &ca.issue("api", &[]));
@@ -33,11 +37,11 @@ fn rejects(status: &StatusDocument, text: &str) -> bool {
 }
 
 /// Waits until `done` holds for all replicas, and asserts that no two restart together.
-async fn one_at_a_time(replicas: &[Supervisor], done: impl Fn(&StatusDocument) -> bool) {
+async fn one_at_a_time(replicas: &[Process], done: impl Fn(&StatusDocument) -> bool) {
     eventually("all replicas have the new files", TIMEOUT, async || {
         let mut all = Vec::new();
         for replica in replicas.iter().chain(replicas) {
-            all.push(replica.until("the supervisor responds", |_| true).await);
+            all.push(replica.until("the supervisor responds", TIMEOUT, |_| true).await);
         }
         // Each is read twice, because the lock can move between two reads.
         let down = all
@@ -58,14 +62,14 @@ async fn one_at_a_time(replicas: &[Supervisor], done: impl Fn(&StatusDocument) -
 async fn bad_files_never_reach_a_working_child() {
     let Some(machine) = Machine::new().await else { return };
     let (ca, mut etcd) = (TestCa::new("etcd").intermediate(), machine.etcd(1).remove(0));
-    etcd.until("the wait names the file", |it| {
+    etcd.until("the wait names the file", TIMEOUT, |it| {
         it.last_observation.iter().any(|it| it.contains("server/ca.crt"))
     })
     .await;
     let good = ca.issue("etcd", ETCD_NAMES);
     machine.mount("server", &good);
     machine.mount("peer", &TestCa::new("peers").issue("peer", ETCD_NAMES));
-    let pid = etcd.ready().await.pid;
+    let pid = etcd.until_ready(TIMEOUT).await.pid;
 
     let changed = |change: fn(&mut CertificateParams)| ca.issue_with("etcd", ETCD_NAMES, change);
     let foreign = TestCa::new("foreign").issue("etcd", ETCD_NAMES);
@@ -87,16 +91,17 @@ async fn bad_files_never_reach_a_working_child() {
         (foreign, "server/ca.crt drops a CA"),
     ] {
         machine.mount("server", &bad);
-        let status = etcd.until(expected, |it| it.ready && rejects(it, expected)).await;
+        let status = etcd.until(expected, TIMEOUT, |it| it.ready && rejects(it, expected)).await;
         assert!(status.pid == pid && good.is_used_by(&status), "{expected}: {status:?}");
     }
-    let metrics = reqwest::get(format!("{}/metrics", etcd.url)).await.unwrap().text().await.unwrap();
+    let metrics = etcd.metrics().await;
     assert!(metrics.contains("pilothouse_supervisor_rejected_files 3"), "{metrics}");
-    shell(&format!("kill -KILL {}", pid.unwrap())).await;
-    etcd.until("a new child is ready", |it| it.ready && it.pid != pid).await;
+    send_signal(pid.unwrap(), Signal::SIGKILL);
+    etcd.until("a new child is ready", TIMEOUT, |it| it.ready && it.pid != pid).await;
     assert_eq!(etcd.log().matches("drops a CA").count(), 1);
-    etcd.restart(async || {}).await;
-    let pid = etcd.until("a new container is ready", |it| it.ready && good.is_used_by(it)).await.pid;
+    etcd.kill();
+    etcd.start();
+    let pid = etcd.until("a new container is ready", TIMEOUT, |it| it.ready && good.is_used_by(it)).await.pid;
 
     for format in [
         "genrsa -traditional 2048",
@@ -106,7 +111,7 @@ async fn bad_files_never_reach_a_working_child() {
     ] {
         let renewed = ca.issue_for(&shell(&format!("openssl {format}")).await, "etcd", ETCD_NAMES, |_| {});
         machine.mount("server", &renewed);
-        etcd.until(format, |it| {
+        etcd.until(format, TIMEOUT, |it| {
             it.ready && it.pid == pid && it.rejected_files.is_empty() && renewed.is_used_by(it)
         })
         .await;
@@ -123,7 +128,7 @@ async fn etcd_replaces_its_cas_and_a_lost_volume() {
     }
     let mut members = machine.etcd(3);
     for member in &members {
-        member.ready().await;
+        member.until_ready(TIMEOUT).await;
     }
     etcd_client(&machine).await.put("kept", "yes", None).await.unwrap();
     // The new certificates arrive together with their CA, so the supervisors have to order the steps.
@@ -138,8 +143,10 @@ async fn etcd_replaces_its_cas_and_a_lost_volume() {
     }
     one_at_a_time(&members, |it| it.authorities.values().all(|ca| ca.trusted.len() == 1)).await;
 
-    members[0].restart(async || std::fs::rename(machine.path("data-0"), machine.path("lost")).unwrap()).await;
-    members[0].ready().await;
+    members[0].kill();
+    std::fs::rename(machine.path("data-0"), machine.path("lost")).unwrap();
+    members[0].start();
+    members[0].until_ready(TIMEOUT).await;
     assert_eq!(etcd_client(&machine).await.get("kept", None).await.unwrap().count(), 1);
 }
 
@@ -163,9 +170,9 @@ async fn adopted_api_servers_restart_one_at_a_time() {
         --proxy-client-cert-file=/tls/etcd-client/tls.crt --proxy-client-key-file=/tls/etcd-client/tls.key \
         --kubelet-client-certificate=/tls/serving/tls.crt --kubelet-client-key=/tls/serving/tls.key";
     let first = machine.start("api-0", &command);
-    first.ready().await;
+    first.until_ready(TIMEOUT).await;
     let replicas = [first, machine.start("api-1", &format!("{command} {strict}"))];
-    replicas[1].ready().await;
+    replicas[1].until_ready(TIMEOUT).await;
     let namespaces = async |server_name| {
         let file = machine.path("kubeconfig");
         base_fs::write_private(&file, ca.kubeconfig("https://127.0.0.1:6443", server_name).as_bytes())
@@ -188,22 +195,17 @@ async fn adopted_api_servers_restart_one_at_a_time() {
         namespaces("new.example.com").await.get("kept").await
     })
     .await;
-    assert_eq!(replicas[0].ready().await.restarts, 0);
+    assert_eq!(replicas[0].until_ready(TIMEOUT).await.restarts, 0);
 
     machine.mount("service-account", &next.appending("tls.crt", &tokens.0["tls.crt"]));
     machine.mount("etcd-client", &etcd_ca.issue("api", &[]).appending("ca.crt", &TestCa::new("next").pem));
     one_at_a_time(&replicas, |it| it.restarts == 1 && it.key_generations["service-account"] == 2).await;
     namespaces(API_NAME).await.get("kept").await.unwrap();
 
-    let mixed = machine.start("mixed", &command.replace(" run ", " check --set=apiServer.goawayChance=0 "));
-    eventually("a key without effect is rejected", TIMEOUT, async || {
-        if mixed.log().contains("apiServer.goawayChance: an API server with") {
-            Ok(())
-        } else {
-            Err(mixed.log())
-        }
-    })
-    .await;
+    let mut mixed =
+        machine.start("mixed", &command.replace(" run ", " check --set=apiServer.goawayChance=0 "));
+    assert_eq!(mixed.exited(TIMEOUT).await, ChildExit::Exited(EXIT_CODE_CONFIG.into()));
+    assert!(mixed.log().contains("apiServer.goawayChance: an API server with"));
 }
 
 #[tokio::test]
@@ -237,12 +239,14 @@ async fn a_whole_control_plane_runs_on_files() {
         "apiserver-serving=api apiserver-kubelet-client=api apiserver-etcd-client=etcd-client \
          apiserver-front-proxy-client=proxy service-account=keys encryption=keys",
     );
-    api.ready().await;
+    api.until_ready(TIMEOUT).await;
     for (name, keys) in
         [("scheduler", ""), ("controller-manager", " service-account=keys cluster-signing=signer")]
     {
         machine.mount(name, &ca.issue(&format!("system:kube-{name}"), &["127.0.0.1"]));
         let files = format!("{name}-client={name} {name}-serving={name} ca-front-proxy=proxy{keys}");
-        start(name, "peers.kube-apiserver.url=https://api.example.com:6443", &files).ready().await;
+        start(name, "peers.kube-apiserver.url=https://api.example.com:6443", &files)
+            .until_ready(TIMEOUT)
+            .await;
     }
 }

@@ -18,14 +18,15 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Endpoints, Service};
 use k8s_openapi::api::rbac::v1::Role;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
+use net::health::{State, StatusDocument};
 use serde_json::json;
-use test_harness::{eventually, reexec_in_namespaces};
+use test_harness::{Process, eventually, reexec_in_namespaces, send_signal};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::konnectivity::page::balance;
 use self::management::Management;
-use self::pod::Pod;
+use self::pod::{prepare_pod, until_reported};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const TEST_TIMEOUT: Duration = Duration::from_secs(420);
@@ -43,18 +44,18 @@ async fn etcd_members_are_the_pods_of_a_stateful_set() {
     let mut pods = etcd_pods(&management).await;
 
     // No object exists yet. Each wait must name the missing object and the problem.
-    pods.iter_mut().for_each(Pod::start);
+    pods.iter_mut().for_each(Process::start);
     for pod in &pods {
-        pod.until_status_contains(&["ConfigMap tenants/demo-trust", "does not exist yet"], TIMEOUT).await;
+        until_reported(pod, &["ConfigMap tenants/demo-trust", "does not exist yet"]).await;
     }
     management.publish_trust("").await;
     for pod in &pods {
-        pod.until_status_contains(&["StatefulSet tenants/demo-etcd", "does not exist"], TIMEOUT).await;
+        until_reported(pod, &["StatefulSet tenants/demo-etcd", "does not exist"]).await;
     }
     let began = Instant::now();
     stateful_set(&management, 3).await;
     for pod in &pods {
-        pod.ready(TIMEOUT).await;
+        pod.until_ready(TIMEOUT).await;
     }
     println!("three members were ready {:?} after their StatefulSet was created", began.elapsed());
     let record = record(&management, &pods).await;
@@ -70,19 +71,13 @@ async fn etcd_members_are_the_pods_of_a_stateful_set() {
 
     // During a management API outage, children and supervisors must still restart.
     management.plane.stop().await;
-    let before = pods[0].status().await;
-    let child = i32::try_from(before["pid"].as_i64().unwrap()).unwrap();
-    nix::sys::signal::kill(nix::unistd::Pid::from_raw(child), Signal::SIGKILL).unwrap();
-    eventually("the child is started again", TIMEOUT, async || {
-        let now = pods[0].status().await;
-        if now["ready"] == true && now["pid"] != before["pid"] { Ok(()) } else { Err(now) }
-    })
-    .await;
-    pods[1].signal(Signal::SIGTERM);
-    assert_eq!(pods[1].exited(TIMEOUT).await, ChildExit::Exited(0), "{}", pods[1].tail());
+    let child = pods[0].status().await.unwrap().pid;
+    send_signal(child.unwrap(), Signal::SIGKILL);
+    pods[0].until("the child is started again", TIMEOUT, |now| now.ready && now.pid != child).await;
+    pods[1].stop(TIMEOUT).await;
     let began = Instant::now();
     pods[1].start();
-    pods[1].ready(TIMEOUT).await;
+    pods[1].until_ready(TIMEOUT).await;
     println!("a member with data was ready after {:?} during the API outage", began.elapsed());
 
     // etcd reads its trust bundle only at startup, so a new one causes restarts, serialized by a
@@ -96,10 +91,10 @@ async fn etcd_members_are_the_pods_of_a_stateful_set() {
         let (mut away, mut unready) = (Vec::new(), 0);
         for pod in &pods {
             let status = pod.status().await;
-            if status["state"] != "Running" {
-                away.push(pod.name.clone());
+            if status.as_ref().is_none_or(|status| status.state != State::Running) {
+                away.push(pod.name());
             }
-            unready += usize::from(status["ready"] != true);
+            unready += usize::from(status.is_none_or(|status| !status.ready));
         }
         assert!(away.len() <= 1, "more than one member is down: {away:?}");
         let now = restarts(&pods).await;
@@ -117,16 +112,15 @@ async fn etcd_members_are_the_pods_of_a_stateful_set() {
     })
     .await;
 
-    memory_is_small(&pods).await;
+    memory_is_small(&pods);
     shutdown_is_delayed_while_a_member_is_expected_back(&management, &mut pods).await;
 }
 
 /// The design budget for a supervisor is 12 MiB of private memory.
-async fn memory_is_small(pods: &[Pod]) {
+fn memory_is_small(pods: &[Process]) {
     let mut used = Vec::new();
     for pod in pods {
-        let pid = pod.status().await["supervisorPid"].as_u64().unwrap();
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+        let status = std::fs::read_to_string(format!("/proc/{}/status", pod.pid())).unwrap();
         let kilobytes = |name: &str| -> u64 {
             let line = status.lines().find(|line| line.starts_with(name)).unwrap();
             line.split_whitespace().nth(1).unwrap().parse().unwrap()
@@ -137,11 +131,10 @@ async fn memory_is_small(pods: &[Pod]) {
     assert!(used.iter().all(|used| *used < 12 * 1024), "{used:?}");
 }
 
-async fn shutdown_is_delayed_while_a_member_is_expected_back(management: &Management, pods: &mut [Pod]) {
-    pods[2].signal(Signal::SIGTERM);
-    assert_eq!(pods[2].exited(TIMEOUT).await, ChildExit::Exited(0));
+async fn shutdown_is_delayed_while_a_member_is_expected_back(management: &Management, pods: &mut [Process]) {
+    pods[2].stop(TIMEOUT).await;
     pods[0].signal(Signal::SIGTERM);
-    pods[0].until_status_contains(&["enough other members", "demo-etcd-2"], TIMEOUT).await;
+    until_reported(&pods[0], &["enough other members", "demo-etcd-2"]).await;
     let sets: Api<StatefulSet> = management.objects();
     let began = Instant::now();
     sets.delete("demo-etcd", &DeleteParams::background()).await.unwrap();
@@ -160,11 +153,10 @@ async fn members_join_and_leave_when_the_stateful_set_is_scaled() {
     let mut pods = etcd_pods(&management).await;
     management.publish_trust("").await;
     stateful_set(&management, 1).await;
-    pods.iter_mut().for_each(Pod::start);
-    pods[0].ready(TIMEOUT).await;
+    pods.iter_mut().for_each(Process::start);
+    pods[0].until_ready(TIMEOUT).await;
     for pod in &pods[1..] {
-        pod.until_status_contains(&["StatefulSet tenants/demo-etcd", "its replica count is 1"], TIMEOUT)
-            .await;
+        until_reported(pod, &["StatefulSet tenants/demo-etcd", "its replica count is 1"]).await;
     }
     let sets: Api<StatefulSet> = management.objects();
     let resize = async |replicas: u32| {
@@ -174,7 +166,7 @@ async fn members_join_and_leave_when_the_stateful_set_is_scaled() {
     };
     let began = resize(3).await;
     for pod in &pods {
-        pod.ready(TIMEOUT).await;
+        pod.until_ready(TIMEOUT).await;
     }
     println!("from one member to three: {:?}", began.elapsed());
 
@@ -182,20 +174,16 @@ async fn members_join_and_leave_when_the_stateful_set_is_scaled() {
     let began = resize(1).await;
     pods[1..].iter().for_each(|pod| pod.signal(Signal::SIGTERM));
     for pod in &mut pods[1..] {
-        assert_eq!(pod.exited(TIMEOUT).await, ChildExit::Exited(0), "{}", pod.tail());
+        assert_eq!(pod.exited(TIMEOUT).await, ChildExit::Exited(0), "{}", pod.name());
     }
-    eventually("the first member is alone and serves", TIMEOUT, async || {
-        let status = pods[0].status().await;
-        let alone = status["details"]["members"] == "demo-etcd-0";
-        if alone && status["ready"] == true { Ok(()) } else { Err(status) }
-    })
-    .await;
+    let is_alone = |status: &StatusDocument| status.ready && status.signals.members == Some(1);
+    pods[0].until("the first member is alone and serves", TIMEOUT, is_alone).await;
     println!("from three members to one: {:?}", began.elapsed());
     starts_without_its_record(&management, &mut pods[0]).await;
 }
 
 /// A member that has data can start without the cluster record.
-async fn starts_without_its_record(management: &Management, pod: &mut Pod) {
+async fn starts_without_its_record(management: &Management, pod: &mut Process) {
     let roles: Api<Role> = management.objects();
     let mut role = roles.get("demo-etcd").await.unwrap();
     for rule in role.rules.iter_mut().flatten() {
@@ -204,10 +192,9 @@ async fn starts_without_its_record(management: &Management, pod: &mut Pod) {
     roles.replace("demo-etcd", &PostParams::default(), &role).await.unwrap();
     let maps: Api<ConfigMap> = management.objects();
     maps.delete("demo-etcd-record", &DeleteParams::default()).await.unwrap();
-    pod.signal(Signal::SIGTERM);
-    assert_eq!(pod.exited(TIMEOUT).await, ChildExit::Exited(0), "{}", pod.tail());
+    pod.stop(TIMEOUT).await;
     pod.start();
-    pod.ready(TIMEOUT).await;
+    pod.until_ready(TIMEOUT).await;
     assert_eq!(maps.get_opt("demo-etcd-record").await.unwrap(), None);
 }
 
@@ -268,18 +255,13 @@ async fn a_scheduler_waits_for_an_api_server_behind_a_name(management: &Manageme
         "service": "demo-kube-apiserver-replicas.tenants.svc",
     }}});
     let mut scheduler =
-        Pod::new(management, Component::KubeScheduler, "demo-kube-scheduler-0", "127.0.1.4", &values);
+        prepare_pod(management, Component::KubeScheduler, "demo-kube-scheduler-0", "127.0.1.4", &values);
     scheduler.start();
-    scheduler
-        .until_status_contains(
-            &["to be ready", "demo-kube-apiserver-replicas.tenants.svc has no address"],
-            TIMEOUT,
-        )
+    until_reported(&scheduler, &["to be ready", "demo-kube-apiserver-replicas.tenants.svc has no address"])
         .await;
     management.resolve("demo-kube-apiserver-replicas.tenants.svc", "127.0.0.1");
-    scheduler.ready(TIMEOUT).await;
-    scheduler.signal(Signal::SIGTERM);
-    assert_eq!(scheduler.exited(TIMEOUT).await, ChildExit::Exited(0), "{}", scheduler.tail());
+    scheduler.until_ready(TIMEOUT).await;
+    scheduler.stop(TIMEOUT).await;
 }
 
 async fn endpoints_follow_a_service(management: &Management) {
@@ -292,17 +274,20 @@ async fn endpoints_follow_a_service(management: &Management) {
         "peers": {"kube-apiserver": {"url": server}},
         "advertise": {"endpoints": {"service": "demo-kube-apiserver"}},
     });
-    let mut bootstrap =
-        Pod::new(management, Component::ClusterBootstrap, "demo-cluster-bootstrap-0", "127.0.1.5", &values);
+    let mut bootstrap = prepare_pod(
+        management,
+        Component::ClusterBootstrap,
+        "demo-cluster-bootstrap-0",
+        "127.0.1.5",
+        &values,
+    );
     bootstrap.start();
-    bootstrap
-        .until_status_contains(&["Service tenants/demo-kube-apiserver", "it does not exist"], TIMEOUT)
-        .await;
+    until_reported(&bootstrap, &["Service tenants/demo-kube-apiserver", "it does not exist"]).await;
     let service =
         json!({ "metadata": { "name": "demo-kube-apiserver" }, "spec": { "ports": [{ "port": 6443 }] } });
     let service: Service = management.create(service).await;
     let inside = service.spec.unwrap().cluster_ip.unwrap();
-    bootstrap.ready(TIMEOUT).await;
+    bootstrap.until_ready(TIMEOUT).await;
     endpoints_are(management, &inside).await;
 
     let services: Api<Service> = management.objects();
@@ -317,8 +302,7 @@ async fn endpoints_follow_a_service(management: &Management) {
     services.patch_status("demo-kube-apiserver", &parameters, &Patch::Merge(status)).await.unwrap();
     management.resolve("lb.example.test", "192.0.2.8");
     endpoints_are(management, "192.0.2.8").await;
-    bootstrap.signal(Signal::SIGTERM);
-    assert_eq!(bootstrap.exited(TIMEOUT).await, ChildExit::Exited(0));
+    bootstrap.stop(TIMEOUT).await;
 }
 
 async fn endpoints_are(management: &Management, address: &str) {
@@ -336,7 +320,7 @@ async fn endpoints_are(management: &Management, address: &str) {
     .await;
 }
 
-async fn etcd_pods(management: &Management) -> Vec<Pod> {
+async fn etcd_pods(management: &Management) -> Vec<Process> {
     management.account("demo-etcd", &etcd_rules()).await;
     let mut pods = Vec::new();
     for ordinal in 0..3 {
@@ -349,7 +333,7 @@ async fn etcd_pods(management: &Management) -> Vec<Pod> {
             "peers": {"etcd": {"statefulSet": "demo-etcd", "service": PEERS}},
             "state": {"clusterRecord": {"object": "demo-etcd-record"}, "restartLock": {"object": "demo-restart-etcd"}},
         });
-        pods.push(Pod::new(management, Component::Etcd, &name, &address, &values));
+        pods.push(prepare_pod(management, Component::Etcd, &name, &address, &values));
     }
     pods
 }
@@ -386,7 +370,7 @@ async fn stateful_set(management: &Management, replicas: u32) {
         .await;
 }
 
-async fn record(management: &Management, pods: &[Pod]) -> ClusterRecord {
+async fn record(management: &Management, pods: &[Process]) -> ClusterRecord {
     let maps: Api<ConfigMap> = management.objects();
     let map = maps.get("demo-etcd-record").await.unwrap();
     assert_eq!(map.metadata.labels.unwrap()["app.kubernetes.io/instance"], "demo");
@@ -396,10 +380,10 @@ async fn record(management: &Management, pods: &[Pod]) -> ClusterRecord {
     record
 }
 
-async fn restarts(pods: &[Pod]) -> Vec<u64> {
+async fn restarts(pods: &[Process]) -> Vec<u32> {
     let mut counts = Vec::new();
     for pod in pods {
-        counts.push(pod.status().await["restarts"].as_u64().unwrap_or_default());
+        counts.push(pod.status().await.map_or(0, |status| status.restarts));
     }
     counts
 }

@@ -9,12 +9,11 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt as _};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use serde_json::json;
 use test_harness::{
     ChildPort, Instance, LocalPlane, START_TIMEOUT, Writer, assert_no_processes_left, client,
-    create_namespace, eventually, lease_holder,
+    create_namespace, eventually, lease_holder, send_signal,
 };
 use tokio::time::Instant;
 
@@ -179,5 +178,5 @@ async fn assert_config_maps_exist(client: &Client, names: &[String]) {
 
 fn kill_child(instance: &Instance) {
     let pid = instance.pid.expect("the child is running");
-    kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL).unwrap();
+    send_signal(pid, Signal::SIGKILL);
 }

@@ -2,8 +2,7 @@
 //!
 //! Tokens and keys are passed in files, never on the command line.
 
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use base_names::{Component, ReleaseObjects};
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
@@ -31,7 +30,7 @@ impl<'a> ReleaseClient<'a> {
         let directory = tempfile::tempdir().unwrap();
         let trust = tenant.objects::<ConfigMap>().get(&objects.trust()).await.unwrap();
         for (name, bundle) in trust.data.unwrap() {
-            write(&directory.path().join(name), bundle.as_bytes());
+            base_fs::write_private(&directory.path().join(name), bundle.as_bytes()).unwrap();
         }
         Self { tenant, objects, pods: release.pods().await, cluster, directory }
     }
@@ -110,14 +109,7 @@ impl<'a> ReleaseClient<'a> {
     /// Writes a temporary file with mode 0600.
     pub(crate) fn file(&self, name: &str, content: &[u8]) -> PathBuf {
         let path = self.directory.path().join(name);
-        write(&path, content);
+        base_fs::write_private(&path, content).unwrap();
         path
     }
-}
-
-fn write(path: &Path, content: &[u8]) {
-    use std::io::Write as _;
-    let mut options = std::fs::OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(path).unwrap();
-    file.write_all(content).unwrap();
 }

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use base_names::Component;
-use base_process::{ChildExit, Spawn, capture};
+use base_process::Spawn;
 use futures_util::future::try_join_all;
 use net::health::{NodeOutage, Reason};
 use test_harness::hosted::samples::{PORT, Samples};
 use test_harness::hosted::{Status, TestNodes, WORKER_TIMEOUT, Workers, with_workers};
-use test_harness::{binary, eventually};
+use test_harness::{binary, eventually, output_of};
 use tokio::time::{Instant, interval};
 
 use super::workloads;
@@ -95,11 +95,8 @@ async fn pilothouse(workers: &Workers<'_>, arguments: &[&str]) -> (i32, String) 
         .arguments(arguments)
         .arguments(["--namespace", workers.tenant.namespace()])
         .environment("KUBECONFIG", workers.tenant.kubeconfig())
-        .environment("XDG_STATE_HOME", no_local_planes.path())
-        .allow_any_thread();
-    let captured = capture(&spawn, WORKER_TIMEOUT).await.unwrap();
-    let ChildExit::Exited(code) = captured.exit else { panic!("{captured:?}") };
-    let text = String::from_utf8([captured.stdout, captured.stderr].concat()).unwrap();
+        .environment("XDG_STATE_HOME", no_local_planes.path());
+    let (code, text) = output_of(spawn, WORKER_TIMEOUT).await;
     (code, text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 

@@ -1,37 +1,25 @@
 //! Runs the certificate-authority as a process, with the files that kubelet would mount.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_process::{Child, ChildExit, Output, Signal, Spawn};
+use base_process::Spawn;
 use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use net::health::StatusDocument;
 use pki_certificates::{ErrorResponse, IssuedCertificate, Profile, certificate_path};
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
-use serde::Deserialize;
 use serde_json::json;
 use tempfile::TempDir;
-use test_harness::{binary_for, eventually, free_port};
+use test_harness::{Process, binary_for, eventually, free_port};
 
 use super::TIMEOUT;
 use super::tenancy::Tenancy;
 
-/// The relevant fields of `/statusz`.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Document {
-    pub(crate) state: String,
-    pub(crate) reason: String,
-    pub(crate) ready: bool,
-    #[serde(default)]
-    pub(crate) not_ready_reason: String,
-}
-
 /// A running certificate-authority. It is killed when dropped.
 pub(crate) struct Authority {
-    process: Child,
-    directory: TempDir,
+    pub(crate) process: Process,
+    _directory: TempDir,
     url: String,
-    health: String,
     tenancy: Tenancy,
 }
 
@@ -49,7 +37,7 @@ impl Authority {
         let credentials = directory.path().join("credentials");
         std::fs::create_dir(&credentials).unwrap();
         for (name, content) in [("token", token), ("ca.crt", bundle), ("namespace", &tenancy.namespace)] {
-            write(&credentials.join(name), content);
+            base_fs::write_private(&credentials.join(name), content.as_bytes()).unwrap();
         }
         let (secure, health) = (free_port(), free_port());
         let values = json!({
@@ -67,35 +55,20 @@ impl Authority {
         let spawn = Spawn::new(binary_for("certificate-authority", environment))
             .arguments(["run", "--set-json", &values.to_string()])
             .arguments(arguments);
-        let process = environment
-            .iter()
-            .fold(spawn, |spawn, (name, value)| spawn.environment(*name, *value))
-            .output(Output::Append(log_file(&directory)))
-            .death_signal(Some(Signal::SIGKILL))
-            .allow_any_thread()
-            .start()
-            .unwrap();
+        let spawn = environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
+        let log = directory.path().join("log");
+        let mut process = Process::new(&pod.name_any(), spawn, &log, &format!("127.0.0.1:{health}"));
+        process.start();
         Self {
             process,
-            directory,
+            _directory: directory,
             url: format!("https://127.0.0.1:{secure}"),
-            health: format!("http://127.0.0.1:{health}"),
             tenancy: tenancy.clone(),
         }
     }
 
-    /// Waits until /statusz satisfies `wanted`.
-    pub(crate) async fn until(&self, what: &str, wanted: impl Fn(&Document) -> bool) -> Document {
-        eventually(what, TIMEOUT, async || {
-            let reported = match reqwest::get(format!("{}/statusz", self.health)).await {
-                Ok(answer) => answer.text().await.unwrap(),
-                Err(error) => return Err(format!("{error}\n{}", self.log())),
-            };
-            let document: Document =
-                serde_json::from_str(&reported).map_err(|error| format!("{error}: {reported}"))?;
-            if wanted(&document) { Ok(document) } else { Err(format!("{document:?}\n{}", self.log())) }
-        })
-        .await
+    pub(crate) async fn until(&self, what: &str, wanted: impl Fn(&StatusDocument) -> bool) -> StatusDocument {
+        self.process.until(what, TIMEOUT, wanted).await
     }
 
     /// Requests a certificate for a new key. The error is the HTTP status and the message.
@@ -147,9 +120,7 @@ impl Authority {
 
     /// Sends SIGTERM and asserts a clean exit.
     pub(crate) async fn stop(mut self) {
-        assert!(self.process.signal(Signal::SIGTERM).unwrap(), "already exited: {}", self.log());
-        let exit = tokio::time::timeout(TIMEOUT, self.process.wait()).await.expect("exits in time").unwrap();
-        assert_eq!(exit, ChildExit::Exited(0), "{}", self.log());
+        self.process.stop(TIMEOUT).await;
     }
 
     /// The anonymous resident memory of the process.
@@ -157,10 +128,6 @@ impl Authority {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.pid())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
         line.trim().trim_end_matches(" kB").parse().unwrap()
-    }
-
-    pub(crate) fn log(&self) -> String {
-        std::fs::read_to_string(log_file(&self.directory)).unwrap_or_default()
     }
 
     /// Requests a certificate and retries on 503, since the management API may be slow.
@@ -206,16 +173,4 @@ impl Authority {
         let builder = reqwest::Client::builder().tls_certs_only(roots).timeout(Duration::from_secs(10));
         change(builder.no_proxy()).build().unwrap()
     }
-}
-
-fn log_file(directory: &TempDir) -> PathBuf {
-    directory.path().join("log")
-}
-
-fn write(path: &Path, content: &str) {
-    use std::io::Write as _;
-    use std::os::unix::fs::OpenOptionsExt as _;
-    let mut options = std::fs::OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(0o600).open(path).unwrap();
-    file.write_all(content.as_bytes()).unwrap();
 }

@@ -81,7 +81,7 @@ pub(crate) async fn only_valid_tokens_are_accepted(tenancy: &Tenancy, authority:
     let why = authority.issue(Profile::SchedulerClient, &scheduler).await.unwrap_err();
     assert!(why.contains("was recreated"), "{why}");
 
-    let log = authority.log();
+    let log = authority.process.log();
     for secret in [token, scheduler, foreign.metadata.uid.unwrap()] {
         assert!(!log.contains(&secret), "a token or its UID is in the log");
     }

@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
 use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, Patch, PatchParams};
+use net::health::State;
 use pki_certificates::Profile;
 use serde_json::json;
 use test_harness::{eventually, rounds};
@@ -87,7 +88,7 @@ pub(crate) async fn rolled_back_keys_are_reported(tenancy: &Tenancy, both: &[Aut
     let third = tenancy.authority(2, &["--set=certificateAuthority.rotation.serviceAccountKey=2"]).await;
     let document = third.until("a new replica waits", |document| names_both(&document.reason)).await;
     println!("rolled back: {}", document.reason);
-    assert!(!document.ready && document.state == "Waiting", "{document:?}");
+    assert!(!document.ready && document.state == State::Waiting, "{document:?}");
     drop(third);
     maps.delete("demo-trust", &DeleteParams::default()).await.unwrap();
     for authority in both {
@@ -232,7 +233,8 @@ pub(crate) async fn concurrent_replicas_agree_on_keys(tenancy: &Tenancy) {
             }
         }
         assert_eq!(seen.len(), 2, "all have the same keys");
-        let creators = all.iter().filter(|authority| authority.log().contains("created the CA keys")).count();
+        let creators =
+            all.iter().filter(|authority| authority.process.log().contains("created the CA keys")).count();
         println!("{creators} of four concurrent replicas created keys");
         assert!(creators >= 1);
     }

@@ -1,12 +1,12 @@
 //! Wrong credentials, a missing bucket and damaged objects give clear errors, and lose nothing.
 
 use backup::store::{PlanError, SealedSegment, Target};
-use test_harness::{Backups, SMALLEST, StoreServer, eventually};
+use test_harness::{Backups, SMALLEST, StoreServer, eventually, kill_if_running};
 use time::{Duration, OffsetDateTime};
 
 use crate::local::backup::outages::{has_gaps, put};
 use crate::local::backup::state::Checker;
-use crate::local::backup::{BACKUP, TIMEOUT, kill_process, start};
+use crate::local::backup::{BACKUP, TIMEOUT, start};
 
 async fn assert_rejected(backups: &Backups, message: &str) {
     let (code, output) = backups.command("list").await;
@@ -35,7 +35,7 @@ async fn bad_stores_and_damaged_objects_are_reported_and_the_backup_recovers() {
     // revision to compare with etcd's history (ADR 42).
     backups.until_stored(put(&mut etcd, 0, 10).await).await;
     backups.set_credential(name, StoreServer::WRONG_SECRET);
-    kill_process(plane.instance(BACKUP).await.supervisor_pid);
+    kill_if_running(plane.instance(BACKUP).await.supervisor_pid);
     eventually("the status names the problem", TIMEOUT, async || match plane.status_text().await {
         (3, table) if table.contains("access was denied") => Ok(()),
         other => Err(other),

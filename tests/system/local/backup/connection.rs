@@ -2,8 +2,8 @@
 
 use std::ffi::OsStr;
 
-use base_process::{Spawn, capture};
-use test_harness::{Backups, Minio, binary, shell};
+use base_process::Spawn;
+use test_harness::{Backups, Minio, binary, output_of, shell};
 
 use crate::local::backup::TIMEOUT;
 
@@ -15,8 +15,7 @@ async fn assert_list(url: &str, expected: &str, configure: impl Fn(Spawn) -> Spa
     let spawn = Spawn::new(binary("pilothouse"))
         .arguments(["backup", "list", "--store-url", url, "--credentials"])
         .arguments([backups.credentials()]);
-    let captured = capture(&configure(spawn).allow_any_thread(), TIMEOUT).await.unwrap();
-    let output = String::from_utf8([captured.stdout, captured.stderr].concat()).unwrap();
+    let (_code, output) = output_of(configure(spawn), TIMEOUT).await;
     assert!(output.contains(expected), "{url}: {output}");
 }
 

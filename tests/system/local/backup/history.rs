@@ -7,10 +7,10 @@ use backup::store::Target;
 use etcd_client::{Client, DeleteOptions, PutOptions, Txn, TxnOp};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
-use test_harness::{Backups, LocalPlane, SMALLEST, StoreServer, eventually};
+use test_harness::{Backups, LocalPlane, SMALLEST, StoreServer, eventually, kill_if_running};
 
 use crate::local::backup::state::{Checker, assert_same, read};
-use crate::local::backup::{BACKUP, TIMEOUT, kill_process, start};
+use crate::local::backup::{BACKUP, TIMEOUT, start};
 
 const PREFIX: &str = "/history/";
 
@@ -67,11 +67,11 @@ async fn inject_faults(plane: &LocalPlane, random: &mut XorShiftRng) {
         // The pause chooses the moment of the crash. It waits for nothing.
         let crash = async {
             tokio::time::sleep(Duration::from_millis(random.random_range(0..4000))).await;
-            kill_process(plane.instance(BACKUP).await.supervisor_pid);
+            kill_if_running(plane.instance(BACKUP).await.supervisor_pid);
         };
         match round {
             1 | 5 => drop(tokio::join!(plane.command(&["backup", "create"]), crash)),
-            3 => kill_process(plane.instance("etcd-0").await.pid),
+            3 => kill_if_running(plane.instance("etcd-0").await.pid),
             6 => {
                 eventually("a base", TIMEOUT, async || match plane.command(&["backup", "create"]).await {
                     (0, ..) => Ok(()),

@@ -6,13 +6,13 @@ use backup::store::{PlanError, Target};
 use etcd_client::Client;
 use rand::Rng as _;
 use test_harness::{
-    BackupStatus, Backups, Frozen, LocalPlane, SMALLEST, StoreServer, eventually, memory_mib,
+    BackupStatus, Backups, Frozen, LocalPlane, SMALLEST, StoreServer, eventually, kill_if_running, memory_mib,
 };
 use tokio::time::Instant;
 
 use crate::local::backup::state::{Checker, read};
 use crate::local::backup::times::{HIBERNATE, until_asleep};
-use crate::local::backup::{BACKUP, TIMEOUT, kill_process, start};
+use crate::local::backup::{BACKUP, TIMEOUT, start};
 
 /// Writes a value that does not compress, and returns the revision.
 pub(crate) async fn put(etcd: &mut Client, key: usize, size: usize) -> i64 {
@@ -72,7 +72,7 @@ async fn an_outage_is_harmless_or_reported_as_a_gap() {
     put(&mut etcd, 0, 10).await;
     let compacted = put(&mut etcd, 0, 10).await;
     etcd.compact(compacted, None).await.unwrap();
-    kill_process(instance.supervisor_pid);
+    kill_if_running(instance.supervisor_pid);
     drop(frozen);
     plane.until_backup("a gap, and a base after it", has_gaps(1, compacted)).await;
     let inside = backups.catalog().await.plan(None, Target::Revision(skipped));

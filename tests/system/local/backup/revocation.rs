@@ -1,8 +1,10 @@
 //! A revocation of the admin kubeconfigs is stored before it is reported as complete.
 
-use test_harness::{Backups, SMALLEST, StoreServer, eventually};
+use net::health::{HealthClient, State};
+use test_harness::{Backups, SMALLEST, StoreServer, eventually, kill_if_running};
 
-use crate::local::backup::{BACKUP, TIMEOUT, kill_process, start};
+use crate::local::backup::{BACKUP, TIMEOUT, start};
+use crate::local::log_of;
 
 const REVOKE: [&str; 2] = ["rotate", "admin-kubeconfig"];
 
@@ -35,18 +37,22 @@ async fn a_revocation_is_stored_at_once_or_reported_and_a_shutdown_waits_for_it(
     // Unlike a stopped store, wrong credentials can be corrected well within the shutdown timeout.
     let (name, secret) = server.secret();
     backups.set_credential(name, StoreServer::WRONG_SECRET);
-    kill_process(plane.instance(BACKUP).await.supervisor_pid);
+    kill_if_running(plane.instance(BACKUP).await.supervisor_pid);
     server.restart().await;
     until_shown("access was denied").await;
-    let log = plane.state_directory().join("instances").join(BACKUP).join("log");
+    let endpoint = plane.instance(BACKUP).await.endpoint;
+    let health = HealthClient::new(TIMEOUT).unwrap();
     let repair = async {
         eventually("etcd-backup delays its shutdown", TIMEOUT, async || {
-            let log = std::fs::read_to_string(&log).unwrap();
-            if log.contains("delaying shutdown to store the revocation") { Ok(()) } else { Err(log) }
+            match health.status(&endpoint).await {
+                Ok(status) if status.state == State::Draining => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
         })
         .await;
         backups.set_credential(name, secret);
     };
     tokio::join!(plane.stop(), repair);
     assert_eq!(backups.admin_kubeconfig().await, 4);
+    assert!(log_of(&plane, BACKUP).contains("delaying shutdown to store the revocation"));
 }

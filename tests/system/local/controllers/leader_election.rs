@@ -8,9 +8,11 @@ use std::fmt;
 use std::time::Duration;
 
 use kube::Client;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use test_harness::{ChildPort, Instance, LeaseHistory, LocalPlane, eventually, lease_holder, median};
+use nix::sys::signal::Signal;
+use test_harness::{
+    ChildPort, Instance, LeaseHistory, LocalPlane, eventually, kill_if_running, lease_holder, median,
+    send_signal,
+};
 use tokio::time::{Instant, sleep};
 
 /// Without a supervisor, a failover takes at least the lease duration of 15 s.
@@ -41,19 +43,13 @@ pub(crate) const TERMINATIONS: [Termination; 3] =
 
 impl Termination {
     fn terminate(self, instance: &Instance) {
-        let signal = |pid: Option<u32>, signal| {
-            kill(Pid::from_raw(pid.expect("the process is running").cast_signed()), signal)
-                .expect("sending the signal");
-        };
+        let signal = |pid: Option<u32>, signal| send_signal(pid.expect("the process is running"), signal);
         match self {
             Self::ChildKilled => signal(instance.pid, Signal::SIGKILL),
             Self::BothKilled => {
                 signal(instance.supervisor_pid, Signal::SIGKILL);
                 // The parent-death signal may have killed the child already.
-                let _gone = kill(
-                    Pid::from_raw(instance.pid.expect("the process is running").cast_signed()),
-                    Signal::SIGKILL,
-                );
+                kill_if_running(instance.pid.expect("the process is running"));
             }
             Self::Terminated => signal(instance.supervisor_pid, Signal::SIGTERM),
         }

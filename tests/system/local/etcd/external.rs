@@ -13,6 +13,8 @@ use test_harness::{
     with_slow_polling,
 };
 
+use crate::local::{log_of, until_rotated};
+
 const TIMEOUT: Duration = Duration::from_secs(300);
 const API_SERVER: &str = "kube-apiserver-0";
 const NAMESPACE: &str = "kube-system";
@@ -141,13 +143,9 @@ async fn two_control_planes_share_one_etcd() {
         root.delete("/a/~unserved", None).await.unwrap();
         until_rotation_waits_for(&one, "is not known to hold this control plane's data").await;
         root.put("/a/pilothouse/owner", owner.prev_kvs()[0].value(), None).await.unwrap();
-        let is_done = |it: &test_harness::Rotation| it.key == 2 && !it.in_progress;
-        one.until("the rotation ends", TIMEOUT, |all| all.iter().flat_map(|it| &it.rotations).any(is_done))
-            .await;
+        until_rotated(&one, "encryption", 2, TIMEOUT).await;
         assert!(has_secret(&api, NAMESPACE, "one").await);
-        let log =
-            std::fs::read_to_string(one.state_directory().join("instances").join(API_SERVER).join("log"))
-                .unwrap();
+        let log = log_of(&one, API_SERVER);
         assert_eq!(log.lines().find(|it| it.contains("permission denied")), None);
         assert_eq!(root.get("/a/pilothouse/first-start", None).await.unwrap().kvs()[0].lease(), 0);
         one.stop().await;

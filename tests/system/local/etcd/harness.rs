@@ -3,28 +3,31 @@
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use base_process::{ChildExit, Signal, Spawn};
 use etcd_api::etcd_client;
 use etcd_client::{Client, GetOptions};
-use net::health::{HealthClient, StatusDocument};
+use net::health::StatusDocument;
 use net::tls::TlsFiles;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_harness::{binary, component, free_port};
+use test_harness::{Process, binary, component, free_port, kill_if_running, output_of, send_signal};
 use tokio::time::Instant;
 
 use crate::local::etcd::pki::Pki;
 
+pub(crate) const SOON: Duration = Duration::from_secs(60);
+/// A frozen supervisor must not delay the polls of the others for long.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
 pub(crate) struct Cluster {
-    directory: TempDir,
+    /// Dropped before the directory, which holds their logs.
     members: Vec<Member>,
+    directory: TempDir,
     pki: Pki,
-    health: HealthClient,
     /// Arguments of `--set` for every supervisor.
     settings: Vec<String>,
     /// Extra arguments for etcd itself.
@@ -39,7 +42,8 @@ struct Member {
     name: String,
     /// Peer, client, HTTP and health port.
     ports: [u16; 4],
-    process: Option<Child>,
+    /// `None` until the first start.
+    process: Option<Process>,
 }
 
 impl Member {
@@ -48,12 +52,11 @@ impl Member {
     }
 
     fn as_replica(&self) -> Value {
-        let health = format!("127.0.0.1:{}", self.ports[3]);
-        json!({"name": self.name, "peerURL": self.url(0), "url": self.url(1), "health": health})
+        json!({"name": self.name, "peerURL": self.url(0), "url": self.url(1), "health": self.health_address()})
     }
 
-    fn health_url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.ports[3])
+    fn health_address(&self) -> String {
+        format!("127.0.0.1:{}", self.ports[3])
     }
 }
 
@@ -74,17 +77,23 @@ impl Cluster {
         for member in &members {
             pki.install_certificates(&directory.path().join(&member.name).join("runtime"), &member.name);
         }
-        let health = HealthClient::new(Duration::from_secs(1)).unwrap();
         Self {
-            directory,
             members,
+            directory,
             pki,
-            health,
             settings: settings.iter().map(ToString::to_string).collect(),
             etcd_arguments: Vec::new(),
             desired: size,
             volume_mib: None,
         }
+    }
+
+    /// Starts a cluster and waits until it is healthy.
+    pub(crate) async fn healthy(size: usize, settings: &[&str]) -> Self {
+        let mut cluster = Self::new(size, settings);
+        cluster.start_all();
+        println!("bootstrapped after {:?}", cluster.until_healthy(SOON).await);
+        cluster
     }
 
     /// Like `new`, but each volume is a tmpfs in the mount namespace of its supervisor. Needs root.
@@ -102,8 +111,7 @@ impl Cluster {
 
     /// Enlarges a volume while it is in use, like a cloud volume.
     pub(crate) fn enlarge_volume(&self, member: usize, mib: u64) {
-        let supervisor = self.members[member].process.as_ref().unwrap().id();
-        let inside = format!("--mount=/proc/{supervisor}/ns/mnt");
+        let inside = format!("--mount=/proc/{}/ns/mnt", self.supervisor(member).pid());
         let mut command = Command::new("nsenter");
         command.arg(inside).args(["mount", "-o", &format!("remount,size={mib}m")]).arg(self.volume(member));
         assert!(command.status().unwrap().success());
@@ -121,7 +129,6 @@ impl Cluster {
     pub(crate) fn start(&mut self, member: usize) {
         let me = &self.members[member];
         let home = self.directory.path().join(&me.name);
-        let log = std::fs::File::options().create(true).append(true).open(home.join("log")).unwrap();
         let replicas: Vec<_> = self.members[..self.desired].iter().map(Member::as_replica).collect();
         let values = json!({
             "listenAddress": "127.0.0.1",
@@ -141,89 +148,89 @@ impl Cluster {
                 "restartLock": {"path": self.directory().join("restart-locks")},
             },
         });
-        let mut command = self.supervisor(member);
-        command.args(["run", "--set-json", &values.to_string()]);
-        command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
-        command.arg("--").arg(component("etcd")).args(&self.etcd_arguments);
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        self.members[member].process = Some(command.spawn().unwrap());
+        let spawn = self
+            .on_its_volume(member)
+            .arguments(["run", "--set-json", &values.to_string()])
+            .arguments(self.settings.iter().flat_map(|setting| ["--set", setting]))
+            .arguments([Path::new("--"), &component("etcd")])
+            .arguments(&self.etcd_arguments);
+        let process = Process::new(&me.name, spawn, &home.join("log"), &me.health_address());
+        self.members[member].process.insert(process).start();
     }
 
-    fn supervisor(&self, member: usize) -> Command {
+    /// The supervisor's binary, after a command that mounts the member's small volume if it has one.
+    fn on_its_volume(&self, member: usize) -> Spawn {
         let supervisor = binary("etcd-supervisor");
-        let Some(mib) = self.volume_mib else { return Command::new(supervisor) };
+        let Some(mib) = self.volume_mib else { return Spawn::new(supervisor) };
         let volume = self.volume(member);
         std::fs::create_dir_all(&volume).unwrap();
         let mount = format!("mount -t tmpfs -o mode=0700,size={mib}m pilothouse-test \"$0\" && exec \"$@\"");
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "--propagation", "private", "sh", "-c", &mount]).arg(volume).arg(supervisor);
-        command
+        Spawn::new("/usr/bin/unshare")
+            .arguments(["--mount", "--propagation", "private", "sh", "-c", &mount])
+            .arguments([volume, supervisor])
+    }
+
+    /// The latest supervisor of a member. Panics if the member was never started.
+    pub(crate) fn supervisor(&self, member: usize) -> &Process {
+        self.members[member].process.as_ref().unwrap()
+    }
+
+    fn supervisor_mut(&mut self, member: usize) -> &mut Process {
+        self.members[member].process.as_mut().unwrap()
     }
 
     /// Restarts supervisors that have exited, as the kubelet and `pilothouse up` do.
     pub(crate) fn restart_exited(&mut self) {
         for member in 0..self.members.len() {
-            let exited = self.members[member]
-                .process
-                .as_mut()
-                .is_some_and(|process| process.try_wait().unwrap().is_some());
-            if exited {
+            if self.members[member].process.as_ref().is_some_and(Process::has_exited) {
                 self.start(member);
             }
         }
     }
 
-    pub(crate) fn signal_supervisor(&self, member: usize, signal: Signal) {
-        let process = self.members[member].process.as_ref().unwrap();
-        kill(Pid::from_raw(process.id().cast_signed()), signal).unwrap();
-    }
-
     /// Sends SIGKILL to the supervisor. Its child dies with it.
     pub(crate) fn kill_supervisor(&mut self, member: usize) {
-        if let Some(mut process) = self.members[member].process.take() {
-            process.kill().unwrap();
-            process.wait().unwrap();
-        }
+        self.supervisor_mut(member).kill();
     }
 
-    pub(crate) fn terminate_all(&mut self) {
-        for member in 0..self.members.len() {
-            self.signal_supervisor(member, Signal::SIGTERM);
-        }
+    /// Kills the supervisor and deletes its volume.
+    pub(crate) fn lose_volume(&mut self, member: usize) {
+        self.kill_supervisor(member);
+        std::fs::remove_dir_all(self.volume(member)).unwrap();
     }
 
-    /// Waits for a supervisor to exit and returns its exit code.
-    pub(crate) async fn stopped(&mut self, member: usize, timeout: Duration) -> Option<i32> {
-        let deadline = Instant::now() + timeout;
-        loop {
-            if let Some(status) = self.members[member].process.as_mut().unwrap().try_wait().unwrap() {
-                self.members[member].process = None;
-                return status.code();
-            }
-            assert!(
-                Instant::now() < deadline,
-                "etcd-{member} did not stop within {timeout:?}:\n{}",
-                self.log(member)
-            );
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+    /// Kills the supervisor and inverts the beginning of its write-ahead log.
+    pub(crate) fn damage_data(&mut self, member: usize) {
+        self.kill_supervisor(member);
+        let log = self.volume(member).join("member-data/member/wal/0000000000000000-0000000000000000.wal");
+        let mut bytes = std::fs::read(&log).unwrap();
+        bytes[64..4096].iter_mut().for_each(|byte| *byte = !*byte);
+        std::io::Write::write_all(&mut std::fs::File::create(&log).unwrap(), &bytes).unwrap();
+    }
+
+    pub(crate) fn terminate_all(&self) {
+        (0..self.members.len()).for_each(|member| self.supervisor(member).signal(Signal::SIGTERM));
+    }
+
+    /// Waits for a supervisor to exit, and asserts that its exit code is 0.
+    pub(crate) async fn until_stopped(&mut self, member: usize, timeout: Duration) {
+        assert_eq!(self.supervisor_mut(member).exited(timeout).await, ChildExit::Exited(0), "etcd-{member}");
     }
 
     pub(crate) async fn signal_child(&self, member: usize, signal: Signal) -> u32 {
         let pid = self.poll_status(member, |document| document.pid).await;
-        kill(Pid::from_raw(pid.cast_signed()), signal).unwrap();
+        send_signal(pid, signal);
         pid
     }
 
     /// Sends SIGKILL to the child, if one is running.
     pub(crate) async fn kill_child_if_any(&self, member: usize) {
-        if let Some(pid) = self.status(member).await.and_then(|document| document.pid) {
-            let _gone_already = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
-        }
+        kill_if_running(self.status(member).await.and_then(|document| document.pid));
     }
 
     pub(crate) async fn status(&self, member: usize) -> Option<StatusDocument> {
-        self.health.status(&self.members[member].health_url()).await.ok()
+        let process = self.members[member].process.as_ref()?;
+        tokio::time::timeout(STATUS_TIMEOUT, process.status()).await.ok()?
     }
 
     /// The member ID, which is reported once the member serves.
@@ -237,7 +244,7 @@ impl Cluster {
         loop {
             match self.status(member).await.and_then(&what) {
                 Some(reported) => return reported,
-                None => assert!(Instant::now() < deadline, "{}", self.log(member)),
+                None => assert!(Instant::now() < deadline, "etcd-{member} does not report the value"),
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -260,24 +267,6 @@ impl Cluster {
         self.directory.path().join("cluster-record.json")
     }
 
-    /// The output of a supervisor and its etcd.
-    pub(crate) fn full_log(&self, member: usize) -> String {
-        let path = self.directory.path().join(&self.members[member].name).join("log");
-        std::fs::read_to_string(path).unwrap_or_default()
-    }
-
-    /// The end of the log, without etcd's info lines.
-    pub(crate) fn log(&self, member: usize) -> String {
-        let text = self.full_log(member);
-        let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with("{\"level\":\"info\"")).collect();
-        lines[lines.len().saturating_sub(60)..].join("\n")
-    }
-
-    pub(crate) fn logs(&self) -> String {
-        let logs = (0..self.members.len()).map(|member| format!("--- etcd-{member}\n{}", self.log(member)));
-        logs.collect::<Vec<_>>().join("\n")
-    }
-
     /// Starts `etcd-supervisor recover` on a member's volume.
     pub(crate) fn spawn_recover(&self, member: usize, arguments: &[&str]) -> Child {
         let mut command = Command::new(binary("etcd-supervisor"));
@@ -294,16 +283,17 @@ impl Cluster {
     /// Runs etcdctl against one member and asserts that it succeeds.
     pub(crate) async fn etcdctl(&self, member: usize, arguments: &[&str]) {
         let files = self.files();
-        let mut command = Command::new(component("etcdctl"));
-        command.args(["--endpoints", &self.members[member].url(1)]);
-        command.arg("--cacert").arg(&files.authority).arg("--cert").arg(&files.certificate);
-        command.arg("--key").arg(&files.key).args(arguments);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let (code, output) = run_to_exit(command.spawn().unwrap(), Vec::new()).await;
+        let spawn = Spawn::new(component("etcdctl"))
+            .arguments(["--endpoints", &self.members[member].url(1)])
+            .arguments([Path::new("--cacert"), &files.authority])
+            .arguments([Path::new("--cert"), &files.certificate])
+            .arguments([Path::new("--key"), &files.key])
+            .arguments(arguments);
+        let (code, output) = output_of(spawn, 3 * SOON).await;
         assert_eq!(code, 0, "{output}");
     }
 
-    pub(crate) fn directory(&self) -> &std::path::Path {
+    pub(crate) fn directory(&self) -> &Path {
         self.directory.path()
     }
 
@@ -351,9 +341,8 @@ impl Cluster {
                 .collect();
             assert!(
                 started.elapsed() < timeout,
-                "not healthy within {timeout:?}: {ready} ready, {voters:?} voters\n{}\n{}",
-                reasons.join("\n"),
-                self.logs()
+                "not healthy within {timeout:?}: {ready} ready, {voters:?} voters\n{}",
+                reasons.join("\n")
             );
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -391,11 +380,7 @@ impl Cluster {
             if holds(&statuses) {
                 return;
             }
-            assert!(
-                started.elapsed() < timeout,
-                "waited {timeout:?} for {what}: {statuses:#?}\n{}",
-                self.logs()
-            );
+            assert!(started.elapsed() < timeout, "waited {timeout:?} for {what}: {statuses:#?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -417,12 +402,6 @@ impl Drop for Cluster {
         if std::env::var_os("PILOTHOUSE_KEEP").is_some() {
             self.directory.disable_cleanup(true);
             println!("kept in {}", self.directory.path().display());
-        }
-        for member in &mut self.members {
-            if let Some(mut process) = member.process.take() {
-                let _gone = process.kill();
-                let _reaped = process.wait();
-            }
         }
     }
 }
@@ -489,4 +468,23 @@ pub(crate) async fn run_to_exit(mut process: Child, input: Vec<u8>) -> (i32, Str
     })
     .await
     .unwrap()
+}
+
+pub(crate) fn seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+pub(crate) fn leads(status: &StatusDocument) -> bool {
+    status.signals.leader == Some(true)
+}
+
+/// Whether the supervisor gives `text` as the reason why it still waits.
+pub(crate) fn reports(status: &StatusDocument, text: &str) -> bool {
+    status.last_observation.as_ref().is_some_and(|seen| seen.contains(text))
+}
+
+/// The revision up to which the report of a recovery promises that no write is lost.
+pub(crate) fn promised(report: &str) -> i64 {
+    let rest = report.split("every write after revision ").nth(1).expect(report);
+    rest.split_whitespace().next().unwrap().parse().unwrap()
 }

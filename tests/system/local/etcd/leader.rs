@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use net::tls::TlsFiles;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use test_harness::{Instance, LocalPlane, eventually, rounds};
+use nix::sys::signal::Signal;
+use test_harness::{Instance, LocalPlane, eventually, rounds, send_signal};
 use test_load::{Disruption, Settings};
 use tokio::time::Instant;
 
@@ -32,7 +31,7 @@ async fn a_stopping_leader_transfers_leadership_and_every_write_gets_a_response(
         run.mark(&format!("leader {number}, {}, is stopped", leader.name));
         let supervisor = leader.supervisor_pid.expect("the process is running");
         let began = Instant::now();
-        kill(Pid::from_raw(supervisor.cast_signed()), Signal::SIGTERM).expect("it can be stopped");
+        send_signal(supervisor, Signal::SIGTERM);
         let another = |instance: &Instance| leads(instance) && instance.name != leader.name;
         plane.until("another member leads", TIMEOUT, |all| all.iter().any(another)).await;
         moves.push(began.elapsed());
@@ -63,7 +62,7 @@ async fn writes_wait_while_a_watch_delays_the_transfer_of_leadership() {
     let mut follower = connect(&plane, &others[0]).await;
     let run = Disruption::start(Settings::light(plane.kubeconfig())).await.unwrap();
     let url = leader[0].child_flag("advertise-client-urls").unwrap();
-    kill(Pid::from_raw(leader[0].supervisor_pid.unwrap().cast_signed()), Signal::SIGTERM).unwrap();
+    send_signal(leader[0].supervisor_pid.unwrap(), Signal::SIGTERM);
     eventually("the leader refuses connections", TIMEOUT, async || {
         std::net::TcpStream::connect(url.trim_start_matches("https://")).err().ok_or("it accepts them")
     })

@@ -4,23 +4,13 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use crate::local::etcd::harness::{Cluster, Writer};
-
-const SOON: Duration = Duration::from_secs(60);
-
-fn seconds(seconds: u64) -> Duration {
-    Duration::from_secs(seconds)
-}
+use crate::local::etcd::harness::{Cluster, SOON, Writer, leads, reports, seconds};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_members_bootstrap_restart_and_stop_together() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    println!("bootstrapped after {:?}", cluster.until_healthy(SOON).await);
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let writer = Writer::start(&cluster).await;
-    cluster
-        .until("one leader", SOON, |all| all.iter().filter(|it| it.signals.leader == Some(true)).count() == 1)
-        .await;
+    cluster.until("one leader", SOON, |all| all.iter().filter(|it| leads(it)).count() == 1).await;
     assert_eq!(cluster.cluster_ids().await.len(), 1);
     for member in 0..3 {
         cluster.kill_supervisor(member);
@@ -38,7 +28,7 @@ async fn three_members_bootstrap_restart_and_stop_together() {
     cluster.terminate_all();
     let started = tokio::time::Instant::now();
     for member in 0..3 {
-        assert_eq!(cluster.stopped(member, seconds(25)).await, Some(0), "{}", cluster.log(member));
+        cluster.until_stopped(member, seconds(25)).await;
     }
     println!("stopped after {:?}", started.elapsed());
     cluster.start_all();
@@ -47,9 +37,7 @@ async fn three_members_bootstrap_restart_and_stop_together() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_with_a_deleted_data_directory_is_replaced_automatically() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let writer = Writer::start(&cluster).await;
     let before = cluster.member_id(1).await;
     println!("deleting the whole volume while etcd runs");
@@ -78,27 +66,22 @@ async fn member_with_a_deleted_data_directory_is_replaced_automatically() {
 /// etcd responds neither to clients nor on `/livez` until it has received all the data.
 #[tokio::test(flavor = "multi_thread")]
 async fn learner_is_not_killed_when_its_transfer_exceeds_the_startup_timeout() {
-    let mut cluster = Cluster::new(3, &["etcd.supervision.startupTimeout=4s"]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &["etcd.supervision.startupTimeout=4s"]).await;
     let mut client = cluster.client().await;
     for number in 0..768 {
         client.put(format!("large/{number}"), vec![b'x'; 1024 * 1024], None).await.unwrap();
     }
-    cluster.kill_supervisor(1);
-    std::fs::remove_dir_all(cluster.volume(1)).unwrap();
+    cluster.lose_volume(1);
     cluster.start(1);
     println!("three voters again after {:?}", cluster.until_healthy(SOON).await);
-    let starts = cluster.full_log(1).matches("starting etcd step=StartJoining").count();
-    assert_eq!(starts, 1, "{}", cluster.log(1));
+    let starts = cluster.supervisor(1).log().matches("starting etcd step=StartJoining").count();
+    assert_eq!(starts, 1);
 }
 
 /// All supervisors notice in the same second, and each sees the others serve from deleted files.
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_replaced_one_at_a_time_when_all_data_directories_are_deleted() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let writer = Writer::start(&cluster).await;
     let mut before = Vec::new();
     for member in 0..3 {
@@ -120,13 +103,10 @@ async fn members_are_replaced_one_at_a_time_when_all_data_directories_are_delete
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_five_lose_their_volumes_at_once() {
-    let mut cluster = Cluster::new(5, &[]);
-    cluster.start_all();
-    println!("bootstrapped after {:?}", cluster.until_healthy(SOON).await);
+    let mut cluster = Cluster::healthy(5, &[]).await;
     let writer = Writer::start(&cluster).await;
     for member in [1, 3] {
-        cluster.kill_supervisor(member);
-        std::fs::remove_dir_all(cluster.volume(member)).unwrap();
+        cluster.lose_volume(member);
     }
     for member in [1, 3] {
         cluster.start(member);
@@ -138,13 +118,10 @@ async fn two_of_five_lose_their_volumes_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_majority_is_reported_and_nothing_is_bootstrapped() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let record = std::fs::read_to_string(cluster.record()).unwrap();
     for member in [0, 1] {
-        cluster.kill_supervisor(member);
-        std::fs::remove_dir_all(cluster.volume(member)).unwrap();
+        cluster.lose_volume(member);
     }
     cluster.start(0);
     cluster.start(1);
@@ -152,12 +129,7 @@ async fn lost_majority_is_reported_and_nothing_is_bootstrapped() {
         .until("both members to report the lost majority", seconds(20), |all| {
             let waits = |name: &str| {
                 all.iter().any(|it| {
-                    it.name == name
-                        && it.pid.is_none()
-                        && it
-                            .last_observation
-                            .as_ref()
-                            .is_some_and(|seen| seen.contains("A majority of members has no data"))
+                    it.name == name && it.pid.is_none() && reports(it, "A majority of members has no data")
                 })
             };
             waits("etcd-0") && waits("etcd-1")
@@ -181,9 +153,7 @@ async fn lost_majority_is_reported_and_nothing_is_bootstrapped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_member_rejoins_with_a_new_id() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let writer = Writer::start(&cluster).await;
     let before = cluster.member_id(2).await;
     let id = u64::from_str_radix(&before, 16).unwrap();
@@ -209,7 +179,7 @@ async fn removed_member_rejoins_with_a_new_id() {
 /// The data is deleted only once the member votes again, since it may be the last copy until then.
 async fn assert_quarantined_then_deleted(cluster: &Cluster, member: usize, reason: &str) {
     let quarantined = format!("member-data.quarantine-{reason}-");
-    assert!(cluster.full_log(member).contains(&quarantined), "{}", cluster.log(member));
+    assert!(cluster.supervisor(member).log().contains(&quarantined));
     cluster
         .until("the quarantined data to be deleted", SOON, |_| {
             let mut entries = std::fs::read_dir(cluster.volume(member)).unwrap();
@@ -222,23 +192,21 @@ async fn assert_quarantined_then_deleted(cluster: &Cluster, member: usize, reaso
 /// list, and none of them is still a member.
 #[tokio::test(flavor = "multi_thread")]
 async fn four_removed_members_return_together_and_join_the_remaining_one() {
-    let mut cluster = Cluster::new(5, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(5, &[]).await;
     let writer = Writer::start(&cluster).await;
     for member in (1..5).rev() {
         let id = u64::from_str_radix(&cluster.member_id(member).await, 16).unwrap();
         if member == 1 {
             // With two voters, both must agree. Its supervisor would rejoin immediately, so freeze
             // it.
-            cluster.signal_supervisor(member, Signal::SIGSTOP);
+            cluster.supervisor(member).signal(Signal::SIGSTOP);
         } else {
             cluster.kill_supervisor(member);
         }
         let mut client = cluster.client_of(0).await;
         let deadline = tokio::time::Instant::now() + SOON;
         while cluster.voters().await != Some(member) {
-            assert!(tokio::time::Instant::now() < deadline, "{}", cluster.logs());
+            assert!(tokio::time::Instant::now() < deadline, "etcd-{member} is still a voter");
             // This fails until there is a leader again.
             let _retried = client.member_remove(id).await;
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -256,9 +224,7 @@ async fn four_removed_members_return_together_and_join_the_remaining_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_member_restarts_and_never_bootstraps_twice() {
-    let mut cluster = Cluster::new(1, &[]);
-    cluster.start_all();
-    println!("bootstrapped after {:?}", cluster.until_healthy(SOON).await);
+    let mut cluster = Cluster::healthy(1, &[]).await;
     let writer = Writer::start(&cluster).await;
     cluster
         .until("the member to be in the record", seconds(15), |_| {
@@ -269,25 +235,19 @@ async fn single_member_restarts_and_never_bootstraps_twice() {
     cluster.until("a restart", SOON, |all| all.iter().any(|it| it.ready && it.restarts == 1)).await;
     println!("{} writes", writer.check(&cluster).await);
     cluster.terminate_all();
-    assert_eq!(cluster.stopped(0, seconds(25)).await, Some(0));
+    cluster.until_stopped(0, seconds(25)).await;
     std::fs::remove_dir_all(cluster.volume(0)).unwrap();
     cluster.start(0);
     cluster
         .until("the member to report the lost majority", seconds(20), |all| {
-            all.iter().any(|it| {
-                it.last_observation
-                    .as_ref()
-                    .is_some_and(|seen| seen.contains("A majority of members has no data"))
-            })
+            all.iter().any(|it| reports(it, "A majority of members has no data"))
         })
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_member_is_killed_while_its_peers_have_quorum() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let cluster = Cluster::healthy(3, &[]).await;
     let writer = Writer::start(&cluster).await;
     let started = tokio::time::Instant::now();
     let frozen = cluster.signal_child(0, Signal::SIGSTOP).await;
@@ -303,11 +263,8 @@ async fn frozen_member_is_killed_while_its_peers_have_quorum() {
 /// A learner that was removed for stalling may hang until the startup timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_learner_releases_the_rejoin_lock_once_it_is_removed() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
-    cluster.kill_supervisor(1);
-    std::fs::remove_dir_all(cluster.volume(1)).unwrap();
+    let mut cluster = Cluster::healthy(3, &[]).await;
+    cluster.lose_volume(1);
     cluster.start(1);
     cluster.signal_child(1, Signal::SIGSTOP).await;
     let mut client = cluster.client_of(0).await;
@@ -316,7 +273,7 @@ async fn frozen_learner_releases_the_rejoin_lock_once_it_is_removed() {
     client.member_remove(joins.id()).await.unwrap();
     let removed = tokio::time::Instant::now();
     while !client.get("/pilothouse/etcd/rejoin", None).await.unwrap().kvs().is_empty() {
-        assert!(removed.elapsed() < SOON, "the lock is still held\n{}", cluster.log(1));
+        assert!(removed.elapsed() < SOON, "the lock is still held");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     println!("others may join after {:?}", removed.elapsed());
@@ -326,9 +283,7 @@ async fn frozen_learner_releases_the_rejoin_lock_once_it_is_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_majority_is_not_killed_and_shutdown_waits_for_a_frozen_peer() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let frozen =
         [cluster.signal_child(0, Signal::SIGSTOP).await, cluster.signal_child(1, Signal::SIGSTOP).await];
     cluster.until("all members to be unready", seconds(20), |all| all.iter().all(|it| !it.ready)).await;
@@ -353,9 +308,9 @@ async fn frozen_majority_is_not_killed_and_shutdown_waits_for_a_frozen_peer() {
             all.iter().any(|it| it.name == "etcd-0" && !it.ready)
         })
         .await;
-    let times_ready = |cluster: &Cluster| cluster.full_log(0).matches("readiness ready=true").count();
+    let times_ready = |cluster: &Cluster| cluster.supervisor(0).log().matches("readiness ready=true").count();
     let before = times_ready(&cluster);
-    cluster.signal_supervisor(1, Signal::SIGTERM);
+    cluster.supervisor(1).signal(Signal::SIGTERM);
     cluster
         .until("etcd-1 to delay its shutdown", seconds(5), |all| {
             all.iter().any(|it| it.name == "etcd-1" && it.pid.is_some() && it.reason.contains("quorum"))
@@ -366,26 +321,16 @@ async fn frozen_majority_is_not_killed_and_shutdown_waits_for_a_frozen_peer() {
     while cluster.voters().await != Some(3) {
         assert!(tokio::time::Instant::now() < until, "the other two members must keep serving");
     }
-    assert_eq!(cluster.stopped(1, seconds(60)).await, Some(0), "{}", cluster.log(1));
+    cluster.until_stopped(1, seconds(60)).await;
     // etcd-0 may be unready right now, because the stop of a leader causes an election.
     assert!(times_ready(&cluster) > before, "etcd-1 stopped before etcd-0 was back");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_data_is_quarantined_and_replaced_when_the_peers_have_quorum() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let writer = Writer::start(&cluster).await;
-    cluster.kill_supervisor(1);
-    let log = cluster.volume(1).join("member-data/member/wal/0000000000000000-0000000000000000.wal");
-    let bytes = std::fs::read(&log).unwrap();
-    let damaged: Vec<u8> = bytes
-        .iter()
-        .enumerate()
-        .map(|(at, byte)| if (64..4096).contains(&at) { !byte } else { *byte })
-        .collect();
-    std::io::Write::write_all(&mut std::fs::File::create(&log).unwrap(), &damaged).unwrap();
+    cluster.damage_data(1);
     cluster.start(1);
     println!("three voters again after {:?}", cluster.until_healthy(seconds(120)).await);
     println!("{} writes", writer.check(&cluster).await);
@@ -395,9 +340,7 @@ async fn damaged_data_is_quarantined_and_replaced_when_the_peers_have_quorum() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_port_clash_is_reported_and_leaves_the_data_alone() {
     for size in [3, 1] {
-        let mut cluster = Cluster::new(size, &["etcd.supervision.maxCrashes=20"]);
-        cluster.start_all();
-        cluster.until_healthy(SOON).await;
+        let mut cluster = Cluster::healthy(size, &["etcd.supervision.maxCrashes=20"]).await;
         let id = cluster.member_id(0).await;
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let flag = format!("--listen-metrics-urls=http://{}", taken.local_addr().unwrap());
@@ -408,7 +351,10 @@ async fn a_port_clash_is_reported_and_leaves_the_data_alone() {
             cluster.start(0);
             cluster
                 .until("the status to show the bind error", seconds(120), |all| {
-                    assert!(!cluster.full_log(0).contains("quarantined"), "healthy data was quarantined");
+                    assert!(
+                        !cluster.supervisor(0).log().contains("quarantined"),
+                        "healthy data was quarantined"
+                    );
                     all.iter().filter_map(|it| it.last_observation.as_ref()).any(|seen| {
                         assert!(!seen.contains("--discard-data"), "{seen}");
                         seen.contains("times in a row") && seen.contains("address already in use")
@@ -430,9 +376,7 @@ async fn random_faults_on_one_member_at_a_time_lose_no_writes() {
     let seed = std::env::var("PILOTHOUSE_SEED").map_or(0, |seed| seed.parse().unwrap());
     println!("PILOTHOUSE_SEED={seed}");
     let mut random = rand::rngs::StdRng::seed_from_u64(seed);
-    let mut cluster = Cluster::new(3, &["etcd.supervision.maxCrashes=20"]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &["etcd.supervision.maxCrashes=20"]).await;
     let writer = Writer::start(&cluster).await;
     let mut victim = 0;
     for fault in 0..14 {
@@ -448,10 +392,7 @@ async fn random_faults_on_one_member_at_a_time_lose_no_writes() {
         );
         match kind {
             0 => cluster.kill_supervisor(victim),
-            1 => {
-                cluster.kill_supervisor(victim);
-                std::fs::remove_dir_all(cluster.volume(victim)).unwrap();
-            }
+            1 => cluster.lose_volume(victim),
             2 => {
                 cluster.kill_supervisor(victim);
                 let data = cluster.volume(victim).join("member-data");
@@ -460,7 +401,7 @@ async fn random_faults_on_one_member_at_a_time_lose_no_writes() {
                 }
             }
             3 => cluster.kill_child_if_any(victim).await,
-            _ => cluster.signal_supervisor(victim, Signal::SIGTERM),
+            _ => cluster.supervisor(victim).signal(Signal::SIGTERM),
         }
         if kind < 3 {
             cluster.start(victim);

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use test_harness::{
     Frozen, Instance, LocalPlane, SMALLEST, Writer, client, create_namespace, eventually, processes_of,
+    send_signal,
 };
 use tokio::time::Instant;
+
+use crate::local::log_of;
 
 /// The kernel keeps acknowledging TCP segments for a frozen member, so only a probe detects it. Its
 /// supervisor kills it after 10 s, and the API servers must fail over before that.
@@ -26,7 +28,7 @@ async fn api_servers_fail_over_from_a_frozen_member_within_seconds() {
         create_namespace(&client, namespace).await;
         writers.push(Writer::start(client, namespace, Duration::from_millis(20)));
     }
-    kill(Pid::from_raw(follower.pid.unwrap().cast_signed()), Signal::SIGSTOP).unwrap();
+    send_signal(follower.pid.unwrap(), Signal::SIGSTOP);
     plane
         .until("the frozen member is replaced", Duration::from_secs(60), |instances| {
             let now = |instance: &&Instance| instance.name == follower.name;
@@ -45,14 +47,14 @@ async fn api_servers_outlive_a_frozen_majority() {
     net::tls::install_provider();
     let plane = LocalPlane::ready(&[]).await;
     let before = plane.instances().await.unwrap();
-    let etcds: Vec<Pid> = before
+    let etcds: Vec<u32> = before
         .iter()
         .filter(|instance| instance.component == "etcd")
-        .map(|instance| Pid::from_raw(instance.pid.unwrap().cast_signed()))
+        .map(|instance| instance.pid.unwrap())
         .collect();
     let servers: Vec<_> = before.iter().filter(|instance| instance.component == "kube-apiserver").collect();
     for pid in &etcds[..2] {
-        kill(*pid, Signal::SIGSTOP).unwrap();
+        send_signal(*pid, Signal::SIGSTOP);
     }
 
     let probe = async |endpoint: &str, path: &str| {
@@ -80,7 +82,7 @@ async fn api_servers_outlive_a_frozen_majority() {
     }
 
     for pid in &etcds[..2] {
-        kill(*pid, Signal::SIGCONT).unwrap();
+        send_signal(*pid, Signal::SIGCONT);
     }
     eventually(
         "everything is ready again, and the API servers stay live meanwhile",
@@ -106,7 +108,7 @@ async fn api_servers_outlive_a_frozen_majority() {
 async fn no_child_is_started_without_a_quorum(plane: &LocalPlane) {
     let server = plane.instance("kube-apiserver-0").await;
     let frozen = [plane.instance("etcd-0").await, plane.instance("etcd-1").await].map(|it| Frozen::of(&it));
-    kill(Pid::from_raw(server.pid.unwrap().cast_signed()), Signal::SIGKILL).unwrap();
+    send_signal(server.pid.unwrap(), Signal::SIGKILL);
     let waits = |now: &Instance| {
         now.name == server.name
             && now.state == "Waiting"
@@ -148,7 +150,7 @@ async fn an_api_server_that_cannot_shut_down_without_etcd_is_killed() {
     let frozen = Frozen::of(&etcd);
     let asked = Instant::now();
     let (supervisor, child) = (server.supervisor_pid.unwrap(), server.pid.unwrap());
-    kill(Pid::from_raw(supervisor.cast_signed()), Signal::SIGTERM).unwrap();
+    send_signal(supervisor, Signal::SIGTERM);
     eventually("the API server and its supervisor exit", Duration::from_secs(20), async || {
         let left = processes_of(&plane.state_directory());
         let left: Vec<_> =
@@ -157,8 +159,7 @@ async fn an_api_server_that_cannot_shut_down_without_etcd_is_killed() {
     })
     .await;
     println!("an API server without etcd exited {:?} after SIGTERM", asked.elapsed());
-    let log = plane.state_directory().join("instances/kube-apiserver-0/log");
-    let log = std::fs::read_to_string(log).unwrap();
+    let log = log_of(&plane, "kube-apiserver-0");
     let reason = "SIGKILL sent: further waiting is futile: etcd has had no quorum for 10s";
     assert!(log.contains(reason), "{log}");
     drop(frozen);

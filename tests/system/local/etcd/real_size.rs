@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use etcd_client::GetOptions;
 use net::health::StatusDocument;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use test_harness::{eventually, fill_etcd, memory_mib};
+use nix::sys::signal::Signal;
+use test_harness::{eventually, fill_etcd, memory_mib, send_signal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::local::etcd::harness::Cluster;
+use crate::local::etcd::harness::{Cluster, leads};
 use crate::local::etcd::space::throttle;
 
 const TIMEOUT: Duration = Duration::from_mins(10);
@@ -55,7 +54,7 @@ async fn a_large_snapshot_is_loaded_and_recovered() {
     let began = Instant::now();
     let command = cluster.spawn_recover(follower, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
     let output = tokio::task::spawn_blocking(|| command.wait_with_output()).await.unwrap().unwrap();
-    assert!(output.status.success(), "{output:?}\n{}", cluster.log(follower));
+    assert!(output.status.success(), "{output:?}");
     println!("recovered from the last member after {:?}", began.elapsed());
     let count = Some(GetOptions::new().with_prefix().with_count_only());
     let found = cluster.client_of(follower).await.get("/registry/events/", count).await.unwrap();
@@ -65,7 +64,6 @@ async fn a_large_snapshot_is_loaded_and_recovered() {
 /// Lets a follower fall behind, and asserts that it is not killed while it loads the leader's
 /// snapshot slowly. Returns the follower.
 async fn a_follower_loads_a_snapshot(cluster: &mut Cluster) -> usize {
-    let leads = |it: &StatusDocument| it.signals.leader == Some(true);
     cluster.until("a leader", TIMEOUT, |all| all.len() == 3 && all.iter().any(leads)).await;
     let before = cluster.statuses().await;
     let leader = before.iter().position(leads).unwrap();
@@ -76,16 +74,16 @@ async fn a_follower_loads_a_snapshot(cluster: &mut Cluster) -> usize {
 
     // With its supervisor frozen too, this is like a node that was cut off.
     let pid = cluster.signal_child(follower, Signal::SIGSTOP).await;
-    cluster.signal_supervisor(follower, Signal::SIGSTOP);
+    cluster.supervisor(follower).signal(Signal::SIGSTOP);
     let mut client = cluster.client_of(leader).await;
     for _ in 0..1000 {
         fill_etcd(&mut client, 1, |_| ("missed".to_owned(), vec![b'x'; 32 * 1024])).await;
     }
-    kill(Pid::from_raw(pid.cast_signed()), Signal::SIGCONT).unwrap();
-    cluster.signal_supervisor(follower, Signal::SIGCONT);
+    send_signal(pid, Signal::SIGCONT);
+    cluster.supervisor(follower).signal(Signal::SIGCONT);
     let began = Instant::now();
     while inode() == old {
-        assert!(began.elapsed() < TIMEOUT, "no snapshot arrived: {}", cluster.log(follower));
+        assert!(began.elapsed() < TIMEOUT, "no snapshot arrived");
         sleep(Duration::from_millis(5)).await;
     }
     println!("the snapshot arrived after {:?}", began.elapsed());
@@ -99,12 +97,7 @@ async fn a_follower_loads_a_snapshot(cluster: &mut Cluster) -> usize {
     slow.await.unwrap();
     println!("at full speed, the load took another {:?}", cluster.until_healthy(TIMEOUT).await);
     let after = cluster.status(follower).await.unwrap();
-    assert_eq!(
-        (after.pid, after.restarts),
-        (Some(pid), before[follower].restarts),
-        "{}",
-        cluster.log(follower)
-    );
+    assert_eq!((after.pid, after.restarts), (Some(pid), before[follower].restarts));
     println!(
         "after the load: anonymous {} MiB, peak {} MiB",
         memory_mib(pid, "RssAnon"),

@@ -4,48 +4,38 @@
 //! must match etcd.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use base_process::{ChildExit, Spawn, capture};
+use base_process::Spawn;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, PostParams};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use test_harness::{Instance, LocalPlane, SMALLEST, binary, client, component, create_namespace, eventually};
+use test_harness::{
+    Instance, LocalPlane, SMALLEST, binary, client, component, create_namespace, eventually, kill_if_running,
+    output_of,
+};
+
+use crate::local::etcd::harness::promised;
 
 const BOTH_LOST: [&str; 4] = ["--lost", "etcd-0", "--lost", "etcd-1"];
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 /// The controller manager adds this ConfigMap to every namespace at an unpredictable time.
 const ROOT_CA: &str = "kube-root-ca.crt";
 
-/// Runs a program to completion. Returns its exit code and combined output.
-async fn run(program: PathBuf, arguments: &[&str]) -> (i32, String) {
-    let spawn = Spawn::new(program).arguments(arguments).allow_any_thread();
-    let captured = capture(&spawn, Duration::from_secs(180)).await.expect("the process is running");
-    let code = match captured.exit {
-        ChildExit::Exited(code) => code,
-        ChildExit::Signaled(signal) => 128 + signal,
-    };
-    let printed = [captured.stdout, captured.stderr].concat();
-    (code, String::from_utf8_lossy(&printed).into_owned())
-}
-
 async fn recover(plane: &LocalPlane, member: &str, arguments: &[&str]) -> (i32, String) {
     let data = plane.instance(member).await.data_directory.expect("the status has the data directory");
-    let data = data.display().to_string();
-    let all = [&["recover", "--data-directory", data.as_str()], arguments].concat();
-    run(binary("etcd-supervisor"), &all).await
+    let spawn = Spawn::new(binary("etcd-supervisor")).arguments(["recover", "--data-directory"]);
+    output_of(spawn.arguments([data]).arguments(arguments), COMMAND_TIMEOUT).await
 }
 
 /// Kills a member's etcd and supervisor and deletes its data. `pilothouse up` then restarts it.
 fn destroy(member: &Instance) {
     let data = member.data_directory.clone().expect("the status has the data directory");
-    for pid in [member.supervisor_pid, member.pid].into_iter().flatten() {
-        // The child dies with its supervisor, possibly before this signal.
-        let _gone = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
-    }
+    kill_if_running(member.supervisor_pid);
+    // The child dies with its supervisor, possibly before this signal.
+    kill_if_running(member.pid);
     // A dying process may still write. It is gone long before its replacement starts.
     while data.exists() {
         let _not_empty = std::fs::remove_dir_all(&data);
@@ -88,15 +78,7 @@ async fn etcdctl(plane: &LocalPlane, arguments: &[&str]) -> (i32, String) {
         format!("--cert={}", at("certificates/etcd-member-client/tls.crt")),
         format!("--key={}", at("certificates/etcd-member-client/tls.key")),
     ];
-    let mut all: Vec<&str> = access.iter().map(String::as_str).collect();
-    all.extend(arguments);
-    run(component("etcdctl"), &all).await
-}
-
-/// The revision up to which the recovery report guarantees that no write is lost.
-fn promised(report: &str) -> i64 {
-    let rest = report.split("every write after revision ").nth(1).expect(report);
-    rest.split_whitespace().next().unwrap().parse().unwrap()
+    output_of(Spawn::new(component("etcdctl")).arguments(access).arguments(arguments), COMMAND_TIMEOUT).await
 }
 
 /// Waits until all instances of `component` have restarted, which a recovery makes them do.

@@ -6,17 +6,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use etcd_client::GetOptions;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
+use test_harness::send_signal;
 
-use crate::local::etcd::harness::{Cluster, run_to_exit};
+use crate::local::etcd::harness::{Cluster, SOON, promised, reports, run_to_exit, seconds};
 
-const SOON: Duration = Duration::from_secs(60);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
-
-fn seconds(seconds: u64) -> Duration {
-    Duration::from_secs(seconds)
-}
 
 /// Writes `count` keys and returns the revision of each.
 async fn write(cluster: &Cluster, name: &str, count: usize) -> BTreeMap<String, i64> {
@@ -44,23 +39,17 @@ fn record(cluster: &Cluster) -> serde_json::Value {
 
 /// A cluster of three in which two members have lost their volumes and were restarted empty.
 async fn two_of_three_lost() -> (Cluster, BTreeMap<String, i64>) {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let written = write(&cluster, "before", 300).await;
     for member in [0, 1] {
-        cluster.kill_supervisor(member);
-        std::fs::remove_dir_all(cluster.volume(member)).unwrap();
+        cluster.lose_volume(member);
     }
     cluster.start(0);
     cluster.start(1);
     cluster
         .until("two members to suggest the recover command", seconds(30), |all| {
             let reported = "`etcd-supervisor recover --lost etcd-0 --lost etcd-1` on etcd-2";
-            let waits = |it: &&net::health::StatusDocument| {
-                it.last_observation.as_ref().is_some_and(|seen| seen.contains(reported))
-            };
-            all.iter().filter(waits).count() == 2
+            all.iter().filter(|it| reports(it, reported)).count() == 2
         })
         .await;
     (cluster, written)
@@ -72,12 +61,6 @@ fn and<'a>(arguments: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
     [arguments, more].concat()
 }
 
-/// The revision up to which the report promises that no write is lost.
-fn promised(report: &str) -> i64 {
-    let rest = report.split("every write after revision ").nth(1).expect(report);
-    rest.split_whitespace().next().unwrap().parse().unwrap()
-}
-
 async fn assert_promised_writes_kept(cluster: &Cluster, written: &BTreeMap<String, i64>, report: &str) {
     let (keys, _) = stored(cluster, "before").await;
     let up_to = promised(report);
@@ -86,9 +69,7 @@ async fn assert_promised_writes_kept(cluster: &Cluster, written: &BTreeMap<Strin
 
 #[tokio::test(flavor = "multi_thread")]
 async fn survivor_becomes_a_new_cluster_and_the_others_join() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let cluster = Cluster::healthy(3, &[]).await;
     for arguments in [
         &["--yes"][..],
         &["--lost", "etcd-0", "--lost", "etcd-1", "--yes"],
@@ -123,7 +104,7 @@ async fn survivor_becomes_a_new_cluster_and_the_others_join() {
 
     let started = tokio::time::Instant::now();
     let (code, output) = cluster.recover(2, &and(&BOTH_LOST, &["--yes"])).await;
-    assert_eq!(code, 0, "{output}\n{}", cluster.logs());
+    assert_eq!(code, 0, "{output}");
     println!("a cluster of one after {:?}; {}", started.elapsed(), output.lines().last().unwrap());
     cluster.until_healthy(RECOVERY_TIMEOUT).await;
     println!("three voters after {:?}", started.elapsed());
@@ -142,7 +123,7 @@ async fn survivor_becomes_a_new_cluster_and_the_others_join() {
     assert!(old_watch.unwrap_err().to_string().contains("compacted"), "reads at old revisions must fail");
     let (code, output) = cluster.recover(2, &and(&BOTH_LOST, &["--yes"])).await;
     assert!(code == 1 && output.contains("is serving with quorum"), "{output}");
-    assert!(quarantined.exists(), "{}", cluster.log(0));
+    assert!(quarantined.exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -165,7 +146,7 @@ async fn recovery_resumes_after_the_supervisor_is_killed_in_any_phase() {
     for (what, reached) in moments {
         let started = tokio::time::Instant::now();
         while !reached() {
-            assert!(started.elapsed() < SOON, "did not reach {what}\n{}", cluster.logs());
+            assert!(started.elapsed() < SOON, "did not reach {what}");
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         cluster.kill_supervisor(2);
@@ -178,7 +159,7 @@ async fn recovery_resumes_after_the_supervisor_is_killed_in_any_phase() {
         cluster.start(2);
     }
     let (code, output) = run_to_exit(command, Vec::new()).await;
-    assert_eq!(code, 0, "{output}\n{}", cluster.logs());
+    assert_eq!(code, 0, "{output}");
     cluster.until_healthy(RECOVERY_TIMEOUT).await;
     assert_promised_writes_kept(&cluster, &written, &output).await;
     assert_eq!(record(&cluster)["abandoned"].as_array().unwrap().len(), 1, "one recovery");
@@ -187,16 +168,13 @@ async fn recovery_resumes_after_the_supervisor_is_killed_in_any_phase() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_is_restored_after_all_volumes_are_lost() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let written = write(&cluster, "before", 100).await;
     let snapshot = cluster.directory().join("snapshot.db");
     cluster.etcdctl(0, &["snapshot", "save", &snapshot.display().to_string()]).await;
     write(&cluster, "after", 20).await;
     for member in 0..3 {
-        cluster.kill_supervisor(member);
-        std::fs::remove_dir_all(cluster.volume(member)).unwrap();
+        cluster.lose_volume(member);
     }
     cluster.start_all();
     cluster
@@ -225,7 +203,7 @@ async fn snapshot_is_restored_after_all_volumes_are_lost() {
     let started = tokio::time::Instant::now();
     let command = cluster.spawn_recover(1, &and(&others, &["--snapshot", "-", "--yes"]));
     let (code, output) = run_to_exit(command, whole).await;
-    assert_eq!(code, 0, "{output}\n{}", cluster.logs());
+    assert_eq!(code, 0, "{output}");
     println!("{output}a cluster of one after {:?}", started.elapsed());
     cluster.until_healthy(RECOVERY_TIMEOUT).await;
     println!("three voters after {:?}", started.elapsed());
@@ -238,15 +216,13 @@ async fn snapshot_is_restored_after_all_volumes_are_lost() {
 /// Both lost members still have their data and could form a quorum of the old cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_members_that_return_never_serve_their_old_data() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     write(&cluster, "before", 50).await;
     for member in [0, 1] {
         cluster.kill_supervisor(member);
     }
     let (code, output) = cluster.recover(2, &and(&BOTH_LOST, &["--yes"])).await;
-    assert_eq!(code, 0, "{output}\n{}", cluster.logs());
+    assert_eq!(code, 0, "{output}");
     let written = write_to(&cluster, 2, "after", 50).await;
     cluster.start(0);
     cluster.start(1);
@@ -268,9 +244,7 @@ async fn lost_members_that_return_never_serve_their_old_data() {
 /// After a freeze or a network partition, they return as a running quorum of the old cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_members_that_return_abandon_their_quorum_and_join() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     // A supervisor that is frozen while it writes the record would keep it locked.
     let written = || {
         let record = record(&cluster);
@@ -283,7 +257,7 @@ async fn frozen_members_that_return_abandon_their_quorum_and_join() {
     let mut children = Vec::new();
     for member in [0, 1] {
         children.push(cluster.signal_child(member, Signal::SIGSTOP).await);
-        cluster.signal_supervisor(member, Signal::SIGSTOP);
+        cluster.supervisor(member).signal(Signal::SIGSTOP);
     }
     let started = tokio::time::Instant::now();
     loop {
@@ -292,16 +266,12 @@ async fn frozen_members_that_return_abandon_their_quorum_and_join() {
         if code == 0 {
             break;
         }
-        assert!(
-            output.contains("is serving with quorum") && started.elapsed() < SOON,
-            "{output}\n{}",
-            cluster.logs()
-        );
+        assert!(output.contains("is serving with quorum") && started.elapsed() < SOON, "{output}");
     }
     let written = write_to(&cluster, 2, "after", 20).await;
     for (member, child) in [0, 1].into_iter().zip(children) {
-        kill(Pid::from_raw(child.cast_signed()), Signal::SIGCONT).unwrap();
-        cluster.signal_supervisor(member, Signal::SIGCONT);
+        send_signal(child, Signal::SIGCONT);
+        cluster.supervisor(member).signal(Signal::SIGCONT);
     }
     let started = tokio::time::Instant::now();
     // They are ready immediately, but as members of the old cluster.
@@ -333,21 +303,15 @@ async fn write_to(cluster: &Cluster, member: usize, name: &str, count: usize) ->
 /// The second survivor keeps running during the recovery. It must abandon its data and join.
 #[tokio::test(flavor = "multi_thread")]
 async fn second_survivor_of_five_joins_the_recovered_cluster() {
-    let mut cluster = Cluster::new(5, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(5, &[]).await;
     let written = write(&cluster, "before", 50).await;
     for member in [0, 1, 2] {
-        cluster.kill_supervisor(member);
-        std::fs::remove_dir_all(cluster.volume(member)).unwrap();
+        cluster.lose_volume(member);
         cluster.start(member);
     }
     cluster
         .until("three members to suggest the recover command", seconds(30), |all| {
-            let waits = |it: &&net::health::StatusDocument| {
-                it.last_observation.as_ref().is_some_and(|seen| seen.contains("etcd-supervisor recover"))
-            };
-            all.iter().filter(waits).count() == 3
+            all.iter().filter(|it| reports(it, "etcd-supervisor recover")).count() == 3
         })
         .await;
     let lost = ["--lost", "etcd-0", "--lost", "etcd-1", "--lost", "etcd-2"];
@@ -356,7 +320,7 @@ async fn second_survivor_of_five_joins_the_recovered_cluster() {
     // The other survivor may have received one more write.
     let chosen = if plan.contains("run this command on etcd-4 instead") { 4 } else { 3 };
     let (code, output) = cluster.recover(chosen, &and(&lost, &["--yes"])).await;
-    assert_eq!(code, 0, "{output}\n{}", cluster.logs());
+    assert_eq!(code, 0, "{output}");
     cluster.until_healthy(RECOVERY_TIMEOUT).await;
     assert_promised_writes_kept(&cluster, &written, &output).await;
     assert_eq!(cluster.cluster_ids().await.len(), 1);
@@ -365,16 +329,10 @@ async fn second_survivor_of_five_joins_the_recovered_cluster() {
 /// Both etcds crash at every start. Their supervisors report that they have data, or have exited.
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_majority_is_discarded_by_name() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let written = write(&cluster, "before", 50).await;
     for member in [0, 1] {
-        cluster.kill_supervisor(member);
-        let log = cluster.volume(member).join("member-data/member/wal/0000000000000000-0000000000000000.wal");
-        let mut bytes = std::fs::read(&log).unwrap();
-        bytes[64..4096].iter_mut().for_each(|byte| *byte = !*byte);
-        std::io::Write::write_all(&mut std::fs::File::create(&log).unwrap(), &bytes).unwrap();
+        cluster.damage_data(member);
         cluster.start(member);
     }
     cluster
@@ -389,7 +347,7 @@ async fn damaged_majority_is_discarded_by_name() {
     let (code, output) = cluster.recover(2, &and(&discard[..2], &["--yes"])).await;
     assert!(code == 1 && output.contains("etcd-1"), "{output}");
     let (code, output) = cluster.recover(2, &and(&discard, &["--yes"])).await;
-    assert_eq!(code, 0, "{output}\n{}", cluster.logs());
+    assert_eq!(code, 0, "{output}");
     cluster.until_healthy(RECOVERY_TIMEOUT).await;
     assert_promised_writes_kept(&cluster, &written, &output).await;
     assert_eq!(cluster.cluster_ids().await.len(), 1);
@@ -398,9 +356,7 @@ async fn damaged_majority_is_discarded_by_name() {
 /// Two of three members fail and the operator scales down to one. etcd's own list has the voters.
 #[tokio::test(flavor = "multi_thread")]
 async fn surplus_voters_are_declared_lost_by_name() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let written = write(&cluster, "before", 50).await;
     (0..3).for_each(|member| cluster.kill_supervisor(member));
     cluster.scale_to(1);
@@ -408,7 +364,7 @@ async fn surplus_voters_are_declared_lost_by_name() {
     cluster.until("etcd to start", SOON, |all| all.iter().any(|it| it.pid.is_some())).await;
     let lost = ["--lost", "etcd-1", "--lost", "etcd-2", "--yes"];
     let (code, output) = cluster.recover(0, &lost).await;
-    assert_eq!(code, 0, "{output}\n{}", cluster.logs());
+    assert_eq!(code, 0, "{output}");
     let mut client = cluster.client_of(0).await;
     assert_eq!(client.member_list().await.unwrap().members().len(), 1);
     let response = client.get("before/", Some(GetOptions::new().with_prefix())).await.unwrap();
@@ -419,19 +375,15 @@ async fn surplus_voters_are_declared_lost_by_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_cluster_is_bootstrapped_only_when_forced() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let token = record(&cluster)["token"].clone();
     for member in 0..3 {
-        cluster.kill_supervisor(member);
-        std::fs::remove_dir_all(cluster.volume(member)).unwrap();
+        cluster.lose_volume(member);
     }
     cluster.start_all();
     cluster
         .until("all members to suggest the recover command", seconds(30), |all| {
-            let seen = all.iter().filter_map(|it| it.last_observation.as_ref());
-            seen.filter(|seen| seen.contains("recover --force-new-empty-cluster")).count() == 3
+            all.iter().filter(|it| reports(it, "recover --force-new-empty-cluster")).count() == 3
         })
         .await;
     let (code, output) =
@@ -441,7 +393,7 @@ async fn empty_cluster_is_bootstrapped_only_when_forced() {
     let (code, output) = cluster
         .recover(0, &["--force-new-empty-cluster", "--lost", "etcd-1", "--lost", "etcd-2", "--yes"])
         .await;
-    assert_eq!(code, 0, "{output}\n{}", cluster.logs());
+    assert_eq!(code, 0, "{output}");
     cluster.until_healthy(SOON).await;
     assert_ne!(record(&cluster)["token"], token);
     write(&cluster, "again", 5).await;

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use net::health::{State, StatusDocument};
 
-use crate::local::etcd::harness::{Cluster, Writer};
+use crate::local::etcd::harness::{Cluster, SOON, Writer};
 
-const SOON: Duration = Duration::from_secs(60);
 const MAX_SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
 
 fn trusts_both(document: &StatusDocument) -> bool {
@@ -15,10 +14,8 @@ fn trusts_both(document: &StatusDocument) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restarts_for_new_cas_wait_for_a_dead_member_and_run_one_at_a_time() {
-    let mut cluster =
-        Cluster::new(3, &[&format!("etcd.supervision.maxShutdownDelay={}s", MAX_SHUTDOWN_DELAY.as_secs())]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let delay = format!("etcd.supervision.maxShutdownDelay={}s", MAX_SHUTDOWN_DELAY.as_secs());
+    let mut cluster = Cluster::healthy(3, &[&delay]).await;
     let writer = Writer::start(&cluster).await;
     cluster.kill_supervisor(2);
     cluster.trust_next_cas();
@@ -27,7 +24,7 @@ async fn restarts_for_new_cas_wait_for_a_dead_member_and_run_one_at_a_time() {
     let until = tokio::time::Instant::now() + Duration::from_secs(2) + 3 * MAX_SHUTDOWN_DELAY;
     while tokio::time::Instant::now() < until {
         let statuses = cluster.statuses().await;
-        assert!(statuses.iter().all(|it| it.restarts == 0), "{statuses:#?}\n{}", cluster.logs());
+        assert!(statuses.iter().all(|it| it.restarts == 0), "{statuses:#?}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     let waits = "to load the trust bundle etcd.crt, waiting: this replica is needed: quorum needs 2 members, but only 1 would remain";
@@ -35,7 +32,7 @@ async fn restarts_for_new_cas_wait_for_a_dead_member_and_run_one_at_a_time() {
         |it: &StatusDocument| it.details.get("restart").is_some_and(|reported| reported.starts_with(waits));
     cluster.until("both to report the reason", SOON, |all| all.len() == 2 && all.iter().all(reported)).await;
     for member in 0..2 {
-        let log = cluster.log(member);
+        let log = cluster.supervisor(member).tail();
         assert!(
             log.contains("this replica is needed: quorum needs 2 members, but only 1 would remain"),
             "{log}"

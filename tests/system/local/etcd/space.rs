@@ -7,22 +7,23 @@ use etcd_client::{
     AlarmAction, AlarmOptions, AlarmType, Client, CompactionOptions, DeleteOptions, Txn, TxnOp,
 };
 use net::health::StatusDocument;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
+use test_harness::send_signal;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::local::etcd::harness::{Cluster, Writer};
+use crate::local::etcd::harness::{Cluster, SOON, Writer, leads};
 
-const SOON: Duration = Duration::from_secs(60);
 const MIB: u64 = 1024 * 1024;
+
+fn accepts_writes(all: &[StatusDocument]) -> bool {
+    all.iter().all(|it| !it.signals.rejects_writes)
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exceeded_quota_is_compacted_and_the_alarm_is_cleared() {
-    let mut cluster = Cluster::new(1, &["etcd.quota=16Mi"]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let cluster = Cluster::healthy(1, &["etcd.quota=16Mi"]).await;
     let mut client = cluster.client_of(0).await;
     let value = vec![b'x'; 1024 * 1024];
     let mut rejected = false;
@@ -35,14 +36,10 @@ async fn exceeded_quota_is_compacted_and_the_alarm_is_cleared() {
     assert!(rejected, "the NOSPACE alarm was never raised");
     let deadline = Instant::now() + SOON;
     while client.put("after", "alarm", None).await.is_err() {
-        assert!(Instant::now() < deadline, "{}", cluster.log(0));
+        assert!(Instant::now() < deadline, "etcd still rejects writes");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    cluster
-        .until("the alarm to clear", Duration::from_secs(15), |all| {
-            all.iter().all(|it| !it.details.contains_key("alarm"))
-        })
-        .await;
+    cluster.until("the alarm to clear", Duration::from_secs(15), accepts_writes).await;
 }
 
 /// Two log segments of 64 MB each, a full database, and a small margin.
@@ -82,7 +79,7 @@ async fn exceeded_quota_on_full_volumes_is_reported_until_space_is_freed() {
         .until("all members to be ready", SOON, |all| all.len() == 3 && all.iter().all(|it| it.ready))
         .await;
     let all = cluster.statuses().await;
-    assert_eq!(pids(&all), before, "{}", cluster.logs());
+    assert_eq!(pids(&all), before);
     let defragmented = |it: &StatusDocument| it.details.contains_key("lastDefragmentation");
     assert!(!all.iter().any(defragmented), "{all:#?}");
     // Delete first. With only more space, a futile defragmentation would delay the next by a
@@ -92,11 +89,11 @@ async fn exceeded_quota_on_full_volumes_is_reported_until_space_is_freed() {
     let enlarged = Instant::now();
     while client.put("after", "alarm", None).await.is_err() {
         let now = cluster.statuses().await;
-        assert!(enlarged.elapsed() < 3 * SOON, "{:?}\n{}", alarm(&now), cluster.logs());
+        assert!(enlarged.elapsed() < 3 * SOON, "{:?}", alarm(&now));
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     println!("writes succeeded {:?} after the volumes were enlarged", enlarged.elapsed());
-    cluster.until("the alarm to clear", Duration::from_secs(15), |all| alarm(all).is_none()).await;
+    cluster.until("the alarm to clear", Duration::from_secs(15), accepts_writes).await;
     // 29 MiB is 90% of the quota, above which a database counts as full.
     let bytes =
         |it: &StatusDocument| it.details.get("databaseBytes").and_then(|reported| reported.parse().ok());
@@ -107,25 +104,23 @@ async fn exceeded_quota_on_full_volumes_is_reported_until_space_is_freed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_alarm_is_reported_by_one_member_until_it_is_disarmed() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
+    let cluster = Cluster::healthy(3, &[]).await;
     let mut client = cluster.client_of(0).await;
     let mut damaged = AlarmOptions::new();
     damaged.with_member(u64::from_str_radix(&cluster.member_id(1).await, 16).unwrap());
     // Raise the alarm as etcd's leader does when it finds a mismatch.
     client.alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(damaged.clone())).await.unwrap();
-    let alarms = |all: &[StatusDocument]| -> Vec<String> {
-        all.iter().filter_map(|it| it.details.get("alarm").cloned()).collect()
-    };
+    let alarmed = |it: &&StatusDocument| it.signals.rejects_writes;
     cluster
-        .until("the alarm to be reported", SOON, |all| {
-            matches!(&alarms(all)[..], [reported] if reported.starts_with("CORRUPT; the data of etcd-1 differs"))
+        .until("one member to report the alarm", SOON, |all| {
+            let reporters: Vec<_> = all.iter().filter(alarmed).collect();
+            let names_the_member = |alarm: &String| alarm.starts_with("CORRUPT; the data of etcd-1 differs");
+            matches!(reporters[..], [only] if only.details.get("alarm").is_some_and(names_the_member))
         })
         .await;
     client.put("while", "corrupt", None).await.unwrap_err();
     client.alarm(AlarmAction::Deactivate, AlarmType::Corrupt, Some(damaged)).await.unwrap();
-    cluster.until("the alarm to clear", SOON, |all| all.len() == 3 && alarms(all).is_empty()).await;
+    cluster.until("the alarm to clear", SOON, |all| all.len() == 3 && accepts_writes(all)).await;
     client.put("after", "alarm", None).await.unwrap();
 }
 
@@ -188,7 +183,7 @@ fn stalls(cluster: &Cluster) -> usize {
     let is_stall = |line: &&str| {
         line.contains("failed to send out heartbeat on time") || line.contains("is starting a new election")
     };
-    (0..3).map(|member| cluster.full_log(member).lines().filter(is_stall).count()).sum()
+    (0..3).map(|member| cluster.supervisor(member).log().lines().filter(is_stall).count()).sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -207,10 +202,7 @@ async fn defragment_under_load() -> bool {
     let kept = megabytes("PILOTHOUSE_KEPT_MIB").unwrap_or(16);
     let mib = megabytes("PILOTHOUSE_BALLAST_MIB").unwrap_or(64);
     let settle = ["etcd.defragmentation.minFreeBytes=32Mi", "etcd.defragmentation.settleTime=6s"];
-    let mut cluster = Cluster::new(3, &settle);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
-    let leads = |document: &StatusDocument| document.signals.leader == Some(true);
+    let cluster = Cluster::healthy(3, &settle).await;
     cluster.until("one leader", SOON, |all| all.iter().filter(|it| leads(it)).count() == 1).await;
     let leader = cluster.statuses().await.into_iter().find(leads).unwrap().name;
     let stalls_before = stalls(&cluster);
@@ -238,7 +230,7 @@ async fn defragment_under_load() -> bool {
                 order.push((member, started.elapsed()));
             }
         }
-        assert!(started.elapsed() < Duration::from_secs(120), "{order:?} of {full:?}\n{}", cluster.logs());
+        assert!(started.elapsed() < Duration::from_secs(120), "{order:?} of {full:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     cluster
@@ -266,18 +258,16 @@ async fn defragment_under_load() -> bool {
     assert_eq!(format!("etcd-{}", order[2].0), leader, "{order:?}");
     let pause = order.windows(2).map(|two| two[1].1.saturating_sub(two[0].1)).min().unwrap();
     assert!(pause >= Duration::from_secs(6), "only {pause:?} between two defragmentations");
-    let lines = cluster.logs().matches("defragmented\"").count();
-    assert_eq!(lines, 3, "each member must be defragmented once:\n{}", cluster.logs());
+    let lines: usize =
+        (0..3).map(|member| cluster.supervisor(member).tail().matches("defragmented\"").count()).sum();
+    assert_eq!(lines, 3, "each member must be defragmented once");
     assert!(cluster.statuses().await.iter().all(|it| it.restarts == 0));
     true
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_members_with_clients_restart_once_before_their_turn() {
-    let mut cluster = Cluster::new(3, &["etcd.defragmentation.settleTime=6s"]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
-    let leads = |document: &StatusDocument| document.signals.leader == Some(true);
+    let mut cluster = Cluster::healthy(3, &["etcd.defragmentation.settleTime=6s"]).await;
     cluster.until("a leader", SOON, |all| all.len() == 3 && all.iter().any(leads)).await;
     let leader = cluster.statuses().await.iter().position(leads).unwrap();
     let watched = (leader + 1) % 3;
@@ -287,12 +277,12 @@ async fn large_members_with_clients_restart_once_before_their_turn() {
     }
     fill_and_empty(&cluster, 110, 150).await;
     // Every member is defragmented online, whichever supervisor leads at the time.
-    let defragmented = |member| cluster.full_log(member).contains("finished defragmenting directory");
+    let defragmented = |member| cluster.supervisor(member).log().contains("finished defragmenting directory");
     cluster.until("all members to be defragmented", 4 * SOON, |_| (0..3).all(defragmented)).await;
     cluster.until_healthy(SOON).await;
     let restarts: Vec<u32> = cluster.statuses().await.iter().map(|it| it.restarts).collect();
     println!("etcd-{leader} led, etcd-{watched} had watches; restarts: {restarts:?}");
-    assert_eq!([restarts[leader], restarts[watched]], [1, 1], "{}", cluster.logs());
+    assert_eq!([restarts[leader], restarts[watched]], [1, 1]);
     // The third member has to restart only if an unrelated election made it the leader early.
     assert!(restarts.iter().all(|count| *count <= 1));
 }
@@ -303,13 +293,12 @@ const KILLED_AFTER: Duration = Duration::from_secs(12);
 /// Lets a process run for 5 ms in every 200 ms until `end` is set, simulating a machine that is 40
 /// times slower. It counts CPU time, because on a busy machine the process is scheduled late.
 pub(crate) fn throttle(pid: u32, end: watch::Receiver<bool>) -> JoinHandle<()> {
-    let process = Pid::from_raw(pid.cast_signed());
     tokio::spawn(async move {
         while !*end.borrow() {
-            kill(process, Signal::SIGSTOP).unwrap();
+            send_signal(pid, Signal::SIGSTOP);
             tokio::time::sleep(Duration::from_millis(195)).await;
             let (before, started) = (cpu_time(pid), Instant::now());
-            kill(process, Signal::SIGCONT).unwrap();
+            send_signal(pid, Signal::SIGCONT);
             while cpu_time(pid) < before + Duration::from_millis(5)
                 && started.elapsed() < Duration::from_millis(100)
             {
@@ -365,10 +354,7 @@ async fn defragment_slowly(cluster: &Cluster, member: usize, pid: u32) -> Durati
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_defragmentation_is_not_mistaken_for_a_hang() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    cluster.until_healthy(SOON).await;
-    let leads = |document: &StatusDocument| document.signals.leader == Some(true);
+    let mut cluster = Cluster::healthy(3, &[]).await;
     cluster.until("a leader", SOON, |all| all.iter().any(leads)).await;
     let statuses = cluster.statuses().await;
     let follower = statuses.iter().position(|document| !leads(document)).unwrap();
@@ -386,5 +372,5 @@ async fn slow_defragmentation_is_not_mistaken_for_a_hang() {
     assert!(unresponsive > KILLED_AFTER, "{unresponsive:?} is too short to test the liveness timeout");
     cluster.until_healthy(SOON).await;
     let after = cluster.status(follower).await.unwrap();
-    assert_eq!((after.restarts, after.pid), (0, Some(pid)), "{}", cluster.log(follower));
+    assert_eq!((after.restarts, after.pid), (0, Some(pid)));
 }

@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use base_process::{ChildExit, Spawn, capture};
+use base_process::Spawn;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, PostParams};
 use serde_json::json;
-use test_harness::{Frozen, LocalPlane, SMALLEST, binary, client, eventually};
+use test_harness::{Frozen, LocalPlane, SMALLEST, binary, client, eventually, output_of};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -86,10 +86,8 @@ fn deployment() -> Deployment {
 
 /// Returns the exit code, and all output with single spaces.
 async fn pilothouse(state_home: &Path, kubeconfig: &Path, line: &str) -> (i32, String) {
-    let spawn = Spawn::new(binary("pilothouse")).arguments(line.split(' ')).allow_any_thread();
+    let spawn = Spawn::new(binary("pilothouse")).arguments(line.split(' '));
     let spawn = spawn.environment("XDG_STATE_HOME", state_home).environment("KUBECONFIG", kubeconfig);
-    let captured = capture(&spawn, TIMEOUT).await.unwrap();
-    let ChildExit::Exited(code) = captured.exit else { panic!("{captured:?}") };
-    let text = String::from_utf8([captured.stdout, captured.stderr].concat()).unwrap();
+    let (code, text) = output_of(spawn, TIMEOUT).await;
     (code, text.split_whitespace().collect::<Vec<_>>().join(" "))
 }

@@ -7,10 +7,9 @@ use k8s_openapi::api::flowcontrol::v1::{FlowSchema, PriorityLevelConfiguration};
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use net::health::HealthClient;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-use test_harness::{Frozen, Instance, LocalPlane, client, eventually};
+use test_harness::{Frozen, Instance, LocalPlane, client, eventually, send_signal};
 use tokio::time::{Instant, sleep};
 
 pub(crate) const TWO_API_SERVERS: [&str; 4] =
@@ -48,7 +47,7 @@ async fn everything_restarts(plane: &LocalPlane) {
     let mut killed = Vec::new();
     for name in [API_SERVERS[0], "kube-controller-manager-0", "kube-scheduler-0"] {
         let pid = plane.instance(name).await.pid.unwrap();
-        kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL).unwrap();
+        send_signal(pid, Signal::SIGKILL);
         killed.push(Some(pid));
     }
     let replaced = |all: &[Instance]| all.iter().all(|it| it.ready && !killed.contains(&it.pid));

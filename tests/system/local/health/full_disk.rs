@@ -9,7 +9,7 @@ use base_process::ChildExit;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
 use test_harness::{
-    LocalPlane, SMALLEST, assert_no_processes_left, client, create_namespace, eventually,
+    LocalPlane, SMALLEST, assert_no_processes_left, client, create_namespace, eventually, kill_if_running,
     reexec_in_namespaces, shell,
 };
 
@@ -36,9 +36,7 @@ async fn a_full_disk_is_reported_and_the_control_plane_recovers_when_space_is_fr
     // A running etcd only notices a full disk when its database grows, which may be right away.
     // A restarted etcd must not start at all.
     disk.fill();
-    if let Some(pid) = plane.instance("etcd-0").await.pid {
-        kill_process(pid);
-    }
+    kill_if_running(plane.instance("etcd-0").await.pid);
     names_the_disk(&plane).await;
     let supervisors = plane.instances().await.unwrap();
     assert!(supervisors.iter().all(|instance| instance.supervisor_pid.is_some()), "{supervisors:#?}");
@@ -64,15 +62,6 @@ async fn names_the_disk(plane: &LocalPlane) {
         if table.contains(&wanted) && table.contains("free space") { Ok(()) } else { Err(table) }
     })
     .await;
-}
-
-fn kill_process(pid: u32) {
-    let pid = nix::unistd::Pid::from_raw(pid.cast_signed());
-    match nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL) {
-        // The process may have just exited by itself.
-        Ok(()) | Err(nix::errno::Errno::ESRCH) => {}
-        Err(error) => panic!("cannot kill {pid}: {error}"),
-    }
 }
 
 /// A small tmpfs in the test's mount namespace.

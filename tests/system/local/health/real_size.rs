@@ -12,6 +12,8 @@ use test_harness::{
 };
 use test_load::{Disruption, Settings};
 
+use crate::local::until_rotated;
+
 const MIB: usize = 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_mins(10);
 const NAMESPACE: &str = "bulk";
@@ -129,9 +131,7 @@ async fn reencrypting_large_secrets_fits_the_memory_limit() {
     let bootstrap = plane.instance("cluster-bootstrap-0").await.supervisor_pid.unwrap();
     let before = memory_mib(bootstrap, "VmHWM");
     assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
-    let log = plane.state_directory().join("instances/cluster-bootstrap-0/log");
-    let is_done = async || std::fs::read_to_string(&log).unwrap().find("re-encrypted all").ok_or("not yet");
-    eventually("the Secrets are re-encrypted", TIMEOUT, is_done).await;
+    until_rotated(&plane, "encryption", 2, TIMEOUT).await;
     let peak = memory_mib(bootstrap, "VmHWM");
     println!("cluster-bootstrap's peak memory grew from {before} to {peak} MiB");
     assert!(peak - before < 32, "the chart's limit is 64 MiB");

@@ -6,6 +6,8 @@ use std::time::Duration;
 use base_process::ChildExit;
 use test_harness::{LocalPlane, SMALLEST, components, eventually};
 
+use crate::local::log_of;
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
     let plane = LocalPlane::ready(&SMALLEST).await;
@@ -57,7 +59,7 @@ async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
     let with = |argument: &'static str| [&SMALLEST[..], &[argument]].concat();
     let mut plane = LocalPlane::planned(&with("--set=apiServer.extraArgs={--no-such-flag=1}"));
     plane.assert_start_fails(&["kube-apiserver", "--no-such-flag", "correct or remove"]).await;
-    let log = fs::read_to_string(plane.state_directory().join("instances/kube-apiserver-0/log")).unwrap();
+    let log = log_of(&plane, "kube-apiserver-0");
     assert_eq!(
         log.matches("supervisor_runtime::run: started").count(),
         1,

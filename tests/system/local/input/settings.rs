@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use test_harness::{LocalPlane, SMALLEST, Verdict, component, eventually, stored_objects};
 
 use crate::local::input::changes::until_rejected;
+use crate::local::{is_rotated, until_rotated};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Covers three kube-apiserver reloads of up to a minute each, and a minute for requests.
@@ -237,11 +238,15 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     for key in ["service-account-key", "encryption-key"] {
         assert_eq!(plane.command(&["rotate", key]).await.0, 0);
     }
+    // Only this text says that every API server signs with the new key.
     eventually("both rotations", ROTATION_TIMEOUT, async || {
-        let rotations = plane.rotations().await;
-        let reached = |set: &str, stage: &str| rotations.get(set).is_some_and(|it| it.stage == stage);
-        let tokens = reached("service-account", "key 2 is in use, key 1 is being retired");
-        if tokens && reached("encryption", "key 2 is in use") { Ok(()) } else { Err(rotations) }
+        let stage = plane.rotations().await.remove("service-account").map(|it| it.stage);
+        let is_retiring = stage.as_deref() == Some("key 2 is in use, key 1 is being retired");
+        if is_retiring && is_rotated(&plane, "encryption", 2).await {
+            Ok(())
+        } else {
+            Err(plane.rotations().await)
+        }
     })
     .await;
     assert_stored(&plane, "secrets", KMS).await;
@@ -270,11 +275,7 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     until_rejected(&plane, "could not decrypt /registry/priorityclasses/").await;
     restart(&mut plane, &["--set=apiServer.encryption.kms.mode=DecryptOnly"]).await;
     assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
-    eventually("the rotation", ROTATION_TIMEOUT, async || {
-        let stage = plane.rotations().await.remove("encryption").map(|it| it.stage);
-        if stage.as_deref() == Some("key 3 is in use") { Ok(()) } else { Err(stage) }
-    })
-    .await;
+    until_rotated(&plane, "encryption", 3, ROTATION_TIMEOUT).await;
     restart(&mut plane, &disabled).await;
     kubectl(&plane, "get secret/old priorityclass/system-node-critical").await;
 }
@@ -321,18 +322,13 @@ async fn the_old_key_stays_while_an_unserved_resource_needs_it() {
     apply(definition(false)).await;
 
     assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
-    let is_complete =
-        async || plane.rotations().await.get("encryption").is_some_and(|it| it.stage == "key 2 is in use");
     eventually("the rotation names the object", ROTATION_TIMEOUT, async || {
-        assert!(!is_complete().await, "the old key was removed");
+        assert!(!is_rotated(&plane, "encryption", 2).await, "the old key was removed");
         let reason = plane.instance("certificate-authority-0").await.reason;
         if reason.contains("/registry/example.com/widgets/old") { Ok(()) } else { Err(reason) }
     })
     .await;
     apply(definition(true)).await;
-    eventually("the rotation completes", TIMEOUT, async || {
-        if is_complete().await { Ok(()) } else { Err(plane.rotations().await) }
-    })
-    .await;
+    until_rotated(&plane, "encryption", 2, TIMEOUT).await;
     assert_stored(&plane, "example.com/widgets", &format!("{SECRETBOX}key2:")).await;
 }

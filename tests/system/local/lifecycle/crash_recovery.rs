@@ -3,17 +3,9 @@
 
 use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use test_harness::{LocalPlane, Writer, client, create_namespace};
+use test_harness::{LocalPlane, Writer, client, create_namespace, kill_if_running};
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
-
-fn kill_process(pid: Option<u32>) {
-    let pid = pid.expect("the process is running");
-    // The process may have exited already.
-    let _gone = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_process_comes_back_and_no_acknowledged_write_is_lost() {
@@ -24,7 +16,7 @@ async fn every_process_comes_back_and_no_acknowledged_write_is_lost() {
 
     for before in plane.instances().await.unwrap() {
         if before.pid.is_some() {
-            kill_process(before.pid);
+            kill_if_running(before.pid);
             plane
                 .until(&format!("the child of {} is back", before.name), RECOVERY_TIMEOUT, |instances| {
                     instances.iter().any(|now| {
@@ -34,7 +26,7 @@ async fn every_process_comes_back_and_no_acknowledged_write_is_lost() {
                 .await;
         }
         let before = plane.instance(&before.name).await;
-        kill_process(before.supervisor_pid);
+        kill_if_running(before.supervisor_pid.expect("the supervisor is running"));
         plane
             .until(&format!("the supervisor of {} is back", before.name), RECOVERY_TIMEOUT, |instances| {
                 instances.iter().any(|now| {
@@ -50,11 +42,9 @@ async fn every_process_comes_back_and_no_acknowledged_write_is_lost() {
     for supervisors_too in [false, true] {
         let before = plane.instances().await.unwrap();
         for instance in &before {
-            if instance.pid.is_some() {
-                kill_process(instance.pid);
-            }
+            kill_if_running(instance.pid);
             if supervisors_too {
-                kill_process(instance.supervisor_pid);
+                kill_if_running(instance.supervisor_pid.expect("the supervisor is running"));
             }
         }
         plane

@@ -5,6 +5,8 @@ use std::time::Duration;
 use test_harness::{Frozen, Instance, LocalPlane};
 use tokio::time::Instant;
 
+use crate::local::log_of;
+
 const THREE: [&str; 4] =
     ["--api-servers=3", "--etcd=1", "--set=controllerManager.replicas=1", "--set=scheduler.replicas=1"];
 /// Covers the first API server's 30 s head start and a start on a busy machine.
@@ -16,8 +18,7 @@ fn api_servers(instances: &[Instance]) -> Vec<&Instance> {
 
 /// The timestamp of the first log line that contains `text`.
 fn logged_at(plane: &LocalPlane, instance: &str, text: &str) -> Option<String> {
-    let log = plane.state_directory().join("instances").join(instance).join("log");
-    let log = std::fs::read_to_string(log).unwrap();
+    let log = log_of(plane, instance);
     let line = log.lines().find(|line| line.contains(text))?;
     Some(line.split_whitespace().next().unwrap().to_owned())
 }
@@ -42,8 +43,7 @@ async fn one_api_server_initializes_an_empty_etcd_and_later_starts_are_parallel(
     plane.start();
     plane.until_ready(Duration::from_secs(120)).await;
     for name in &names {
-        let log = plane.state_directory().join("instances").join(name).join("log");
-        let log = std::fs::read_to_string(log).unwrap();
+        let log = log_of(&plane, name);
         let again = log.rsplit("state from=Bootstrapping").next().unwrap();
         assert!(!again.contains("first_start"), "a restart must not wait for a first start: {again}");
     }

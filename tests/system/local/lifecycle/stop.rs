@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use base_names::files;
 use base_process::ChildExit;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use test_harness::{Instance, LocalPlane, SMALLEST, assert_no_processes_left, eventually, rounds};
+use nix::sys::signal::Signal;
+use test_harness::{
+    Instance, LocalPlane, SMALLEST, assert_no_processes_left, eventually, rounds, send_signal,
+};
 use tokio::time::Instant;
 
 /// From SIGTERM until the last process exits. Most of it is kube-apiserver's graceful shutdown.
@@ -116,16 +117,15 @@ async fn killing_up_leaves_no_process_behind_and_keeps_the_data() {
     let mut plane = LocalPlane::ready(&["--etcd=5"]).await;
     let client = test_harness::client(&plane.kubeconfig()).await;
     test_harness::create_namespace(&client, "kept").await;
-    kill(Pid::from_raw(plane.pid().cast_signed()), Signal::SIGKILL).unwrap();
+    send_signal(plane.pid(), Signal::SIGKILL);
     assert_no_processes_left(&plane.state_directory(), STOP_TIMEOUT).await;
 
     plane.start();
     plane.until_ready(Duration::from_secs(120)).await;
-    let five_vote = |instances: &[Instance]| {
-        let mut reported = instances.iter().filter_map(|instance| instance.details.get("members"));
-        reported.any(|members| members == "etcd-0, etcd-1, etcd-2, etcd-3, etcd-4")
-    };
-    plane.until("etcd's leader lists five voters", Duration::from_secs(30), five_vote).await;
+    let counts_five = |it: &Instance| it.signals.members == Some(5) && it.signals.voters == Some(5);
+    plane
+        .until("etcd's leader lists five voters", Duration::from_secs(30), |all| all.iter().any(counts_five))
+        .await;
     let client = test_harness::client(&plane.kubeconfig()).await;
     let namespaces: kube::Api<k8s_openapi::api::core::v1::Namespace> = kube::Api::all(client);
     assert!(namespaces.get_opt("kept").await.unwrap().is_some(), "data written before the kill survives");

@@ -3,10 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base_process::{Child, Output, Signal, Spawn};
-use net::health::{HealthClient, StatusDocument};
+use base_process::Spawn;
 use serde_json::json;
-use test_harness::{TlsSecret, binary, components, eventually, free_port, reexec_in_namespaces, shell};
+use test_harness::{Process, TlsSecret, binary, components, free_port, reexec_in_namespaces, shell};
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(180);
 /// The address of every Pod.
@@ -40,11 +39,11 @@ impl Machine {
     }
 
     /// Starts the command of a container, with the paths of this machine.
-    pub(super) fn start(&self, name: &str, command: &str) -> Supervisor {
+    pub(super) fn start(&self, name: &str, command: &str) -> Process {
         self.start_at(name, free_port(), command)
     }
 
-    fn start_at(&self, name: &str, port: u16, command: &str) -> Supervisor {
+    fn start_at(&self, name: &str, port: u16, command: &str) -> Process {
         let home = self.path(name).display().to_string();
         let instance = format!(
             " --set=instance.name={name},instance.ports.health={port},instance.runtimeDirectory={home}-run,\
@@ -53,17 +52,17 @@ impl Machine {
         let command =
             command.replace("/tls/", &format!("{}/", self.path("tls").display())).replace(" -- ", &instance);
         let command = command.replace("/usr/local/bin", components().to_str().unwrap());
-        let (mut words, log) = (command.split_whitespace(), self.path(&format!("{name}.log")));
-        let spawn = Spawn::new(binary(words.next().unwrap().trim_start_matches("/pilothouse/")))
-            .arguments(words)
-            .output(Output::Append(log.clone()))
-            .death_signal(Some(Signal::SIGKILL))
-            .allow_any_thread();
-        Supervisor { url: format!("http://127.0.0.1:{port}"), process: spawn.start().unwrap(), spawn, log }
+        let mut words = command.split_whitespace();
+        let program = binary(words.next().unwrap().trim_start_matches("/pilothouse/"));
+        let log = self.path(&format!("{name}.log"));
+        let mut process =
+            Process::new(name, Spawn::new(program).arguments(words), &log, &format!("127.0.0.1:{port}"));
+        process.start();
+        process
     }
 
     /// Starts members as charts/examples/standalone-etcd does, with their own ports and a record file.
-    pub(super) fn etcd(&self, size: u16) -> Vec<Supervisor> {
+    pub(super) fn etcd(&self, size: u16) -> Vec<Process> {
         let replica = |index: u16| {
             let at = |port: u16| format!("db-{index}.db.shop.svc:{}", port + 10 * index);
             let url = |port| format!("https://{}", at(port));
@@ -81,50 +80,5 @@ impl Machine {
             self.start_at(&format!("db-{index}"), 8686 + 10 * index, &command)
         };
         (0..size).map(start).collect()
-    }
-}
-
-/// A supervisor that is killed on drop.
-pub(super) struct Supervisor {
-    pub(super) url: String,
-    spawn: Spawn,
-    process: Child,
-    log: PathBuf,
-}
-
-impl Supervisor {
-    pub(super) async fn until(&self, what: &str, holds: impl Fn(&StatusDocument) -> bool) -> StatusDocument {
-        let client = HealthClient::new(Duration::from_secs(5)).unwrap();
-        eventually(what, TIMEOUT, async || match client.status(&self.url).await {
-            Ok(status) if holds(&status) => Ok(status),
-            other => Err(format!("{other:?}")),
-        })
-        .await
-    }
-
-    pub(super) async fn ready(&self) -> StatusDocument {
-        self.until("the instance is ready", |it| it.ready).await
-    }
-
-    /// Kills the container, and starts it again after `meanwhile`.
-    pub(super) async fn restart(&mut self, meanwhile: impl AsyncFnOnce()) {
-        self.process.signal(Signal::SIGKILL).unwrap();
-        self.process.wait().await.unwrap();
-        meanwhile().await;
-        self.process = self.spawn.start().unwrap();
-    }
-
-    pub(super) fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
-    }
-}
-
-impl Drop for Supervisor {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            let log = self.log();
-            let lines: Vec<_> = log.lines().collect();
-            println!("--- {}\n{}", self.log.display(), lines[lines.len().saturating_sub(20)..].join("\n"));
-        }
     }
 }

@@ -2,15 +2,14 @@
 
 use base_names::labels::{FENCE, recommended};
 use base_names::{Component, ReleaseObjects};
-use base_process::Signal;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod as PodObject};
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
-use test_harness::{binary, eventually, reexec_in_namespaces, shell};
+use test_harness::{Process, binary, eventually, reexec_in_namespaces, shell};
 
 use super::management::{Management, NAMESPACE};
-use super::pod::Pod;
+use super::pod::{prepare_pod, until_reported};
 use super::{TEST_TIMEOUT, TIMEOUT, TRUST};
 
 const RECORDS: [&str; 2] = ["demo-version-record", "demo-etcd-record"];
@@ -68,11 +67,10 @@ async fn a_fence_waits_for_old_pods_and_keeps_new_ones_from_starting() {
     }
 }
 
-async fn restart_until(pod: &mut Pod, status: &str) {
+async fn restart_until(pod: &mut Process, status: &str) {
     pod.start();
-    pod.until_status_contains(&[status], TIMEOUT).await;
-    pod.signal(Signal::SIGTERM);
-    assert_eq!(pod.exited(TIMEOUT).await, base_process::ChildExit::Exited(0));
+    until_reported(pod, &[status]).await;
+    pod.stop(TIMEOUT).await;
 }
 
 async fn waits_for_the_kubelet(management: &Management) {
@@ -99,7 +97,7 @@ async fn waits_for_the_kubelet(management: &Management) {
 }
 
 /// An API server and an etcd-backup, each with what it waits for after the fence.
-async fn new_pods(management: &Management) -> [(Pod, &'static str); 2] {
+async fn new_pods(management: &Management) -> [(Process, &'static str); 2] {
     management.admit("api", "demo", Component::KubeApiserver, &["127.0.0.21"]).await;
     management.admit("backup", "demo", Component::EtcdBackup, &["127.0.0.22"]).await;
     let own = json!({"name": "api", "url": "https://127.0.0.21:6443", "health": "127.0.0.21:8686"});
@@ -115,7 +113,7 @@ async fn new_pods(management: &Management) -> [(Pod, &'static str); 2] {
         "backup": {"url": "/none"},
     });
     [
-        (Pod::new(management, Component::KubeApiserver, "api", "127.0.0.21", &api), "etcd"),
-        (Pod::new(management, Component::EtcdBackup, "backup", "127.0.0.22", &backup), "encrypts backups"),
+        (prepare_pod(management, Component::KubeApiserver, "api", "127.0.0.21", &api), "etcd"),
+        (prepare_pod(management, Component::EtcdBackup, "backup", "127.0.0.22", &backup), "encrypts backups"),
     ]
 }

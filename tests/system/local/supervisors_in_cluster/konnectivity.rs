@@ -17,11 +17,11 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, PostParams};
 use nix::sched::{CloneFlags, setns};
 use serde_json::{Value, json};
-use test_harness::{Writer, client, component, eventually, node_tool, reexec_in_namespaces, shell};
+use test_harness::{Process, Writer, client, component, eventually, node_tool, reexec_in_namespaces, shell};
 
 use self::page::{Pages, balance};
 use super::management::{Management, NAMESPACE, peers_of};
-use super::pod::Pod;
+use super::pod::{prepare_pod, until_reported};
 use super::{TEST_TIMEOUT, TIMEOUT, TRUST};
 
 const POD_IP: &str = "10.244.0.9";
@@ -77,12 +77,12 @@ async fn api_servers_reach_only_the_workers_network_and_survive_a_rollout() {
     // The server that handles its signal first may hand over to the other, which then waits alone.
     let waiting = ["no other konnectivity server is running"];
     tokio::select! {
-        () = servers[0].until_status_contains(&waiting, TIMEOUT) => {}
-        () = servers[1].until_status_contains(&waiting, TIMEOUT) => {}
+        () = until_reported(&servers[0], &waiting) => {}
+        () = until_reported(&servers[1], &waiting) => {}
     }
     let (successor, connections) = (cluster.server(2).await, on_worker.load(Ordering::Relaxed));
     for server in &mut servers {
-        assert_eq!(server.exited(TIMEOUT).await, ChildExit::Exited(0), "{}", server.tail());
+        assert_eq!(server.exited(TIMEOUT).await, ChildExit::Exited(0), "{}", server.name());
     }
     write().await.unwrap();
     let report = writer.stop_and_check().await;
@@ -166,16 +166,16 @@ impl<'a> Cluster<'a> {
         shell(&format!("{} --kubeconfig={} {line}", kubectl.display(), kubeconfig.display())).await
     }
 
-    async fn start(&self, component: Component, name: &str, address: &str, mut values: Value) -> Pod {
+    async fn start(&self, component: Component, name: &str, address: &str, mut values: Value) -> Process {
         self.management.admit(name, "demo", component, &[SERVICE, address]).await;
         values["peers"]["konnectivity"]["service"] = SUPERVISORS.into();
-        let mut pod = Pod::new(self.management, component, name, address, &values);
+        let mut pod = prepare_pod(self.management, component, name, address, &values);
         pod.start();
-        pod.ready(TIMEOUT).await;
+        pod.until_ready(TIMEOUT).await;
         pod
     }
 
-    async fn server(&self, index: usize) -> Pod {
+    async fn server(&self, index: usize) -> Process {
         let values = json!({
             "peers": {"kube-apiserver": {"url": self.management.server()}},
             "konnectivity": {"replicas": 2},
@@ -183,7 +183,7 @@ impl<'a> Cluster<'a> {
         self.start(Component::Konnectivity, &format!("konnectivity-{index}"), SERVERS[index], values).await
     }
 
-    async fn api_server(&self) -> Pod {
+    async fn api_server(&self) -> Process {
         let values = json!({
             "peers": {"etcd": peers_of(&self.management.plane)["etcd"], "kube-apiserver": {"single": true}},
             "apiServer": {"directEgress": [format!("{POD_IP}:8443")]},
@@ -213,7 +213,7 @@ impl<'a> Cluster<'a> {
         spawn.death_signal(Some(Signal::SIGKILL)).allow_any_thread().start().unwrap()
     }
 
-    async fn only_valid_tokens_are_accepted(&self, servers: &[Pod]) {
+    async fn only_valid_tokens_are_accepted(&self, servers: &[Process]) {
         for (name, token) in [
             ("empty", String::new()),
             ("account", self.token("other", AUDIENCE).await),
@@ -227,7 +227,7 @@ impl<'a> Cluster<'a> {
             })
             .await;
             for server in servers {
-                assert_eq!(server.status().await["signals"]["agents"], 0);
+                assert_eq!(server.status().await.unwrap().signals.agents, Some(0));
             }
         }
     }
@@ -269,10 +269,6 @@ fn listen_on_worker(port: u16) -> TcpListener {
     std::thread::spawn(listen).join().unwrap()
 }
 
-async fn until_agents(server: &Pod, count: u32) {
-    eventually(&format!("{} has {count} agents", server.name), TIMEOUT, async || {
-        let status = server.status().await;
-        if status["signals"]["agents"] == count { Ok(()) } else { Err(format!("{status} {}", server.tail())) }
-    })
-    .await;
+async fn until_agents(server: &Process, count: u32) {
+    server.until(&format!("{count} agents"), TIMEOUT, |status| status.signals.agents == Some(count)).await;
 }

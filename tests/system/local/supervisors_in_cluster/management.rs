@@ -5,10 +5,10 @@
 //! trust ConfigMap.
 
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
+use base_fs::write_private;
 use base_names::{Component, files};
 use k8s_openapi::api::authentication::v1::TokenRequest;
 use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
@@ -41,7 +41,7 @@ impl Management {
     pub(crate) async fn new(arguments: &[&str]) -> Self {
         let directory = TempDir::with_prefix("pilothouse-hosting-").unwrap();
         let hosts = directory.path().join("hosts");
-        write(&hosts, "127.0.0.1 localhost\n");
+        write_private(&hosts, b"127.0.0.1 localhost\n").unwrap();
         shell(&format!("ip link set lo up; mount --bind {} /etc/hosts", hosts.display())).await;
         let plane = LocalPlane::ready(&[&SMALLEST, arguments].concat()).await;
         let client = client(&plane.kubeconfig()).await;
@@ -75,9 +75,9 @@ impl Management {
         let credentials = self.home(pod).join("credentials");
         std::fs::create_dir_all(&credentials).unwrap();
         let bundle = std::fs::read_to_string(self.plane.state_directory().join("trust/cluster.crt")).unwrap();
-        write(&credentials.join("ca.crt"), &bundle);
-        write(&credentials.join("namespace"), NAMESPACE);
-        write(&credentials.join("token"), &self.token(account).await);
+        write_private(&credentials.join("ca.crt"), bundle.as_bytes()).unwrap();
+        write_private(&credentials.join("namespace"), NAMESPACE.as_bytes()).unwrap();
+        write_private(&credentials.join("token"), self.token(account).await.as_bytes()).unwrap();
         let caller = Caller {
             component,
             instance: pod.to_owned(),
@@ -182,10 +182,4 @@ impl Management {
 pub(crate) fn peers_of(plane: &LocalPlane) -> Value {
     let values = std::fs::read(plane.state_directory().join("instances/etcd-0/values.json")).unwrap();
     serde_json::from_slice::<Value>(&values).unwrap()["peers"].take()
-}
-
-fn write(path: &Path, content: &str) {
-    let mut options = std::fs::OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(0o600).open(path).unwrap();
-    file.write_all(content.as_bytes()).unwrap();
 }

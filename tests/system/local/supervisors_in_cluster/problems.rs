@@ -8,13 +8,14 @@ use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use net::health::{Effect, OnWait, Problem, Reason};
 use serde_json::json;
-use test_harness::{binary, eventually};
+use test_harness::{Process, binary, eventually};
 
 use super::management::{Management, NAMESPACE};
-use super::pod::Pod;
+use super::pod::prepare_pod;
 use super::{TIMEOUT, TRUST};
 
 const NAME: &str = "demo-cluster-bootstrap-1";
+const ADDRESS: &str = "127.0.1.6";
 const SECRET: &str = "demo-kubeconfig-ci";
 const BINDING: &str = "pilothouse:client:ci:view";
 
@@ -38,19 +39,18 @@ pub(super) async fn cluster_bootstrap_reports_what_it_cannot_do(management: &Man
     assert!(blocked.on_wait == OnWait::Wait && blocked.message.contains("webhook"), "{blocked:?}");
     until_degraded(&pod, Reason::HostNameTaken).await;
     until_degraded(&pod, Reason::ClusterAPIFailed).await;
-    pod.ready(TIMEOUT).await;
+    pod.until_ready(TIMEOUT).await;
 
-    let metrics = reqwest::get(format!("http://{}:8686/metrics", pod.address)).await.unwrap();
-    let metrics = metrics.text().await.unwrap();
+    let metrics = pod.metrics().await;
     assert!(metrics.contains(r#"pilothouse_problems{reason="RevocationBlocked",effect="Degraded"} 1"#));
-    let output = failing_helm_test(management, &pod).await;
+    let output = failing_helm_test(management).await;
     assert!(output.contains(&format!("Degraded (RevocationBlocked): {NAME}")), "{output}");
 
     webhooks.delete("dead", &DeleteParams::default()).await.unwrap();
     until_no_revocation(&pod).await;
 }
 
-async fn start(management: &Management) -> Pod {
+async fn start(management: &Management) -> Process {
     let secret = ("", "secrets", SECRET, ["get", "watch"].as_slice());
     management.account("reporter", &[TRUST, secret]).await;
     management.admit(NAME, "reporter", Component::ClusterBootstrap, &[]).await;
@@ -64,7 +64,7 @@ async fn start(management: &Management) -> Pod {
         "kubeconfigs": {"ci": [{"clusterRole": "view"}]},
         "clusterAPI": {"enabled": true},
     });
-    let mut pod = Pod::new(management, Component::ClusterBootstrap, NAME, "127.0.1.6", &values);
+    let mut pod = prepare_pod(management, Component::ClusterBootstrap, NAME, ADDRESS, &values);
     pod.start();
     pod
 }
@@ -81,8 +81,8 @@ fn dead_webhook() -> ValidatingWebhookConfiguration {
     serde_json::from_value(json!({"metadata": {"name": "dead"}, "webhooks": [webhook]})).unwrap()
 }
 
-/// Runs the main container of `helm test`, with a fake kubelet's report about `pod`.
-async fn failing_helm_test(management: &Management, pod: &Pod) -> String {
+/// Runs the main container of `helm test`, with a fake kubelet's report about the Pod.
+async fn failing_helm_test(management: &Management) -> String {
     let labels = labels::recommended(Some(&ReleaseObjects::of("demo")), Component::ClusterBootstrap);
     let container = json!({"name": "main", "image": "none", "ports": [{"containerPort": 8686}]});
     let spec = json!({"serviceAccountName": "reporter", "nodeName": "none", "containers": [container]});
@@ -90,7 +90,7 @@ async fn failing_helm_test(management: &Management, pod: &Pod) -> String {
     let running = json!({
         "name": "main", "image": "none", "imageID": "", "ready": true, "restartCount": 0, "state": {"running": {}},
     });
-    let status = Patch::Merge(json!({"status": {"podIP": pod.address, "containerStatuses": [running]}}));
+    let status = Patch::Merge(json!({"status": {"podIP": ADDRESS, "containerStatuses": [running]}}));
     management.objects::<PodObject>().patch_status(NAME, &PatchParams::default(), &status).await.unwrap();
     let binding = json!({
         "metadata": {"name": "test"},
@@ -110,25 +110,13 @@ async fn failing_helm_test(management: &Management, pod: &Pod) -> String {
     String::from_utf8(captured.stdout).unwrap()
 }
 
-async fn problems(pod: &Pod) -> Vec<Problem> {
-    serde_json::from_value(pod.status().await["problems"].take()).unwrap_or_default()
+async fn until_degraded(pod: &Process, reason: Reason) -> Problem {
+    let degrades = |it: &Problem| it.reason == reason && it.effect == Effect::Degraded;
+    let status = pod.until(&reason.to_string(), TIMEOUT, |status| status.problems.iter().any(degrades)).await;
+    status.problems.into_iter().find(degrades).unwrap()
 }
 
-async fn until_degraded(pod: &Pod, reason: Reason) -> Problem {
-    eventually(&format!("cluster-bootstrap reports {reason}"), TIMEOUT, async || {
-        let all = problems(pod).await;
-        let found = all.iter().find(|it| it.reason == reason && it.effect == Effect::Degraded);
-        found.cloned().ok_or_else(|| format!("{all:?}{}", pod.tail()))
-    })
-    .await
-}
-
-async fn until_no_revocation(pod: &Pod) {
-    eventually("no revocation is outstanding", TIMEOUT, async || {
-        let all = problems(pod).await;
-        let revokes =
-            |it: &Problem| matches!(it.reason, Reason::RevocationPending | Reason::RevocationBlocked);
-        if all.iter().any(revokes) { Err(all) } else { Ok(()) }
-    })
-    .await;
+async fn until_no_revocation(pod: &Process) {
+    let revokes = |it: &Problem| matches!(it.reason, Reason::RevocationPending | Reason::RevocationBlocked);
+    pod.until("no revocation is outstanding", TIMEOUT, |status| !status.problems.iter().any(revokes)).await;
 }

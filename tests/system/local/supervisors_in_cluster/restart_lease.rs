@@ -3,10 +3,10 @@
 use base_process::Signal;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;
-use test_harness::{eventually, reexec_in_namespaces};
+use net::health::State;
+use test_harness::{Process, eventually, reexec_in_namespaces};
 
 use super::management::Management;
-use super::pod::Pod;
 use super::{TEST_TIMEOUT, TIMEOUT, another_authority, etcd_pods, restarts, stateful_set};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -18,9 +18,9 @@ async fn restarts_resume_after_an_outage_before_the_lease_expires() {
     let mut pods = etcd_pods(&management).await;
     management.publish_trust("").await;
     stateful_set(&management, 3).await;
-    pods.iter_mut().for_each(Pod::start);
+    pods.iter_mut().for_each(Process::start);
     for pod in &pods {
-        pod.ready(TIMEOUT).await;
+        pod.until_ready(TIMEOUT).await;
     }
     let before = restarts(&pods).await;
 
@@ -32,11 +32,11 @@ async fn restarts_resume_after_an_outage_before_the_lease_expires() {
 
     // The supervisor is frozen so that it cannot finish its restart before the API is down.
     first.signal(Signal::SIGSTOP);
-    assert_eq!(holder(&management).await.as_ref(), Some(&first.name));
+    assert_eq!(holder(&management).await.as_deref(), Some(first.name()));
     management.plane.stop().await;
     first.signal(Signal::SIGCONT);
     eventually("the member fails to release the Lease", TIMEOUT, async || {
-        if first.log().contains("cannot release the restart Lease") { Ok(()) } else { Err(first.tail()) }
+        if first.log().contains("cannot release the restart Lease") { Ok(()) } else { Err("not logged") }
     })
     .await;
 
@@ -51,8 +51,8 @@ async fn restarts_resume_after_an_outage_before_the_lease_expires() {
 }
 
 /// Returns the new restart counts.
-async fn until_each_restarts_once(management: &Management, pods: &[Pod], before: &[u64]) -> Vec<u64> {
-    let expected: Vec<u64> = before.iter().map(|count| count + 1).collect();
+async fn until_each_restarts_once(management: &Management, pods: &[Process], before: &[u32]) -> Vec<u32> {
+    let expected: Vec<u32> = before.iter().map(|count| count + 1).collect();
     eventually("each member has restarted once, and the Lease is free", 2 * TIMEOUT, async || {
         assert!(restarting(pods).await.len() <= 1, "more than one member is down");
         let (counts, holder) = (restarts(pods).await, holder(management).await);
@@ -61,10 +61,10 @@ async fn until_each_restarts_once(management: &Management, pods: &[Pod], before:
     .await
 }
 
-async fn restarting(pods: &[Pod]) -> Vec<&Pod> {
+async fn restarting(pods: &[Process]) -> Vec<&Process> {
     let mut found = Vec::new();
     for pod in pods {
-        if pod.status().await["state"].as_str().is_some_and(|state| state != "Running") {
+        if pod.status().await.is_some_and(|status| status.state != State::Running) {
             found.push(pod);
         }
     }

@@ -23,6 +23,7 @@ use test_harness::{
 use tokio::time::Instant;
 
 use self::machine::{Machine, issued, kubeadm};
+use crate::local::until_rotated;
 
 const ADDRESS: &str = "10.99.0.1";
 const NAME: &str = "api.pilothouse.example";
@@ -184,7 +185,7 @@ async fn a_ca_rotation_waits_until_each_node_has_joined_again() {
     let before = eventually("kube-proxy exists", TIMEOUT, annotations).await;
 
     assert_eq!(plane.command(&["rotate", "certificate-authorities"]).await.0, 0);
-    until_rotation(&plane, "still depend on the old CA: first, second;").await;
+    until_rotation_waits_for(&plane, "still depend on the old CA: first, second;").await;
     plane.until_ready(TIMEOUT).await;
     Api::<Node>::all(old.client().await).get("first").await.expect("a node with the old CA still works");
     let during = eventually("kube-proxy rolls for the new bundle", TIMEOUT, async || {
@@ -202,12 +203,13 @@ async fn a_ca_rotation_waits_until_each_node_has_joined_again() {
         node.annotations().get(base_names::labels::NODE_AUTHORITY).cloned().ok_or("no annotation")
     })
     .await;
-    let message = until_rotation(&plane, "still depend on the old CA: second;").await;
+    let message = until_rotation_waits_for(&plane, "still depend on the old CA: second;").await;
     let (key, value) = message.rsplit(' ').next().unwrap().split_once('=').unwrap();
     let annotate = Patch::Merge(json!({ "metadata": { "annotations": { key: value } } }));
     nodes.patch("second", &PatchParams::default(), &annotate).await.unwrap();
 
-    until_rotation(&plane, "CA 2 is in use; ").await;
+    test_harness::with_slow_polling(until_rotated(&plane, "certificate-authorities", 2, ROTATION_TIMEOUT))
+        .await;
     plane.until_ready(TIMEOUT).await;
     issued(&new.client().await, &new.request_serving(&[]).await).await;
     let locked_out = Api::<Node>::all(by_hand.client().await).get("second").await;
@@ -295,12 +297,11 @@ async fn until_degraded(plane: &LocalPlane, reason: Reason, text: &str) -> Verdi
     verdict
 }
 
-/// Waits until the text "STAGE; WAITING FOR" of the CA rotation contains `expected`, and returns it.
-async fn until_rotation(plane: &LocalPlane, expected: &str) -> String {
+/// Waits until the CA rotation says that it waits for `expected`, and returns the whole message.
+async fn until_rotation_waits_for(plane: &LocalPlane, expected: &str) -> String {
     let wait = eventually(expected, ROTATION_TIMEOUT, async || {
         let rotation = plane.rotations().await.remove("certificate-authorities").ok_or("no status")?;
-        let text = format!("{}; {}", rotation.stage, rotation.waiting_for.unwrap_or_default());
-        if text.contains(expected) { Ok(text) } else { Err(text) }
+        rotation.waiting_for.clone().filter(|text| text.contains(expected)).ok_or(format!("{rotation:?}"))
     });
     test_harness::with_slow_polling(wait).await
 }
