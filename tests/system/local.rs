@@ -16,20 +16,11 @@ mod standalone;
 mod supervisors_in_cluster;
 mod workers;
 
-use std::time::Duration;
+use test_harness::{LocalPlane, Phase, Rotation};
 
-use test_harness::{LocalPlane, eventually};
-
-/// Whether a rotation has ended with `key` as the only key, or CA, of `key_set`.
-async fn is_rotated(plane: &LocalPlane, key_set: &str, key: u64) -> bool {
-    plane.rotations().await.get(key_set).is_some_and(|it| it.key == key && !it.in_progress)
-}
-
-async fn until_rotated(plane: &LocalPlane, key_set: &str, key: u64, timeout: Duration) {
-    eventually(&format!("the rotation of {key_set} to number {key} ends"), timeout, async || {
-        if is_rotated(plane, key_set, key).await { Ok(()) } else { Err(plane.rotations().await) }
-    })
-    .await;
+/// Matches a rotation that is in `phase`, and uses the key or CA with the number `key`.
+fn at_phase(phase: Phase, key: u64) -> impl Fn(&Rotation) -> bool {
+    move |rotation| rotation.phase == Some(phase) && rotation.key == key
 }
 
 /// The output of an instance and its children, from all starts.

@@ -7,13 +7,14 @@ use etcd_client::{Client, DeleteOptions, GetOptions, Permission};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ListParams, VersionMatch};
 use net::tls::TlsFiles;
+use pki_certificates::RotationTarget::Encryption;
 use tempfile::TempDir;
 use test_harness::{
-    LocalPlane, SMALLEST, TestCa, client, component, create_secret, eventually, free_port, has_secret,
+    LocalPlane, Plane, SMALLEST, TestCa, client, component, create_secret, eventually, free_port, has_secret,
     with_slow_polling,
 };
 
-use crate::local::{log_of, until_rotated};
+use crate::local::log_of;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 const API_SERVER: &str = "kube-apiserver-0";
@@ -143,7 +144,7 @@ async fn two_control_planes_share_one_etcd() {
         root.delete("/a/~unserved", None).await.unwrap();
         until_rotation_waits_for(&one, "is not known to hold this control plane's data").await;
         root.put("/a/pilothouse/owner", owner.prev_kvs()[0].value(), None).await.unwrap();
-        until_rotated(&one, "encryption", 2, TIMEOUT).await;
+        one.until_rotation(Encryption, TIMEOUT, |it| it.key == 2 && !it.in_progress).await;
         assert!(has_secret(&api, NAMESPACE, "one").await);
         let log = log_of(&one, API_SERVER);
         assert_eq!(log.lines().find(|it| it.contains("permission denied")), None);

@@ -6,13 +6,14 @@ use std::time::Duration;
 use etcd_client::{Client, CompactionOptions, DeleteOptions};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{Api, PostParams};
+use pki_certificates::RotationTarget::Encryption;
 use serde_json::json;
 use test_harness::{
-    Instance, LocalPlane, SMALLEST, client, create_namespace, eventually, fill_etcd, memory_mib,
+    Instance, LocalPlane, Phase, Plane, SMALLEST, client, create_namespace, eventually, fill_etcd, memory_mib,
 };
 use test_load::{Disruption, Settings};
 
-use crate::local::until_rotated;
+use crate::local::at_phase;
 
 const MIB: usize = 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_mins(10);
@@ -131,7 +132,7 @@ async fn reencrypting_large_secrets_fits_the_memory_limit() {
     let bootstrap = plane.instance("cluster-bootstrap-0").await.supervisor_pid.unwrap();
     let before = memory_mib(bootstrap, "VmHWM");
     assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
-    until_rotated(&plane, "encryption", 2, TIMEOUT).await;
+    plane.until_rotation(Encryption, TIMEOUT, at_phase(Phase::Settled, 2)).await;
     let peak = memory_mib(bootstrap, "VmHWM");
     println!("cluster-bootstrap's peak memory grew from {before} to {peak} MiB");
     assert!(peak - before < 32, "the chart's limit is 64 MiB");

@@ -8,12 +8,13 @@ use std::time::Duration;
 use base_process::{Child, Signal, Spawn};
 use base64::Engine as _;
 use net::health::Reason;
+use pki_certificates::RotationTarget::{Encryption, ServiceAccount};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_harness::{LocalPlane, SMALLEST, Verdict, component, eventually, stored_objects};
+use test_harness::{LocalPlane, Phase, Plane, SMALLEST, Verdict, component, eventually, stored_objects};
 
+use crate::local::at_phase;
 use crate::local::input::changes::until_rejected;
-use crate::local::{is_rotated, until_rotated};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Covers three kube-apiserver reloads of up to a minute each, and a minute for requests.
@@ -238,17 +239,10 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     for key in ["service-account-key", "encryption-key"] {
         assert_eq!(plane.command(&["rotate", key]).await.0, 0);
     }
-    // Only this text says that every API server signs with the new key.
-    eventually("both rotations", ROTATION_TIMEOUT, async || {
-        let stage = plane.rotations().await.remove("service-account").map(|it| it.stage);
-        let is_retiring = stage.as_deref() == Some("key 2 is in use, key 1 is being retired");
-        if is_retiring && is_rotated(&plane, "encryption", 2).await {
-            Ok(())
-        } else {
-            Err(plane.rotations().await)
-        }
-    })
-    .await;
+    tokio::join!(
+        plane.until_rotation(ServiceAccount, ROTATION_TIMEOUT, at_phase(Phase::Retiring, 2)),
+        plane.until_rotation(Encryption, ROTATION_TIMEOUT, at_phase(Phase::Settled, 2)),
+    );
     assert_stored(&plane, "secrets", KMS).await;
     assert_stored(&plane, "priorityclasses", KMS).await;
     assert_stored(&plane, "configmaps", "k8s\0").await;
@@ -275,7 +269,7 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     until_rejected(&plane, "could not decrypt /registry/priorityclasses/").await;
     restart(&mut plane, &["--set=apiServer.encryption.kms.mode=DecryptOnly"]).await;
     assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
-    until_rotated(&plane, "encryption", 3, ROTATION_TIMEOUT).await;
+    plane.until_rotation(Encryption, ROTATION_TIMEOUT, at_phase(Phase::Settled, 3)).await;
     restart(&mut plane, &disabled).await;
     kubectl(&plane, "get secret/old priorityclass/system-node-critical").await;
 }
@@ -323,12 +317,13 @@ async fn the_old_key_stays_while_an_unserved_resource_needs_it() {
 
     assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
     eventually("the rotation names the object", ROTATION_TIMEOUT, async || {
-        assert!(!is_rotated(&plane, "encryption", 2).await, "the old key was removed");
+        let is_complete = plane.rotations().await.get("encryption").is_some_and(at_phase(Phase::Settled, 2));
+        assert!(!is_complete, "the old key was removed");
         let reason = plane.instance("certificate-authority-0").await.reason;
         if reason.contains("/registry/example.com/widgets/old") { Ok(()) } else { Err(reason) }
     })
     .await;
     apply(definition(true)).await;
-    until_rotated(&plane, "encryption", 2, TIMEOUT).await;
+    plane.until_rotation(Encryption, TIMEOUT, at_phase(Phase::Settled, 2)).await;
     assert_stored(&plane, "example.com/widgets", &format!("{SECRETBOX}key2:")).await;
 }

@@ -15,15 +15,16 @@ use k8s_openapi::api::core::v1::{ConfigMap, Event, Node, PodTemplateSpec, Secret
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt as _};
 use net::health::Reason;
+use pki_certificates::RotationTarget::CertificateAuthorities;
 use serde_json::json;
 use test_harness::{
-    LocalPlane, SMALLEST, Verdict, client, components, eventually, older_components, reexec_in_namespaces,
-    shell,
+    LocalPlane, Phase, Plane, SMALLEST, Verdict, client, components, eventually, older_components,
+    reexec_in_namespaces, shell,
 };
 use tokio::time::Instant;
 
 use self::machine::{Machine, issued, kubeadm};
-use crate::local::until_rotated;
+use crate::local::at_phase;
 
 const ADDRESS: &str = "10.99.0.1";
 const NAME: &str = "api.pilothouse.example";
@@ -208,8 +209,8 @@ async fn a_ca_rotation_waits_until_each_node_has_joined_again() {
     let annotate = Patch::Merge(json!({ "metadata": { "annotations": { key: value } } }));
     nodes.patch("second", &PatchParams::default(), &annotate).await.unwrap();
 
-    test_harness::with_slow_polling(until_rotated(&plane, "certificate-authorities", 2, ROTATION_TIMEOUT))
-        .await;
+    let settled = plane.until_rotation(CertificateAuthorities, ROTATION_TIMEOUT, at_phase(Phase::Settled, 2));
+    test_harness::with_slow_polling(settled).await;
     plane.until_ready(TIMEOUT).await;
     issued(&new.client().await, &new.request_serving(&[]).await).await;
     let locked_out = Api::<Node>::all(by_hand.client().await).get("second").await;
