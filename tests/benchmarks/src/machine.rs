@@ -28,6 +28,11 @@ pub(crate) fn describe() -> String {
     )
 }
 
+/// Returns the date, such as `2026-12-20`.
+pub(crate) fn today() -> String {
+    time::OffsetDateTime::now_utc().date().to_string()
+}
+
 /// Returns the use of all CPUs over the next `period`, in percent.
 pub(crate) async fn busy(period: Duration) -> Result<f64> {
     Ok(busy_during(tokio::time::sleep(period)).await?.1)

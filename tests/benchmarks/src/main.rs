@@ -1,5 +1,5 @@
-//! `cargo xtask bench`: compares Pilothouse with a baseline without supervisors, and writes the
-//! results as pages and plots.
+//! `cargo xtask bench`: compares Pilothouse with a baseline without supervisors, and publishes the
+//! results in docs/benchmarks.
 #![allow(clippy::print_stdout, reason = "this command prints its progress and results")]
 
 mod backup;
@@ -10,6 +10,7 @@ mod cluster_api;
 mod conformance;
 mod density;
 mod disruption;
+mod files;
 mod gateway;
 mod hosted;
 mod idle;
@@ -28,17 +29,18 @@ mod timeout;
 mod tunnel;
 mod usage;
 
-use std::path::PathBuf;
-
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
+use crate::page::Page;
+
 /// Compares Pilothouse with the same components without supervisors.
 #[derive(Debug, Parser)]
+#[command(bin_name = "cargo xtask bench")]
 struct Arguments {
-    /// Directory for the page and its plots
-    #[arg(long)]
-    output: PathBuf,
+    /// Only check the arguments. xtask does this before it builds the measured binaries
+    #[arg(long, hide = true)]
+    check: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -51,9 +53,8 @@ enum Command {
     Hosted(hosted::Arguments),
     /// Measure for how long a move interrupts writes
     Move(moving::Arguments),
-    /// Measure many small control planes on three nodes
-    #[command(subcommand)]
-    Density(density::Part),
+    /// Measure many hibernating control planes on three nodes
+    Density(density::Arguments),
     /// Measure the effect of changes and failures on clients
     Disruption(disruption::Arguments),
     /// Measure the effect of rollouts on webhooks, logs and aggregated APIs
@@ -63,7 +64,7 @@ enum Command {
     /// Measure the time from `helm install` to a Pod on a Cluster API machine
     ClusterApi {
         /// Number of installs
-        #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
         rounds: u32,
     },
     /// Measure the effect of a dead management node on clients
@@ -80,37 +81,56 @@ enum Command {
     Conformance(conformance::Arguments),
     /// Look for leaks and lost writes during hours of faults
     Soak(soak::Arguments),
-    /// Render the pages that have saved results, without measuring
+    /// Update the pages from their JSON files, without measuring
     Render,
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 1)]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    if arguments.check {
+        return Ok(());
+    }
     net::tls::install_provider();
-    let page = match &arguments.command {
-        Command::Start(options) => start::run(options).await?,
-        Command::Hosted(options) => hosted::run(options).await?,
-        Command::Move(options) => moving::run(options).await?,
-        Command::Density(part) => density::run(part, &arguments.output).await?,
-        Command::Disruption(options) => disruption::run(options, &arguments.output).await?,
-        Command::Restore(options) => Box::pin(restore::run(options)).await?,
-        Command::Tunnel(options) => tunnel::run(options).await?,
-        Command::ClusterApi { rounds } => Box::pin(cluster_api::run(*rounds)).await?,
-        Command::Gateway => Box::pin(gateway::run()).await?,
-        Command::NodeFailure => Box::pin(node_failure::run()).await?,
-        Command::Backup(options) => backup::run(options).await?,
-        Command::Idle(options) => idle::run(options, &arguments.output).await?,
-        Command::LargeTenant(options) => large_tenant::run(options).await?,
-        Command::Conformance(options) => conformance::run(options, &arguments.output).await?,
-        Command::Soak(options) => soak::run(options, &arguments.output).await?,
-        Command::Render => {
-            conformance::render_saved(&arguments.output)?.write(&arguments.output)?;
-            idle::render_saved(&arguments.output)?.write(&arguments.output)?;
-            disruption::render_saved(&arguments.output)?
-        }
-    };
-    page.write(&arguments.output)?;
-    println!("{}", page.markdown);
-    Ok(())
+    match &arguments.command {
+        Command::Start(options) => start::run(options).await,
+        Command::Hosted(options) => hosted::run(options).await,
+        Command::Move(options) => moving::run(options).await,
+        Command::Density(options) => density::run(options).await,
+        Command::Disruption(options) => disruption::run(options).await,
+        Command::Restore(options) => Box::pin(restore::run(options)).await,
+        Command::Tunnel(options) => tunnel::run(options).await,
+        Command::ClusterApi { rounds } => Box::pin(cluster_api::run(*rounds)).await,
+        Command::Gateway => Box::pin(gateway::run()).await,
+        Command::NodeFailure => Box::pin(node_failure::run()).await,
+        Command::Backup(options) => backup::run(options).await,
+        Command::Idle(options) => idle::run(options).await,
+        Command::LargeTenant(options) => large_tenant::run(options).await,
+        Command::Conformance(options) => conformance::run(options).await,
+        Command::Soak(options) => soak::run(options).await,
+        Command::Render => saved_pages()?.iter().try_for_each(Page::render),
+    }
+}
+
+/// Reads the results of all pages.
+fn saved_pages() -> Result<Vec<Page>> {
+    // These benchmarks can run in parts, so they save their measurements. The others save tables.
+    let mut pages = vec![conformance::saved_page()?, disruption::saved_page()?, idle::saved_page()?];
+    for name in [
+        "backup",
+        "cluster-api",
+        "density",
+        "gateway",
+        "hosted",
+        "large-tenant",
+        "move",
+        "node-failure",
+        "restore",
+        "soak",
+        "start",
+        "tunnel",
+    ] {
+        pages.push(Page::saved(name)?);
+    }
+    Ok(pages)
 }

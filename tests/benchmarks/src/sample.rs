@@ -28,6 +28,11 @@ impl Starts {
 pub(crate) struct Sample(pub(crate) Vec<f64>);
 
 impl Sample {
+    /// Takes one value from each round.
+    pub(crate) fn of<T>(rounds: &[T], value: impl Fn(&T) -> f64) -> Self {
+        Self(rounds.iter().map(value).collect())
+    }
+
     pub(crate) fn median(&self) -> f64 {
         let mut sorted = self.0.clone();
         sorted.sort_by(f64::total_cmp);

@@ -3,7 +3,6 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::Result;
 use test_harness::{LocalPlane, supervisor_of};
 use tokio::time::Instant;
 
@@ -119,11 +118,6 @@ pub(crate) async fn during<T>(processes: &[Process], work: impl Future<Output = 
         }
     };
     (result, Usage { seconds, processes: processes.iter().zip(readings).map(usage).collect() })
-}
-
-/// Returns the CPU seconds that the processes have used since they started.
-pub(crate) fn cpu_seconds_since_start(processes: &[Process]) -> Result<f64> {
-    processes.iter().map(|process| machine::process_cpu_seconds(process.pid)).sum()
 }
 
 #[derive(Debug, Clone, Copy, Default)]

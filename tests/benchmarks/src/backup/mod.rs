@@ -1,6 +1,5 @@
 //! Measures the RPO and the cost of the continuous backup.
 
-mod page;
 mod writes;
 
 use std::time::Duration;
@@ -8,8 +7,8 @@ use std::time::Duration;
 use anyhow::Result;
 use test_harness::Minio;
 
-use crate::machine;
-use crate::page::Page;
+use crate::page::{Page, range};
+use crate::sample::Sample;
 
 /// Options of the backup benchmark.
 #[derive(Debug, clap::Args)]
@@ -25,11 +24,30 @@ pub(crate) struct Arguments {
     idle_time: Duration,
 }
 
-/// Runs the benchmark and returns its page.
-pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
+/// Runs the benchmark and publishes its results.
+pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     let minio = Minio::start().await;
     let writes = writes::measure(arguments, &minio).await?;
-    Ok(page::render(arguments, &writes, &machine::describe()))
+    tables(arguments, &writes).publish()
+}
+
+fn tables(arguments: &Arguments, writes: &writes::Results) -> Page {
+    let milliseconds = |sample: &Sample| range(&Sample::of(&sample.0, |seconds| seconds * 1e3), 1, "ms");
+    let added = (writes.latency_with.median() / writes.latency_without.median() - 1.0) * 100.0;
+    let uploads = format!("Uploads of an idle control plane, over {} s", arguments.idle_time.as_secs());
+    let rows = [
+        ("RPO at the median", range(&writes.rpo_median, 2, "s")),
+        ("RPO at p99", range(&writes.rpo_p99, 2, "s")),
+        ("p99 write latency without a backup", milliseconds(&writes.latency_without)),
+        ("p99 write latency with a backup", milliseconds(&writes.latency_with)),
+        ("Change of the p99 write latency", format!("{added:+.1} %")),
+        (&uploads, format!("{:.1} per minute", writes.idle_uploads_per_minute)),
+    ];
+    let conditions =
+        format!("{} interleaved rounds with {} s of load.", arguments.rounds, arguments.load_time.as_secs());
+    let mut page = Page::of_this_run("backup", &conditions);
+    page.table("writes", &["Measurement", "Result"], rows.map(|(name, result)| [name.to_owned(), result]));
+    page
 }
 
 /// Timeout for a start on two busy cores.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::{Arguments, TIMEOUT};
 use crate::sample::Sample;
 
-pub(super) const WRITES_PER_SECOND: u32 = 50;
+const WRITES_PER_SECOND: u32 = 50;
 /// Lets the controllers finish their first writes, and creates the objects.
 const WARM_UP: Duration = Duration::from_secs(10);
 const OBJECTS: u32 = 200;

@@ -61,15 +61,6 @@ impl Names<'_> {
 impl Baseline {
     /// Creates the certificates, the Secrets and the chart.
     pub(crate) async fn prepare(tenant: &Tenant, images: &Images) -> Result<Self> {
-        Self::prepare_with(tenant, images, |_| {}).await
-    }
-
-    /// Like [`Self::prepare`], with changes to the chart's objects.
-    pub(crate) async fn prepare_with(
-        tenant: &Tenant,
-        images: &Images,
-        change: impl FnOnce(&mut Vec<Value>),
-    ) -> Result<Self> {
         let names = Names { namespace: tenant.namespace() };
         let pki = certificates::make(&names).context("cannot generate the baseline's certificates")?;
         let administrators = ReleaseObjects::of(NAME).kubeconfig();
@@ -92,9 +83,7 @@ impl Baseline {
         std::fs::create_dir(&templates)?;
         let about = json!({ "apiVersion": "v2", "name": NAME, "version": "0.0.0" });
         base_fs::write_public(&chart.path().join("Chart.yaml"), about.to_string().as_bytes())?;
-        let mut objects = workloads::all(&names, images);
-        change(&mut objects);
-        let objects: Vec<String> = objects.iter().map(Value::to_string).collect();
+        let objects: Vec<String> = workloads::all(&names, images).iter().map(Value::to_string).collect();
         // JSON is valid YAML, and these objects never contain Helm's `{{`.
         base_fs::write_public(&templates.join("objects.yaml"), objects.join("\n---\n").as_bytes())?;
         Ok(Self { chart })

@@ -1,11 +1,10 @@
 //! Runs upstream's conformance tests against a release with two workers, and merges the outcomes
 //! into the published results.
 
-mod page;
 mod reasons;
+mod tables;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -14,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use test_harness::hosted::upstream_tests::{Outcome, Run, conformance_tests};
 use test_harness::hosted::{TestNodes, with_workers};
 
-use crate::machine;
 use crate::page::Page;
 use crate::timeout::with_timeout;
+use crate::{files, machine};
 
 const RESULTS: &str = "conformance.json";
 /// The typical duration of a test on two cores, with four at a time.
@@ -70,15 +69,6 @@ impl TestResult {
 }
 
 impl Results {
-    fn read(output: &Path) -> Result<Self> {
-        let file = output.join(RESULTS);
-        if !file.exists() {
-            return Ok(Self::default());
-        }
-        serde_json::from_slice(&std::fs::read(&file)?)
-            .with_context(|| format!("cannot parse {}", file.display()))
-    }
-
     /// Returns the tests that `arguments` select. A part has the same tests in every run.
     fn select(&self, arguments: &Arguments) -> Vec<String> {
         let (part, parts) = arguments.part;
@@ -111,15 +101,15 @@ fn part(text: &str) -> Result<(usize, usize)> {
     Ok((part, parts))
 }
 
-/// Renders the page from the saved results in `output`.
-pub(crate) fn render_saved(output: &Path) -> Result<Page> {
-    Ok(page::render(&Results::read(output)?))
+/// Returns the tables of the saved results.
+pub(crate) fn saved_page() -> Result<Page> {
+    Ok(tables::of(&files::read_json(&files::path(RESULTS))?))
 }
 
-/// Runs the selected tests, saves the merged results in `output` and returns their page.
-pub(crate) async fn run(arguments: &Arguments, output: &Path) -> Result<Page> {
+/// Runs the selected tests, and publishes the merged results.
+pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     let kubernetes = ComponentVersions::of(&test_harness::components()).await?.kubernetes;
-    let mut results = Results::read(output)?;
+    let mut results: Results = files::read_json(&files::path(RESULTS))?;
     if results.kubernetes != kubernetes {
         let tests = conformance_tests().await.into_iter().map(|name| (name, None)).collect();
         results = Results { kubernetes, tests, ..Results::default() };
@@ -143,13 +133,12 @@ pub(crate) async fn run(arguments: &Arguments, output: &Path) -> Result<Page> {
         Ok(outcomes.await)
     };
     let outcomes = with_timeout(TYPICAL * names.len() as u32, arguments.timeout + SETUP_TIME, tests).await?;
-    results.merge(outcomes, &time::OffsetDateTime::now_utc().date().to_string());
+    results.merge(outcomes, &machine::today());
     results.machine = machine::describe();
-    std::fs::create_dir_all(output)?;
     // One line for each test keeps the file short and its changes readable.
     let text = serde_json::to_string(&results)?.replace(",\"[", ",\n\"[") + "\n";
-    base_fs::write_public(&output.join(RESULTS), text.as_bytes())?;
-    Ok(page::render(&results))
+    base_fs::write_public(&files::path(RESULTS), text.as_bytes())?;
+    tables::of(&results).render()
 }
 
 #[cfg(test)]
@@ -177,10 +166,5 @@ mod tests {
         results.merge(vec![outcome("a", "skipped")], "second");
         assert_eq!(results.select(&of((1, 2), true)), ["c", "e"]);
         assert!(part("0/2").is_err() && part("3/2").is_err() && part("2").is_err());
-    }
-
-    #[test]
-    fn the_committed_page_matches_the_saved_results() {
-        crate::page::assert_up_to_date(render_saved);
     }
 }

@@ -29,7 +29,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// The length of a measurement.
 pub(super) const PERIOD: Duration = Duration::from_secs(30);
 
-/// The results of the hibernation part.
+/// The results of a run.
 pub(super) struct Results {
     pub(super) control_planes: u32,
     pub(super) reserved: Reserved,
@@ -55,7 +55,7 @@ pub(super) async fn measure(control_planes: u32) -> Result<Results> {
     let nodes = TestNodes::in_state_directory(NAME).await;
     let cluster = &nodes.cluster;
     let empty = Load::measure(cluster).await?;
-    let planes = Plane::prepare(cluster, &test_harness::hosted::chart(), control_planes).await;
+    let planes = Plane::prepare(cluster, control_planes).await;
     for (number, batch) in planes.chunks(BATCH).enumerate() {
         let mut values = vec![HIBERNATE];
         values.extend((number > 0).then_some(LOWER_REQUEST));

@@ -3,22 +3,18 @@
 //! One watch follows all Pods. Polling for each control plane would take CPU from the installs.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
-use base_names::Component;
+use anyhow::{Result, bail};
 use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams, WatchEvent, WatchParams};
 use management_cluster::ManagementCluster;
-use test_harness::hosted::{Helm, HostedApi, NetworkNamespace, Release, Tenant, helm_binary};
+use test_harness::hosted::{Helm, HostedApi, Release, Tenant, helm_binary};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
-
-use crate::hosted::until_ready;
+use tokio::time::sleep;
 
 /// etcd, the API server, both controllers, konnectivity, certificate-authority and cluster-bootstrap.
 const PODS: usize = 7;
@@ -34,35 +30,23 @@ type ReadyPods = BTreeSet<(String, String)>;
 pub(super) struct Plane {
     pub(super) tenant: Tenant,
     helm: Helm,
-    chart: PathBuf,
-}
-
-/// Seconds from the start of a batch until each step of one install.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Timeline {
-    pub(super) helm: f64,
-    pub(super) etcd_ready: f64,
-    /// Until /readyz returned 200 to the administrator through the Service.
-    pub(super) api_ready: f64,
-    pub(super) all_ready: f64,
 }
 
 impl Plane {
-    /// Creates `count` tenants that will install `chart`.
-    pub(super) async fn prepare(cluster: &ManagementCluster, chart: &Path, count: u32) -> Vec<Self> {
+    /// Creates `count` tenants.
+    pub(super) async fn prepare(cluster: &ManagementCluster, count: u32) -> Vec<Self> {
         let mut planes = Vec::new();
         for number in 1..=count {
             let tenant = Tenant::new(&cluster.kubeconfig(), &format!("tenant-{number}")).await;
             let helm = Helm::new(helm_binary(), tenant.kubeconfig());
-            planes.push(Self { tenant, helm, chart: chart.to_owned() });
+            planes.push(Self { tenant, helm });
         }
         planes
     }
 
     fn release(&self, values: &[&str]) -> Release<'_> {
-        let small = format!("--values={}", self.chart.join("values-small.yaml").display());
+        let small = Release::values_file("values-small.yaml");
         Release::new(&self.tenant, &self.helm, RELEASE, &[&[small.as_str()], values].concat())
-            .from_chart(&self.chart)
     }
 
     /// Returns access to the API of the installed control plane.
@@ -73,39 +57,20 @@ impl Plane {
 
 /// Installs the control planes at once with the Helm arguments `values`, and waits until all their
 /// Pods are Ready.
-pub(super) async fn install(
-    cluster: &ManagementCluster,
-    planes: &[Plane],
-    values: &[&str],
-) -> Result<Vec<Timeline>> {
-    let network = NetworkNamespace::enter(cluster, 1);
+pub(super) async fn install(cluster: &ManagementCluster, planes: &[Plane], values: &[&str]) -> Result<()> {
     let pods = Api::all(test_harness::client(&cluster.kubeconfig()).await);
     let ready = watch::Sender::new(ReadyPods::new());
-    let started = Instant::now();
     let one = async |plane: &Plane| {
         plane.release(values).install().await;
-        let helm = started.elapsed().as_secs_f64();
-        let until = async |wanted: &dyn Fn(&[&str]) -> bool| {
-            let own = |all: &ReadyPods| {
-                let own = all.iter().filter(|(namespace, _)| namespace == plane.tenant.namespace());
-                wanted(&own.map(|(_, component)| component.as_str()).collect::<Vec<_>>())
-            };
-            ready.subscribe().wait_for(own).await?;
-            anyhow::Ok(started.elapsed().as_secs_f64())
+        let all_ready = |ready: &ReadyPods| {
+            ready.iter().filter(|(namespace, _)| namespace == plane.tenant.namespace()).count() >= PODS
         };
-        let etcd_ready = until(&|ready| ready.contains(&Component::Etcd.name())).await?;
-        // The Service has no endpoint before this.
-        until(&|ready| ready.contains(&Component::KubeApiserver.name())).await?;
-        let client = plane.api(cluster).await.configuration().await;
-        let answered = network.run(until_ready(client, started + TIMEOUT)).await?;
-        let api_ready = (answered.context("the API did not respond")? - started).as_secs_f64();
-        let all_ready = until(&|ready| ready.len() >= PODS).await?;
-        let timeline = Timeline { helm, etcd_ready, api_ready, all_ready };
-        println!("{}: {timeline:.1?}", plane.tenant.namespace());
-        anyhow::Ok(timeline)
+        ready.subscribe().wait_for(all_ready).await?;
+        println!("{} is ready", plane.tenant.namespace());
+        anyhow::Ok(())
     };
     tokio::select! {
-        timelines = try_join_all(planes.iter().map(one)) => timelines,
+        installed = try_join_all(planes.iter().map(one)) => installed.map(drop),
         never = follow(&pods, &ready) => match never {},
         () = sleep(TIMEOUT) => {
             let mut unready = Vec::new();

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 
-use crate::{machine, memory};
+use crate::memory;
 
-/// A row of the tables.
+/// Processes that are counted together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Group {
     Etcd,
@@ -21,30 +21,9 @@ pub(super) enum Group {
     Nodes,
     Management,
     Clients,
-    Other,
 }
 
 impl Group {
-    pub(super) fn label(self) -> &'static str {
-        match self {
-            Self::Etcd => "etcd",
-            Self::ApiServer => "kube-apiserver",
-            Self::Controllers => "Controller manager, scheduler and konnectivity",
-            Self::Pilothouse => "Pilothouse processes",
-            Self::ExitedChildren => "Flag checks and children that exited",
-            Self::Runtime => "containerd, runc, CNI, sandboxes and init containers",
-            Self::Nodes => "kubelet, kube-proxy and DNS",
-            Self::Management => "The management cluster's control plane",
-            Self::Clients => "Helm, kubectl and the benchmark",
-            Self::Other => "Kernel threads and other programs",
-        }
-    }
-
-    /// Returns whether the processes run in the containers of a hosted control plane.
-    pub(super) fn is_hosted(self) -> bool {
-        self <= Self::ExitedChildren
-    }
-
     /// `command` is the program's name, which the kernel truncates to 15 bytes.
     fn of(command: &str, in_pod: bool) -> Self {
         match command {
@@ -96,8 +75,6 @@ impl Usage {
             let reaped = if group == Group::Pilothouse { Group::ExitedChildren } else { group };
             usage.0.entry(reaped).or_default().cpu_seconds += stat.reaped_seconds;
         }
-        let cpu_seconds = machine::cpu_seconds()? - usage.sum(|_| true).cpu_seconds;
-        usage.0.insert(Group::Other, Use { cpu_seconds, mebibytes: 0.0 });
         Ok(usage)
     }
 
@@ -162,10 +139,15 @@ mod tests {
 
     #[test]
     fn the_management_clusters_own_processes_are_not_hosted() {
-        for command in ["etcd", "kube-apiserver", "kube-controller", "etcd-supervisor"] {
-            assert!(Group::of(command, true).is_hosted());
+        for (command, in_pod) in [
+            ("etcd", Group::Etcd),
+            ("kube-apiserver", Group::ApiServer),
+            ("kube-controller", Group::Controllers),
+            ("etcd-supervisor", Group::Pilothouse),
+        ] {
+            assert_eq!(Group::of(command, true), in_pod);
             assert_eq!(Group::of(command, false), Group::Management);
         }
-        assert!(!Group::of("pause", true).is_hosted());
+        assert_eq!(Group::of("pause", true), Group::Runtime);
     }
 }

@@ -6,27 +6,25 @@ mod elections;
 mod headline;
 mod installation;
 mod measurement;
-mod page;
 mod results;
 mod side;
+mod tables;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use change::Change;
 use installation::Installation;
 use management_cluster::ComponentVersions;
 use measurement::Measurement;
 use results::{Results, Run};
-pub(crate) use side::Kind;
-use side::Side;
+use side::{Kind, Side};
 use test_harness::hosted::TestNodes;
 
-use crate::machine;
 use crate::page::Page;
 use crate::timeout::with_timeout;
+use crate::{files, machine};
 
 /// The load of all published results.
 const CLIENTS: usize = 20;
@@ -35,11 +33,12 @@ const WATCHES: usize = 50;
 
 /// Options of the disruption benchmark.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "With another load, --set or --without-baseline, the results are only printed.")]
 pub(crate) struct Arguments {
     /// Number of measurements of each change
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Changes to measure, separated by commas [default: all]
+    /// Changes to measure, separated by commas. Other changes keep their results [default: all]
     #[arg(long, value_delimiter = ',')]
     changes: Vec<Change>,
     /// Number of clients. One in ten opens a new connection for every request
@@ -59,14 +58,12 @@ pub(crate) struct Arguments {
     without_baseline: bool,
 }
 
-/// The load and chart values of a run.
+/// The load of a run.
 #[derive(Debug, Clone)]
 pub(crate) struct LoadOptions {
     pub(crate) clients: usize,
     pub(crate) rate: f64,
     pub(crate) watches: usize,
-    /// Chart values that differ from the defaults.
-    pub(crate) set: Vec<String>,
 }
 
 /// The name of the nodes, cgroups and state directory.
@@ -85,7 +82,7 @@ const RENEWAL: Duration = Duration::from_secs(480);
 impl Arguments {
     fn options(&self) -> LoadOptions {
         let Self { clients, rate, watches, .. } = *self;
-        LoadOptions { clients, rate, watches, set: self.set.clone() }
+        LoadOptions { clients, rate, watches }
     }
 
     /// Returns whether the results are comparable with the published ones.
@@ -117,39 +114,33 @@ impl Arguments {
     }
 }
 
-/// Renders the page from the saved results in `output`, without measuring.
-pub(crate) fn render_saved(output: &Path) -> Result<Page> {
-    let results = Results::read(output)?;
-    ensure!(results.changes().next().is_some(), "{} has no saved results", output.display());
-    Ok(page::render(
-        &results,
-        &LoadOptions { clients: CLIENTS, rate: RATE, watches: WATCHES, set: Vec::new() },
-    ))
+/// Returns the tables of the saved results.
+pub(crate) fn saved_page() -> Result<Page> {
+    Ok(tables::of(&Results::read(&files::path(results::FILE))?))
 }
 
-/// Runs the benchmark and returns its page. Updates `output` after every measurement.
-pub(crate) async fn run(arguments: &Arguments, output: &Path) -> Result<Page> {
+/// Runs the benchmark. Publishes the results after every measurement.
+pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     let (typical, max_duration) = (arguments.times(TYPICAL_DURATION), arguments.times(MAX_DURATION));
-    let results = with_timeout(typical, max_duration, measure(arguments, output)).await?;
-    Ok(page::render(&results, &arguments.options()))
+    let results = with_timeout(typical, max_duration, measure(arguments)).await?;
+    if !arguments.is_standard() {
+        tables::of(&results).print();
+    }
+    Ok(())
 }
 
-async fn measure(arguments: &Arguments, output: &Path) -> Result<Results> {
-    let mut results = if arguments.is_standard() { Results::read(output)? } else { Results::default() };
+async fn measure(arguments: &Arguments) -> Result<Results> {
+    let file = files::path(results::FILE);
+    let mut results = if arguments.is_standard() { Results::read(&file)? } else { Results::default() };
     let (nodes, versions) = TestNodes::for_upgrade_in_state_directory(NAME).await;
     let [.., older, newest] = versions.as_slice() else {
         bail!("the benchmark needs two Kubernetes versions, but found {versions:?}")
     };
     let options = arguments.options();
-    let (day, machine) = (time::OffsetDateTime::now_utc().date().to_string(), machine::describe());
+    let (day, machine) = (machine::today(), machine::describe());
     let mut runs: BTreeMap<Change, Run> = BTreeMap::new();
     let mut keep = |change: Change, kind: Kind, measured: Measurement| {
-        let nothing = || Run {
-            day: day.clone(),
-            machine: machine.clone(),
-            notes: Vec::new(),
-            measured: BTreeMap::new(),
-        };
+        let nothing = || Run { day: day.clone(), machine: machine.clone(), measured: BTreeMap::new() };
         let run = runs.entry(change).or_insert_with(nothing);
         run.measured.entry(kind).or_default().push(measured);
         // Publish a change only once both sides are measured, so that they come from one run.
@@ -157,11 +148,11 @@ async fn measure(arguments: &Arguments, output: &Path) -> Result<Results> {
             return Ok(());
         }
         results.replace(change, run.clone());
-        // Later runs must not reuse results that were measured with other settings.
         if arguments.is_standard() {
-            results.write(output)?;
+            results.write(&file)?;
+            tables::of(&results).render()?;
         }
-        page::render(&results, &options).write(output)
+        anyhow::Ok(())
     };
     for round in 1..=arguments.rounds {
         for (group, (values, changes)) in arguments.groups().into_iter().enumerate() {
@@ -192,14 +183,4 @@ async fn measure(arguments: &Arguments, output: &Path) -> Result<Results> {
     }
     nodes.cluster.down().await?;
     Ok(results)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_committed_page_matches_the_saved_results() {
-        crate::page::assert_up_to_date(render_saved);
-    }
 }

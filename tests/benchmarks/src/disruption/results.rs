@@ -1,18 +1,17 @@
-//! The saved results behind the page. Measuring a change again replaces only that change. A file
-//! that cannot be parsed is an error, so that earlier results are not overwritten.
+//! The saved results behind the page. Measuring a change again replaces only that change.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use super::change::Change;
 use super::measurement::Measurement;
 use super::side::Kind;
+use crate::files;
 
-const FILE: &str = "disruption.json";
+pub(super) const FILE: &str = "disruption.json";
 
 /// The latest run of each change.
 #[derive(Debug, Default)]
@@ -28,9 +27,6 @@ pub(crate) struct Run {
     pub(crate) day: String,
     /// A description of the machine.
     pub(crate) machine: String,
-    /// Handwritten remarks for the page. They are dropped when the change is measured again.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) notes: Vec<String>,
     /// One measurement per round.
     pub(crate) measured: BTreeMap<Kind, Vec<Measurement>>,
 }
@@ -42,24 +38,12 @@ impl Run {
 }
 
 impl Results {
-    /// Reads the results in `directory`. A missing file yields empty results.
-    pub(crate) fn read(directory: &Path) -> Result<Self> {
-        let path = path(directory);
-        let text = match std::fs::read(&path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::default()),
-            Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
-        };
-        let changes =
-            serde_json::from_slice(&text).with_context(|| format!("cannot parse {}", path.display()))?;
-        Ok(Self { changes })
+    pub(crate) fn read(path: &Path) -> Result<Self> {
+        Ok(Self { changes: files::read_json(path)? })
     }
 
-    /// Saves the results in `directory`.
-    pub(crate) fn write(&self, directory: &Path) -> Result<()> {
-        let mut text = serde_json::to_string_pretty(&self.changes)?;
-        text.push('\n');
-        Ok(base_fs::write_public(&path(directory), text.as_bytes())?)
+    pub(crate) fn write(&self, path: &Path) -> Result<()> {
+        files::write_json(path, &self.changes)
     }
 
     /// Replaces the results of `change`.
@@ -73,27 +57,24 @@ impl Results {
     }
 }
 
-fn path(directory: &Path) -> PathBuf {
-    directory.join(FILE)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn run(day: &str) -> Run {
-        Run { day: day.to_owned(), machine: "small".to_owned(), notes: Vec::new(), measured: BTreeMap::new() }
+        Run { day: day.to_owned(), machine: "small".to_owned(), measured: BTreeMap::new() }
     }
 
     #[test]
     fn a_new_measurement_replaces_only_its_change() {
         let directory = tempfile::tempdir().unwrap();
-        let mut results = Results::read(directory.path()).unwrap();
+        let path = directory.path().join(FILE);
+        let mut results = Results::read(&path).unwrap();
         results.replace(Change::Nothing, run("2026-01-01"));
         results.replace(Change::EtcdRolled, run("2026-01-01"));
-        results.write(directory.path()).unwrap();
+        results.write(&path).unwrap();
 
-        let mut results = Results::read(directory.path()).unwrap();
+        let mut results = Results::read(&path).unwrap();
         results.replace(Change::EtcdRolled, run("2026-02-02"));
         let days: Vec<_> = results.changes().map(|(change, it)| (change, it.day.as_str())).collect();
         assert_eq!(days, [(Change::Nothing, "2026-01-01"), (Change::EtcdRolled, "2026-02-02")]);
@@ -102,7 +83,8 @@ mod tests {
     #[test]
     fn an_invalid_file_is_an_error() {
         let directory = tempfile::tempdir().unwrap();
-        base_fs::write_public(&directory.path().join(FILE), b"{\"unheard-of\": 1}").unwrap();
-        Results::read(directory.path()).unwrap_err();
+        let path = directory.path().join(FILE);
+        base_fs::write_public(&path, b"{\"unheard-of\": 1}").unwrap();
+        Results::read(&path).unwrap_err();
     }
 }

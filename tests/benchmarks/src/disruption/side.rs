@@ -29,7 +29,7 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(700);
 const MIX: Mix = Mix { reads: 70, lists: 5, writes: 21, deletes: 4 };
 
 /// The two compared control planes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {
     /// Plain Pods.

@@ -9,7 +9,7 @@ use test_harness::hosted::{HostedApi, NetworkNamespace, Release, Tenant};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Long enough for a machine on which ten API servers are starting.
+/// Long enough for a busy machine.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Observes installs.
@@ -64,10 +64,7 @@ impl Observer<'_> {
 }
 
 /// Returns the time at which /readyz returned 200, or `None` after the deadline.
-pub(crate) async fn until_ready(
-    mut configuration: kube::Config,
-    deadline: Instant,
-) -> Result<Option<Instant>> {
+async fn until_ready(mut configuration: kube::Config, deadline: Instant) -> Result<Option<Instant>> {
     configuration.connect_timeout = Some(REQUEST_TIMEOUT);
     let client =
         kube::Client::try_from(configuration).context("cannot create a client for the hosted API")?;

@@ -3,21 +3,18 @@
 
 mod footprint;
 mod install;
-mod page;
 mod rounds;
+mod tables;
 
 use std::time::Duration;
 
 use anyhow::Result;
 use install::Observer;
-pub(crate) use install::until_ready;
 use management_cluster::ComponentVersions;
-use rounds::{COPIED, MOUNTED, Rounds};
+use rounds::{COPIED, Installs, MOUNTED, Rounds};
 use test_harness::hosted::{NetworkNamespace, TestNodes};
 
 use crate::baseline;
-use crate::machine;
-use crate::page::Page;
 use crate::timeout::with_timeout;
 
 /// Options of the install benchmark.
@@ -47,14 +44,23 @@ impl Arguments {
     }
 }
 
-/// Runs the benchmark and returns its page.
-pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
-    let (typical, max_duration) = arguments.duration();
-    let results = with_timeout(typical, max_duration, measure(arguments)).await?;
-    Ok(page::render(&results))
+#[derive(Default)]
+struct Results {
+    baseline: Installs,
+    /// With the chart's defaults.
+    pilothouse: Installs,
+    /// With image volumes.
+    mounted: Installs,
 }
 
-async fn measure(arguments: &Arguments) -> Result<page::Results> {
+/// Runs the benchmark and publishes its results.
+pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
+    let (typical, max_duration) = arguments.duration();
+    let results = with_timeout(typical, max_duration, measure(arguments)).await?;
+    tables::of(arguments, &results).publish()
+}
+
+async fn measure(arguments: &Arguments) -> Result<Results> {
     let nodes = TestNodes::in_state_directory(NAME).await;
     let network = NetworkNamespace::enter(&nodes.cluster, 1);
     let administrator = test_harness::client(&nodes.cluster.kubeconfig()).await;
@@ -63,7 +69,7 @@ async fn measure(arguments: &Arguments) -> Result<page::Results> {
     let settle = arguments.settle_time;
     let observer = Observer { cluster: &nodes.cluster, network: &network, timeout: INSTALL_TIMEOUT };
     let rounds = Rounds { observer, images: &images, settle };
-    let mut results = page::Results::new(settle, machine::describe());
+    let mut results = Results::default();
     for round in 1..=arguments.rounds {
         rounds.pilothouse(round, COPIED, &mut results.pilothouse).await?;
         rounds.pilothouse(round, MOUNTED, &mut results.mounted).await?;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use futures_util::future::join_all;
-use test_harness::{LocalPlane, SMALLEST};
+use test_harness::{LocalPlane, Plane as _, SMALLEST};
 
 use super::results::{Idle, Split};
 use super::{Arguments, TIMEOUT, wake};
@@ -12,53 +12,37 @@ use crate::bare::Bare;
 use crate::usage::{self, Process, ProcessUsage, Usage};
 
 /// A running control plane.
-pub(super) struct Side {
+struct Side {
     name: String,
-    pub(super) processes: Vec<Process>,
+    processes: Vec<Process>,
 }
 
 impl Side {
     /// Waits until the control plane is ready.
-    pub(super) async fn of(name: &str, plane: &LocalPlane) -> Self {
+    async fn of(name: &str, plane: &LocalPlane) -> Self {
         plane.until_ready(TIMEOUT).await;
         println!("{name} is ready");
         Self { name: name.to_owned(), processes: Process::all_of(plane).await }
     }
 }
 
-/// Starts a control plane with one replica of each component and the given `GOGC`.
-pub(super) fn start_with_gogc(gogc: u32) -> LocalPlane {
-    let mut plane = LocalPlane::planned(&SMALLEST);
-    plane.set_environment(&[("GOGC", &gogc.to_string())]);
-    plane.start();
-    plane
-}
-
 /// Measures one replica of each component. The first result is bare.
 pub(super) async fn single(arguments: &Arguments) -> Result<Vec<Idle>> {
-    let mut compared = Compared::start(arguments, &SMALLEST).await?;
-    let other = arguments.other_binaries.as_deref().map(|it| (arguments.other_name.as_str(), Some(it)));
-    let mut sleepers = Vec::new();
-    for (name, build) in [("Pilothouse", None)].into_iter().chain(other) {
-        compared.add(&format!("{name}, small preset"), wake::start_small(build, &[]).await).await;
-        let sleeper = wake::start_small(build, &[wake::HIBERNATE]).await;
-        wake::until_asleep(&sleeper).await;
-        compared.sides.push(Side::of(&format!("{name}, asleep"), &sleeper).await);
-        sleepers.push(sleeper);
-    }
+    let mut compared = Compared::start(&SMALLEST).await?;
+    compared.add("Pilothouse, small preset", wake::start_small(&[]).await).await;
+    let sleeper = wake::start_small(&[wake::HIBERNATE]).await;
+    wake::until_asleep(&sleeper).await;
+    compared.sides.push(Side::of("Pilothouse, asleep", &sleeper).await);
 
     let measured = measure(arguments, &compared.sides).await?;
     // The children of a control plane that woke up were not measured.
-    for sleeper in sleepers {
-        let instances = sleeper.instances().await.map_err(anyhow::Error::msg)?;
-        ensure!(wake::is_asleep(&instances), "a sleeping control plane woke up");
-    }
+    sleeper.status().await.check_asleep().map_err(|why| anyhow!("a sleeping control plane woke up: {why}"))?;
     Ok(measured)
 }
 
 /// Measures the default, highly available control plane. The first result is bare.
 pub(super) async fn ha(arguments: &Arguments) -> Result<Vec<Idle>> {
-    let compared = Compared::start(arguments, &[]).await?;
+    let compared = Compared::start(&[]).await?;
     measure(arguments, &compared.sides).await
 }
 
@@ -70,8 +54,8 @@ struct Compared {
 }
 
 impl Compared {
-    /// Starts bare, Pilothouse and the other build in turn. `size` holds the flags of `up`.
-    async fn start(arguments: &Arguments, size: &[&str]) -> Result<Self> {
+    /// Starts bare, and then Pilothouse. `size` holds the flags of `up`.
+    async fn start(size: &[&str]) -> Result<Self> {
         let mut bare = Bare::from_template(LocalPlane::ready(size).await).await?.with_default_retry_period();
         // The other sides also start with empty data.
         bare.delete_data()?;
@@ -79,12 +63,6 @@ impl Compared {
         let sides = vec![Side { name: "Bare".to_owned(), processes: bare.processes() }];
         let mut compared = Self { sides, planes: Vec::new(), _bare: bare };
         compared.add("Pilothouse", LocalPlane::starting(size)).await;
-        if let Some(directory) = &arguments.other_binaries {
-            let mut other = LocalPlane::planned(size);
-            other.set_binaries(directory);
-            other.start();
-            compared.add(&arguments.other_name, other).await;
-        }
         Ok(compared)
     }
 
@@ -95,7 +73,7 @@ impl Compared {
 }
 
 /// Lets the sides settle, then measures all of them at once in each round.
-pub(super) async fn measure(arguments: &Arguments, sides: &[Side]) -> Result<Vec<Idle>> {
+async fn measure(arguments: &Arguments, sides: &[Side]) -> Result<Vec<Idle>> {
     tokio::time::sleep(arguments.settle_time).await;
     let mut results: Vec<Idle> =
         sides.iter().map(|side| Idle { name: side.name.clone(), ..Idle::default() }).collect();
@@ -118,7 +96,7 @@ fn add(split: &mut Split, usage: &Usage, field: fn(&ProcessUsage) -> f64) {
 }
 
 /// Formats the millicores and the memory of each binary, summed over its replicas.
-pub(super) fn by_binary(usage: &Usage) -> String {
+fn by_binary(usage: &Usage) -> String {
     let mut sums: BTreeMap<&str, (f64, f64)> = BTreeMap::new();
     for process in &usage.processes {
         let (millicores, memory) = sums.entry(&process.name).or_default();

@@ -1,48 +1,35 @@
 //! Compares the first response of a sleeping control plane with the start of a bare kube-apiserver.
 
-use std::path::Path;
-
 use anyhow::Result;
 use base_names::Component;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
-use test_harness::{Instance, LocalPlane, SMALLEST, client, with_slow_polling};
+use test_harness::{LocalPlane, Plane as _, SMALLEST, client, with_slow_polling};
 use tokio::time::Instant;
 
 use super::TIMEOUT;
 use super::results::Wake;
-use crate::bare::{Bare, CONTROLLERS};
+use crate::bare::Bare;
 
 /// The delay lets the controllers finish their start after each wake.
 pub(super) const HIBERNATE: &str = "--set=hibernation.after=5s";
 
-/// Starts a control plane with the small preset. `build` is the directory of another build.
-pub(super) async fn start_small(build: Option<&Path>, flags: &[&str]) -> LocalPlane {
+/// Starts a control plane with the small preset.
+pub(super) async fn start_small(flags: &[&str]) -> LocalPlane {
     let chart = test_harness::repository_root().join("charts/hosted-control-plane");
-    let preset = format!("--values={}", build.unwrap_or(&chart).join("values-small.yaml").display());
+    let preset = format!("--values={}", chart.join("values-small.yaml").display());
     let mut plane = LocalPlane::planned(&[&[preset.as_str()], flags].concat());
-    if let Some(build) = build {
-        plane.set_binaries(build);
-    }
     plane.start();
     plane.until_ready(TIMEOUT).await;
     plane
 }
 
-/// Whether the API servers and the controllers have stopped.
-pub(super) fn is_asleep(instances: &[Instance]) -> bool {
-    let sleeps = |instance: &&Instance| {
-        CONTROLLERS.iter().chain([&Component::KubeApiserver]).any(|it| it.name() == instance.component)
-    };
-    instances.iter().filter(sleeps).all(|instance| instance.state == "Asleep" && instance.pid.is_none())
-}
-
 pub(super) async fn until_asleep(plane: &LocalPlane) {
-    with_slow_polling(plane.until("asleep", TIMEOUT, is_asleep)).await;
+    with_slow_polling(plane.until_asleep(TIMEOUT)).await;
 }
 
 pub(super) async fn measure(rounds: u32) -> Result<Wake> {
-    let sleeper = start_small(None, &[HIBERNATE]).await;
+    let sleeper = start_small(&[HIBERNATE]).await;
     // As after a sleep, etcd is running and has the data of an earlier start.
     let mut bare = Bare::from_template(LocalPlane::ready(&SMALLEST).await).await?;
     bare.spawn(&[Component::Etcd])?;

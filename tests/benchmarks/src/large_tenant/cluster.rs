@@ -14,7 +14,7 @@ use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-pub(super) const PODS_PER_DEPLOYMENT: usize = 100;
+const PODS_PER_DEPLOYMENT: usize = 100;
 /// Number of nodes that are created at a time.
 const CONCURRENCY: usize = 8;
 const TIMEOUT: Duration = Duration::from_secs(300);

@@ -3,9 +3,9 @@
 
 mod cluster;
 mod health;
-mod page;
+mod tables;
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -15,8 +15,6 @@ use test_harness::LocalPlane;
 use self::cluster::Cluster;
 use self::health::Incidents;
 use crate::bare::{self, Bare};
-use crate::machine;
-use crate::page::Page;
 use crate::timeout::with_timeout;
 use crate::usage::{self, Process, Usage};
 
@@ -43,9 +41,6 @@ pub(crate) struct Arguments {
     /// Time over which the CPU use is measured after all Pods are ready
     #[arg(long, default_value = "20s", value_name = "DURATION", value_parser = humantime::parse_duration)]
     steady_time: Duration,
-    /// Directory with the kwok binary and its stages
-    #[arg(long, value_name = "DIR")]
-    kwok: PathBuf,
 }
 
 /// One round of one side.
@@ -71,8 +66,8 @@ struct Results {
     failures: Vec<String>,
 }
 
-/// Runs the benchmark and returns its page.
-pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
+/// Runs the benchmark and publishes its results.
+pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     let mut results = Results::default();
     let rounds = async {
         for round in 1..=arguments.rounds {
@@ -99,7 +94,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
         !results.bare.is_empty() && !results.pilothouse.is_empty(),
         "a side finished no round; reduce --nodes and --pods"
     );
-    Ok(page::render(arguments, &results, &machine::describe()))
+    tables::of(arguments, &results).publish()
 }
 
 async fn measure_bare(arguments: &Arguments) -> Result<Measurement> {
@@ -124,7 +119,9 @@ async fn measure(
     files: &TlsFiles,
     processes: &[Process],
 ) -> Result<Measurement> {
-    let cluster = Cluster::start(&arguments.kwok, server, files).await?;
+    let kwok =
+        std::env::var("PILOTHOUSE_KWOK").context("PILOTHOUSE_KWOK is not set: use `cargo xtask bench`")?;
+    let cluster = Cluster::start(Path::new(&kwok), server, files).await?;
     cluster.add_nodes(arguments.nodes).await?;
     cluster.warm_up().await?;
     let began = tokio::time::Instant::now();

@@ -1,11 +1,10 @@
 //! Times a restore of a base and a log against etcdutl with a snapshot of the final state.
 
 mod latency;
-mod page;
 mod steps;
 
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -15,9 +14,9 @@ use test_harness::{Backups, LocalPlane, Minio, PlainEtcd, SMALLEST, eventually, 
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use crate::page::Page;
+use crate::memory;
+use crate::page::{Page, range, ratio};
 use crate::sample::Sample;
-use crate::{machine, memory};
 
 /// With its key and metadata, such a value fills two pages of etcd's database.
 const BASE_VALUE_SIZE: usize = 8000;
@@ -43,34 +42,21 @@ pub(crate) struct Arguments {
     /// Number of revisions in the restored log
     #[arg(long, default_value_t = 200_000, value_name = "COUNT")]
     revisions: usize,
-    /// Directory with an earlier build of the Pilothouse binaries. It writes the backup, and is measured too
-    #[arg(long, value_name = "DIR")]
-    other_binaries: Option<PathBuf>,
-    /// The name of that build on the page
-    #[arg(long, default_value = "Other build", value_name = "TEXT")]
-    other_name: String,
 }
 
-/// The restores of one build at one latency, in seconds.
+/// The restores at one latency, in seconds.
 #[derive(Debug, Default)]
 struct Side {
     total: Sample,
     steps: steps::Steps,
 }
 
-/// The restores of both builds at one latency.
-#[derive(Debug, Default)]
-struct Comparison {
-    this: Side,
-    other: Side,
-}
-
 #[derive(Debug, Default)]
 struct Results {
     /// Seconds per round.
     baseline: Sample,
-    direct: Comparison,
-    delayed: Comparison,
+    direct: Side,
+    delayed: Side,
     /// The peak of etcd-backup's own memory while it wrote the backup, in MiB.
     memory: f64,
     /// The size of the base before and after compression, in MiB.
@@ -92,16 +78,13 @@ pub(crate) fn value(seed: usize, size: usize) -> Vec<u8> {
     value
 }
 
-/// Runs the benchmark and returns its page.
-pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
+/// Runs the benchmark and publishes its results.
+pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     let minio = Minio::start().await;
     let (mut backups, directory) = (Backups::at(minio.url("restore")), tempfile::tempdir()?);
     let (snapshot, sizes) = (directory.path().join("final.db"), [&SMALLEST[..], &[QUOTA]].concat());
     let mut results = Results::default();
     let mut source = backups.source(&sizes);
-    if let Some(directory) = &arguments.other_binaries {
-        source.set_binaries(directory);
-    }
     source.start();
     source.until_ready(TIMEOUT).await;
     let pid = source.instance("etcd-backup-0").await.supervisor_pid.context("etcd-backup does not run")?;
@@ -135,34 +118,49 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
         drop(plain);
         println!("round {round}: etcdutl {baseline:.1} s");
         results.baseline.0.push(baseline);
-        for (url, Comparison { this, other }) in urls.iter().zip([&mut results.direct, &mut results.delayed])
-        {
+        for (url, side) in urls.iter().zip([&mut results.direct, &mut results.delayed]) {
             backups.url.clone_from(url);
-            let mut builds = vec![(this, None)];
-            builds.extend(arguments.other_binaries.as_deref().map(|directory| (other, Some(directory))));
-            if round % 2 == 0 {
-                builds.reverse();
-            }
-            for (side, binaries) in builds {
-                let plane = side.restore(&backups, binaries).await?;
-                ensure!(count(&mut plane.etcd().await).await? == keys, "the restore lacks keys");
-                if round == 1 {
-                    plane.until_ready(TIMEOUT).await;
-                }
+            let plane = side.restore(&backups).await?;
+            ensure!(count(&mut plane.etcd().await).await? == keys, "the restore lacks keys");
+            if round == 1 {
+                plane.until_ready(TIMEOUT).await;
             }
         }
     }
-    Ok(page::render(arguments, &results, &machine::describe()))
+    tables(arguments, &results).publish()
+}
+
+fn tables(arguments: &Arguments, results: &Results) -> Page {
+    let Arguments { rounds, revisions, .. } = arguments;
+    let Results { baseline, memory, base_size: [size, stored], .. } = results;
+    let conditions = format!(
+        "{rounds} interleaved rounds. The base has {size:.0} MiB, and takes {stored:.0} MiB in the store. \
+         The log has {revisions} revisions.\n\
+         While etcd-backup wrote them, its own memory peaked at {memory:.0} MiB."
+    );
+    let mut page = Page::of_this_run("restore", &conditions);
+    let delayed = format!("{} ms of latency", LATENCY.as_millis());
+    let row = |name: &str, cell: &dyn Fn(&Side) -> String| {
+        [name.to_owned(), cell(&results.direct), cell(&results.delayed)]
+    };
+    let totals = [
+        row("Pilothouse", &|side| range(&side.total, 1, "s")),
+        ["Baseline".to_owned(), range(baseline, 1, "s"), "n/a".to_owned()],
+        row("Ratio", &|side| ratio(&side.total, baseline)),
+    ];
+    page.table("totals", &["Restore", "No latency", &delayed], totals);
+    let steps = results.direct.steps.0.iter().map(|(name, _)| {
+        row(name, &|side| side.steps.get(name).map(|seconds| range(seconds, 2, "s")).unwrap_or_default())
+    });
+    page.table("steps", &["Step", "No latency", &delayed], steps);
+    page
 }
 
 impl Side {
-    async fn restore(&mut self, backups: &Backups, binaries: Option<&Path>) -> Result<LocalPlane> {
+    async fn restore(&mut self, backups: &Backups) -> Result<LocalPlane> {
         let flags = backups.restore_flags();
         let mut plane =
             LocalPlane::planned(&[&SMALLEST[..], &[QUOTA], &flags.each_ref().map(String::as_str)].concat());
-        if let Some(directory) = binaries {
-            plane.set_binaries(directory);
-        }
         // No measurement pays for the writes of the one before.
         shell("sync").await;
         let began = OffsetDateTime::now_utc();
@@ -183,7 +181,7 @@ impl Side {
             .await;
         let ready = OffsetDateTime::now_utc();
         let seconds = (ready - began).as_seconds_f64();
-        println!("  {} build: {seconds:.1} s", if binaries.is_some() { "other" } else { "this" });
+        println!("  Pilothouse {seconds:.1} s");
         self.total.0.push(seconds);
         self.steps.add(began..ready, &log("pilothouse")?, &log("etcd-0")?)?;
         Ok(plane)

@@ -16,7 +16,7 @@ pub(super) const ETCD_STARTS: &str = "starting etcd step=";
 pub(super) struct Steps(pub(super) Vec<(String, Sample)>);
 
 impl Steps {
-    /// Adds one restore. Phases end at log lines that earlier builds write too.
+    /// Adds one restore. Each phase ends at a log line.
     pub(super) fn add(&mut self, period: Range<OffsetDateTime>, up_log: &str, etcd_log: &str) -> Result<()> {
         let first = |text| {
             let time = |line: &str| OffsetDateTime::parse(line.split_once(' ')?.0, &Rfc3339).ok();

@@ -1,13 +1,12 @@
-//! The soak suite: hours of load and seeded faults, in which no process may grow and no write be lost.
+//! The soak test: hours of load and seeded faults, in which no process may grow and no write be lost.
 
 mod faults;
 mod growth;
-mod page;
+mod results;
 mod samples;
 
 use std::fs::File;
 use std::panic::AssertUnwindSafe;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -23,18 +22,17 @@ use test_load::Report;
 use tokio::time::{Instant, sleep};
 
 use self::faults::Trial;
-use self::page::Results;
-use crate::page::Page;
+use self::results::Results;
 use crate::timeout::with_timeout;
 
-/// Options of the soak suite.
+/// Options of the soak test.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Time after which no further fault starts
-    #[arg(long, env = "PILOTHOUSE_DURATION", default_value = "2h", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "2h", value_parser = humantime::parse_duration)]
     duration: Duration,
     /// Seed of the faults
-    #[arg(long, env = "PILOTHOUSE_SEED", default_value_t = 214)]
+    #[arg(long, default_value_t = 214)]
     seed: u64,
 }
 
@@ -43,10 +41,13 @@ const CALM: Duration = Duration::from_secs(30);
 /// Longer than the kubelet's longest backoff.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(7);
 
-/// Runs the suite. A failed run also writes its page.
-pub(crate) async fn run(arguments: &Arguments, output: &Path) -> Result<Page> {
-    std::fs::create_dir_all(output)?;
-    let csv = File::options().create(true).write(true).truncate(true).open(output.join("soak.csv"))?;
+/// Runs the test and publishes its results, also if it fails.
+pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
+    // Not among the temporary files, because the samples explain a failure after the run.
+    let path = management_cluster::user_directory("XDG_CACHE_HOME", ".cache").join("pilothouse/soak.csv");
+    base_fs::write_private(&path, b"")?;
+    let csv = File::options().append(true).open(&path)?;
+    println!("the samples go to {}", path.display());
     let mut results = Results::default();
     let soak = AssertUnwindSafe(Box::pin(soak(arguments, &mut results, csv))).catch_unwind();
     let soak = async { soak.await.unwrap_or_else(|_| Err(anyhow::anyhow!("a check panicked; see the log"))) };
@@ -54,10 +55,10 @@ pub(crate) async fn run(arguments: &Arguments, output: &Path) -> Result<Page> {
     if let Err(error) = with_timeout(typical, longest, soak).await {
         results.failures.push(format!("The run ended early: {error:#}"));
     }
-    let (page, problems) = (results.page(arguments.seed, arguments.duration), results.problems());
-    page.write(output)?;
-    ensure!(problems.is_empty(), "see {}: {problems:#?}", output.display());
-    Ok(page)
+    results.tables(arguments.seed).publish()?;
+    let problems = results.problems();
+    ensure!(problems.is_empty(), "the soak test failed: {problems:#?}");
+    Ok(())
 }
 
 fn values(backup: &Move) -> Vec<String> {

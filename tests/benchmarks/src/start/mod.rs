@@ -3,8 +3,8 @@
 
 mod baseline;
 mod overhead;
-mod page;
 mod pilothouse;
+mod tables;
 
 use std::time::Duration;
 
@@ -13,8 +13,6 @@ use test_harness::LocalPlane;
 
 pub(crate) use self::pilothouse::{until_leases_held, until_ready};
 use crate::bare::Bare;
-use crate::machine;
-use crate::page::Page;
 use crate::sample::Starts;
 
 /// Options of the start benchmark.
@@ -28,8 +26,8 @@ pub(crate) struct Arguments {
     idle_time: Duration,
 }
 
-/// Runs the benchmark and returns its page.
-pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
+/// Runs the benchmark and publishes its results.
+pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     println!("starting a control plane to record its flags, certificates and overhead");
     // The cloud controller manager counts for the overhead, but not for the compared starts.
     let template = LocalPlane::ready_with_cloud(&[]).await;
@@ -52,5 +50,5 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
         );
         pilothouse.add(start);
     }
-    Ok(page::render(&page::Results { baseline, pilothouse, overhead, machine: machine::describe() }))
+    tables::of(&baseline, &pilothouse, &overhead).publish()
 }

@@ -1,8 +1,5 @@
-//! Measures what webhooks, logs and aggregated APIs notice while the tunnel to workers changes, for
-//! Pilothouse and for plain Pods with the konnectivity server as a sidecar.
+//! Measures what webhooks, logs and aggregated APIs notice while the tunnel to workers changes.
 
-mod page;
-mod sidecar;
 mod traffic;
 
 use std::collections::BTreeMap;
@@ -16,10 +13,9 @@ use test_harness::eventually;
 use test_harness::hosted::samples::{NAMESPACE, Samples};
 use test_harness::hosted::{PodView, TestNodes, WORKER_TIMEOUT, Workers, node_of, with_workers};
 use tokio::time::{Instant, sleep};
-use traffic::{Failures, Traffic};
+use traffic::{Failures, Path, Traffic};
 
-use crate::disruption::Kind;
-use crate::page::Page;
+use crate::page::{Page, range};
 use crate::sample::Sample;
 use crate::timeout::with_timeout;
 
@@ -29,9 +25,6 @@ pub(crate) struct Arguments {
     /// Number of measurements of each change
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Measure only this side, to try a change
-    #[arg(long, hide = true)]
-    only: Option<Kind>,
 }
 
 /// The typical duration of one round.
@@ -39,7 +32,7 @@ const ROUND: Duration = Duration::from_secs(600);
 /// How long the load continues after a change. Agents notice a dead server within this time.
 const COOL_DOWN: Duration = Duration::from_secs(15);
 const AFTER_NODE_DEATH: Duration = Duration::from_secs(40);
-/// The label of the agents' Pods, on both sides.
+/// The label of the agents' Pods.
 const AGENTS: &str = "k8s-app=konnectivity-agent";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,15 +44,8 @@ enum Change {
 }
 
 impl Change {
-    /// A sidecar has no rollout and no node of its own. The node does not come back, so it is last.
-    fn of(kind: Kind) -> &'static [Self] {
-        match kind {
-            Kind::Baseline => &[Self::ApiServersRoll, Self::AgentsRoll],
-            Kind::Pilothouse => {
-                &[Self::ApiServersRoll, Self::ServersRoll, Self::AgentsRoll, Self::ServerNodeDies]
-            }
-        }
-    }
+    /// The node does not come back, so it dies last.
+    const ALL: [Self; 4] = [Self::ApiServersRoll, Self::ServersRoll, Self::AgentsRoll, Self::ServerNodeDies];
 
     fn name(self) -> &'static str {
         match self {
@@ -92,45 +78,61 @@ impl Change {
 #[derive(Default)]
 struct Results {
     /// Seconds from `kubeadm join` to the first logs.
-    first_logs: BTreeMap<Kind, Sample>,
-    changes: BTreeMap<(Change, Kind), Vec<Failures>>,
+    first_logs: Sample,
+    changes: BTreeMap<Change, Vec<Failures>>,
 }
 
-/// Runs the benchmark and returns its page.
-pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
+/// Runs the benchmark and publishes its results.
+pub(crate) async fn run(&Arguments { rounds }: &Arguments) -> Result<()> {
     let mut results = Results::default();
-    let kinds = arguments.only.map_or(vec![Kind::Baseline, Kind::Pilothouse], |kind| vec![kind]);
-    let rounds = async {
-        for _ in 0..arguments.rounds {
-            for &kind in &kinds {
-                Box::pin(install_and_measure(kind, &mut results)).await?;
-            }
+    let measure = async {
+        for _ in 0..rounds {
+            Box::pin(install_and_measure(&mut results)).await?;
         }
         Ok(())
     };
-    with_timeout(ROUND * arguments.rounds, ROUND * arguments.rounds * 3, rounds).await?;
-    Ok(page::render(&results, arguments.rounds))
+    with_timeout(ROUND * rounds, ROUND * rounds * 3, measure).await?;
+    tables(&results, rounds).publish()
 }
 
-async fn install_and_measure(kind: Kind, results: &mut Results) -> Result<()> {
+fn tables(results: &Results, rounds: u32) -> Page {
+    let rows = results.changes.iter().map(|(change, runs)| {
+        let count = |of: &dyn Fn(&Failures) -> f64| Sample::of(runs, of).summary(0);
+        let failed = |path| count(&|run| f64::from(run.failed.get(&path).copied().unwrap_or_default()));
+        [
+            change.name().to_owned(),
+            count(&|run| run.sent as f64),
+            failed(Path::Webhook),
+            failed(Path::Logs),
+            failed(Path::Aggregated),
+            count(&|run| f64::from(run.disconnected)),
+            range(&Sample::of(runs, |run| run.last), 1, "s"),
+        ]
+    });
+    let header = [
+        "Change",
+        "Requests",
+        "Failed webhook calls",
+        "Failed logs",
+        "Failed aggregated requests",
+        "Broken connections",
+        "Last failure starts after",
+    ];
+    let mut page = Page::of_this_run("tunnel", &format!("Rounds: {rounds}."));
+    page.table("failures", &header, rows);
+    page.table("join", &["From `kubeadm join` to the first logs"], [[range(&results.first_logs, 1, "s")]]);
+    page
+}
+
+async fn install_and_measure(results: &mut Results) -> Result<()> {
     let nodes = TestNodes::with_nodes("tunnel", 2).await;
     // Node 2 is kept for one konnectivity server, so that its death affects nothing else.
     nodes.cluster.kubectl(["cordon", "node-2"]).await?;
-    match kind {
-        Kind::Baseline => {
-            sidecar::with_workers(&nodes, async |workers, line| measure(workers, line, kind, results).await)
-                .await
-        }
-        Kind::Pilothouse => {
-            let work = async |workers: &Workers<'_>| {
-                measure(workers, &workers.join_command().await, kind, results).await
-            };
-            with_workers(&nodes, &["etcd.replicas=3"], work).await
-        }
-    }
+    with_workers(&nodes, &["etcd.replicas=3"], async |workers| measure(workers, results).await).await
 }
 
-async fn measure(workers: &Workers<'_>, join_command: &str, kind: Kind, results: &mut Results) -> Result<()> {
+async fn measure(workers: &Workers<'_>, results: &mut Results) -> Result<()> {
+    let join_command = &workers.join_command().await;
     let client = test_harness::client(&workers.kubeconfig()).await;
     let started = Instant::now();
     let first_logs = async {
@@ -139,22 +141,22 @@ async fn measure(workers: &Workers<'_>, join_command: &str, kind: Kind, results:
     };
     let joined = async { workers.machines[0].join(join_command).await.map_err(Error::from) };
     let (_, seconds) = tokio::try_join!(joined, first_logs)?;
-    println!("{}: first logs {seconds:.1} s after `kubeadm join`", kind.name());
-    results.first_logs.entry(kind).or_default().0.push(seconds);
+    println!("first logs {seconds:.1} s after `kubeadm join`");
+    results.first_logs.0.push(seconds);
     workers.machines[1].join(join_command).await?;
     let samples = Samples::generate();
     workers.apply(&samples.workloads).await;
     workers.until(&["--namespace", NAMESPACE, "rollout", "status", "deployments", "--timeout=30s"]).await;
     workers.apply(&samples.registrations).await;
-    for &change in Change::of(kind) {
+    for change in Change::ALL {
         if change == Change::ServerNodeDies {
             move_one_server(workers).await?;
         }
         let traffic = Traffic::new(&client).await?;
         traffic.until_steady().await;
         let failures = traffic.during(change.make(workers)).await?;
-        println!("{}: {}: {failures:#?}", kind.name(), change.name());
-        results.changes.entry((change, kind)).or_default().push(failures);
+        println!("{}: {failures:#?}", change.name());
+        results.changes.entry(change).or_default().push(failures);
     }
     Ok(())
 }
@@ -165,7 +167,7 @@ async fn until_logs(client: &kube::Client) {
     loop {
         for pod in pods.list(&ListParams::default().labels(AGENTS)).await.into_iter().flatten() {
             let (name, all) = (pod.metadata.name.unwrap_or_default(), LogParams::default());
-            // Without an agent, a request to the sidecar can hang for 30 s.
+            // Without an agent, a request can hang.
             let read = tokio::time::timeout(Duration::from_secs(2), pods.logs(&name, &all)).await;
             if matches!(read, Ok(Ok(_))) {
                 return;
