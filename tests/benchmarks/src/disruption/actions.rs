@@ -1,19 +1,21 @@
-//! Applies each change to a control plane and waits until the control plane is healthy again.
+//! Runs each scenario with the changes and faults of the harness, and waits until the control plane
+//! is healthy again.
+//!
+//! Upgrades, scaling and rotations have their own waits. Those of the harness poll
+//! `pilothouse status`, which would take CPU time from only one side of the comparison.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Error, Result};
 use base_names::{Component, ports};
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::DeleteParams;
 use pki_certificates::{Profile, RotationTarget};
-use test_harness::eventually;
-use test_harness::hosted::{PodView, create_secrets, rotation_value, until_rotated};
+use test_harness::hosted::{PodView, create_secrets, until_rotated};
+use test_harness::{Change, Fault, Plane as _, Role, Target, eventually, rotation_argument};
 use time::OffsetDateTime;
 use tokio::time::sleep;
 
-use super::change::{Change, Target};
+use super::scenario::{Scenario, Victim};
 use super::side::{Kind, Side};
 use super::{API_SERVERS, HEALTHY_TIMEOUT};
 use crate::baseline;
@@ -33,7 +35,7 @@ const CONTROLLERS: [Component; 2] = [Component::KubeControllerManager, Component
 /// The number of etcd members before and after each change.
 const MEMBERS: usize = 3;
 
-impl Change {
+impl Scenario {
     /// Returns the chart values (`KEY=VALUE`) that the change needs at install time.
     pub(crate) fn values(self) -> Vec<String> {
         let short_lived =
@@ -71,34 +73,32 @@ impl Change {
     }
 
     /// Applies the change and waits until the control plane is healthy.
-    pub(crate) async fn make(self, side: &Side<'_>, target: &Target) -> Result<()> {
-        match (self, target) {
+    pub(crate) async fn make(self, side: &Side<'_>, victim: &Victim) -> Result<()> {
+        match (self, victim) {
             (
                 Self::ApiServersRolled
                 | Self::ApiServersRolledWithRetryAfter
                 | Self::ManyWatchesMoved
                 | Self::OnlyApiServerRolled,
                 _,
-            ) => {
-                side.plane.roll(Component::KubeApiserver, HEALTHY_TIMEOUT).await;
-            }
+            ) => side.plane.apply(&Change::Restart(Component::KubeApiserver)).await,
             (Self::ControllersRolled, _) => controllers_rolled(side).await,
             (Self::MinorUpgrade, _) => upgraded(side).await?,
             (Self::CertificatesRenewed, _) if side.kind == Kind::Baseline => all_rolled(side).await,
             (Self::CertificatesRenewed, _) => renewed(side).await,
-            (Self::EtcdRolled, _) => side.plane.roll(Component::Etcd, HEALTHY_TIMEOUT).await,
+            (Self::EtcdRolled, _) => side.plane.apply(&Change::Restart(Component::Etcd)).await,
             (Self::EtcdScaled, _) => scaled(side).await,
             (Self::ServiceAccountKeyReplaced, _) => replaced(side, RotationTarget::ServiceAccount).await?,
             (Self::EncryptionKeyReplaced, _) => replaced(side, RotationTarget::Encryption).await?,
             (Self::CertificateAuthoritiesReplaced, _) => {
                 replaced(side, RotationTarget::CertificateAuthorities).await?;
             }
-            (_, Target::None) => sleep(NO_CHANGE_DURATION).await,
-            (_, Target::Node(node)) => drop(side.plane.drain(*node).await),
-            (Self::ControllerContainerKilled, Target::Pod(pod)) => side.plane.kill_container(pod).await,
-            (Self::EtcdLeaderStopped, Target::Pod(pod)) => stopped(side, pod).await?,
-            (Self::EtcdLeaderFrozen, Target::Pod(pod)) => side.plane.freeze_upstream(pod, FROZEN).await,
-            (_, Target::Pod(pod)) => killed(side, pod).await,
+            (_, Victim::None) => sleep(NO_CHANGE_DURATION).await,
+            (_, Victim::Node(node)) => drop(side.plane.drain(*node).await),
+            (Self::ControllerContainerKilled, Victim::Pod(pod)) => side.plane.kill_container(pod).await,
+            (Self::EtcdLeaderStopped, Victim::Pod(pod)) => stopped(side, pod).await?,
+            (Self::EtcdLeaderFrozen, Victim::Pod(pod)) => frozen(side, pod).await?,
+            (_, Victim::Pod(pod)) => killed(side, pod).await?,
         }
         side.until_healthy(HEALTHY_TIMEOUT).await;
         Ok(())
@@ -107,13 +107,13 @@ impl Change {
 
 async fn controllers_rolled(side: &Side<'_>) {
     for controller in CONTROLLERS {
-        side.plane.roll(controller, HEALTHY_TIMEOUT).await;
+        side.plane.apply(&Change::Restart(controller)).await;
     }
 }
 
 async fn all_rolled(side: &Side<'_>) {
     for component in [Component::Etcd, Component::KubeApiserver] {
-        side.plane.roll(component, HEALTHY_TIMEOUT).await;
+        side.plane.apply(&Change::Restart(component)).await;
         side.until_healthy(HEALTHY_TIMEOUT).await;
     }
     controllers_rolled(side).await;
@@ -131,7 +131,7 @@ async fn upgraded(side: &Side<'_>) -> Result<()> {
         .await;
     };
     if side.kind == Kind::Pilothouse {
-        side.set("kubernetesVersion", version).await;
+        side.set("kubernetesVersion", version.as_str()).await;
         all_run(Component::KubeApiserver).await;
     } else {
         side.set_image(Component::KubeApiserver, version).await?;
@@ -176,37 +176,56 @@ async fn renewed(side: &Side<'_>) {
 async fn scaled(side: &Side<'_>) {
     let others = side.plane.pods - MEMBERS;
     for members in [5, 3, 1, MEMBERS] {
-        side.set("etcd.replicas", &members.to_string()).await;
+        side.set("etcd.replicas", members).await;
         side.plane.release.until_ready(others + members, HEALTHY_TIMEOUT).await;
     }
 }
 
-/// Rotates a key and waits until the old key is removed. The overlap can be short, because no
-/// tokens are in use and the clients reload their kubeconfig within a second.
+/// Rotates a key and waits until the old key is removed.
 async fn replaced(side: &Side<'_>, what: RotationTarget) -> Result<()> {
-    let key = test_harness::Plane::status(&side.plane).await.rotations().get(what.name()).map(|it| it.key);
-    let key = key.context("the certificate authority reports no current key")? + 1;
-    for overlap in ["serviceAccountKeyOverlap", "certificateAuthorityOverlap"] {
-        side.also_set(&format!("certificateAuthority.rotation.{overlap}"), "10s");
-    }
-    side.set(rotation_value(what), &key.to_string()).await;
-    until_rotated(&side.plane, side.tenant, what, key, ROTATION_TIMEOUT).await;
+    let current = side.plane.status().await.rotations().remove(what.name());
+    let next = current.context("the certificate authority reports no current key")?.key + 1;
+    side.plane.start_rotation(rotation_argument(what)).await.map_err(Error::msg)?;
+    until_rotated(&side.plane, side.tenant, what, next, ROTATION_TIMEOUT).await;
     Ok(())
 }
 
+/// Selects a Pod by its position. [`Target::EtcdLeader`] needs supervisors.
+async fn target(side: &Side<'_>, pod: &PodView) -> Result<Target> {
+    let component = Component::ALL.into_iter().find(|component| component.name() == pod.component);
+    let component = component.with_context(|| format!("{} runs no known component", pod.name))?;
+    let position = side.plane.replicas(component).await.iter().position(|replica| replica.name == pod.name);
+    Ok(Target::Replica(component, position.with_context(|| format!("{} is gone", pod.name))?))
+}
+
+/// In a plain Pod, the upstream process is the container's main process.
+fn upstream_role(side: &Side<'_>) -> Role {
+    match side.kind {
+        Kind::Baseline => Role::Supervisor,
+        Kind::Pilothouse => Role::Child,
+    }
+}
+
 async fn stopped(side: &Side<'_>, pod: &PodView) -> Result<()> {
-    side.tenant.objects::<Pod>().delete(&pod.name, &DeleteParams::default()).await?;
+    side.plane.inject(&Fault::Stop(target(side, pod).await?)).await;
     side.plane.until_gone(pod, HEALTHY_TIMEOUT).await;
+    Ok(())
+}
+
+async fn frozen(side: &Side<'_>, pod: &PodView) -> Result<()> {
+    let instance = target(side, pod).await?;
+    side.plane.inject(&Fault::Freeze { instance, process: upstream_role(side), lasts: FROZEN }).await;
     Ok(())
 }
 
 /// Kills the process and waits until its replacement is ready. Probes it directly, because the
 /// kubelet's status lags by seconds.
-async fn killed(side: &Side<'_>, pod: &PodView) {
-    let target = side.plane.kill_upstream(pod);
+async fn killed(side: &Side<'_>, pod: &PodView) -> Result<()> {
+    let before = side.plane.upstream(pod).with_context(|| format!("nothing runs in {}", pod.name))?;
+    side.plane.inject(&Fault::Kill(vec![(target(side, pod).await?, upstream_role(side))])).await;
     eventually(&format!("another process runs in {}", pod.name), HEALTHY_TIMEOUT, async || {
         match side.plane.upstream(pod) {
-            Some(pid) if pid != target => Ok(()),
+            Some(pid) if pid != before => Ok(()),
             other => Err(other),
         }
     })
@@ -215,10 +234,11 @@ async fn killed(side: &Side<'_>, pod: &PodView) {
         Kind::Pilothouse => ports::HEALTH,
         Kind::Baseline if pod.component == Component::Etcd.name() => baseline::ETCD_HEALTH_PORT,
         // The caller waits for the kubelet's readiness status instead.
-        Kind::Baseline => return,
+        Kind::Baseline => return Ok(()),
     };
     eventually(&format!("{} serves again", pod.name), HEALTHY_TIMEOUT, async || {
         side.plane.get(pod, port, "/readyz").await
     })
     .await;
+    Ok(())
 }

@@ -2,9 +2,9 @@
 
 use anyhow::{Context as _, Result};
 
-use super::change::Change::{self, ApiServerKilled, ControllerKilled, EtcdRolled, MinorUpgrade};
 use super::measurement::Measure;
 use super::results::Results;
+use super::scenario::Scenario::{self, ApiServerKilled, ControllerKilled, EtcdRolled, MinorUpgrade};
 use super::side::Kind;
 use crate::plot::{self, Comparison, Row};
 use crate::sample::Sample;
@@ -13,7 +13,7 @@ const FAILURES: Measure = ("Failed requests", 0, |it| it.failed_reads + it.faile
 const WRITE_GAP: Measure = ("Seconds without a write", 1, |it| it.write_gap);
 const CONTROLLER_WAIT: Measure = ("Seconds until controllers work", 1, |it| it.controller_wait);
 
-const ROWS: [(Change, &str, Measure); 6] = [
+const ROWS: [(Scenario, &str, Measure); 6] = [
     (ControllerKilled, "The leading controller is killed", CONTROLLER_WAIT),
     (ApiServerKilled, "One of two API servers is killed", FAILURES),
     (EtcdRolled, "etcd rolling update", FAILURES),

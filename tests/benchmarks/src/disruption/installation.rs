@@ -1,7 +1,7 @@
 //! Installs, measures and removes one control plane. Only one is installed at a time, because even
 //! an idle control plane uses a fifth of two cores.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 
 use anyhow::Result;
 use management_cluster::{ComponentVersions, ManagementCluster};
@@ -58,7 +58,6 @@ impl Installation<'_> {
             tenant: &tenant,
             plane: HostedPlane { cluster: self.cluster, release: &release, hosted: &hosted, pods },
             newest: self.newest,
-            values: RefCell::default(),
             api_servers: Cell::new(API_SERVERS),
         };
         side.until_controllers_work().await?;
@@ -74,6 +73,9 @@ impl Installation<'_> {
             // The management cluster's volumes have the size that the baseline requests.
             "etcd.storage.size=1Gi".to_owned(),
             "etcd.quota=512Mi".to_owned(),
+            // No tokens are in use, and the clients reload their kubeconfig within a second.
+            "certificateAuthority.rotation.serviceAccountKeyOverlap=10s".to_owned(),
+            "certificateAuthority.rotation.certificateAuthorityOverlap=10s".to_owned(),
         ];
         let set = always.iter().chain(&self.values).map(|value| format!("--set={value}"));
         [Release::values_file("values-ha.yaml")].into_iter().chain(set).collect()

@@ -1,12 +1,12 @@
 //! Measures the effect of changes and failures on clients, for Pilothouse and the baseline.
 
 mod actions;
-mod change;
 mod elections;
 mod headline;
 mod installation;
 mod measurement;
 mod results;
+mod scenario;
 mod side;
 mod tables;
 
@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use change::Change;
 use installation::Installation;
 use management_cluster::ComponentVersions;
 use measurement::Measurement;
 use results::{Results, Run};
+use scenario::Scenario;
 use side::{Kind, Side};
 use test_harness::hosted::TestNodes;
 
@@ -40,7 +40,7 @@ pub(crate) struct Arguments {
     rounds: u32,
     /// Changes to measure, separated by commas. Other changes keep their results [default: all]
     #[arg(long, value_delimiter = ',')]
-    changes: Vec<Change>,
+    changes: Vec<Scenario>,
     /// Number of clients. One in ten opens a new connection for every request
     #[arg(long, default_value_t = CLIENTS)]
     clients: usize,
@@ -92,10 +92,10 @@ impl Arguments {
     }
 
     /// Groups the changes by their chart values. Each group runs on one control plane.
-    fn groups(&self) -> BTreeMap<Vec<String>, Vec<Change>> {
+    fn groups(&self) -> BTreeMap<Vec<String>, Vec<Scenario>> {
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        let wanted = |change: &Change| self.changes.is_empty() || self.changes.contains(change);
-        for change in Change::ALL.into_iter().filter(wanted) {
+        let wanted = |change: &Scenario| self.changes.is_empty() || self.changes.contains(change);
+        for change in Scenario::ALL.into_iter().filter(wanted) {
             groups.entry(change.values()).or_default().push(change);
         }
         groups
@@ -107,8 +107,8 @@ impl Arguments {
     }
 
     fn times(&self, one: Duration) -> Duration {
-        let changes: Vec<Change> = self.groups().into_values().flatten().collect();
-        let renewal = if changes.contains(&Change::CertificatesRenewed) { RENEWAL } else { Duration::ZERO };
+        let changes: Vec<Scenario> = self.groups().into_values().flatten().collect();
+        let renewal = if changes.contains(&Scenario::CertificatesRenewed) { RENEWAL } else { Duration::ZERO };
         let each: Duration = changes.iter().map(|_| one * 2).sum();
         SETUP_TIME + (renewal + each).saturating_mul(self.rounds)
     }
@@ -138,8 +138,8 @@ async fn measure(arguments: &Arguments) -> Result<Results> {
     };
     let options = arguments.options();
     let (day, machine) = (machine::today(), machine::describe());
-    let mut runs: BTreeMap<Change, Run> = BTreeMap::new();
-    let mut keep = |change: Change, kind: Kind, measured: Measurement| {
+    let mut runs: BTreeMap<Scenario, Run> = BTreeMap::new();
+    let mut keep = |change: Scenario, kind: Kind, measured: Measurement| {
         let nothing = || Run { day: day.clone(), machine: machine.clone(), measured: BTreeMap::new() };
         let run = runs.entry(change).or_insert_with(nothing);
         run.measured.entry(kind).or_default().push(measured);
@@ -156,7 +156,7 @@ async fn measure(arguments: &Arguments) -> Result<Results> {
     };
     for round in 1..=arguments.rounds {
         for (group, (values, changes)) in arguments.groups().into_iter().enumerate() {
-            let kubernetes = if changes.contains(&Change::MinorUpgrade) { older } else { newest };
+            let kubernetes = if changes.contains(&Scenario::MinorUpgrade) { older } else { newest };
             let installation = Installation {
                 cluster: &nodes.cluster,
                 begin: ComponentVersions { kubernetes: kubernetes.kubernetes.clone(), ..newest.clone() },
@@ -164,7 +164,7 @@ async fn measure(arguments: &Arguments) -> Result<Results> {
                 values: [values, arguments.set.clone()].concat(),
             };
             for &kind in arguments.kinds() {
-                let possible: Vec<Change> =
+                let possible: Vec<Scenario> =
                     changes.iter().copied().filter(|it| it.applies_to(kind)).collect();
                 if possible.is_empty() {
                     continue;

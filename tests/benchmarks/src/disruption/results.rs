@@ -6,8 +6,8 @@ use std::path::Path;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::change::Change;
 use super::measurement::Measurement;
+use super::scenario::Scenario;
 use super::side::Kind;
 use crate::files;
 
@@ -16,7 +16,7 @@ pub(super) const FILE: &str = "disruption.json";
 /// The latest run of each change.
 #[derive(Debug, Default)]
 pub(crate) struct Results {
-    changes: BTreeMap<Change, Run>,
+    changes: BTreeMap<Scenario, Run>,
 }
 
 /// One run's measurements of a change.
@@ -47,13 +47,13 @@ impl Results {
     }
 
     /// Replaces the results of `change`.
-    pub(crate) fn replace(&mut self, change: Change, run: Run) {
+    pub(crate) fn replace(&mut self, change: Scenario, run: Run) {
         self.changes.insert(change, run);
     }
 
-    /// Returns the results in the order of [`Change::ALL`].
-    pub(crate) fn changes(&self) -> impl Iterator<Item = (Change, &Run)> {
-        Change::ALL.into_iter().filter_map(|change| Some((change, self.changes.get(&change)?)))
+    /// Returns the results in the order of [`Scenario::ALL`].
+    pub(crate) fn changes(&self) -> impl Iterator<Item = (Scenario, &Run)> {
+        Scenario::ALL.into_iter().filter_map(|change| Some((change, self.changes.get(&change)?)))
     }
 }
 
@@ -70,14 +70,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(FILE);
         let mut results = Results::read(&path).unwrap();
-        results.replace(Change::Nothing, run("2026-01-01"));
-        results.replace(Change::EtcdRolled, run("2026-01-01"));
+        results.replace(Scenario::Nothing, run("2026-01-01"));
+        results.replace(Scenario::EtcdRolled, run("2026-01-01"));
         results.write(&path).unwrap();
 
         let mut results = Results::read(&path).unwrap();
-        results.replace(Change::EtcdRolled, run("2026-02-02"));
+        results.replace(Scenario::EtcdRolled, run("2026-02-02"));
         let days: Vec<_> = results.changes().map(|(change, it)| (change, it.day.as_str())).collect();
-        assert_eq!(days, [(Change::Nothing, "2026-01-01"), (Change::EtcdRolled, "2026-02-02")]);
+        assert_eq!(days, [(Scenario::Nothing, "2026-01-01"), (Scenario::EtcdRolled, "2026-02-02")]);
     }
 
     #[test]

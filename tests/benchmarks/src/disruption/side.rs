@@ -1,21 +1,21 @@
 //! One side of the comparison: a running control plane, and the measurement of one change to it.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::Cell;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use base_names::Component;
 use management_cluster::ComponentVersions;
 use serde::{Deserialize, Serialize};
-use test_harness::hosted::{HostedPlane, Load, PodView, Tenant, chart, node_of};
-use test_harness::{eventually, with_slow_polling};
+use serde_json::Value;
+use test_harness::hosted::{HostedPlane, Load, PodView, Tenant, node_of};
+use test_harness::{Change, Plane as _, Values, eventually, with_slow_polling};
 use test_load::{Mix, Settings};
 use tokio::time::{Instant, sleep};
 
-use super::change::Change;
 use super::elections;
 use super::measurement::Measurement;
+use super::scenario::Scenario;
 use super::{API_SERVERS, HEALTHY_TIMEOUT, LoadOptions};
 use crate::{baseline, machine};
 
@@ -55,8 +55,6 @@ pub(crate) struct Side<'a> {
     pub(crate) plane: HostedPlane<'a>,
     /// The target versions of an upgrade.
     pub(crate) newest: &'a ComponentVersions,
-    /// Chart values from earlier changes. Every upgrade repeats them.
-    pub(crate) values: RefCell<BTreeMap<String, String>>,
     /// The current number of API servers.
     pub(crate) api_servers: Cell<usize>,
 }
@@ -94,18 +92,18 @@ impl Side<'_> {
                 let replicas = format!("--replicas={replicas}");
                 self.plane.cluster.kubectl(["scale", &workload, &replicas, &namespace]).await?;
             }
-            Kind::Pilothouse => self.set("apiServer.replicas", &replicas.to_string()).await,
+            Kind::Pilothouse => self.set("apiServer.replicas", replicas).await,
         }
         Ok(())
     }
 
     /// Applies the change under load and measures its effect.
-    pub(crate) async fn measure(&self, change: Change, options: &LoadOptions) -> Result<Measurement> {
+    pub(crate) async fn measure(&self, change: Scenario, options: &LoadOptions) -> Result<Measurement> {
         change.prepare(self).await?;
-        let target = change.target(self).await?;
+        let victim = change.victim(self).await?;
         let cluster = self.plane.cluster;
         // Run the clients on a node that the change does not affect.
-        let node = target.node().map_or(1, |node| node % 3 + 1);
+        let node = victim.node().map_or(1, |node| node % 3 + 1);
         let fresh_clients = options.clients.div_ceil(10);
         let settings = Settings {
             clients: options.clients - fresh_clients,
@@ -125,7 +123,7 @@ impl Side<'_> {
         load.mark(change.name());
         let started = Instant::now();
         let (made, busy) =
-            machine::busy_during(with_slow_polling(Box::pin(change.make(self, &target)))).await?;
+            machine::busy_during(with_slow_polling(Box::pin(change.make(self, &victim)))).await?;
         made?;
         let healthy_after = started.elapsed();
         // This is not a wait for a condition. It only keeps the load running.
@@ -146,18 +144,9 @@ impl Side<'_> {
         .await;
     }
 
-    /// Adds a chart value to the next upgrade.
-    pub(crate) fn also_set(&self, value: &str, to: &str) {
-        self.values.borrow_mut().insert(value.to_owned(), to.to_owned());
-    }
-
-    /// Runs `helm upgrade` with an additional value, without waiting for the rollout.
-    pub(crate) async fn set(&self, value: &str, to: &str) {
-        self.also_set(value, to);
-        let arguments: Vec<String> =
-            self.values.borrow().iter().map(|(value, to)| format!("--set={value}={to}")).collect();
-        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        self.plane.release.upgrade(&chart(), &arguments).await;
+    /// Changes a chart value, without waiting for the rollout.
+    pub(crate) async fn set(&self, key: &str, value: impl Into<Value>) {
+        self.plane.apply(&Change::Set(Values::from([(key.to_owned(), value.into())]))).await;
     }
 
     /// Runs `kubectl set image` on the component's Deployment.

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::change::Change;
 use super::measurement::{Measure, Measurement};
 use super::results::{Results, Run};
+use super::scenario::Scenario;
 use super::side::Kind;
 use crate::page::Page;
 use crate::plot::{self, Group, Row};
@@ -75,7 +75,7 @@ fn both_sides(run: &Run, value: impl Fn(&[Measurement]) -> String) -> String {
 }
 
 /// Returns `None` if the whole row is zero.
-fn row(change: Change, run: &Run, columns: &[Measure]) -> Option<Vec<String>> {
+fn row(change: Scenario, run: &Run, columns: &[Measure]) -> Option<Vec<String>> {
     let is_zero = |round: &Measurement| columns.iter().all(|(.., value)| value(round) == 0.0);
     if run.measured.values().flatten().all(is_zero) {
         return None;
@@ -131,7 +131,7 @@ fn violations(results: &Results) -> String {
 
 fn plot(results: &Results) -> anyhow::Result<String> {
     let pauses = |rounds: &Vec<Measurement>| Sample(rounds.iter().map(|it| it.controller_pause).collect());
-    let samples: Vec<(Change, Vec<(Kind, Sample)>)> = results
+    let samples: Vec<(Scenario, Vec<(Kind, Sample)>)> = results
         .changes()
         .map(|(change, it)| (change, it.measured.iter().map(|(kind, it)| (*kind, pauses(it))).collect()))
         .collect();

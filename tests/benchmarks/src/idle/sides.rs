@@ -36,7 +36,11 @@ pub(super) async fn single(arguments: &Arguments) -> Result<Vec<Idle>> {
 
     let measured = measure(arguments, &compared.sides).await?;
     // The children of a control plane that woke up were not measured.
-    sleeper.status().await.check_asleep().map_err(|why| anyhow!("a sleeping control plane woke up: {why}"))?;
+    sleeper
+        .status()
+        .await
+        .check_asleep()
+        .map_err(|why| anyhow!("a sleeping control plane woke up: {why}"))?;
     Ok(measured)
 }
 

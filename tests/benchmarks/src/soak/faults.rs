@@ -1,4 +1,4 @@
-//! Injects the faults of the soak suite, and checks what each of them must leave intact.
+//! Injects the faults of the soak test, and checks what each of them must leave intact.
 
 use anyhow::{Context as _, Error, Result, ensure};
 use base_names::Component;

@@ -9,9 +9,9 @@ use anyhow::{Context as _, Error, Result, bail, ensure};
 use base_names::Component;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams, LogParams};
-use test_harness::eventually;
 use test_harness::hosted::samples::{NAMESPACE, Samples};
 use test_harness::hosted::{PodView, TestNodes, WORKER_TIMEOUT, Workers, node_of, with_workers};
+use test_harness::{Change, Plane as _, eventually};
 use tokio::time::{Instant, sleep};
 use traffic::{Failures, Path, Traffic};
 
@@ -36,14 +36,14 @@ const AFTER_NODE_DEATH: Duration = Duration::from_secs(40);
 const AGENTS: &str = "k8s-app=konnectivity-agent";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Change {
+enum Scenario {
     ApiServersRoll,
     ServersRoll,
     AgentsRoll,
     ServerNodeDies,
 }
 
-impl Change {
+impl Scenario {
     /// The node does not come back, so it dies last.
     const ALL: [Self; 4] = [Self::ApiServersRoll, Self::ServersRoll, Self::AgentsRoll, Self::ServerNodeDies];
 
@@ -79,7 +79,7 @@ impl Change {
 struct Results {
     /// Seconds from `kubeadm join` to the first logs.
     first_logs: Sample,
-    changes: BTreeMap<Change, Vec<Failures>>,
+    changes: BTreeMap<Scenario, Vec<Failures>>,
 }
 
 /// Runs the benchmark and publishes its results.
@@ -148,8 +148,8 @@ async fn measure(workers: &Workers<'_>, results: &mut Results) -> Result<()> {
     workers.apply(&samples.workloads).await;
     workers.until(&["--namespace", NAMESPACE, "rollout", "status", "deployments", "--timeout=30s"]).await;
     workers.apply(&samples.registrations).await;
-    for change in Change::ALL {
-        if change == Change::ServerNodeDies {
+    for change in Scenario::ALL {
+        if change == Scenario::ServerNodeDies {
             move_one_server(workers).await?;
         }
         let traffic = Traffic::new(&client).await?;
@@ -178,7 +178,7 @@ async fn until_logs(client: &kube::Client) {
 }
 
 async fn roll(workers: &Workers<'_>, component: Component) {
-    workers.plane.roll(component, WORKER_TIMEOUT).await;
+    workers.plane.apply(&Change::Restart(component)).await;
     workers.plane.release.until_ready(workers.plane.pods, WORKER_TIMEOUT).await;
 }
 

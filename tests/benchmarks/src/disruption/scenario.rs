@@ -1,4 +1,4 @@
-//! The measured changes, their names and their targets. `actions` applies them.
+//! The rows of the disruption benchmark, their names and their victims. `actions` applies them.
 
 use anyhow::Result;
 use base_names::Component;
@@ -10,7 +10,7 @@ use super::side::{Kind, Side};
 /// A change or failure that is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Change {
+pub(crate) enum Scenario {
     /// An upgrade from the previous minor version. Plain Pods use `kubectl set image`.
     MinorUpgrade,
     /// No change, as a control.
@@ -57,13 +57,13 @@ pub(crate) enum Change {
 
 /// The Pod or node that a change affects.
 #[derive(Debug, Clone)]
-pub(crate) enum Target {
+pub(crate) enum Victim {
     None,
     Pod(PodView),
     Node(u8),
 }
 
-impl Target {
+impl Victim {
     /// Returns the affected node.
     pub(crate) fn node(&self) -> Option<u8> {
         match self {
@@ -74,7 +74,7 @@ impl Target {
     }
 }
 
-impl Change {
+impl Scenario {
     /// All changes, in the order in which they are measured.
     pub(crate) const ALL: [Self; 21] = [
         // This comes first, so that all other changes run on the newest version.
@@ -151,8 +151,8 @@ impl Change {
         }
     }
 
-    /// Chooses the target. Call this before the load starts.
-    pub(crate) async fn target(self, side: &Side<'_>) -> Result<Target> {
+    /// Chooses the victim. Call this before the load starts.
+    pub(crate) async fn victim(self, side: &Side<'_>) -> Result<Victim> {
         Ok(match self {
             Self::MinorUpgrade
             | Self::Nothing
@@ -166,16 +166,16 @@ impl Change {
             | Self::ServiceAccountKeyReplaced
             | Self::EncryptionKeyReplaced
             | Self::CertificateAuthoritiesReplaced
-            | Self::CertificatesRenewed => Target::None,
-            Self::NodeDrained => Target::Node(side.node_to_drain().await?),
+            | Self::CertificatesRenewed => Victim::None,
+            Self::NodeDrained => Victim::Node(side.node_to_drain().await?),
             Self::ControllerKilled | Self::ControllerContainerKilled => {
-                Target::Pod(side.plane.leader(1, Component::KubeControllerManager).await)
+                Victim::Pod(side.plane.leader(1, Component::KubeControllerManager).await)
             }
             Self::ApiServerKilled | Self::OnlyApiServerKilled => {
-                Target::Pod(side.plane.pods_of(Component::KubeApiserver).await.remove(0))
+                Victim::Pod(side.plane.pods_of(Component::KubeApiserver).await.remove(0))
             }
             Self::EtcdLeaderStopped | Self::EtcdLeaderKilled | Self::EtcdLeaderFrozen => {
-                Target::Pod(side.etcd_leader().await?)
+                Victim::Pod(side.etcd_leader().await?)
             }
         })
     }
