@@ -177,7 +177,7 @@ async fn measure(arguments: &Arguments) -> Result<Results> {
                     }
                     Ok(())
                 };
-                installation.run(kind, &format!("{round}-{group}"), all).await?;
+                Box::pin(installation.run(kind, &format!("{round}-{group}"), all)).await?;
             }
         }
     }
