@@ -10,10 +10,8 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ListParams, ObjectMeta, PostParams};
 use kube::{Client, ResourceExt as _};
 use management_cluster::{HUB_ADDRESS, ManagementCluster};
-use test_harness::hosted::{
-    Helm, HostedApi, Move, NetworkNamespace, Release, Tenant, TestNodes, helm_binary,
-};
-use test_harness::{Minio, with_slow_polling};
+use test_harness::hosted::{Helm, HostedApi, Move, Release, Tenant, TestNodes, helm_binary};
+use test_harness::{Minio, NetworkNamespace, with_slow_polling};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::page::{Page, range, ratio};

@@ -19,9 +19,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A kubeconfig as it was when it was read, which can be pointed at another server.
 #[derive(Debug, Clone)]
-pub struct OldCredentials(Config);
+pub struct Credentials(Config);
 
-impl OldCredentials {
+impl Credentials {
     /// Reads a kubeconfig with embedded certificates.
     pub async fn read(kubeconfig: &Path) -> Self {
         net::tls::install_provider();

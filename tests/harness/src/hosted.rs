@@ -26,12 +26,6 @@ mod test_nodes;
 mod upgrade;
 mod workers;
 
-pub use crate::load::{
-    Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
-    assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
-};
-pub use crate::network::NetworkNamespace;
-pub use crate::status::{Instance, Status};
 pub use api::{HostedApi, Location, api_server_metrics};
 pub use faults::kill_whole_container;
 pub use helm::{Helm, HelmOutput, chart};

@@ -68,7 +68,7 @@ pub use environment::{
     worker_tool,
 };
 pub use etcd::{EtcdCredentials, EtcdMember, check_encrypted_with, stored_objects};
-pub use evidence::{OldCredentials, create_secret, create_token, has_secret};
+pub use evidence::{Credentials, create_secret, create_token, has_secret};
 pub use fault::{Fault, Place, Role, Target};
 pub use frozen::Frozen;
 pub use kubeadm::KubeadmControlPlane;
@@ -76,12 +76,15 @@ pub use kubernetes::{client, create_namespace, lease_holder};
 pub use lease_history::{LeaseHistory, LeaseTerm};
 pub use leftovers::{assert_no_processes_left, processes_of};
 pub use listener::Listener;
-pub use load::Load;
+pub use load::{
+    Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
+    assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
+};
 pub use local::{LocalPlane, PacketDelay, SMALLEST, START_TIMEOUT, in_own_namespaces, pilothouse};
 pub use minio::Minio;
 pub use namespaces::{reexec_in_namespaces, shell};
 pub use net::health::BackupStatus;
-pub use network::{Address, Endpoint};
+pub use network::{Address, Endpoint, NetworkNamespace};
 pub use nobody::Nobody;
 pub use packets::nft_drop_rule;
 pub use permissions::{Permission, kubeconfig_permission, metrics_client_permission, permissions_of};

@@ -45,8 +45,6 @@ pub struct LocalPlane {
     directory: TempDir,
     port: u16,
     components: PathBuf,
-    /// The `pilothouse` binary of another build.
-    other_build: Option<PathBuf>,
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
     nobody: Option<Nobody>,
@@ -106,7 +104,6 @@ impl LocalPlane {
             directory: TempDir::with_prefix("pilothouse-test-").expect("a temporary directory"),
             port: free_port(),
             components: components(),
-            other_build: None,
             arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
             environment: Vec::new(),
             nobody: None,
@@ -125,11 +122,6 @@ impl LocalPlane {
     /// Sets the directory of upstream binaries for the next [`Self::start`].
     pub fn set_components(&mut self, directory: &Path) {
         directory.clone_into(&mut self.components);
-    }
-
-    /// Uses the Pilothouse binaries in `directory` for every later start and command.
-    pub fn set_binaries(&mut self, directory: &Path) {
-        self.other_build = Some(directory.join("pilothouse"));
     }
 
     /// Makes every later [`Self::start`] run as the user `nobody`. Panics unless called by root.
@@ -153,9 +145,7 @@ impl LocalPlane {
     fn spawn(&self, more_arguments: &[String]) {
         let state = self.state_directory();
         let spawn = match &self.nobody {
-            None => Spawn::new(
-                self.other_build.clone().unwrap_or_else(|| binary_for("pilothouse", &self.environment)),
-            ),
+            None => Spawn::new(binary_for("pilothouse", &self.environment)),
             Some(nobody) => {
                 Nobody::runs(&nobody.binaries().join("pilothouse")).environment("HOME", self.directory.path())
             }
@@ -204,8 +194,7 @@ impl LocalPlane {
 
     /// Runs [`pilothouse`] against this control plane.
     pub async fn command(&self, arguments: &[&str]) -> (i32, String, String) {
-        let program = self.other_build.clone().unwrap_or_else(|| binary("pilothouse"));
-        run_locally(program, arguments, &self.state_directory()).await
+        pilothouse(arguments, &self.state_directory()).await
     }
 
     /// The status of all instances. The error holds the command's output.
@@ -381,12 +370,8 @@ impl Drop for LocalPlane {
 
 /// Runs `pilothouse ARGUMENTS --name test --state-dir DIR`. Returns exit code, stdout and stderr.
 pub async fn pilothouse(arguments: &[&str], state_directory: &Path) -> (i32, String, String) {
-    run_locally(binary("pilothouse"), arguments, state_directory).await
-}
-
-async fn run_locally(program: PathBuf, arguments: &[&str], state_directory: &Path) -> (i32, String, String) {
     let state = state_directory.display().to_string();
-    run_command(program, &[arguments, &["--name", "test", "--state-dir", &state]].concat()).await
+    run_command(binary("pilothouse"), &[arguments, &["--name", "test", "--state-dir", &state]].concat()).await
 }
 
 /// Runs a program. Returns exit code, stdout and stderr.

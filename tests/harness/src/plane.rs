@@ -12,7 +12,7 @@ use pki_certificates::RotationTarget;
 
 pub(crate) use self::faults::{find_target, send};
 use crate::{
-    Address, Change, Endpoint, Fault, OldCredentials, Place, Replica, Rotation, Status, Values, eventually,
+    Address, Change, Credentials, Endpoint, Fault, Place, Replica, Rotation, Status, Values, eventually,
 };
 
 /// The time for any change with any fault: a node returns after a minute, an etcd member has to
@@ -37,7 +37,7 @@ pub struct Admin {
     /// The API's address.
     pub endpoint: Endpoint,
     /// The content of the kubeconfig.
-    pub credentials: OldCredentials,
+    pub credentials: Credentials,
     /// A client that never retries.
     pub client: kube::Client,
 }
@@ -110,7 +110,7 @@ pub trait Plane: Sized {
     /// Connects to the API as the administrator.
     async fn admin(&self) -> Result<Admin, String> {
         let endpoint = self.api_address().await?.reach()?;
-        let credentials = OldCredentials::read(&self.admin_kubeconfig().await).await;
+        let credentials = Credentials::read(&self.admin_kubeconfig().await).await;
         Ok(Admin { client: credentials.client_of(&endpoint), endpoint, credentials })
     }
 

@@ -13,11 +13,9 @@ use base_names::Component;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::DeleteParams;
 use pod_tracker::PodTracker;
-use test_harness::eventually;
-use test_harness::hosted::assert_scaled_to_one_member;
-use test_harness::hosted::{
-    HostedApi, HostedPlane, Instance, Load, PodView, Release, Status, Tenant, assert_leader_transfers, chart,
-    with_release,
+use test_harness::hosted::{HostedApi, HostedPlane, PodView, Release, Tenant, chart, with_release};
+use test_harness::{
+    Instance, Load, Status, assert_leader_transfers, assert_scaled_to_one_member, eventually,
 };
 use test_load::{Mix, Settings};
 use tokio::time::Instant;
@@ -40,7 +38,7 @@ struct EtcdTest<'a> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 5 minutes"]
+#[ignore = "long: about 5 minutes"]
 async fn a_rollout_replaces_one_member_at_a_time_and_stops_at_a_broken_image() {
     with_etcd_test("rolling", async |test| {
         Box::pin(test.roll()).await;
@@ -50,7 +48,7 @@ async fn a_rollout_replaces_one_member_at_a_time_and_stops_at_a_broken_image() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 4 minutes"]
+#[ignore = "long: about 4 minutes"]
 async fn a_blocked_rollout_reports_why_and_resumes() {
     with_etcd_test("hindered", async |test| {
         Box::pin(test.block_rollout()).await;
@@ -59,7 +57,7 @@ async fn a_blocked_rollout_reports_why_and_resumes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 5 minutes"]
+#[ignore = "long: about 5 minutes"]
 async fn one_value_scales_etcd_up_and_down() {
     with_etcd_test("scaling", async |test| {
         Box::pin(test.scale(3, 5)).await;
@@ -73,7 +71,7 @@ async fn one_value_scales_etcd_up_and_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 3 minutes"]
+#[ignore = "long: about 3 minutes"]
 async fn scaling_to_one_member_under_fifty_writes_per_second_works_with_any_leader() {
     with_etcd_test("shrinking", async |test| {
         for leader in [1, 2, 0] {
@@ -94,7 +92,7 @@ async fn scaling_to_one_member_under_fifty_writes_per_second_works_with_any_lead
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 3 minutes"]
+#[ignore = "long: about 3 minutes"]
 async fn the_last_departing_member_crashes_while_it_is_needed_for_quorum() {
     with_etcd_test("needed", async |test| {
         Box::pin(test.kill_last_departing_process()).await;

@@ -26,7 +26,7 @@ const HIBERNATE: &str = "--set=hibernation.after=5s";
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 7 minutes"]
+#[ignore = "long: about 7 minutes"]
 async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
     let (nodes, versions) = TestNodes::for_upgrade("hibernation").await;
     let [.., older, newer] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };
@@ -53,7 +53,7 @@ async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 3 minutes"]
+#[ignore = "long: about 3 minutes"]
 async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
     const DELAY: Duration = Duration::from_secs(10);
     let nodes = TestNodes::with_nodes("awake", 1).await;
@@ -82,7 +82,7 @@ async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 5 minutes"]
+#[ignore = "long: about 5 minutes"]
 async fn it_is_turned_on_used_and_turned_off_under_enforced_network_policies() {
     let nodes = TestNodes::with_policies_enforced("asleep").await;
     let steps = async |plane: &HostedPlane<'_>, tenant: &Tenant| {

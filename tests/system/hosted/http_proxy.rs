@@ -16,7 +16,7 @@ const COMPONENTS: [&str; 7] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 2 minutes"]
+#[ignore = "long: about 2 minutes"]
 async fn internal_traffic_ignores_an_unreachable_proxy() {
     let environment = json!([
         {"name": "HTTPS_PROXY", "value": "http://127.0.0.1:1"},

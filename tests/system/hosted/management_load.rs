@@ -35,7 +35,7 @@ async fn an_idle_control_plane_stays_within_its_budget() {
 
 /// The window covers every periodic request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 16 minutes"]
+#[ignore = "long: about 16 minutes"]
 async fn a_waiting_rotation_stays_within_the_budget() {
     let rotation = [
         "--set=certificateAuthority.rotation.serviceAccountKey=2",

@@ -32,7 +32,7 @@ const API_ACCESS: Access = Access { api: true, metrics: false };
 const NO_ACCESS: Access = Access { api: false, metrics: false };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 3 minutes"]
+#[ignore = "long: about 3 minutes"]
 async fn policies_allow_only_the_intended_connections() {
     let nodes = TestNodes::with_policies_enforced("policies").await;
     Box::pin(policies_are_enforced(&nodes)).await;

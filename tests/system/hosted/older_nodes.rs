@@ -6,17 +6,15 @@ use std::time::Duration;
 
 use base_names::Component;
 use management_cluster::ComponentVersions;
-use test_harness::eventually;
-use test_harness::hosted::{
-    HostedPlane, Load, Release, TestNodes, assert_leader_transfers, node_of, older_clusters, with_release_on,
-};
+use test_harness::hosted::{HostedPlane, Release, TestNodes, node_of, older_clusters, with_release_on};
+use test_harness::{Load, assert_leader_transfers, eventually};
 use tokio::time::Instant;
 
 const HA_PODS: usize = 14;
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 8 minutes"]
+#[ignore = "long: about 8 minutes"]
 async fn every_supported_older_cluster_hosts_a_control_plane() {
     for cluster in older_clusters() {
         let version = ComponentVersions::of(&cluster.0).await.unwrap().kubernetes;

@@ -9,8 +9,8 @@ use base_names::Component;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, PostParams};
 use serde_json::{Value, json};
-use test_harness::eventually;
-use test_harness::hosted::{NetworkNamespace, Release, TestNodes, api_server_metrics, with_release_on};
+use test_harness::hosted::{Release, TestNodes, api_server_metrics, with_release_on};
+use test_harness::{NetworkNamespace, eventually};
 
 const ID: i64 = 1_000_680_000;
 const PODS: usize = 6;
@@ -56,7 +56,7 @@ async fn assign_ids(client: &kube::Client) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly"]
+#[ignore = "long: about 3 minutes"]
 async fn runs_with_assigned_ids_and_a_kms_sidecar() {
     let nodes = TestNodes::up("platform", None).await;
     assign_ids(&test_harness::client(&nodes.cluster.kubeconfig()).await).await;

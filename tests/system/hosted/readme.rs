@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
-use test_harness::hosted::{Helm, HostedApi, Release, Status, Tenant, TestNodes, helm_binary, with_workers};
-use test_harness::{eventually, readme_block, repository_root};
+use test_harness::hosted::{Helm, HostedApi, Release, Tenant, TestNodes, helm_binary, with_workers};
+use test_harness::{Status, eventually, readme_block, repository_root};
 use tokio::time::Instant;
 
 use self::registry::Registry;

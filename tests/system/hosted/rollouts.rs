@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use base_names::Component;
 use test_harness::hosted::{
-    HostedPlane, Load, Release, TestNodes, Upgrade, assert_leader_crash, assert_leader_transfers,
-    assert_no_delays, assert_no_disruption, assert_no_failures, kubernetes_version, node_of, with_release_on,
+    HostedPlane, Release, TestNodes, Upgrade, kubernetes_version, node_of, with_release_on,
 };
-use test_harness::hosted::{assert_controllers_resumed, assert_scaled_to_one_member};
+use test_harness::{
+    Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
+    assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
+};
 use test_load::Report;
 use tokio::time::Instant;
 

@@ -9,11 +9,8 @@ use std::time::Duration;
 use base_names::Component;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::api::{Api, DeleteParams};
-use test_harness::eventually;
-use test_harness::hosted::{
-    COMPONENTS, HostedPlane, Instance, Load, PodView, Release, Status, Tenant, assert_no_failures, node_of,
-    with_release,
-};
+use test_harness::hosted::{COMPONENTS, HostedPlane, PodView, Release, Tenant, node_of, with_release};
+use test_harness::{Instance, Load, Status, assert_no_failures, eventually};
 use test_load::Report;
 use tokio::time::Instant;
 
@@ -29,7 +26,7 @@ const FROZEN: Duration = Duration::from_secs(7);
 const ETCD_METRICS: u16 = 2382;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 10 minutes"]
+#[ignore = "long: about 10 minutes"]
 async fn recovers_from_pod_node_and_management_cluster_failures() {
     let values = Release::values_file("values-ha.yaml");
     let metrics = format!("--set=etcd.metricsPort={ETCD_METRICS}");

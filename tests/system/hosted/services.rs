@@ -33,7 +33,7 @@ const UNKNOWN_ADDRESS: &str = "203.0.113.99";
 const BALANCERS: &str = "203.0.113.0/24";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 5 minutes"]
+#[ignore = "long: about 5 minutes"]
 async fn external_clients_follow_the_service_address() {
     let (nodes, versions) = TestNodes::with_cloud("services").await;
     let node = nodes.cluster.node_states()[0].address.clone();

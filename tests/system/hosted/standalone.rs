@@ -9,11 +9,11 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use management_cluster::{ComponentVersions, ManagementCluster};
 use net::health::{HealthClient, StatusDocument};
 use serde_json::json;
-use test_harness::hosted::{
-    Helm, HostedApi, Load, NetworkNamespace, PodView, Release, Tenant, TestNodes, assert_no_failures,
-    helm_binary,
+use test_harness::hosted::{Helm, HostedApi, PodView, Release, Tenant, TestNodes, helm_binary};
+use test_harness::{
+    Load, NetworkNamespace, TestCa, TlsSecret, assert_no_failures, components, eventually, repository_root,
+    with_slow_polling,
 };
-use test_harness::{TestCa, TlsSecret, components, eventually, repository_root, with_slow_polling};
 use test_load::Settings;
 
 const TIMEOUT: Duration = Duration::from_secs(240);

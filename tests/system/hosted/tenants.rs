@@ -17,7 +17,7 @@ const SMALL_PODS: usize = 7;
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 7 minutes"]
+#[ignore = "long: about 7 minutes"]
 async fn control_planes_of_several_tenants_coexist() {
     let nodes = TestNodes::up("tenants", None).await;
     let cluster = &nodes.cluster;

@@ -29,7 +29,7 @@ async fn an_emulated_upgrade_is_rolled_back_and_finished_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 8 minutes"]
+#[ignore = "long: about 8 minutes"]
 async fn upgrades_through_every_minor_version_and_rejects_skips() {
     let (nodes, versions) = TestNodes::for_upgrade("upgrade").await;
     let [oldest, _, ..] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };

@@ -13,12 +13,10 @@ use base_names::Component;
 use futures_util::future::try_join_all;
 use isolation::ManagementPages;
 use log_stream::LogStream;
-use test_harness::eventually;
 use test_harness::hosted::samples::Samples;
 use test_harness::hosted::upstream_tests::{Run, conformance_tests};
-use test_harness::hosted::{
-    NetworkNamespace, TestNodes, WORKER_TIMEOUT, Workers, with_workers, worker_tools,
-};
+use test_harness::hosted::{TestNodes, WORKER_TIMEOUT, Workers, with_workers, worker_tools};
+use test_harness::{NetworkNamespace, eventually};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 

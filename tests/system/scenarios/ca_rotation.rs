@@ -14,7 +14,7 @@ use pki_certificates::RotationTarget::CertificateAuthorities;
 use pki_certificates::{CertificateInfo, bundle_certificates};
 use serde_json::json;
 use test_harness::{
-    EtcdCredentials, EtcdMember, Fault, OldCredentials, Phase, Plane, SETTLE_TIMEOUT, Settled, Status,
+    Credentials, EtcdCredentials, EtcdMember, Fault, Phase, Plane, SETTLE_TIMEOUT, Settled, Status,
     create_token, eventually,
 };
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ const NAMESPACE: &str = "rotation";
 
 /// The credentials from before the rotation.
 pub(crate) struct Before {
-    kubeconfig: OldCredentials,
+    kubeconfig: Credentials,
     etcd_client: EtcdCredentials,
     token: String,
 }
@@ -47,7 +47,7 @@ impl Before {
         assert_eq!(plane.until_settled(SETTLE_TIMEOUT).await, Settled::Complete);
         let admin = plane.admin().await.unwrap();
         for (name, server) in plane.api_servers().await.unwrap() {
-            let read = async |credentials: &OldCredentials| {
+            let read = async |credentials: &Credentials| {
                 let namespace = Api::<Namespace>::all(credentials.client_of(&server)).get(NAMESPACE).await;
                 namespace.map_err(|error| format!("{error:?}"))
             };

@@ -233,7 +233,7 @@ impl Checker {
                 seen.retries += retries;
                 match read {
                     Ok(Secret { data: Some(data), .. }) if data["value"].0 == name.as_bytes() => {
-                        seen.reads += 1
+                        seen.reads += 1;
                     }
                     other => seen.rejected.push(format!("{name}: {other:?}")),
                 }

@@ -1,6 +1,6 @@
 //! Backs up to a directory, loses the control plane, and restores it with only the age identity.
 
-use test_harness::{Backups, OldCredentials, SMALLEST, START_TIMEOUT, client, create_secret, has_secret};
+use test_harness::{Backups, Credentials, SMALLEST, START_TIMEOUT, client, create_secret, has_secret};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_control_plane_comes_back_from_a_directory() {
@@ -8,7 +8,7 @@ async fn a_lost_control_plane_comes_back_from_a_directory() {
     let mut source = backups.source(&SMALLEST);
     source.start();
     source.until_ready(START_TIMEOUT).await;
-    let (admin, old) = (client(&source.kubeconfig()).await, OldCredentials::read(&source.kubeconfig()).await);
+    let (admin, old) = (client(&source.kubeconfig()).await, Credentials::read(&source.kubeconfig()).await);
     create_secret(&admin, "default", "in-the-base").await;
     let (code, output, error) = source.command(&["backup", "create"]).await;
     assert_eq!(code, 0, "{output}{error}");

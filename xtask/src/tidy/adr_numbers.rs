@@ -1,4 +1,4 @@
-//! Rule: ADRs are numbered from 0001 without gaps or duplicates.
+//! Rule: each ADR has its own number. A merged ADR leaves a gap, so that references stay valid.
 
 use super::finding::Finding;
 use super::tree::Tree;
@@ -7,16 +7,15 @@ const FOLDER: &str = "docs/decisions/";
 
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut expected = 1;
+    let mut previous = None;
     let decisions = tree.files().filter_map(|(path, _)| Some((path, path.strip_prefix(FOLDER)?)));
     for (path, name) in decisions.filter(|(_, name)| *name != "README.md") {
         match number(name) {
             None => findings.push(Finding::new(path, "name it NNNN-words-with-hyphens.md")),
-            Some(number) if number != expected => {
-                findings.push(Finding::new(path, format!("number {number:04} where {expected:04} is next")));
-                expected = number + 1;
+            Some(number) if previous == Some(number) => {
+                findings.push(Finding::new(path, format!("another ADR has the number {number:04}")));
             }
-            Some(_) => expected += 1,
+            number => previous = number,
         }
     }
     findings
@@ -41,17 +40,13 @@ mod tests {
     }
 
     #[test]
-    fn consecutive_numbers_from_one_pass() {
-        assert!(findings(&["README.md", "0001-one-etcd.md", "0002-two.md"]).is_empty());
+    fn different_numbers_pass() {
+        assert!(findings(&["README.md", "0001-one-etcd.md", "0003-three.md"]).is_empty());
     }
 
     #[test]
-    fn gaps_duplicates_and_other_names_are_reported() {
-        assert_eq!(
-            findings(&["0001-one.md", "0003-three.md", "0004-four.md"]),
-            ["number 0003 where 0002 is next"]
-        );
-        assert_eq!(findings(&["0001-one.md", "0001-other.md"]), ["number 0001 where 0002 is next"]);
+    fn duplicates_and_other_names_are_reported() {
+        assert_eq!(findings(&["0001-one.md", "0001-other.md"]), ["another ADR has the number 0001"]);
         assert_eq!(findings(&["1-one.md", "Notes.md"]).len(), 2);
     }
 }

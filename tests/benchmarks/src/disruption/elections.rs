@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use base_names::{Component, ports};
 use base_process::{ChildExit, Spawn, capture};
 use serde_json::Value;
-use test_harness::hosted::NetworkNamespace;
+use test_harness::NetworkNamespace;
 use test_harness::{component, eventually};
 
 use super::HEALTHY_TIMEOUT;

@@ -8,8 +8,8 @@ use base_names::Component;
 use management_cluster::ComponentVersions;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use test_harness::hosted::{HostedPlane, Load, PodView, Tenant, node_of};
-use test_harness::{Change, Plane as _, Values, eventually, with_slow_polling};
+use test_harness::hosted::{HostedPlane, PodView, Tenant, node_of};
+use test_harness::{Change, Load, Plane as _, Values, eventually, with_slow_polling};
 use test_load::{Mix, Settings};
 use tokio::time::{Instant, sleep};
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use management_cluster::ManagementCluster;
-use test_harness::hosted::{HostedApi, NetworkNamespace, Release, Tenant};
+use test_harness::NetworkNamespace;
+use test_harness::hosted::{HostedApi, Release, Tenant};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -12,7 +12,8 @@ use anyhow::Result;
 use install::Observer;
 use management_cluster::ComponentVersions;
 use rounds::{COPIED, Installs, MOUNTED, Rounds};
-use test_harness::hosted::{NetworkNamespace, TestNodes};
+use test_harness::NetworkNamespace;
+use test_harness::hosted::TestNodes;
 
 use crate::baseline;
 use crate::timeout::with_timeout;

@@ -13,11 +13,11 @@ use anyhow::{Result, ensure};
 use futures_util::FutureExt as _;
 use management_cluster::{HUB_ADDRESS, values_for_workers};
 use pki_certificates::Profile;
-use test_harness::Minio;
 use test_harness::hosted::{
-    Helm, Load, Move, Release, Tenant, TestNodes, Workers, create_secrets, helm_binary, read_secrets,
+    Helm, Move, Release, Tenant, TestNodes, Workers, create_secrets, helm_binary, read_secrets,
     with_workers_of,
 };
+use test_harness::{Load, Minio};
 use test_load::Report;
 use tokio::time::{Instant, sleep};
 

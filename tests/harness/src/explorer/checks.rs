@@ -13,7 +13,7 @@ use pki_certificates::RotationTarget;
 use serde_json::{Value, json};
 
 use super::model::{Credential, Model, Rejection};
-use crate::{OldCredentials, Plane, Status, check_encrypted_with};
+use crate::{Credentials, Plane, Status, check_encrypted_with};
 
 const ACCOUNT: &str = "explorer";
 /// Longer than any run.
@@ -28,7 +28,7 @@ pub(super) struct Evidence {
     /// The revision of the step's Secret.
     pub(super) revision: i64,
     token: String,
-    kubeconfig: OldCredentials,
+    kubeconfig: Credentials,
     pub(super) configuration: Configuration,
 }
 
@@ -52,6 +52,7 @@ where
 {
     object["apiVersion"] = json!(K::api_version(&()));
     object["kind"] = json!(K::kind(&()));
+    object["metadata"] = json!({"name": name});
     let api = Api::<K>::namespaced(client.clone(), "default");
     api.patch(name, &PatchParams::apply(ACCOUNT), &Patch::Apply(object)).await.map_err(describe)
 }

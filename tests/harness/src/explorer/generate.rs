@@ -137,7 +137,7 @@ impl Generator {
             }
         }
         if self.place == Place::Hosted && !self.has_three_members() && self.random.random_bool(0.4) {
-            self.values.insert("etcd.storage.emptyDir".to_owned(), json!(true));
+            self.values.extend(values(json!({"etcd.storage.emptyDir": true, "keepStateOnUninstall": false})));
         }
         self.plan.values = self.values.clone();
         self.plan.backup = self.random.random_bool(0.75);

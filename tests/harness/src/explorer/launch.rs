@@ -86,7 +86,7 @@ async fn in_pods(plan: &Plan, options: &Options) -> Outcome {
     all.extend(values(json!({
         "etcd.storage.size": "1Gi",
         "etcd.quota": "512Mi",
-        "etcd.updateSettleTime": "3s",
+        "etcd.updateSettleTime": "8s",
         "apiServer.shutdown.delay": "3s",
         "apiServer.shutdown.watchGracePeriod": "5s",
         "konnectivity.replicas": 1,

@@ -14,8 +14,8 @@ samples:
   - set: {allowUnknownFields: [newField]}
   - set: {hibernation.after: 5s}
   - set: {etcd.defragmentation.enabled: false}
-  - set: {etcd.defragmentation.minFreePercent: 10, etcd.defragmentation.minFreeBytes: 1Mi, etcd.defragmentation.settleTime: 5s}
-  - set: {etcd.updateSettleTime: 4s}
+  - set: {etcd.defragmentation.minFreePercent: 10, etcd.defragmentation.minFreeBytes: 1Mi, etcd.defragmentation.settleTime: 6s}
+  - set: {etcd.updateSettleTime: 9s}
   - set: {etcd.supervision.livenessTimeout: 20s, etcd.supervision.startupTimeout: 10m}
   - set: {etcd.supervision.maxCrashes: 20, etcd.supervision.crashWindow: 1m}
   - set: {etcd.extraArgs: [--snapshot-count=500]}
@@ -62,7 +62,7 @@ samples:
   - {place: hosted, set: {readinessProbePeriodSeconds: 2}}
   - {place: hosted, set: {ipFamilyPolicy: SingleStack}}
   - {place: hosted, set: {etcd.lostVolumeTimeout: 10m}}
-  - {place: hosted, set: {etcd.metricsPort: 2381}}
+  - {place: hosted, set: {etcd.metricsPort: 2382}}
   - {place: hosted, set: {etcd.terminationGracePeriodSeconds: 150}}
   - {place: hosted, set: {etcd.resources: {limits: {memory: 3Gi}}}}
   - {place: hosted, set: {apiServer.service.labels: {team: a}, apiServer.service.annotations: {note: b}}}
@@ -84,7 +84,7 @@ samples:
   - set: {clusterName: renamed}
   - set: {network.podSubnets: [10.32.0.0/16]}
   - set: {network.dnsDomain: shop.local}
-  - set: {etcd.quota: 640Mi}
+  - set: {etcd.quota: 600Mi}
   - set: {apiServer.certSANs: [api.example]}
   - set: {apiServer.externalAddresses: ["api.example:443"]}
   - set: {nodes.joinAddress: "join.example:443", apiServer.certSANs: [join.example]}
@@ -94,7 +94,6 @@ samples:
   - {forbidden: always, set: {apiServer.serviceAccountIssuers: [https://other.example]}}
   - {forbidden: always, set: {apiServer.extraArgs: [--etcd-prefix=/other]}}
   - {forbidden: byHelm, place: local, set: {etcd.replicas: 5}}
-  - {forbidden: byHelm, place: hosted, set: {etcd.external.endpoints: ["https://etcd.example:2379"], etcd.external.secretName: etcd, etcd.external.prefix: /demo}}
 
   # One-way
   - set: {certificateAuthority.rotation.serviceAccountKeyOverlap: 3s}
@@ -112,7 +111,7 @@ samples:
   - {forbidden: byHelm, place: hosted, set: {platformAssignedIDs: true}}
   - {forbidden: byHelm, place: hosted, set: {etcd.storage.size: 2Gi}}
   - {forbidden: byHelm, place: hosted, set: {etcd.storage.className: other}}
-  - {forbidden: byHelm, place: hosted, set: {etcd.storage.emptyDir: true}}
+  - {forbidden: byHelm, place: hosted, set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false}}
 
 # Keys without a sample, by reason. An entry also covers the keys below it, and `*` is any section.
 notExplored:
@@ -146,6 +145,7 @@ notExplored:
     - podMonitor
     - prometheusRule
   It needs another server:
+    - etcd.external
     - apiServer.encryption
     - apiServer.jwtAuthenticators
     - apiServer.directEgress

@@ -96,7 +96,7 @@ impl<'a> HostedApi<'a> {
         &self.server_name
     }
 
-    /// Returns the admin client configuration for use in a [`crate::hosted::NetworkNamespace`].
+    /// Returns the admin client configuration for use in a [`crate::NetworkNamespace`].
     pub async fn configuration(&self) -> kube::Config {
         self.configuration_of(&self.kubeconfig()).await
     }

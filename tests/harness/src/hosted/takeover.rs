@@ -7,8 +7,8 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::Api;
 use tokio::time::Instant;
 
-use crate::eventually;
-use crate::hosted::{HostedPlane, NetworkNamespace, PodView, Tenant};
+use crate::hosted::{HostedPlane, PodView, Tenant};
+use crate::{NetworkNamespace, eventually};
 
 /// Covers the kubelet's backoff and a start on busy cores.
 const TIMEOUT: Duration = Duration::from_secs(300);

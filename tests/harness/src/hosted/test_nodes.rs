@@ -108,13 +108,6 @@ impl TestNodes {
         (Self::in_named_directory(name, older_components()).await, versions().await)
     }
 
-    /// Like [`Self::in_state_directory`], with the Pilothouse images in the directory `images`.
-    pub async fn with_images_in_state_directory(name: &str, images: &Path) -> Self {
-        let images = management_cluster::archives_in(images).unwrap();
-        let options = Options { images, ..options(&state_directory(name), name) };
-        Self { cluster: created(options).await, _directory: None }
-    }
-
     async fn in_named_directory(name: &str, extra: Vec<PathBuf>) -> Self {
         Self { cluster: cluster(&state_directory(name), name, None, extra).await, _directory: None }
     }

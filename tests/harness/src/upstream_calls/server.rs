@@ -72,7 +72,7 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor, callers: Arc<dyn Cl
     }
 }
 
-/// Serves the requests of one connection. `net-http` does not expose the client's certificate.
+/// Serves the requests of one connection. `net::http` does not expose the client's certificate.
 async fn answer(stream: TlsStream<TcpStream>, callers: &dyn ClientCertVerifier) -> io::Result<()> {
     let presented =
         stream.get_ref().1.peer_certificates().expect("a client certificate")[0].clone().into_owned();

@@ -12,8 +12,8 @@ use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
 use runbook::Operator;
-use test_harness::hosted::{HostedApi, HostedPlane, PodView, Status, Tenant, with_release};
-use test_harness::{component, eventually};
+use test_harness::hosted::{HostedApi, HostedPlane, PodView, Tenant, with_release};
+use test_harness::{Status, component, eventually};
 use tokio::time::Instant;
 
 /// 3 etcd, 2 API servers, 2 controller-managers, 1 scheduler, 2 certificate-authorities, 1
@@ -26,7 +26,7 @@ const LOST: [&str; 2] = ["demo-etcd-1", "demo-etcd-2"];
 const BOTH_LOST: &str = "recover --lost demo-etcd-1 --lost demo-etcd-2";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 6 minutes"]
+#[ignore = "long: about 6 minutes"]
 async fn recovers_from_a_surviving_member_a_snapshot_and_a_backup() {
     with_release("recover", &["--set=scheduler.replicas=1"], PODS, async |plane, tenant| {
         Box::pin(recover_from_survivor(plane, tenant)).await;

@@ -11,12 +11,11 @@ use management_cluster::{HUB_ADDRESS, ManagementCluster, values_for_workers};
 use pki_age::Identity;
 use test_harness::hosted::samples::NAMESPACE;
 use test_harness::hosted::{
-    Helm, HostedApi, Load, NetworkNamespace, Release, Status, Tenant, TestNodes, WORKER_TIMEOUT, Workers,
-    chart, helm_binary, with_workers_of,
+    Helm, HostedApi, Release, Tenant, TestNodes, WORKER_TIMEOUT, Workers, chart, helm_binary, with_workers_of,
 };
 use test_harness::{
-    Backups, KubeadmControlPlane, Minio, client, create_secret, create_token, eventually, repository_root,
-    with_slow_polling,
+    Backups, KubeadmControlPlane, Load, Minio, NetworkNamespace, Status, client, create_secret, create_token,
+    eventually, repository_root, with_slow_polling,
 };
 use tokio::time::{Instant, sleep};
 
@@ -93,7 +92,7 @@ async fn the_backup_commands_reach_a_release_that_backs_up_to_a_volume() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: needs MinIO"]
+#[ignore = "long: needs MinIO"]
 async fn a_lost_management_cluster_costs_at_most_five_seconds() {
     let old = TestNodes::with_nodes("lost", 1).await;
     let mut minio = Minio::start_in(&old.cluster.outside_network().unwrap(), HUB_ADDRESS).await;
@@ -221,7 +220,7 @@ async fn destroy_under_load(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: needs kubeadm"]
+#[ignore = "long: needs kubeadm"]
 async fn the_migration_guide_imports_a_kubeadm_cluster() {
     const PAGE: &str = "migrate-from-kubeadm.md";
     let mut old = KubeadmControlPlane::start().await;

@@ -7,10 +7,10 @@ use management_cluster::{HUB_ADDRESS, archives_in, values_for_workers};
 use pki_certificates::RotationTarget::Encryption;
 use test_harness::hosted::samples::NAMESPACE;
 use test_harness::hosted::{
-    Helm, Load, Move, Release, Tenant, TestNodes, Workers, assert_no_failures, chart, create_secrets,
-    helm_binary, node_of, read_secrets, rotation_value, until_rotated, with_workers_of,
+    Helm, Move, Release, Tenant, TestNodes, Workers, chart, create_secrets, helm_binary, node_of,
+    read_secrets, rotation_value, until_rotated, with_workers_of,
 };
-use test_harness::{Minio, eventually};
+use test_harness::{Load, Minio, assert_no_failures, eventually};
 
 use crate::hosted::compatibility::Build::{self, Current, Previous};
 use crate::hosted::compatibility::previous;

@@ -3,8 +3,8 @@
 //! The other departing member has already stopped, so quorum depends on this one. The `faults` test
 //! found this case by chance (seed 4, `PILOTHOUSE_FAULT=Etcd`).
 
-use test_harness::eventually;
-use test_harness::hosted::{Load, PodView, chart};
+use test_harness::hosted::{PodView, chart};
+use test_harness::{Load, eventually};
 use tokio::time::{Instant, timeout};
 
 use super::{EtcdTest, MEMBERS, TIMEOUT};

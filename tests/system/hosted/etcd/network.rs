@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use base_names::Component;
-use test_harness::eventually;
-use test_harness::hosted::{HostedPlane, Load, PacketLoss, PodView, with_release};
+use test_harness::hosted::{HostedPlane, PacketLoss, PodView, with_release};
+use test_harness::{Load, eventually};
 
 /// 3 etcd, 2 API servers, 2 controller-managers, 1 scheduler, 2 certificate-authorities, 1
 /// cluster-bootstrap, 2 konnectivity servers.
@@ -18,7 +18,7 @@ const FAULT_DURATION: Duration = Duration::from_secs(25);
 const LOSS: u32 = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 4 minutes"]
+#[ignore = "long: about 4 minutes"]
 async fn peer_network_faults_cause_only_short_gaps() {
     with_release("network", &["--set=scheduler.replicas=1"], PODS, async |plane, _| {
         Box::pin(partition_members(plane)).await;

@@ -4,8 +4,8 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
-use test_harness::eventually;
-use test_harness::hosted::{assert_leader_transfers, chart};
+use test_harness::hosted::chart;
+use test_harness::{assert_leader_transfers, eventually};
 use tokio::time::Instant;
 
 use super::{CHANGED_ANNOTATION, EtcdTest, TIMEOUT};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use pki_certificates::Authority;
-use test_harness::hosted::{HostedPlane, Load, Tenant, with_release};
-use test_harness::{Phase, Plane as _};
+use test_harness::hosted::{HostedPlane, Tenant, with_release};
+use test_harness::{Load, Phase, Plane as _};
 
 use crate::scenarios::ca_rotation::{Before, assert_is_new_ca, kill_at_every_stage};
 
@@ -13,7 +13,7 @@ const PODS: usize = 13;
 const READY_TIMEOUT: Duration = Duration::from_secs(240);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 8 minutes"]
+#[ignore = "long: about 8 minutes"]
 async fn one_value_rotates_all_cas() {
     let settings = [
         "--set=scheduler.replicas=1",

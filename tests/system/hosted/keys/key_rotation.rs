@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
-use test_harness::hosted::{HostedPlane, Load, Release, Tenant, assert_no_delays, with_release};
-use test_harness::{Plane as _, values, with_slow_polling};
+use test_harness::hosted::{HostedPlane, Release, Tenant, with_release};
+use test_harness::{Load, Plane as _, assert_no_delays, values, with_slow_polling};
 
 use crate::scenarios::key_rotation::rotate_both_keys;
 
@@ -14,7 +14,7 @@ const PODS: usize = 11;
 const READY_TIMEOUT: Duration = Duration::from_secs(240);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 6 minutes"]
+#[ignore = "long: about 6 minutes"]
 async fn two_values_rotate_both_keys() {
     let settings = [
         "--set=etcd.replicas=1",

@@ -4,8 +4,8 @@ use k8s_openapi::api::core::v1::Secret;
 use net::health::Reason;
 use tempfile::TempDir;
 use test_harness::hosted::gateway::SmallCluster;
-use test_harness::hosted::{Status, Tenant, TestNodes, WORKER_TIMEOUT};
-use test_harness::{eventually, with_slow_polling};
+use test_harness::hosted::{Tenant, TestNodes, WORKER_TIMEOUT};
+use test_harness::{Status, eventually, with_slow_polling};
 
 const SECRET: &str = "demo-kubeconfig-ci";
 const GRANTS: &str =

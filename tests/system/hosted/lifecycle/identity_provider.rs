@@ -16,8 +16,8 @@ use management_cluster::ManagementCluster;
 use net::http::{Limits, Request, respond};
 use rcgen::CertificateParams;
 use serde_json::{Value, json};
-use test_harness::eventually;
-use test_harness::hosted::{HostedApi, NetworkNamespace};
+use test_harness::hosted::HostedApi;
+use test_harness::{NetworkNamespace, eventually};
 use time::OffsetDateTime;
 use tokio_util::sync::{CancellationToken, DropGuard};
 

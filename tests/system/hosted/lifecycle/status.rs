@@ -7,8 +7,8 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::DeleteParams;
 use serde_json::json;
-use test_harness::eventually;
-use test_harness::hosted::{Helm, Instance, Release, Status, Tenant, chart};
+use test_harness::hosted::{Helm, Release, Tenant, chart};
+use test_harness::{Instance, Status, eventually};
 use tokio::time::Instant;
 
 use super::{HA_PODS, READY_TIMEOUT};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base_process::{Child, Spawn};
 use management_cluster::ManagementCluster;
 use serde_json::{Value, json};
-use test_harness::hosted::NetworkNamespace;
+use test_harness::NetworkNamespace;
 
 /// On the loopback interface of the network outside the nodes.
 const ADDRESS: &str = "127.0.0.1:9090";

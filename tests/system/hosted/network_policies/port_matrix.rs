@@ -7,8 +7,8 @@ use std::time::Duration;
 use base_names::{Component, ports};
 use futures_util::future::join_all;
 use management_cluster::ManagementCluster;
-use test_harness::eventually;
-use test_harness::hosted::{NetworkNamespace, PodView, Release, node_of};
+use test_harness::hosted::{PodView, Release, node_of};
+use test_harness::{NetworkNamespace, eventually};
 
 use super::probe_pod::{ProbePod, is_open};
 

@@ -7,8 +7,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, PostParams};
 use management_cluster::ManagementCluster;
 use serde_json::json;
-use test_harness::eventually;
-use test_harness::hosted::{HostedApi, NetworkNamespace, PodView, pod_view};
+use test_harness::hosted::{HostedApi, PodView, pod_view};
+use test_harness::{NetworkNamespace, eventually};
 use tokio::net::TcpStream;
 
 /// The port on which a probe Pod accepts connections. The Pod runs `CoreDNS` on this port.

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use management_cluster::ManagementCluster;
 use serde_json::json;
-use test_harness::hosted::NetworkNamespace;
+use test_harness::NetworkNamespace;
 use test_harness::{eventually, free_port};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;

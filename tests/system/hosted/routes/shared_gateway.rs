@@ -5,8 +5,8 @@
 use management_cluster::{HOSTED_API, ManagementCluster, Worker};
 use serde_json::json;
 use test_harness::hosted::gateway::{CURL, NFTABLES, PORT, SmallCluster, host_names, routed, start_traefik};
-use test_harness::hosted::{Release, Status, Tenant, TestNodes, WORKER_TIMEOUT, chart};
-use test_harness::{eventually, with_slow_polling};
+use test_harness::hosted::{Release, Tenant, TestNodes, WORKER_TIMEOUT, chart};
+use test_harness::{Status, eventually, with_slow_polling};
 
 use crate::hosted::routes::flannel;
 

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use test_harness::eventually;
-use test_harness::hosted::{HostedPlane, NetworkNamespace};
+use test_harness::hosted::HostedPlane;
+use test_harness::{NetworkNamespace, eventually};
 use test_load::{Disruption, Settings};
 use tokio::time::Instant;
 

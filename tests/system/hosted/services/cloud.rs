@@ -5,8 +5,8 @@ use std::time::Duration;
 use base_names::Component;
 use management_cluster::CLOUD_CONTROLLER_MANAGER;
 use serde_json::{Value, json};
-use test_harness::hosted::{HostedApi, HostedPlane, NetworkNamespace};
-use test_harness::{LeaseHistory, eventually};
+use test_harness::hosted::{HostedApi, HostedPlane};
+use test_harness::{LeaseHistory, NetworkNamespace, eventually};
 use tokio::time::Instant;
 
 const COMPONENT: Component = Component::CloudControllerManager;

@@ -7,8 +7,8 @@ use base_process::Spawn;
 use futures_util::future::try_join_all;
 use net::health::{NodeOutage, Reason};
 use test_harness::hosted::samples::{PORT, Samples};
-use test_harness::hosted::{Status, TestNodes, WORKER_TIMEOUT, Workers, with_workers};
-use test_harness::{binary, eventually, output_of};
+use test_harness::hosted::{TestNodes, WORKER_TIMEOUT, Workers, with_workers};
+use test_harness::{Status, binary, eventually, output_of};
 use tokio::time::{Instant, interval};
 
 use super::workloads;
@@ -17,7 +17,7 @@ use super::workloads;
 const CUT: Duration = Duration::from_secs(420);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: takes ten minutes"]
+#[ignore = "long: takes ten minutes"]
 async fn workloads_serve_while_all_workers_are_cut_off() {
     let nodes = TestNodes::with_nodes("cut", 1).await;
     with_workers(&nodes, &["apiServer.replicas=1", "konnectivity.replicas=1"], async |workers| {

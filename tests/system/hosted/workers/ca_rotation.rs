@@ -16,7 +16,7 @@ const AUTHORITIES: RotationTarget = RotationTarget::CertificateAuthorities;
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 12 minutes"]
+#[ignore = "long: about 12 minutes"]
 async fn nodes_survive_a_ca_rotation() {
     let nodes = TestNodes::with_nodes("rejoin", 1).await;
     // A single etcd member waits 5 minutes before each restart.

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
-use test_harness::eventually;
 use test_harness::hosted::samples::{api_service, webhook_configuration};
-use test_harness::hosted::{NetworkNamespace, WORKER_TIMEOUT, Workers};
+use test_harness::hosted::{WORKER_TIMEOUT, Workers};
+use test_harness::{NetworkNamespace, eventually};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;
 

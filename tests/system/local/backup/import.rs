@@ -5,7 +5,7 @@ use std::time::Duration;
 use base_process::{Spawn, capture};
 use k8s_openapi::api::core::v1::ConfigMap;
 use test_harness::{
-    KubeadmControlPlane, LocalPlane, OldCredentials, SMALLEST, binary, client, create_secret, create_token,
+    Credentials, KubeadmControlPlane, LocalPlane, SMALLEST, binary, client, create_secret, create_token,
     eventually, has_secret, older_components, stored_objects,
 };
 
@@ -54,11 +54,11 @@ async fn a_kubeadm_cluster_keeps_its_credentials_and_its_secrets_get_encrypted()
     plane.start();
     plane.until_ready(TIMEOUT).await;
     let url = format!("https://127.0.0.1:{}", plane.port());
-    let super_admin = OldCredentials::read(&old.file("super-admin.conf")).await;
+    let super_admin = Credentials::read(&old.file("super-admin.conf")).await;
     assert!(has_secret(&super_admin.client(&url), "shop", "password").await);
     assert_eq!(super_admin.with_token(&token).user_at(&url).await, "system:serviceaccount:shop:worker");
     for (file, user) in [("admin.conf", "kubernetes-admin"), ("kubelet.conf", "system:node:old-node")] {
-        assert_eq!(OldCredentials::read(&old.file(file)).await.user_at(&url).await, user);
+        assert_eq!(Credentials::read(&old.file(file)).await.user_at(&url).await, user);
     }
     let new_admin = client(&plane.kubeconfig()).await;
     assert!(create_secret(&new_admin, "shop", "new").await > revision + 1_000_000_000);

@@ -49,7 +49,7 @@ async fn survive_outage(server: &mut StoreServer, backups: &Backups, plane: &Loc
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: takes 11 minutes"]
+#[ignore = "long: takes 11 minutes"]
 async fn a_store_that_is_away_for_ten_minutes_is_harmless() {
     let mut server = StoreServer::start().await;
     let backups = Backups::at(server.url("long"));

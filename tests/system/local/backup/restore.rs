@@ -10,7 +10,7 @@ use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, P
 use pki_age::{Identity, KeyBundle};
 use serde_json::Value;
 use test_harness::{
-    Backups, LocalPlane, OldCredentials, Phase, SMALLEST, client, create_secret, create_token, eventually,
+    Backups, Credentials, LocalPlane, Phase, SMALLEST, client, create_secret, create_token, eventually,
     has_secret, older_components, stored_objects,
 };
 use time::OffsetDateTime;
@@ -87,7 +87,7 @@ fn events(client: &Client) -> Api<Event> {
 async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     let backups = Backups::in_directory();
     let source = start_source(&backups, &[EVENT_TTL]).await;
-    let (admin, old) = (client(&source.kubeconfig()).await, OldCredentials::read(&source.kubeconfig()).await);
+    let (admin, old) = (client(&source.kubeconfig()).await, Credentials::read(&source.kubeconfig()).await);
     let token = create_token(&admin, "shop", "worker").await;
     let event = Event {
         metadata: ObjectMeta { name: Some("sale".to_owned()), ..ObjectMeta::default() },
@@ -187,7 +187,7 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
 async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
     let backups = Backups::in_directory();
     let source = start_source(&backups, &[]).await;
-    let (admin, old) = (client(&source.kubeconfig()).await, OldCredentials::read(&source.kubeconfig()).await);
+    let (admin, old) = (client(&source.kubeconfig()).await, Credentials::read(&source.kubeconfig()).await);
     let token = create_token(&admin, "shop", "worker").await;
     let under_key_1 = create_secret(&admin, "shop", "first").await;
     backups.until_stored(under_key_1).await;

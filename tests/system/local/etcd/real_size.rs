@@ -21,7 +21,7 @@ const VALUE_BYTES: usize = 900;
 const SLOW_LOAD: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "nightly: about 6 minutes and 12 GB of disk"]
+#[ignore = "long: about 6 minutes and 12 GB of disk"]
 async fn a_large_snapshot_is_loaded_and_recovered() {
     let mib: usize = std::env::var("PILOTHOUSE_DATABASE_MIB").map_or(2048, |text| text.parse().unwrap());
     let mut cluster = Cluster::new(3, &["etcd.quota=8Gi"]);

@@ -56,7 +56,7 @@ fn database_mib(member: &Instance) -> Option<usize> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 5 minutes, 8 GB of disk and 6 GB of memory"]
+#[ignore = "long: about 5 minutes, 8 GB of disk and 6 GB of memory"]
 async fn a_large_database_is_defragmented_without_disruption() {
     let plane = LocalPlane::ready(&ARGUMENTS).await;
     let admin = client(&plane.kubeconfig()).await;
@@ -119,7 +119,7 @@ async fn a_large_database_is_defragmented_without_disruption() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 4 minutes"]
+#[ignore = "long: about 4 minutes"]
 async fn reencrypting_large_secrets_fits_the_memory_limit() {
     let plane = LocalPlane::ready(&SMALLEST).await;
     let secrets = Api::<Secret>::namespaced(client(&plane.kubeconfig()).await, "default");

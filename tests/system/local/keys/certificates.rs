@@ -148,7 +148,7 @@ async fn twenty_second_certificates_are_renewed_without_disruption() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 13 minutes"]
+#[ignore = "long: about 13 minutes"]
 async fn client_go_reloads_twelve_minute_certificates() {
     // Run past the expiry of the first certificates, so that a client that kept one fails.
     let plane = LocalPlane::ready_with_cloud(CLIENT_GO).await;

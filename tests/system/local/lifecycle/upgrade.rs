@@ -27,7 +27,7 @@ struct Binaries {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: about 5 minutes, and needs the older Kubernetes versions"]
+#[ignore = "long: about 5 minutes, and needs the older Kubernetes versions"]
 async fn upgrades_keep_the_data_and_downgrades_are_rejected() {
     let mut versions = Vec::new();
     for directory in older_components().into_iter().chain([components()]) {

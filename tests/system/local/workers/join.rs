@@ -222,7 +222,7 @@ async fn a_ca_rotation_waits_until_each_node_has_joined_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: needs the older Kubernetes versions"]
+#[ignore = "long: needs the older Kubernetes versions"]
 async fn kubeadm_and_kube_proxy_follow_an_upgrade() {
     if !in_own_network().await {
         return;

@@ -15,7 +15,7 @@ use super::{OTHER_PODS, SMALL, borrowed, set};
 const PODS: usize = OTHER_PODS + 2;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: needs MinIO"]
+#[ignore = "long: needs MinIO"]
 async fn a_move_loses_no_write_and_restarts_no_workload() {
     let old = TestNodes::with_nodes("source", 1).await;
     let mut minio = Minio::start_in(&old.cluster.outside_network().unwrap(), HUB_ADDRESS).await;

@@ -1,7 +1,7 @@
 //! The content of the settings record: the values that the cluster's data and nodes depend on.
 //! No I/O.
 //!
-//! The chart reads the same JSON in `templates/_changes.tpl`.
+//! The chart reads the same JSON in `templates/validation/_running-cluster.tpl`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
