@@ -16,10 +16,12 @@ jobs:
       fail-fast: false
       matrix:
         arguments:
-          - --suite local
-          - --suite hosted
-          - --suite local --long
-          - --suite hosted --long -- --ignored
+          - test --suite local
+          - test --suite hosted
+          - test --suite local --long
+          - test --suite hosted --long -- --ignored
+          - explore --duration 1h
+          - explore --duration 1h --hosted
     steps:
       - uses: actions/checkout@v5
         with:
@@ -34,7 +36,7 @@ jobs:
       - name: Run the tests
         env:
           ARGUMENTS: ${{ matrix.arguments }}
-        run: sudo --preserve-env env "PATH=$PATH" cargo --locked xtask test $ARGUMENTS
+        run: sudo --preserve-env env "PATH=$PATH" cargo --locked xtask $ARGUMENTS
       - name: Make the cache readable for the runner
         if: always()
         run: sudo chown --recursive "$USER" "$PILOTHOUSE_CACHE"

@@ -130,7 +130,7 @@ pub struct Restore {
     pub newest_keys: Vec<u8>,
     /// The encrypted keys of the timelines that began after it, oldest first.
     pub later_keys: Vec<Vec<u8>>,
-    /// The later timelines whose keys cannot be read.
+    /// The later timelines whose newest keys are not used.
     without_keys: Vec<String>,
     /// The encrypted keys of the bundle at the restored state.
     pub target_keys: Vec<u8>,
@@ -228,10 +228,14 @@ impl Restore {
         }
         self.highest_revision = self.highest_revision.max(other.highest_revision());
 
-        related.retain(|(_, it)| it.info.created > selected.info.created);
+        related.retain(|(_, it)| it.info.created >= selected.info.created);
         related.sort_by_key(|(_, it)| it.info.created);
-        for (store, timeline) in &related[related.len().saturating_sub(MAX_LATER_TIMELINES)..] {
-            let keys = intact_keys(store, timeline, &self.identity).await?;
+        let first = related.len().saturating_sub(MAX_LATER_TIMELINES).max(1);
+        for (index, (store, timeline)) in related.iter().enumerate().skip(first) {
+            // A copy that began while its source still ran, such as a drill, has no nodes.
+            let is_copy =
+                related[..index].iter().any(|(_, it)| it.last_active() > Some(timeline.info.created));
+            let keys = if is_copy { None } else { intact_keys(store, timeline, &self.identity).await? };
             let is_complete = keys.is_some() && timeline.newest_bundle().is_some();
             if timeline.has_data() && !is_complete {
                 self.without_keys.push(timeline.id.escape_debug().to_string());
@@ -343,7 +347,8 @@ impl fmt::Display for Restore {
         if !self.without_keys.is_empty() {
             write!(
                 formatter,
-                " (the newest keys of the later timeline {} cannot be read, so repeat its rotations)",
+                " (the newest keys of the later timeline {} are not used, because they are unreadable or it ran \
+                 at the same time as an earlier one; repeat the rotations that you made in it)",
                 self.without_keys.join(" and ")
             )?;
         }

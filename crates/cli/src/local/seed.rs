@@ -105,6 +105,9 @@ pub(crate) async fn write(
         admin_kubeconfig: restore.admin_kubeconfig,
     };
     let keys = ImportedKeys::from_backup(bundles, &restore.identity, &restore.to_string())?;
+    for warning in &keys.warnings {
+        base_telemetry::print_stderr(&format!("Warning: {warning}."));
+    }
     if let Some(recorded) = &keys.kubernetes_version {
         check_version(version, recorded)?;
         base_fs::write_private(&paths.version_record(), recorded.as_bytes())?;

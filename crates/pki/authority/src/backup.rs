@@ -12,7 +12,7 @@ use ipnet::IpNet;
 use k8s_openapi::api::core::v1::ConfigMap;
 use net::management_api::{ManagementApi, find};
 use pki_age::{AgeError, Identity, KeyBundle, Recipient};
-use pki_certificates::{Authority, BackupKeys, PublishedGenerations, sha256_hex};
+use pki_certificates::{BackupKeys, PublishedGenerations, SharedKeySet, sha256_hex};
 use serde::{Deserialize, Serialize};
 
 use crate::AuthorityKeys;
@@ -35,36 +35,33 @@ pub(crate) struct BundledKeys {
     pub(crate) kubernetes_version: Option<String>,
     /// Only earlier versions of Pilothouse read this. The snapshot decides the subnet of a restore.
     pub(crate) service_subnets: Vec<IpNet>,
-    /// The same in all timelines that restores made of one cluster. Earlier versions wrote none.
-    #[serde(default)]
+    /// See [`Self::lineage`]. Only a restored control plane writes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lineage: Option<String>,
 }
 
 impl BundledKeys {
-    /// Returns the lineage. Without a recorded one, the cluster CA stands for it.
-    pub(crate) fn lineage(&self) -> String {
-        self.lineage.clone().unwrap_or_else(|| self.cluster_ca_hash())
-    }
-
-    fn cluster_ca_hash(&self) -> String {
-        let set = self.key_sets.get(KeySetId::Authority(Authority::Cluster).name());
-        sha256_hex(set.map(StoredKeys::bundle).unwrap_or_default().as_bytes())
-    }
-
-    /// Takes over the rotations of a later timeline, so that a restore brings back no retired key.
+    /// Returns what all timelines that restores made of one cluster have in common: a hash of the last
+    /// encryption keys of its first timeline.
     ///
-    /// A later timeline can also be an empty reinstallation under the same name. No node trusts its
-    /// keys, so they are ignored.
-    pub(crate) fn continue_with(&mut self, later: Self) {
-        if later.lineage() != self.lineage() && later.cluster_ca_hash() != self.cluster_ca_hash() {
-            return;
+    /// Those keys are secret, so someone who can write to the store cannot claim a lineage. They are also
+    /// never imported, so an empty reinstallation with the operator's own CA has another one.
+    pub(crate) fn lineage(&self) -> String {
+        self.lineage.clone().unwrap_or_else(|| {
+            let set = self.key_sets.get(KeySetId::Shared(SharedKeySet::Encryption).name());
+            sha256_hex(&json(&("lineage", set.map(|set| &set.keys.files))))
+        })
+    }
+
+    /// Takes the key sets `ids` from `later`, unless the first of them is rotated further here. Returns
+    /// whether that is a newer generation.
+    pub(crate) fn take_rotated(&mut self, later: &mut Self, ids: &[KeySetId]) -> bool {
+        let generation = |keys: &Self| Some(keys.key_sets.get(ids.first()?.name())?.keys.generation);
+        let (own, other) = (generation(self), generation(later));
+        if own <= other {
+            self.key_sets.extend(ids.iter().filter_map(|id| later.key_sets.remove_entry(id.name())));
         }
-        self.lineage = Some(later.lineage());
-        for (name, set) in later.key_sets {
-            if self.key_sets.get(&name).is_some_and(|own| own.keys.generation <= set.keys.generation) {
-                self.key_sets.insert(name, set);
-            }
-        }
+        own < other
     }
 }
 
@@ -114,7 +111,7 @@ impl Bundler {
             admin_kubeconfig: keys.admin_kubeconfig(),
             kubernetes_version,
             service_subnets: self.service_subnets.clone(),
-            lineage: Some(keys.lineage().to_owned()),
+            lineage: keys.lineage().map(str::to_owned),
         });
         let identity = data_identity(keys);
         let recipients: Vec<String> = self.recipients.iter().map(ToString::to_string).collect();

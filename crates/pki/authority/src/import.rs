@@ -9,7 +9,7 @@ mod provided_ca;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use base_fs::create_directory_once;
@@ -87,9 +87,7 @@ impl ImportedKeys {
     ) -> Result<Self, ImportError> {
         let (mut newest, mut at_target) =
             (open(bundles.newest, identity)?, open(bundles.at_target, identity)?);
-        for later in bundles.later {
-            newest.continue_with(open(later, identity)?);
-        }
+        let warnings = keep_later_rotations(&mut newest, bundles.later, identity);
         let restored = Restored {
             admin_kubeconfig: newest.admin_kubeconfig.max(bundles.admin_kubeconfig),
             lineage: newest.lineage(),
@@ -102,7 +100,7 @@ impl ImportedKeys {
             stored.insert(id, keys.ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?);
         }
         let keys = Self::with_manifest(stored, origin, Some(restored))?;
-        Ok(Self { kubernetes_version: at_target.kubernetes_version, ..keys })
+        Ok(Self { kubernetes_version: at_target.kubernetes_version, warnings, ..keys })
     }
 
     /// Takes the CAs and the service account key from `files`, by the names in [`PROVIDED_FILES`],
@@ -177,6 +175,32 @@ impl ImportedKeys {
             Err(ImportError::Exists(directory.display().to_string()))
         }
     }
+}
+
+/// Takes the CAs and the signing key from the later timelines that rotated them, so that a restore brings
+/// back no retired key. Returns what the operator has to know.
+fn keep_later_rotations(keys: &mut BundledKeys, later: &[Vec<u8>], identity: &Identity) -> Vec<String> {
+    let lineage = keys.lineage();
+    let authorities = Authority::ALL.map(KeySetId::Authority);
+    let signing_key = [KeySetId::Shared(SharedKeySet::ServiceAccount)];
+    let mut warnings = BTreeSet::new();
+    for bundle in later {
+        // An unusable or unrelated timeline must not prevent the restore of an intact one.
+        let Some(mut later) = open(bundle, identity).ok().filter(|later| later.lineage() == lineage) else {
+            warnings.insert(
+                "the keys of a later timeline are not used, because they are unreadable or not known to \
+                 come from this cluster; if you rotated this cluster's keys in it, rotate them again",
+            );
+            continue;
+        };
+        if keys.take_rotated(&mut later, &authorities) {
+            warnings.insert("the CAs come from a later timeline, which rotated them");
+        }
+        if keys.take_rotated(&mut later, &signing_key) {
+            warnings.insert("the ServiceAccount key comes from a later timeline, which rotated it");
+        }
+    }
+    warnings.into_iter().map(str::to_owned).collect()
 }
 
 fn open(ciphertext: &[u8], identity: &Identity) -> Result<BundledKeys, ImportError> {

@@ -38,8 +38,8 @@ pub struct AuthorityKeys {
     authorities: RefCell<BTreeMap<Authority, Rc<SigningAuthority>>>,
     /// SHA-256 of the manifest, which identifies the control plane.
     manifest_hash: String,
-    /// Identifies the cluster across restores, which each write a new manifest.
-    lineage: String,
+    /// The lineage of restored keys.
+    lineage: Option<String>,
     /// When the keys become stale unless they are read again. `None` if there is no other writer.
     fresh_until: Cell<Option<Instant>>,
     /// Asks the store to read the keys again.
@@ -90,7 +90,7 @@ impl AuthorityKeys {
         Ok(Self {
             stored: RefCell::new(stored),
             authorities: RefCell::new(authorities),
-            lineage: pki_certificates::sha256_hex(format!("lineage {manifest_hash}").as_bytes()),
+            lineage: None,
             manifest_hash,
             fresh_until: Cell::new(None),
             refresh_due: Notify::new(),
@@ -104,13 +104,11 @@ impl AuthorityKeys {
     pub(crate) fn apply_manifest(&mut self, manifest: &Manifest) {
         self.raise_admin_kubeconfig(manifest.admin_kubeconfig.unwrap_or_default());
         self.restored = manifest.origin.as_deref().is_some_and(|origin| origin != IMPORTED);
-        if let Some(lineage) = &manifest.lineage {
-            self.lineage.clone_from(lineage);
-        }
+        self.lineage.clone_from(&manifest.lineage);
     }
 
-    pub(crate) fn lineage(&self) -> &str {
-        &self.lineage
+    pub(crate) fn lineage(&self) -> Option<&str> {
+        self.lineage.as_deref()
     }
 
     pub(crate) fn are_restored(&self) -> bool {

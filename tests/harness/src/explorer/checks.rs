@@ -1,8 +1,10 @@
 //! Compares a control plane with the model. Each check is one attempt, and describes what differs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use base_names::Component;
+use ipnet::IpNet;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServiceAccount};
@@ -18,8 +20,9 @@ use crate::{Credentials, Plane, Status, check_encrypted_with};
 const ACCOUNT: &str = "explorer";
 /// Longer than any run.
 const TOKEN_SECONDS: i64 = 24 * 3_600;
-/// Flags with these words in their name differ between two Pods with the same values.
-const PER_POD_FLAGS: [&str; 6] = ["address", "-url", "initial-", "server-id", "--name", "-ip"];
+/// Flags with these words in their name differ between two processes with the same values.
+const PER_PROCESS_FLAGS: [&str; 7] =
+    ["address", "-url", "initial-", "server-id", "--name", "--master", "etcd-servers"];
 /// The API servers maintain this ConfigMap, and it changes when a CA expires.
 const CLIENT_CAS: &str = "extension-apiserver-authentication";
 
@@ -106,8 +109,14 @@ pub(super) async fn encryption(plane: &impl Plane) -> Result<(), String> {
     check_encrypted_with(plane, rotation.ok_or("no key is reported")?.key, 1).await
 }
 
-/// Every API server accepts exactly the credentials that the model calls valid.
-pub(super) async fn credentials(plane: &impl Plane, model: &Model, steps: &[Evidence]) -> Result<(), String> {
+/// With `valid`, every API server accepts the credentials that the model calls valid. Without it, every API
+/// server rejects the others.
+pub(super) async fn credentials(
+    plane: &impl Plane,
+    model: &Model,
+    steps: &[Evidence],
+    valid: bool,
+) -> Result<(), String> {
     let current = plane.admin().await?.credentials;
     for (name, server) in plane.api_servers().await? {
         for (step, evidence) in steps.iter().enumerate() {
@@ -120,13 +129,16 @@ pub(super) async fn credentials(plane: &impl Plane, model: &Model, steps: &[Evid
                     "/api/v1/secrets?limit=1",
                 ),
             ] {
+                if model.is_valid(kind, step) != valid {
+                    continue;
+                }
                 let request = http::Request::get(path).body(Vec::new()).unwrap();
                 let is_accepted = match credentials.client_of(&server).request_text(request).await {
                     Ok(_) => true,
                     Err(kube::Error::Api(status)) if [401, 403].contains(&status.code) => false,
                     Err(error) => return Err(format!("{name}: {}", describe(error))),
                 };
-                if is_accepted != model.is_valid(kind, step) {
+                if is_accepted != valid {
                     let verb = if is_accepted { "accepts the retired" } else { "rejects the current" };
                     return Err(format!("{name} {verb} {kind:?} of step {step}"));
                 }
@@ -136,11 +148,21 @@ pub(super) async fn credentials(plane: &impl Plane, model: &Model, steps: &[Evid
     Ok(())
 }
 
-/// Every API server has a certificate for the address at which Pods reach it.
+/// Every API server has a certificate for the address at which Pods reach it. That address is also in
+/// its Service subnet, or the next certificate would lack it.
 pub(super) async fn service_address(plane: &impl Plane) -> Result<(), String> {
     let admin = plane.admin().await?;
     let service = Api::<Service>::namespaced(admin.client, "default").get("kubernetes").await;
     let address = service.map_err(describe)?.spec.and_then(|spec| spec.cluster_ip).expect("a cluster IP");
+    for server in
+        plane.replicas(Component::KubeApiserver).await.iter().filter(|server| server.child.is_some())
+    {
+        let subnet = server.flag("service-cluster-ip-range")?;
+        if !subnet.parse::<IpNet>().map_err(describe)?.contains(&address.parse::<IpAddr>().map_err(describe)?)
+        {
+            return Err(format!("Pods use {address}, but {} has the Service subnet {subnet}", server.name));
+        }
+    }
     for (name, server) in plane.api_servers().await? {
         let version = admin.credentials.client_expecting(&server, &address).apiserver_version().await;
         version.map_err(|error| format!("Pods cannot reach {name} at {address}: {}", describe(error)))?;
@@ -197,14 +219,15 @@ async fn configuration(plane: &impl Plane) -> Result<Configuration, String> {
         let replicas = plane.replicas(component).await;
         let mut settings = BTreeSet::new();
         for replica in replicas.iter().filter(|replica| replica.child.is_some()) {
-            let is_per_pod = |flag: &String| {
+            let is_per_process = |flag: &String| {
                 let name = flag.split('=').next().unwrap_or_default();
-                PER_POD_FLAGS.iter().any(|word| name.contains(word))
+                PER_PROCESS_FLAGS.iter().any(|word| name.contains(word))
             };
-            settings.extend(replica.arguments()?.into_iter().filter(|flag| !is_per_pod(flag)));
+            settings.extend(replica.arguments()?.into_iter().filter(|flag| !is_per_process(flag)));
             settings.extend(replica.environment()?.into_iter().filter(|variable| variable.starts_with("GO")));
         }
-        found.insert(component.to_string(), json!({"replicas": replicas.len(), "settings": settings}));
+        found.extend(settings.iter().map(|setting| (format!("{setting} of {component}"), json!("set"))));
+        found.insert(format!("the number of replicas of {component}"), json!(replicas.len()));
     }
     let admin = plane.admin().await?;
     found.extend(system_objects::<Deployment>(&admin.client, "spec").await?);

@@ -16,6 +16,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
 use serde_json::json;
 
+use super::health::LONG_OUTAGE;
 use super::plan::{Event, Plan, TimedEvent};
 use super::samples::{Class, Forbidden, Sample};
 use crate::{Change, Fault, Place, Role, Target, Values, values};
@@ -28,8 +29,6 @@ const PAUSE: RangeInclusive<u64> = 200..=5_000;
 const SHORT_FAULT: RangeInclusive<u64> = 500..=15_000;
 /// Milliseconds that a node failure or a clock jump lasts. Kubernetes detects only the longer failures.
 const LONG_FAULT: RangeInclusive<u64> = 10_000..=60_000;
-/// Longer than the verdict may disagree with a client.
-const OUTAGE: Duration = Duration::from_secs(45);
 /// Packet loss in percent. TCP still works in this range, at a tenth of its speed or less.
 const LOSS: RangeInclusive<u32> = 5..=40;
 /// One-way packet delay in milliseconds. Members start an election after 1 s without a heartbeat.
@@ -66,6 +65,8 @@ impl Plan {
     pub fn every_change(seed: u64) -> Self {
         let mut generator = Generator::new(seed, Place::Hosted);
         generator.plan.older_versions = true;
+        let preset = include_str!("../../../../charts/hosted-control-plane/values-ha.yaml");
+        generator.plan.values = flattened("", &serde_saphyr::from_str(preset).expect("the preset is valid"));
         let mut changes =
             vec![Change::UpgradeEtcd, Change::UpgradeKubernetes, Change::AbortRollout, Change::Drain];
         changes.extend(WITH_CHILD.map(Change::Restart));
@@ -174,7 +175,9 @@ impl Generator {
             16 => {
                 let component = self.choose(&[Etcd, KubeApiserver]);
                 let instances = (0..3).map(|index| Target::Replica(component, index)).collect();
-                self.plan.steps.push(vec![at_once(Event::Fault(Fault::Stall { instances, lasts: OUTAGE }))]);
+                self.plan
+                    .steps
+                    .push(vec![at_once(Event::Fault(Fault::Stall { instances, lasts: LONG_OUTAGE }))]);
             }
             _ => self.add_burst(),
         }
@@ -398,6 +401,19 @@ impl Generator {
     }
 }
 
+/// Converts a section of a values file, whose keys begin with `prefix`, to dotted keys.
+fn flattened(prefix: &str, section: &Values) -> Values {
+    let mut all = Values::new();
+    for (key, value) in section {
+        if value.is_object() {
+            all.extend(flattened(&format!("{prefix}{key}."), &values(value.clone())));
+        } else {
+            all.insert(format!("{prefix}{key}"), value.clone());
+        }
+    }
+    all
+}
+
 fn at_once(event: Event) -> TimedEvent {
     TimedEvent { after: Duration::ZERO, event }
 }
@@ -462,6 +478,21 @@ mod tests {
                 let severe = step.iter().filter(|timed| is_severe(&timed.event)).count();
                 prop_assert_eq!((step.len(), severe), (3, usize::from(!is_delicate)));
             }
+        }
+    }
+
+    /// The system tests run these plans.
+    #[test]
+    fn the_saved_plans_and_the_long_plan_have_every_kind_of_event() {
+        let mut tested = kinds(&Plan::every_change(1));
+        for entry in crate::repository_root().join("tests/system/plans").read_dir().unwrap() {
+            let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();
+            tested.extend(kinds(&Plan::read(&text).unwrap()));
+        }
+        for place in [Place::Local, Place::Hosted] {
+            let generated: BTreeSet<String> =
+                (0..40).flat_map(|seed| kinds(&Plan::generate(seed, place, 20))).collect();
+            assert_eq!(generated.difference(&tested).collect::<Vec<_>>(), [""; 0]);
         }
     }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 /// How long the verdict may be behind. A hung API server fails its readiness probe within 15 s, and one
 /// comparison can take another 10 s while requests time out.
 const MAX_DISAGREEMENT: Duration = Duration::from_secs(30);
+/// An outage that the verdict has to show.
+pub(super) const LONG_OUTAGE: Duration = Duration::from_secs(45);
 
 /// Finds a verdict that stays wrong.
 #[derive(Debug, Default)]
@@ -20,9 +22,12 @@ pub(super) struct HealthMonitor {
 impl HealthMonitor {
     /// `health` is the verdict in one word. It is empty if the command gave none.
     pub(super) fn observe(&mut self, now: Duration, health: &str, client: &Result<(), String>) {
+        if health.is_empty() {
+            return;
+        }
         let is_served = client.is_ok();
         let is_called_available = health != "Unavailable";
-        if health.is_empty() || is_called_available == is_served {
+        if is_called_available == is_served {
             self.agreed_outages += u32::from(!is_called_available);
             self.disagreement = None;
             return;
@@ -56,6 +61,7 @@ mod tests {
     fn only_a_lasting_disagreement_is_a_violation() {
         for wrong in [("Ready", false), ("Degraded", false), ("Unavailable", true)] {
             assert!(violation(&[wrong, wrong, wrong, ("Ready", true)]));
+            assert!(violation(&[wrong, ("", false), wrong]));
             assert!(!violation(&[wrong, wrong, ("Ready", true), wrong, wrong]));
         }
         assert!(!violation(&[("Ready", false), ("Ready", false), ("Unavailable", true)]));

@@ -10,18 +10,20 @@ use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::checks::{self, Evidence};
-use super::health::HealthMonitor;
+use super::health::{HealthMonitor, LONG_OUTAGE};
 use super::model::{Model, Rejection, UndoKind};
 use super::plan::{Event, Plan, TimedEvent};
 use crate::etcd::check_members_agree;
 use crate::{
-    Backups, CHANGE_TIMEOUT, Change, Fault, Load, LocalPlane, Plane, SMALLEST, Settled, Values, eventually,
-    values,
+    Backups, CHANGE_TIMEOUT, Change, Fault, Load, LocalPlane, Place, Plane, SMALLEST, Settled, Values,
+    eventually, values,
 };
 
-/// How long a check may fail before that is a violation. An API server caches tokens for 10 s, and may
-/// be restarting. Repeating a check cannot hide a loss.
+/// How long a check may fail before that is a violation, because an API server may be restarting. On one
+/// machine, this is also the time from the last fault until everything is ready.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a retired credential may work. An API server caches tokens for 10 s.
+const REVOCATION_TIMEOUT: Duration = Duration::from_secs(20);
 const HEALTH_INTERVAL: Duration = Duration::from_secs(3);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The values that an operator has to repeat in a restore.
@@ -96,8 +98,8 @@ impl<P: Plane> Run<'_, P> {
         }
         let undo = self.model.borrow().undo.clone().filter(|_| changes.contains(&&Change::RollBack));
         // Clients prevent sleep, and a restore takes back their writes.
-        let has_clients =
-            !changes.iter().any(|change| matches!(change, Change::Sleep | Change::Restore { .. }));
+        let sleeps = changes.contains(&&Change::Sleep);
+        let has_clients = !sleeps && !changes.iter().any(|change| matches!(change, Change::Restore { .. }));
         if !faults.is_empty() {
             self.attempt("preparing the faults", self.plane.prepare_for(&faults)).await;
         }
@@ -112,9 +114,13 @@ impl<P: Plane> Run<'_, P> {
         };
         tokio::select! {
             () = Box::pin(work) => {}
-            () = Box::pin(monitor_health(self.plane, &mut health)), if load.is_some() => {}
+            () = Box::pin(monitor_health(self.plane, &mut health)), if !sleeps => {}
         }
         self.violations.get_mut().extend(health.violation);
+        let is_outage = |fault: &&Fault| matches!(fault, Fault::Stall { lasts, .. } if *lasts >= LONG_OUTAGE);
+        if faults.iter().any(is_outage) && health.agreed_outages == 0 {
+            self.violations.get_mut().push("the verdict never showed the outage".to_owned());
+        }
         if load.is_none() {
             load = self.attempt("starting the clients", Load::on(self.plane)).await;
         }
@@ -215,8 +221,9 @@ impl<P: Plane> Run<'_, P> {
         let is_rollback = self.model.borrow().undo.is_none();
         // After a rollback, the rejection remains until the rejecting Pod is gone.
         let timeout = if is_rollback { CHECK_TIMEOUT } else { Duration::ZERO };
+        let rollout = if P::PLACE == Place::Local { CHECK_TIMEOUT } else { CHANGE_TIMEOUT };
         eventually("the result of `pilothouse wait`", timeout, async || {
-            match (self.plane.until_settled(CHANGE_TIMEOUT).await, expected) {
+            match (self.plane.until_settled(rollout).await, expected) {
                 (Settled::Complete, Rejection::Required) => Err("a forbidden change is complete".to_owned()),
                 (Settled::Rejected(message), Rejection::Never) => Err(message),
                 _ => Ok(()),
@@ -231,9 +238,7 @@ impl<P: Plane> Run<'_, P> {
         let namespace = load.map_or("default", Load::namespace);
         tokio::join!(
             self.check("acknowledged Secrets are readable", async || checks::secrets(plane, &model).await),
-            self.check("only current credentials work", async || {
-                checks::credentials(plane, &model, &self.evidence).await
-            }),
+            self.check_credentials(plane, &model),
             self.check("Pods reach the API", async || checks::service_address(plane).await),
             self.check("etcd has its members", async || checks::member_list(plane, &model).await),
             self.check("the API and all members agree", async || check_members_agree(plane, namespace).await),
@@ -245,6 +250,14 @@ impl<P: Plane> Run<'_, P> {
         if model.step() > 0 {
             self.check("Secrets are encrypted", async || checks::encryption(plane).await).await;
         }
+    }
+
+    async fn check_credentials(&self, plane: &impl Plane, model: &Model) -> Option<()> {
+        let check = async |valid| checks::credentials(plane, model, &self.evidence, valid).await;
+        let current = self.check("current credentials work", async || check(true).await).await;
+        let retired =
+            eventually("retired credentials do not work", REVOCATION_TIMEOUT, async || check(false).await);
+        current.and(self.attempt("check failed", retired).await)
     }
 
     /// The clients lost no write, missed no event, and saw no two leaders.
@@ -285,11 +298,9 @@ impl<P: Plane> Run<'_, P> {
         let flags = backup.store.restore_flags();
         let mut copy = LocalPlane::planned(&[&SMALLEST[..], &flags.each_ref().map(String::as_str)].concat());
         copy.start_with_values(&values);
-        let restored = self.check("the backup restores", async || {
-            checks::secrets(&copy, &model).await?;
-            checks::credentials(&copy, &model, &self.evidence).await
-        });
-        if restored.await.is_none() {
+        let restored = self.check("the backup restores", async || checks::secrets(&copy, &model).await).await;
+        if restored.is_none() || self.check_credentials(&copy, &model).await.is_none() {
+            self.violations.borrow_mut().push("the last violation is in a restored copy".to_owned());
             copy.print_diagnostics().await;
         }
     }

@@ -13,6 +13,7 @@ use proptest::prelude::*;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair, NameConstraints,
 };
+use serde_json::Value;
 use time::Duration;
 use time::macros::datetime;
 
@@ -23,6 +24,7 @@ use crate::format_samples::{NEWER, ROTATED_1};
 use crate::rotation::next_stage;
 
 const NOW: OffsetDateTime = datetime!(2026-12-01 12:00 UTC);
+const SIGNING: KeySetId = KeySetId::Shared(SharedKeySet::ServiceAccount);
 const ENCRYPTION: KeySetId = KeySetId::Shared(SharedKeySet::Encryption);
 
 fn subnets(first: &str) -> Vec<IpNet> {
@@ -57,17 +59,19 @@ fn restore(newest: &BackupKeys, at_target: &BackupKeys, seed: u8) -> Result<Impo
     ImportedKeys::from_backup(bundles, &identity(seed), "a test")
 }
 
-/// Restores the timeline with the keys `earlier`, after which the timelines `later` began.
-fn restore_before(earlier: &[u8], later: &[Vec<u8>]) -> AuthorityKeys {
-    let bundles = RestoreBundles { newest: earlier, later, at_target: earlier, admin_kubeconfig: 1 };
-    read_back(&ImportedKeys::from_backup(bundles, &identity(1), "a test").unwrap())
+fn stored_keys(keys: &AuthorityKeys) -> Vec<u8> {
+    encrypted_keys(&bundle(keys, "1.37.2"))
 }
 
-/// Returns the keys as a version without lineages stored them.
-fn without_lineage(keys: &[u8]) -> Vec<u8> {
-    let mut plaintext: serde_json::Value =
-        serde_json::from_slice(&identity(1).decrypt(keys).unwrap()).unwrap();
-    plaintext.as_object_mut().unwrap().remove("lineage").unwrap();
+/// Restores the timeline with the keys `earlier`, after which the timelines `later` began.
+fn restore_before(earlier: &[u8], later: &[Vec<u8>]) -> ImportedKeys {
+    let bundles = RestoreBundles { newest: earlier, later, at_target: earlier, admin_kubeconfig: 1 };
+    ImportedKeys::from_backup(bundles, &identity(1), "a test").unwrap()
+}
+
+fn edited(keys: &[u8], edit: impl FnOnce(&mut Value)) -> Vec<u8> {
+    let mut plaintext: Value = serde_json::from_slice(&identity(1).decrypt(keys).unwrap()).unwrap();
+    edit(&mut plaintext);
     let recipients = [identity(1).recipient().clone()];
     let bundle = KeyBundle::encrypt(&recipients, &Identity::text_from_seed(&[3; 32]), &json(&plaintext));
     KeyBundle::open(&bundle.unwrap(), &identity(1)).unwrap().keys
@@ -145,39 +149,51 @@ proptest! {
 
 #[test]
 fn a_restore_of_an_earlier_timeline_brings_back_no_retired_ca_or_signing_key() {
-    let current = encrypted_keys(&bundle(&new_keys(), "1.37.2"));
-    for first in [without_lineage(&current), current] {
-        let second = restore_before(&first, &[]);
-        let stale_copy = encrypted_keys(&bundle(&second, "1.37.2"));
-        for id in *KeySetId::ALL {
-            rotate(&second, id);
-        }
-        // An empty reinstallation under the same name, which has rotated more often.
-        let unrelated = new_keys();
-        for id in KeySetId::ALL.repeat(2) {
-            rotate(&unrelated, id);
-        }
-        let [rotated, unrelated] = [&second, &unrelated].map(|keys| encrypted_keys(&bundle(keys, "1.37.2")));
-
-        let restored = restore_before(&first, &[rotated, stale_copy, unrelated]);
-        assert_eq!(restored.lineage(), second.lineage());
-        for id in *KeySetId::ALL {
-            let (found, later) = (restored.stored(id).unwrap(), second.stored(id).unwrap());
-            let is_later = later.keys.files.iter().all(|(name, text)| found.keys.files[name] == *text);
-            let expected = if id == ENCRYPTION { (1, false) } else { (2, true) };
-            assert_eq!((found.position().key, is_later), expected, "{id}");
-        }
+    let first = stored_keys(&new_keys());
+    let second = read_back(&restore_before(&first, &[]));
+    let before_the_rotation = stored_keys(&second);
+    for id in *KeySetId::ALL {
+        rotate(&second, id);
+    }
+    let imported = restore_before(&first, &[stored_keys(&second), before_the_rotation]);
+    assert_eq!(imported.warnings.len(), 2, "{:?}", imported.warnings);
+    let restored = read_back(&imported);
+    assert!(restored.lineage().is_some() && restored.lineage() == second.lineage());
+    for id in *KeySetId::ALL {
+        let (found, later) = (restored.stored(id).unwrap(), second.stored(id).unwrap());
+        let is_later = later.keys.files.iter().all(|(name, text)| found.keys.files[name] == *text);
+        let expected = if id == ENCRYPTION { (1, false) } else { (2, true) };
+        assert_eq!((found.position().key, is_later), expected, "{id}");
     }
 }
 
 #[test]
-fn without_lineages_the_cluster_ca_shows_that_a_timeline_is_related() {
-    let signing = KeySetId::Shared(SharedKeySet::ServiceAccount);
-    let first = without_lineage(&encrypted_keys(&bundle(&new_keys(), "1.37.2")));
-    let second = restore_before(&first, &[]);
-    rotate(&second, signing);
-    let later = without_lineage(&encrypted_keys(&bundle(&second, "1.37.2")));
-    assert_eq!(restore_before(&first, &[later]).stored(signing).unwrap().position().key, 2);
+fn a_timeline_that_an_earlier_version_restored_is_known_by_its_encryption_key() {
+    let first = stored_keys(&new_keys());
+    let second = read_back(&restore_before(&first, &[]));
+    rotate(&second, SIGNING);
+    let later = edited(&stored_keys(&second), |keys| keys["lineage"] = Value::Null);
+    assert_eq!(read_back(&restore_before(&first, &[later])).stored(SIGNING).unwrap().position().key, 2);
+}
+
+#[test]
+fn the_keys_of_an_unrelated_or_unreadable_timeline_are_not_used() {
+    let original = new_keys();
+    let first = stored_keys(&original);
+    let other = new_keys();
+    rotate(&other, SIGNING);
+    // An empty reinstallation has the same cluster CA if the operator provides that.
+    let cluster_ca = KeySetId::Authority(Authority::Cluster);
+    let same_ca = edited(&stored_keys(&other), |keys| {
+        keys["keySets"][cluster_ca.name()] = serde_json::to_value(original.stored(cluster_ca)).unwrap();
+    });
+    let newer_format = edited(&first, |keys| keys["formatVersion"] = 2.into());
+    for later in [stored_keys(&other), same_ca, newer_format] {
+        let imported = restore_before(&first, &[later]);
+        assert!(matches!(&imported.warnings[..], [only] if only.contains("are not used")));
+        let files = |keys: &AuthorityKeys| keys.stored(SIGNING).unwrap().keys.files;
+        assert!(files(&read_back(&imported)) == files(&original));
+    }
 }
 
 #[test]
