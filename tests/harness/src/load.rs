@@ -1,5 +1,6 @@
 //! Runs `test-load` against a control plane, and asserts on the disruption that it observes.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use management_cluster::ManagementCluster;
@@ -59,24 +60,15 @@ impl Load {
             eventually("the API has an address", PROGRESS_TIMEOUT, async || plane.api_address().await).await;
         let settings = Settings {
             servers: vec![address.socket.to_string()],
-            duration: MAX_LOAD_DURATION,
             check_timeout: 2 * PROGRESS_TIMEOUT,
-            ..Settings::light(plane.admin_kubeconfig().await)
+            ..light(plane.admin_kubeconfig().await)
         };
         Self::start_in(address.enter().unwrap(), settings).await
     }
 
     /// Starts a light load from `node` through the Service. Returns once requests succeed.
     pub async fn start(cluster: &ManagementCluster, node: u8, hosted: &HostedApi<'_>) -> Self {
-        let light = Settings {
-            clients: 4,
-            fresh_clients: 1,
-            rate: 25.0,
-            watches: 5,
-            duration: MAX_LOAD_DURATION,
-            ..Settings::light(hosted.kubeconfig())
-        };
-        Self::start_with(cluster, node, hosted, light).await
+        Self::start_with(cluster, node, hosted, light(hosted.kubeconfig())).await
     }
 
     /// Like [`Self::start`], with custom settings.
@@ -183,6 +175,18 @@ impl Load {
         });
         // After a timeout, the report shows the long pause or wait.
         let _timed_out = tokio::time::timeout(LEASE_EXPIRY_TIMEOUT, working).await;
+    }
+}
+
+/// A load that leaves CPU time for test nodes.
+fn light(kubeconfig: PathBuf) -> Settings {
+    Settings {
+        clients: 4,
+        fresh_clients: 1,
+        rate: 25.0,
+        watches: 5,
+        duration: MAX_LOAD_DURATION,
+        ..Settings::light(kubeconfig)
     }
 }
 
