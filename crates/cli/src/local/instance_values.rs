@@ -208,7 +208,7 @@ mod tests {
     fn supervisors_accept_the_presets_of_the_chart() {
         for preset in ["", "-small", "-ha", "-large", "-hardened"] {
             let yaml =
-                std::fs::read_to_string(format!("../../../charts/hosted-control-plane/values{preset}.yaml"));
+                std::fs::read_to_string(format!("../../charts/hosted-control-plane/values{preset}.yaml"));
             assert_eq!(written(&yaml.unwrap(), &tempfile::tempdir().unwrap()).listen_address, LOOPBACK);
         }
     }
