@@ -7,7 +7,7 @@ pub(crate) struct Step {
     pub(crate) minutes: u32,
 }
 
-// docs/benchmarks/first-start.md has the measurements behind these times.
+// These times are estimates. docs/benchmarks/first-start.md says how to measure them.
 pub(crate) const BUILD_PILOTHOUSE: Step = Step { title: "Build Pilothouse", minutes: 4 };
 pub(crate) const BUILD_COMPONENTS: Step = Step { title: "Build Kubernetes and etcd", minutes: 6 };
 pub(crate) const GET_COMPONENTS: Step =
