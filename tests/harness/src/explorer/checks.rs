@@ -23,8 +23,12 @@ const TOKEN_SECONDS: i64 = 24 * 3_600;
 /// Flags with these words in their name differ between two processes with the same values.
 const PER_PROCESS_FLAGS: [&str; 7] =
     ["address", "-url", "initial-", "server-id", "--name", "--master", "etcd-servers"];
-/// The API servers maintain this ConfigMap, and it changes when a CA expires.
-const CLIENT_CAS: &str = "extension-apiserver-authentication";
+/// Kubernetes itself creates and updates these ConfigMaps in its own time, whatever the values are.
+const UPSTREAM_CONFIG_MAPS: [&str; 3] = [
+    "extension-apiserver-authentication",
+    "kube-apiserver-legacy-service-account-token-tracking",
+    "kube-root-ca.crt",
+];
 
 /// What the explorer created and saw at the end of a step.
 pub(super) struct Evidence {
@@ -233,7 +237,9 @@ async fn configuration(plane: &impl Plane) -> Result<Configuration, String> {
     found.extend(system_objects::<Deployment>(&admin.client, "spec").await?);
     found.extend(system_objects::<DaemonSet>(&admin.client, "spec").await?);
     found.extend(system_objects::<ConfigMap>(&admin.client, "data").await?);
-    found.remove(&format!("ConfigMap {CLIENT_CAS}"));
+    for name in UPSTREAM_CONFIG_MAPS {
+        found.remove(&format!("ConfigMap {name}"));
+    }
     Ok(found)
 }
 
