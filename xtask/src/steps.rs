@@ -7,17 +7,17 @@ pub(crate) struct Step {
     pub(crate) minutes: u32,
 }
 
-// These times are estimates. docs/benchmarks/first-start.md says how to measure them.
+// These times are rounded up from the run in docs/benchmarks/first-start.md.
 pub(crate) const BUILD_PILOTHOUSE: Step = Step { title: "Build Pilothouse", minutes: 4 };
-pub(crate) const BUILD_COMPONENTS: Step = Step { title: "Build Kubernetes and etcd", minutes: 6 };
+pub(crate) const BUILD_COMPONENTS: Step = Step { title: "Build Kubernetes and etcd", minutes: 5 };
 pub(crate) const GET_COMPONENTS: Step =
     Step { title: "Download Kubernetes and etcd, or else build them", ..BUILD_COMPONENTS };
 pub(crate) const START: Step = Step { title: "Start the control plane", minutes: 1 };
 pub(crate) const BUILD_TESTS: Step = Step { title: "Build the tests", minutes: 3 };
-pub(crate) const BUILD_IMAGES: Step = Step { title: "Link static binaries and build images", minutes: 2 };
-pub(crate) const BUILD_NODES: Step = Step { title: "Build the node software and Helm", minutes: 5 };
+pub(crate) const BUILD_IMAGES: Step = Step { title: "Link static binaries and build images", minutes: 1 };
+pub(crate) const BUILD_NODES: Step = Step { title: "Build the node software and Helm", minutes: 2 };
 pub(crate) const START_DEMO: Step =
-    Step { title: "Start three nodes, install the chart and join two workers", minutes: 4 };
+    Step { title: "Start three nodes, install the chart and join two workers", minutes: 2 };
 
 /// Counts the steps of one command.
 pub(crate) struct Steps {

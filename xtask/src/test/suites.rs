@@ -53,7 +53,7 @@ impl Suite {
     /// The time is that of the whole suite, without its long tests.
     pub(super) fn step(self) -> Step {
         match self {
-            Self::Unit => Step { title: "Run the unit suite", minutes: 2 },
+            Self::Unit => Step { title: "Run the unit suite", minutes: 3 },
             Self::Lint => Step { title: "Run the lint suite", minutes: 8 },
             Self::Smoke => Step { title: "Run the smoke suite", minutes: 2 },
             Self::Chart => Step { title: "Run the chart suite", minutes: 10 },
