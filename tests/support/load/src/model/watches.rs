@@ -163,13 +163,17 @@ fn revisions(logs: &[WatchLog], attempts: &[Attempt]) -> BTreeMap<Change, Option
 /// Adds one watch to the summary. Returns the changes that it delivered, with their first arrival.
 fn walk(number: usize, log: &WatchLog, end: Moment, summary: &mut WatchSummary) -> HashMap<Change, Moment> {
     let mut seen = HashMap::new();
+    let mut states = HashMap::new();
     let mut newest = 0;
     let mut broken_since: Option<Moment> = None;
     for entry in &log.entries {
         match entry {
             WatchEntry::Seen { at, revision, change } => {
                 summary.events += 1;
-                if seen.contains_key(change) {
+                let is_unchanged = states.insert(change.object, change.step) == Some(change.step);
+                if is_unchanged && change.step.state().is_some() && *revision > newest {
+                    // A rotation of the encryption key has written the same content again.
+                } else if seen.contains_key(change) {
                     summary.duplicate.push(format!("watch {number}: {change}"));
                 } else {
                     seen.insert(*change, *at);

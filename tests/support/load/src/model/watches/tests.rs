@@ -114,6 +114,16 @@ proptest! {
     }
 
     #[test]
+    fn accepts_a_rewrite_only_of_the_current_content(history in history(), victim in any::<prop::sample::Index>()) {
+        let (mut log, at) = (watch(&history), victim.index(history.len()));
+        let change = history[at].1.change;
+        log.entries.push(WatchEntry::Seen { at: millis(0), revision: last(&history) + 1, change });
+        let is_outdated = history[at + 1..].iter().any(|(_, later)| later.change.object == change.object);
+        let duplicates = usize::from(is_outdated || change.step == Step::Deleted);
+        prop_assert_eq!(faults(&examine(&[log], &history)), [0, duplicates, 0, 0, 0]);
+    }
+
+    #[test]
     fn finds_swapped_events(history in history(), victim in any::<prop::sample::Index>()) {
         let mut log = watch(&history);
         let at = victim.index(history.len() - 1);
