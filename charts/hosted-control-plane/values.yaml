@@ -202,6 +202,11 @@ serviceAccountAnnotations: {}
 # @change safe
 nodeFailureToleration: 30s
 
+# -- Stop all Pods, and keep the Services, keys and volumes. The API is unavailable meanwhile. See
+# docs/how-to/pause.md.
+# @change safe
+paused: false
+
 # -- Use less CPU while idle, and notice failures later. A component with several replicas keeps its
 # fast failover. See docs/how-to/size-the-control-plane.md.
 # @change safe
@@ -230,7 +235,7 @@ etcd:
   # @schema {enum: [1, 3, 5]}
   # @change conditional. To scale down, a majority of the remaining members must be ready.
   replicas: 3
-  # -- Stop all etcd members and keep their volumes. The API is unavailable meanwhile.
+  # -- Deprecated name of the top-level value `paused`.
   # @change safe
   paused: false
   # Use an existing etcd cluster instead of running one. See docs/how-to/use-an-external-etcd.md.
@@ -251,8 +256,8 @@ etcd:
     secretName: ""
   # -- Version of etcd: 3.6.x or 3.7.x. Defaults to 3.7.3.
   # @schema {like: kubernetesVersion}
-  # @change one-way. You cannot return to an older minor version. If the value is empty and the
-  #   default is a newer minor version, `helm upgrade` fails.
+  # @change one-way. To return to an older minor version, follow the guide "Downgrade etcd". If the
+  #   value is empty and the default is a newer minor version, `helm upgrade` fails.
   version: ""
   image:
     # -- Image repository. Defaults to the component's image in the registry set under `images`.
@@ -883,6 +888,12 @@ certificateAuthority:
     # @schema {minimum: 1, maximum: 1000000}
     # @change one-way. A lower number has no effect.
     encryptionKey: 1
+    # -- Minimum time that a retired encryption key still decrypts, so that earlier snapshots of etcd
+    # stay usable. The first rotation that ends after this time deletes the key. Defaults to 30d with
+    # an external etcd, and to 0s otherwise.
+    # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
+    # @change one-way. With a shorter time, the next rotation can delete more keys.
+    encryptionKeyRetention: ""
     # -- Sequence number of the CAs: cluster, etcd, etcd peer, front proxy and internal. Increase it by
     # one to rotate all five. You must update external kubeconfigs and nodes during
     # `certificateAuthorityOverlap`.
@@ -1138,7 +1149,7 @@ hibernation:
   # @change safe
   after: ""
 
-# Back up etcd and all keys continuously. See docs/how-to/back-up-and-restore.md.
+# Back up etcd and all keys continuously. See docs/how-to/back-up.md.
 backup:
   # -- Location of the backups. Setting it turns the backup on. Use `s3://BUCKET/PREFIX`,
   # `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX?account_name=NAME`, or a directory that you mount
@@ -1202,7 +1213,7 @@ backup:
   pod: {}
 
 # Create a new release from a backup, with the backup's CAs, keys and data. The release waits until
-# the backup can be read, and never starts empty. See docs/how-to/back-up-and-restore.md.
+# the backup can be read, and never starts empty. See docs/how-to/restore-a-lost-control-plane.md.
 restore:
   # -- Location of the backups, in the format of `backup.url`. Setting it turns the restore on. A
   # release that already has keys rejects it. A directory must be mounted in `etcd.pod`.
@@ -1227,6 +1238,10 @@ restore:
   # changes. The message of the rejected restore names the ID.
   # @change safe
   ignoreTimeline: ""
+  # -- ID of the restored timeline. Required if the identity does not open its newest keys. The restore
+  # then undoes the rotations since `backup.recipients` changed. The rejected restore names the ID.
+  # @change safe
+  acceptOlderKeys: ""
   # -- Secret with the credentials of the store, in the format of `backup.credentialsSecret`.
   # @schema {pattern: '^([a-z0-9]([-.a-z0-9]*[a-z0-9])?)?$'}
   # @change safe

@@ -21,6 +21,7 @@ mod monitoring;
 mod network_policies;
 mod node_failure;
 mod older_nodes;
+mod pause;
 mod platform;
 mod readme;
 mod resize;

@@ -79,6 +79,7 @@ pub(crate) fn settings(config: &Config) -> Result<ServerSettings, RuntimeError> 
             token_algorithm: authority.service_account_algorithm,
             token_notice: config.service_account_key_notice(),
             token_overlap: rotation.service_account_key_overlap.0,
+            encryption_retention: config.encryption_key_retention(),
             authority_overlap: rotation.certificate_authority_overlap.0,
             wait_for_nodes: config.nodes.delay_ca_rotation,
         },
@@ -122,14 +123,17 @@ fn release(config: &Config, name: &str) -> Result<ReleaseSettings, ConfigError> 
 }
 
 /// A backup has the imported keys, so a restore takes precedence over an import.
-fn key_source(Config { restore, import, .. }: &Config) -> Result<Option<KeySource>, ConfigError> {
+fn key_source(config: &Config) -> Result<Option<KeySource>, ConfigError> {
+    let Config { restore, import, .. } = config;
     if let Some(request) = restore.request() {
         let identity_secret = required(
             restore.identity_secret.clone(),
             "restore.identitySecret",
             "the Secret with the age identity",
         )?;
-        return Ok(Some(KeySource::Backup { request, identity_secret }));
+        let emulated = config.emulated_version().map(|it| it.to_string());
+        let kubernetes_version = emulated.or_else(|| config.kubernetes_version.clone());
+        return Ok(Some(KeySource::Backup { request, identity_secret, kubernetes_version }));
     }
     ensure(
         restore.identity_secret.is_none(),

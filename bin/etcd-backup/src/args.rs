@@ -7,6 +7,7 @@ use backup::restore::RestoreCommand;
 use backup::service::control::{self, Request};
 use base_names::Component;
 use clap::{Args, Subcommand};
+use supervisor_runtime::channel::Connect;
 use supervisor_runtime::config::ValueArguments;
 use supervisor_runtime::{ExtraCommand, FatalError, load_config};
 
@@ -28,6 +29,9 @@ pub(crate) enum Command {
     Flush(RunningService),
     /// Download a backup onto the volume of the first etcd member, as an init container
     Restore(ValueArguments),
+    /// Connect stdin and stdout to the running instance, for `pilothouse restore`
+    #[command(hide = true)]
+    Connect(Connect),
 }
 
 #[derive(Debug, Args)]
@@ -44,6 +48,7 @@ impl ExtraCommand for Command {
             Self::Verify(service) => (Request::Verify, service),
             Self::Create(service) => (Request::Create, service),
             Self::Flush(service) => (Request::Flush, service),
+            Self::Connect(connect) => return Ok(connect.execute().await.map(|()| 0)?),
             Self::Restore(values) => {
                 let config = load_config(Component::EtcdBackup, &values, &[])?;
                 config.logging.install()?;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use etcd_driver::{DEFAULT_BUMP_REVISION, RecoverCommand, Snapshot, SnapshotCommand};
 use etcd_planner::recovery::{RecoveryRequest, RecoverySource};
+use supervisor_runtime::channel::Connect;
 use supervisor_runtime::{ExtraCommand, FatalError};
 
 #[derive(Debug, Subcommand)]
@@ -23,6 +24,9 @@ pub(crate) enum EtcdCommand {
     ///
     /// (umask 077; kubectl exec POD -- /pilothouse/etcd-supervisor snapshot > backup.db)
     Snapshot(Save),
+    /// Connect stdin and stdout to the running instance, for `pilothouse restore`
+    #[command(hide = true)]
+    Connect(Connect),
 }
 
 #[derive(Debug, Args)]
@@ -66,6 +70,7 @@ impl ExtraCommand for EtcdCommand {
     async fn execute(self) -> Result<u8, FatalError> {
         Ok(match self {
             Self::Recover(recover) => recover.command().execute().await,
+            Self::Connect(connect) => connect.execute().await.map(|()| 0)?,
             Self::Snapshot(Save { runtime_directory, endpoint }) => {
                 SnapshotCommand { runtime_directory, endpoint }.execute().await
             }

@@ -98,11 +98,6 @@ tests:
     asserts:
       - hasDocuments: {count: 1}
       - isKind: {of: NetworkPolicy}
-  - it: has no Pods while it is paused
-    template: etcd/statefulset.yaml
-    set: {etcd.paused: true}
-    asserts:
-      - equal: {path: spec.replicas, value: 0}
   - it: is not pruned by Argo CD
     template: etcd/statefulset.yaml
     asserts:

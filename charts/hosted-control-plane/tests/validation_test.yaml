@@ -76,10 +76,10 @@ tests:
     asserts:
       - {failedTemplate: {errorPattern: "Set keepStateOnUninstall to false, or set etcd.storage.emptyDir to false"}}
   - it: rejects a pause with an emptyDir
-    set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false, etcd.paused: true}
+    set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false, paused: true}
     asserts: [{failedTemplate: {errorPattern: "Pausing etcd would delete its data"}}]
   - it: rejects a pause if state is not kept
-    set: {keepStateOnUninstall: false, etcd.paused: true}
+    set: {keepStateOnUninstall: false, paused: true}
     asserts: [{failedTemplate: {errorPattern: "Apply keepStateOnUninstall: true first"}}]
   - it: accepts an emptyDir if state is not kept
     set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false}

@@ -103,6 +103,28 @@ pub enum RestoreError {
         /// The path of the bundle in the store.
         object: String,
     },
+    /// The identity opens the keys of earlier states, but not those of the target.
+    #[error(
+        "the backup is not encrypted to this age identity at the requested state, because backup.recipients \
+         changed; add the other identity to the identity file, or restore revision {last_revision} or an \
+         earlier one"
+    )]
+    RecipientChanged {
+        /// The last revision before the target whose keys the identity opens.
+        last_revision: i64,
+    },
+    /// The identity opens the keys of the target, but not the newest ones.
+    #[error(
+        "the key bundles since {since} are encrypted to another age identity, and older ones would bring back \
+         any CA or ServiceAccount key that was retired since then; add that identity to the identity file, or \
+         set restore.acceptOlderKeys={timeline} and repeat those rotations"
+    )]
+    OlderKeys {
+        /// The ID of the timeline.
+        timeline: String,
+        /// When the first of these bundles was stored.
+        since: String,
+    },
     /// The bundle is damaged.
     #[error("cannot open the key bundle {object}")]
     Bundle {
@@ -126,7 +148,9 @@ pub struct Restore {
     data_identity: Identity,
     /// The operator's identity.
     pub identity: Identity,
-    /// The encrypted keys of the timeline's newest intact bundle.
+    /// The time from which the timeline's bundles are encrypted to another identity.
+    unopened_since: Option<OffsetDateTime>,
+    /// The encrypted keys of the timeline's newest intact bundle that the identity opens.
     pub newest_keys: Vec<u8>,
     /// The encrypted keys of the timelines that began after it, oldest first.
     pub later_keys: Vec<Vec<u8>>,
@@ -171,7 +195,7 @@ impl Restore {
     pub async fn plan_in(store: Store, identity: Identity, source: &Source) -> Result<Self, RestoreError> {
         let catalog = store.catalog().await?;
         let (mut plan, mut lost) = (catalog.plan(source.cluster.as_deref(), source.target)?, Vec::new());
-        let (state, data_identity, [newest_keys, target_keys]) = loop {
+        let (state, newest, target_keys) = loop {
             match open(&store, &plan, &identity).await {
                 Ok(opened) => break opened,
                 Err(error) => plan = without_lost(&store, &plan, &mut lost, error).await?,
@@ -188,9 +212,10 @@ impl Restore {
             plan,
             lost,
             state,
-            data_identity,
+            data_identity: newest.data_identity,
             identity,
-            newest_keys,
+            unopened_since: newest.next.map(|name| name.time),
+            newest_keys: newest.keys,
             later_keys: Vec::new(),
             without_keys: Vec::new(),
             target_keys,
@@ -199,11 +224,19 @@ impl Restore {
 
     /// Checks that this restore drops no later work of its source or of the control plane `name`, and
     /// keeps their revocations and rotations. `backup` is the store to which that control plane backs up.
+    /// `accept_older_keys` is the value `restore.acceptOlderKeys`.
     pub async fn check_destination(
         &mut self,
         name: &str,
         backup: Option<&StoreConfig>,
+        accept_older_keys: Option<&str>,
     ) -> Result<(), RestoreError> {
+        if let Some(since) = self.unopened_since.filter(|_| accept_older_keys != Some(self.timeline())) {
+            return Err(RestoreError::OlderKeys {
+                timeline: self.timeline().to_owned(),
+                since: rfc3339(since),
+            });
+        }
         let (mut other_store, mut other) = (None, Catalog::default());
         if let Some(backup) = backup.filter(|it| it.url != self.source.store.url) {
             let store = other_store.insert(Store::open(backup).map_err(RestoreError::BackupStore)?);
@@ -236,11 +269,12 @@ impl Restore {
             let is_copy =
                 related[..index].iter().any(|(_, it)| it.last_active() > Some(timeline.info.created));
             let keys = if is_copy { None } else { intact_keys(store, timeline, &self.identity).await? };
-            let is_complete = keys.is_some() && timeline.newest_bundle().is_some();
+            let is_complete =
+                keys.as_ref().is_some_and(|it| it.next.is_none()) && timeline.newest_bundle().is_some();
             if timeline.has_data() && !is_complete {
                 self.without_keys.push(timeline.id.escape_debug().to_string());
             }
-            self.later_keys.extend(keys);
+            self.later_keys.extend(keys.map(|it| it.keys));
         }
         Ok(())
     }
@@ -256,6 +290,23 @@ impl Restore {
         Ok(())
     }
 
+    /// Reads the data without storing it, and replaces unreadable objects as [`Self::download`] does.
+    pub(crate) async fn verify(&mut self) -> Result<etcd_api::in_place::Transfer, RestoreError> {
+        loop {
+            match self.measure().await {
+                Err(error) => {
+                    self.plan = without_lost(&self.store, &self.plan, &mut self.lost, error).await?;
+                }
+                measured => return measured,
+            }
+        }
+    }
+
+    /// Whether the data is encrypted to this data identity.
+    pub(crate) fn is_encrypted_to(&self, identity: &Identity) -> bool {
+        self.data_identity.recipient() == identity.recipient()
+    }
+
     /// The etcd key that lets the new cluster's retention delete the restored timeline.
     fn ancestor(&self) -> Change {
         let key = format!("{ANCESTOR_PREFIX}{}", self.timeline()).into();
@@ -263,30 +314,59 @@ impl Restore {
     }
 }
 
-/// Returns the state of `plan`, the data identity, the newest keys and the keys at that state.
+/// The newest of several bundles that an identity opens.
+struct Opened {
+    data_identity: Identity,
+    keys: Vec<u8>,
+    /// The bundle after it, which is encrypted to another identity.
+    next: Option<BundleName>,
+}
+
+/// Returns the state of `plan`, the newest keys and the keys at that state.
 async fn open(
     store: &Store,
     plan: &Plan,
     identity: &Identity,
-) -> Result<(Resolved, Identity, [Vec<u8>; 2]), RestoreError> {
+) -> Result<(Resolved, Opened, Vec<u8>), RestoreError> {
     let timeline = &plan.timeline;
-    let (data_identity, newest_keys) =
-        open_bundle(store, timeline, timeline.bundles.last(), identity).await?;
-    let state = store.resolve(plan, &data_identity).await?;
+    let newest = open_newest(store, timeline, timeline.bundles.last(), identity).await?;
+    let state = store.resolve(plan, &newest.data_identity).await?;
     state.check(plan.target)?;
-    let (_, target_keys) =
-        open_bundle(store, timeline, timeline.bundle_at(state.point.revision), identity).await?;
-    Ok((state, data_identity, [newest_keys, target_keys]))
+    let target = open_newest(store, timeline, timeline.bundle_at(state.point.revision), identity).await?;
+    match target.next {
+        // An earlier bundle may lack the keys that encrypt the data.
+        Some(next) => Err(RestoreError::RecipientChanged { last_revision: next.revision - 1 }),
+        None => Ok((state, newest, target.keys)),
+    }
+}
+
+/// Opens the bundle `last`, or else the newest earlier one that is encrypted to `identity`.
+async fn open_newest(
+    store: &Store,
+    timeline: &Timeline,
+    last: Option<&BundleName>,
+    identity: &Identity,
+) -> Result<Opened, RestoreError> {
+    let (mut next, mut rejection) = (None, None);
+    let end = timeline.bundles.partition_point(|it| Some(it) <= last);
+    for name in timeline.bundles[..end].iter().rev() {
+        match open_bundle(store, timeline, name, identity).await {
+            Ok((data_identity, keys)) => return Ok(Opened { data_identity, keys, next }),
+            Err(error @ RestoreError::WrongIdentity { .. }) => rejection = rejection.or(Some(error)),
+            Err(error) => return Err(error),
+        }
+        next = Some(name.clone());
+    }
+    Err(rejection.unwrap_or_else(|| RestoreError::NoBundle(timeline.id.clone())))
 }
 
 /// Returns the data identity and the encrypted keys of a bundle.
 async fn open_bundle(
     store: &Store,
     timeline: &Timeline,
-    name: Option<&BundleName>,
+    name: &BundleName,
     identity: &Identity,
 ) -> Result<(Identity, Vec<u8>), RestoreError> {
-    let name = name.ok_or_else(|| RestoreError::NoBundle(timeline.id.clone()))?;
     let failed = |source| {
         let object = format!("{}/{}", timeline.id, name.path());
         match source {
@@ -298,15 +378,15 @@ async fn open_bundle(
     Ok((bundle.data_identity.parse().map_err(failed)?, bundle.keys))
 }
 
-/// Returns the newest keys of a later timeline, or `None` if they are damaged or encrypted to another
+/// Returns the newest keys of a later timeline, or `None` if they are damaged or all encrypted to another
 /// identity. That must not prevent the restore of an intact timeline, but an outage of the store does.
 async fn intact_keys(
     store: &Store,
     timeline: &Timeline,
     identity: &Identity,
-) -> Result<Option<Vec<u8>>, RestoreError> {
-    match open_bundle(store, timeline, timeline.bundles.last(), identity).await {
-        Ok((_, keys)) => Ok(Some(keys)),
+) -> Result<Option<Opened>, RestoreError> {
+    match open_newest(store, timeline, timeline.bundles.last(), identity).await {
+        Ok(opened) => Ok(Some(opened)),
         Err(RestoreError::Store(error)) if error.unreadable_path().is_none() => Err(error.into()),
         Err(_) => Ok(None),
     }
@@ -343,6 +423,14 @@ impl fmt::Display for Restore {
         }
         if self.plan.timeline.newest_bundle().is_none() {
             formatter.write_str(" (the newest key bundle is damaged, so the CAs may be outdated)")?;
+        }
+        if let Some(since) = self.unopened_since {
+            write!(
+                formatter,
+                " (the key bundles since {} are encrypted to another identity, so a new control plane lacks the \
+                 rotations since then)",
+                rfc3339(since)
+            )?;
         }
         if !self.without_keys.is_empty() {
             write!(

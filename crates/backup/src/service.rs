@@ -17,6 +17,7 @@ mod environment;
 mod error;
 mod etcd;
 mod follow;
+pub mod in_place;
 mod keys;
 mod log;
 mod maintenance;

@@ -1,19 +1,23 @@
 //! `pilothouse backup` and `fence`. They ask a running etcd-backup, or read a store directly.
 
+mod dependents;
 mod fence;
 mod in_pod;
+mod release;
 
 use std::fmt::Write as _;
 use std::path::Path;
 
 pub(crate) use backup::service::control::{Request, Response, send as ask_local};
 use backup::store::{Listing, PlanError, Store, StoreConfig, StoreError, Timeline};
+pub(crate) use dependents::{DependentsError, check_cluster_is_paused, check_dependents};
 pub(crate) use fence::{fence, unfence};
-pub(crate) use in_pod::ask_hosted;
+pub(crate) use in_pod::{ask_hosted, is_running};
 use pki_age::{AgeError, Identity, KeyBundle};
+pub(crate) use release::{IMMEDIATELY, Release};
 
 /// An identity file with many post-quantum keys and their comments is still far smaller.
-const MAX_IDENTITY_SIZE: u64 = 256 * 1024;
+pub(crate) const MAX_IDENTITY_SIZE: u64 = 256 * 1024;
 
 /// A command could not be carried out.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +47,7 @@ pub(crate) enum BackupError {
     },
     /// The release has no etcd-backup.
     #[error(
-        "release {0} has no running etcd-backup; set the value backup.url (not possible with etcd.external), or read a store with --store-url"
+        "release {0} has no running etcd-backup; resume it if it is paused, set the value backup.url (not possible with etcd.external), or read a store with --store-url"
     )]
     NoPod(String),
     /// The release has not finished its first start.
@@ -62,6 +66,9 @@ pub(crate) enum BackupError {
         /// The name of its node.
         node: String,
     },
+    /// `restore` has set the fence.
+    #[error("a restore has stopped the API servers; let it finish, or run `pilothouse unfence`")]
+    Restoring,
     /// The annotation disappeared while `fence` ran.
     #[error("another command has removed the fence")]
     Unfenced,

@@ -13,6 +13,7 @@ mod status;
 mod up;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use base_process::{InstalledSignals, Signals};
@@ -20,7 +21,7 @@ use clap::CommandFactory as _;
 use supervisor_runtime::block_on;
 
 use self::args::{Action, CommandLine, LogsArguments};
-use self::backup::backup;
+use self::backup::{backup, restore};
 use self::credentials::{join_command, kubeconfig};
 use self::diagnose::diagnose;
 use self::exit_code::SUCCESS;
@@ -28,8 +29,9 @@ use self::interrupt::interruptible;
 use self::output::{print, print_error, print_line};
 use self::status::{completion, list, status};
 use self::up::{up, up_detached};
-use crate::backup::{fence, unfence};
+use crate::backup::{check_dependents, fence};
 use crate::local::{self, Display, LogRequest};
+use crate::restore::unfence;
 
 /// Three ConfigMaps of up to 1 MiB each, and their metadata.
 const MAX_CONFIG_MAPS_BYTES: u64 = 4 << 20;
@@ -64,8 +66,11 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         }
         Action::List(arguments) => interruptible(signals, list(arguments), None).await,
         Action::Wait { timeout, ignore_rotations, plane } => {
-            let wait =
-                async { print_line(&completion(&plane.target()?.wait(timeout, !ignore_rotations).await?)) };
+            let wait = async {
+                print_line(&completion(
+                    &plane.target()?.wait(timeout, !ignore_rotations, Duration::ZERO).await?,
+                ))
+            };
             interruptible(signals, wait, None).await
         }
         Action::Status(arguments) => status(arguments, signals).await,
@@ -74,14 +79,17 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         Action::Backup(command) => backup(command, signals).await,
         Action::Fence(hosted) => {
             let access = hosted.access().context("set --release")?;
-            let work = async { print_line(fence(&access, base_telemetry::print_stderr).await?.trim_end()) };
+            let work = async {
+                check_dependents(&access, base_telemetry::print_stderr).await?;
+                print_line(fence(&access, base_telemetry::print_stderr).await?.trim_end())
+            };
             let hint = "the API may be down; run `fence` again, or `unfence` to abort".to_owned();
             interruptible(signals, work, Some(hint)).await
         }
-        Action::Unfence(hosted) => {
-            unfence(&hosted.access().context("set --release")?).await?;
-            print_line("Removed the fence. Follow the start with `pilothouse status`.")
+        Action::Unfence(plane) => {
+            interruptible(signals, async { print_line(&unfence(&plane.target()?).await?) }, None).await
         }
+        Action::Restore(arguments) => restore(arguments, signals).await,
         Action::Logs(LogsArguments { target, follow, tail, plane }) => {
             let (plane, request) = (plane.target()?, LogRequest { target, follow, tail });
             tokio::select! {

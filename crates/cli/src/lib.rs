@@ -7,7 +7,7 @@
 //! | `local` | `up`, the other commands for one machine, and `backup drill` |
 //! | `status` | Access to a management cluster, and the status of a release |
 //! | `access` | Admin access to a hosted cluster, and short-lived kubeconfigs |
-//! | `backup`, `diagnose`, `download`, `join` | The commands with these names |
+//! | `backup`, `diagnose`, `download`, `join`, `restore` | The commands with these names |
 //!
 //! The crate is separate because it links the CA's code and the object stores, which no supervisor may.
 
@@ -19,6 +19,8 @@ mod diagnose;
 pub mod download;
 mod join;
 pub mod local;
+mod restore;
 mod status;
+mod stored_object;
 
 pub use command_line::main;

@@ -22,6 +22,7 @@ mod hibernation;
 mod key_scan;
 mod liveness;
 mod metrics;
+mod missing_keys;
 mod mode;
 mod node_proxy;
 mod readiness;

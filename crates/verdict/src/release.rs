@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use base_names::Component;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
+use net::health::{Problem, Reason};
 use time::OffsetDateTime;
 
 pub use self::fields::main_container;
@@ -32,11 +33,22 @@ pub struct Observation {
 }
 
 impl Observation {
-    /// Returns the status. It has no instances if the release does not exist.
+    /// Returns the status. It has no instances if the release does not exist or is paused.
     #[must_use]
     pub fn status(self, now: OffsetDateTime) -> ControlPlaneStatus {
         let replicas = self.workloads().map(|it| (it.component, it.desired())).collect();
-        ControlPlaneStatus { instances: rows(self, now), replicas, ..ControlPlaneStatus::default() }
+        let mut problems = Vec::new();
+        if self.is_paused() {
+            let message = "the API is unavailable, because the value `paused` is set";
+            problems.push(Problem::new(Reason::Paused, message, "to resume, set `paused` to false"));
+        }
+        ControlPlaneStatus { instances: rows(self, now), replicas, problems, ..ControlPlaneStatus::default() }
+    }
+
+    /// Returns whether the value `paused` has scaled all workloads to 0.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.workloads().next().is_some() && self.workloads().all(|it| it.is_paused)
     }
 
     fn workloads(&self) -> impl Iterator<Item = Workload> {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use base_names::Component;
 use net::health::{
-    AuthorityInUse, BackupStatus, CertificateStatus, Effect, LAST_CRASH_DETAIL, NodeCount, Problem,
+    AuthorityInUse, BackupStatus, CertificateStatus, Effect, LAST_CRASH_DETAIL, NodeCount, Problem, Reason,
     RotationStatus, Signals, State, StatusDocument,
 };
 use pki_certificates::{DesiredKeys, PublishedGenerations};
@@ -36,6 +36,12 @@ impl ControlPlaneStatus {
         is_explained && !self.instances.iter().any(|instance| instance.ready)
     }
 
+    /// Returns whether the value `paused` is set. Some Pods may still be stopping.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.problems.iter().any(|problem| problem.reason == Reason::Paused)
+    }
+
     /// Returns the rows of a component.
     pub fn of(&self, component: Component) -> impl Iterator<Item = &InstanceStatus> {
         self.instances.iter().filter(move |it| it.component == component)
@@ -61,7 +67,8 @@ impl ControlPlaneStatus {
     }
 
     /// Returns whether the control plane has a workload for a component, even one without replicas.
-    pub(crate) fn has(&self, component: Component) -> bool {
+    #[must_use]
+    pub fn has(&self, component: Component) -> bool {
         self.replicas.iter().any(|(it, _)| *it == component)
     }
 

@@ -39,7 +39,11 @@ pub fn table_for_terminal(
     let width = columns.map_or(TEXT_WIDTH, |columns| columns.clamp(MIN_REASON_WIDTH, TEXT_WIDTH));
     let parts = [
         headline(verdict, width),
-        rows(&status.instances, now, columns),
+        if status.is_paused() && status.instances.is_empty() {
+            String::new()
+        } else {
+            rows(&status.instances, now, columns)
+        },
         notes(status, width),
         paragraphs(&verdict.problems, width),
     ];
@@ -67,6 +71,7 @@ fn paragraphs<'a>(findings: impl IntoIterator<Item = &'a Finding>, width: usize)
 
 fn headline(verdict: &Verdict, width: usize) -> String {
     let line = match (verdict.cause(), verdict.health) {
+        (Some(cause), Health::Paused) => format!("Paused: {cause}"),
         // cluster-bootstrap reports problems of the hosted cluster, so its name would mislead.
         (Some(Finding { problem, .. }), health) if problem.reason != Reason::InstanceNotReady => {
             format!("{health} ({}): {}", problem.reason, problem.message)

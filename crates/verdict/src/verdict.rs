@@ -24,6 +24,8 @@ pub struct Verdict {
 /// The first of these that applies to a control plane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Health {
+    /// The value `paused` is set. Progressing is true until the last Pod is gone.
+    Paused,
     /// Available is false.
     Unavailable,
     /// Degraded is true.
@@ -92,13 +94,14 @@ impl Verdict {
             merge(&mut problems, problem, None);
         }
         // One remedy is enough for a control plane that was stopped.
-        for instance in status.instances.iter().filter(|_| !status.is_stopped()) {
+        for instance in status.instances.iter().filter(|_| !status.is_stopped() && !status.is_paused()) {
             for problem in problems::of_instance(instance, status, now) {
                 merge(&mut problems, problem, Some(&instance.name));
             }
         }
         problems.sort_by_key(|it| (severity(it.problem.effect), it.problem.reason));
         let health = match problems.first().map(|it| it.problem.effect) {
+            _ if status.is_paused() => Health::Paused,
             Some(Effect::Unavailable) => Health::Unavailable,
             Some(Effect::Degraded) => Health::Degraded,
             Some(Effect::Progressing) => Health::Progressing,
@@ -109,7 +112,7 @@ impl Verdict {
         Self { health, conditions: conditions.map(|kind| Condition::new(kind, &problems)), problems }
     }
 
-    /// Returns whether the control plane is available and not degraded.
+    /// Returns whether the control plane is paused, or available and not degraded.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
         !matches!(self.health, Health::Unavailable | Health::Degraded)

@@ -22,6 +22,7 @@ mod node_failure;
 mod page;
 mod plot;
 mod restore;
+mod restore_in_place;
 mod sample;
 mod soak;
 mod start;
@@ -71,6 +72,8 @@ enum Command {
     NodeFailure,
     /// Measure the time of a restore and of its steps
     Restore(restore::Arguments),
+    /// Measure for how long `pilothouse restore` interrupts writes
+    RestoreInPlace(moving::Arguments),
     /// Measure the RPO and the cost of backups
     Backup(backup::Arguments),
     /// Measure the CPU and memory use of idle and sleeping control planes on this machine
@@ -99,6 +102,7 @@ async fn main() -> Result<()> {
         Command::Density(options) => density::run(options).await,
         Command::Disruption(options) => disruption::run(options).await,
         Command::Restore(options) => Box::pin(restore::run(options)).await,
+        Command::RestoreInPlace(options) => restore_in_place::run(options).await,
         Command::Tunnel(options) => tunnel::run(options).await,
         Command::ClusterApi { rounds } => Box::pin(cluster_api::run(*rounds)).await,
         Command::Gateway => Box::pin(gateway::run()).await,
@@ -126,6 +130,7 @@ fn saved_pages() -> Result<Vec<Page>> {
         "move",
         "node-failure",
         "restore",
+        "restore-in-place",
         "soak",
         "start",
         "tunnel",

@@ -18,21 +18,21 @@ use crate::page::{Page, range, ratio};
 use crate::sample::Sample;
 use crate::timeout::with_timeout;
 
-/// Options of the move benchmark.
+/// Options of the benchmarks of a move and of a restore in place.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Number of measurements of each side
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
-    rounds: u32,
+    pub(crate) rounds: u32,
 }
 
 const SIZE_MIB: usize = 100;
 const OBJECT_KIB: usize = 64;
-const TIMEOUT: Duration = Duration::from_secs(240);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(240);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
-const WRITE_PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const WRITE_PAUSE: Duration = Duration::from_millis(50);
 /// The nodes' disks are small.
-const VOLUMES: &str = "--set=etcd.storage.size=1Gi,etcd.quota=512Mi";
+pub(crate) const VOLUMES: &str = "--set=etcd.storage.size=1Gi,etcd.quota=512Mi";
 
 #[derive(Default)]
 struct Results {
@@ -45,20 +45,26 @@ struct Results {
 
 /// Runs the benchmark and publishes its results.
 pub(crate) async fn run(&Arguments { rounds }: &Arguments) -> Result<()> {
-    let measure = async {
-        let mut results = Results::default();
-        let nodes = TestNodes::in_state_directory("bench").await;
-        let minio = Minio::start_in(&nodes.cluster.outside_network()?, HUB_ADDRESS).await;
-        for number in 1..=rounds {
-            Box::pin(round(&nodes.cluster, &minio, number, &mut results)).await?;
-        }
-        drop(minio);
-        nodes.cluster.down().await?;
-        Ok(results)
-    };
+    let measure = on_nodes(rounds, round);
     let (typical, longest) = (Duration::from_mins(2) * rounds, Duration::from_mins(10) * rounds);
     let results = with_timeout(typical, longest, Box::pin(measure)).await?;
     tables(&results, rounds).publish()
+}
+
+/// Starts the nodes and MinIO, and lets each round add its results.
+pub(crate) async fn on_nodes<R: Default>(
+    rounds: u32,
+    round: impl AsyncFn(&ManagementCluster, &Minio, u32, &mut R) -> Result<()>,
+) -> Result<R> {
+    let mut results = R::default();
+    let nodes = TestNodes::in_state_directory("bench").await;
+    let minio = Minio::start_in(&nodes.cluster.outside_network()?, HUB_ADDRESS).await;
+    for number in 1..=rounds {
+        Box::pin(round(&nodes.cluster, &minio, number, &mut results)).await?;
+    }
+    drop(minio);
+    nodes.cluster.down().await?;
+    Ok(results)
 }
 
 /// Installs a release, fills it and moves it.
@@ -114,7 +120,7 @@ async fn round(cluster: &ManagementCluster, minio: &Minio, number: u32, results:
 }
 
 /// Returns once the release has acknowledged a write. Use the client only in `network`.
-async fn install(
+pub(crate) async fn install(
     cluster: &ManagementCluster,
     network: &NetworkNamespace,
     tenant: &Tenant,
@@ -134,7 +140,7 @@ async fn install(
         .with_context(|| format!("{} accepts no write", release.namespace()))?
 }
 
-async fn remove(tenant: &Tenant, release: &Release<'_>) {
+pub(crate) async fn remove(tenant: &Tenant, release: &Release<'_>) {
     release.uninstall().await;
     // This only shortens the shutdown.
     let _deleted = tenant.kubectl(&["delete", "pods,pvc", "--all", "--grace-period=1", "--wait=false"]).await;
@@ -142,13 +148,13 @@ async fn remove(tenant: &Tenant, release: &Release<'_>) {
 }
 
 /// Creates a ConfigMap, and returns its name if the API server acknowledges it.
-async fn write(client: Client) -> Option<String> {
+pub(crate) async fn write(client: Client) -> Option<String> {
     let metadata = ObjectMeta { generate_name: Some("write-".to_owned()), ..ObjectMeta::default() };
     let (maps, map) = (Api::namespaced(client, "default"), ConfigMap { metadata, ..ConfigMap::default() });
     Some(timeout(WRITE_TIMEOUT, maps.create(&PostParams::default(), &map)).await.ok()?.ok()?.name_any())
 }
 
-async fn fill(client: Client) -> Result<()> {
+pub(crate) async fn fill(client: Client) -> Result<()> {
     let (maps, mut random) = (Api::namespaced(client, "default"), std::fs::File::open("/dev/urandom")?);
     for number in 0..SIZE_MIB * 1024 / OBJECT_KIB {
         let mut bytes = vec![0; OBJECT_KIB * 1024];

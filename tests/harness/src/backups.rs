@@ -8,7 +8,7 @@ use net::health::BackupStatus;
 use pki_age::{Identity, KeyBundle};
 use tempfile::TempDir;
 
-use crate::{LocalPlane, StoreServer, eventually};
+use crate::{LocalPlane, Plane, StoreServer, eventually};
 
 /// Covers a restart of etcd-backup and a new base on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -105,6 +105,21 @@ impl Backups {
     #[must_use]
     pub fn restore(&self, arguments: &[&str]) -> LocalPlane {
         LocalPlane::starting(&[&self.restore_flags().each_ref().map(String::as_str), arguments].concat())
+    }
+
+    /// Runs `pilothouse restore` with the identity. Returns stdout, or stderr if it fails.
+    pub async fn restore_in_place(&self, plane: &impl Plane, arguments: &[&str]) -> Result<String, String> {
+        let identity = text(&self.identity_file());
+        let (code, output, errors) =
+            plane.pilothouse(&[&["restore", "--identity", &identity], arguments].concat()).await;
+        println!("$ pilothouse restore {}\n{errors}{output}", arguments.join(" "));
+        if code == 0 { Ok(output) } else { Err(errors) }
+    }
+
+    /// Runs the command that the `output` of [`Self::restore_in_place`] offers for undoing it.
+    pub async fn undo_restore(&self, plane: &impl Plane, output: &str) {
+        let flags: Vec<_> = output.split_whitespace().skip_while(|word| *word != "--timeline").collect();
+        self.restore_in_place(plane, &flags).await.expect("the restore is undone");
     }
 
     /// Runs `pilothouse backup COMMAND --store-url STORE`. Returns the exit code and all output.

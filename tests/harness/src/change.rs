@@ -52,6 +52,11 @@ pub enum Change {
         /// The state at the end of this step of the plan, where 0 is the start.
         step: usize,
     },
+    /// Runs `pilothouse restore`.
+    RestoreInPlace {
+        /// The state at the end of this step of the plan, where 0 is the start.
+        step: usize,
+    },
     /// Scales etcd, and then back to three members.
     ScaleEtcd {
         /// The number of members in between.
@@ -73,6 +78,15 @@ pub enum Change {
 }
 
 impl Change {
+    /// Returns the step whose data this change brings back.
+    #[must_use]
+    pub fn restored_step(&self) -> Option<usize> {
+        match self {
+            Self::Restore { step } | Self::RestoreInPlace { step } => Some(*step),
+            _ => None,
+        }
+    }
+
     /// Returns the only place in which tests can make this change, if there is just one.
     #[must_use]
     pub fn only_in(&self) -> Option<Place> {

@@ -16,6 +16,12 @@ pub fn older_components() -> Vec<PathBuf> {
         .collect()
 }
 
+/// The etcd binary of the previous minor version.
+#[must_use]
+pub fn older_etcd() -> PathBuf {
+    directory("PILOTHOUSE_OLDER_ETCD").join("etcd")
+}
+
 /// An upstream binary.
 #[must_use]
 pub fn component(name: &str) -> PathBuf {

@@ -8,6 +8,7 @@ use etcd_client::GetOptions;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ListParams};
 use net::tls::TlsFiles;
+use serde_json::Value;
 
 use crate::{Endpoint, Plane, Replica};
 
@@ -106,6 +107,33 @@ pub async fn check_encrypted_with(plane: &impl Plane, key: u64, count: usize) ->
         None if stored.len() < count => Err(format!("etcd has {} of {count} Secrets", stored.len())),
         None => Ok(()),
     }
+}
+
+/// Checks that each running API server is configured with the key of every encrypted value in etcd
+/// (ADR 75). It shares no code with the supervisors' decision.
+pub(crate) async fn check_keys_are_present(plane: &impl Plane) -> Result<(), String> {
+    let members = plane.replicas(Component::Etcd).await;
+    let member = EtcdMember::connect(plane, members.first().ok_or("no member runs")?).await?;
+    let everything = Some(GetOptions::new().with_prefix());
+    let mut client = member.client.kv_client().max_decoding_message_size(usize::MAX);
+    let mut pairs = client.get("/registry/", everything).await.map_err(|error| error.to_string())?.take_kvs();
+    pairs.retain(|pair| pair.value().starts_with(b"k8s:enc:"));
+    for server in plane.replicas(Component::KubeApiserver).await.iter().filter(|it| it.child.is_some()) {
+        let file: Value = serde_json::from_slice(&server.file("encryption-provider-config")?)
+            .map_err(|error| error.to_string())?;
+        let mut prefixes: Vec<String> = Vec::new();
+        for provider in file["resources"][0]["providers"].as_array().into_iter().flatten() {
+            prefixes.extend(provider["kms"]["name"].as_str().map(|name| format!("k8s:enc:kms:v2:{name}:")));
+            for key in provider["secretbox"]["keys"].as_array().into_iter().flatten() {
+                prefixes.extend(key["name"].as_str().map(|name| format!("k8s:enc:secretbox:v1:{name}:")));
+            }
+        }
+        let is_readable = |value: &[u8]| prefixes.iter().any(|prefix| value.starts_with(prefix.as_bytes()));
+        if let Some(pair) = pairs.iter().find(|pair| !is_readable(pair.value())) {
+            return Err(format!("{} lacks the key of {}", server.name, pair.key().escape_ascii()));
+        }
+    }
+    Ok(())
 }
 
 /// Lists a namespace's ConfigMaps through the API, and compares them with a linearizable read from

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use k8s_openapi::api::admissionregistration::v1::ValidatingWebhookConfiguration;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{Api, ObjectMeta, PostParams};
+use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 
@@ -44,4 +45,28 @@ pub async fn lease_holder(client: &Client, name: &str) -> Result<Option<String>,
         .and_then(|lease| lease.spec)
         .and_then(|spec| spec.holder_identity)
         .filter(|holder| !holder.is_empty()))
+}
+
+/// Adds a fail-closed webhook without a backend for the admin binding. Returns the name of its configuration.
+pub async fn block_admin_binding(client: &Client) -> Result<&'static str, kube::Error> {
+    const NAME: &str = "block-admin-binding";
+    let is_admin_binding = format!("request.name == '{}'", base_names::bindings::ADMINISTRATORS);
+    let webhook = serde_json::json!({
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "ValidatingWebhookConfiguration",
+        "metadata": {"name": NAME},
+        "webhooks": [{
+            "name": "dead.example.com",
+            "clientConfig": {"url": "https://127.0.0.1:1"},
+            "rules": [{
+                "apiGroups": ["rbac.authorization.k8s.io"], "apiVersions": ["*"],
+                "resources": ["clusterrolebindings"], "operations": ["*"],
+            }],
+            "matchConditions": [{"name": "admins", "expression": is_admin_binding}],
+            "sideEffects": "None",
+            "admissionReviewVersions": ["v1"],
+        }],
+    });
+    let api = Api::<ValidatingWebhookConfiguration>::all(client.clone());
+    api.patch(NAME, &PatchParams::apply(NAME), &Patch::Apply(webhook)).await.map(|_| NAME)
 }

@@ -64,15 +64,15 @@ pub use change::{Change, Values, values};
 pub use child::{ChildPort, open_process};
 pub use disk::{Disk, FullDisk, SlowDisk};
 pub use environment::{
-    binary, binary_for, component, components, fake_clock, node_tool, older_components, supervisor_of,
-    worker_tool,
+    binary, binary_for, component, components, fake_clock, node_tool, older_components, older_etcd,
+    supervisor_of, worker_tool,
 };
 pub use etcd::{EtcdCredentials, EtcdMember, check_encrypted_with, stored_objects};
 pub use evidence::{Credentials, create_secret, create_token, has_secret};
 pub use fault::{Fault, Place, Role, Target};
 pub use frozen::Frozen;
 pub use kubeadm::KubeadmControlPlane;
-pub use kubernetes::{client, create_namespace, lease_holder};
+pub use kubernetes::{block_admin_binding, client, create_namespace, lease_holder};
 pub use lease_history::{LeaseHistory, LeaseTerm};
 pub use leftovers::{assert_no_processes_left, processes_of};
 pub use listener::Listener;

@@ -83,6 +83,18 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
     if !settings_record.is_empty() {
         permissions.push(Permission::config_maps(vec![objects.settings_record()], settings_record));
     }
+    // Both order their shutdown in a pause.
+    if matches!(component, Component::Etcd | Component::EtcdBackup) {
+        permissions.push(Permission::new("", "pods", Vec::new(), &["list"]));
+    }
+    if component == Component::EtcdBackup {
+        permissions.push(Permission::new(
+            "apps",
+            "deployments",
+            vec![objects.component(component)],
+            &["get"],
+        ));
+    }
     if component == Component::Etcd {
         let members: Vec<String> = (0..5).map(|ordinal| objects.etcd_member(ordinal)).collect();
         let claims = members.iter().map(|member| format!("data-{member}")).collect();

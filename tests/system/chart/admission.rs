@@ -140,7 +140,7 @@ async fn repeated_syncs_keep_what_the_processes_wrote() {
     let values = [chart().join("values-ha.yaml"), chart().join(crate::chart::RESTORE)];
     for (release, mode) in [("client", "--server-side=false"), ("server", "--server-side")] {
         let sync = |paused: bool| {
-            let line = format!("template {release} --skip-tests --set=etcd.paused={paused}");
+            let line = format!("template {release} --skip-tests --set=paused={paused}");
             let mut file = tempfile::NamedTempFile::new().expect("a file");
             let manifests = management.helm(HELM, &line, Some(&chart()), &values);
             file.write_all(manifests.as_bytes()).expect("the file is written");

@@ -146,7 +146,7 @@ fn a_value_rolls_exactly_the_components_that_read_it() -> Result<()> {
         ),
         (r#"hibernation.after="2h""#, &[Api]),
         (r#"restore.url="s3://backups/demo?region=us-east-1""#, &[Etcd]),
-        (r#"emulatedVersion="1.35.4""#, &[Api, Manager, Scheduler]),
+        (r#"emulatedVersion="1.35.4""#, &[Authority, Api, Manager, Scheduler]),
         ("featureGates.One=true", &[Api, Manager, Scheduler]),
         (r#"network.serviceSubnets=["10.1.0.0/16"]"#, &[Authority, Etcd, Api, Manager, Bootstrap]),
         ("network.podSubnets=null", &[Manager, Bootstrap]),
@@ -187,6 +187,17 @@ fn a_new_key_is_published_in_advance_only_for_a_custom_issuer() -> Result<()> {
     for (values, seconds) in [(&[][..], 0), (&[EVERYTHING], 7200)] {
         let authority = config(&Rendered::of(CHART, values, &[])?, "certificate-authority")?;
         assert_eq!(authority.service_account_key_notice().as_secs(), seconds);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_retired_encryption_key_is_kept_by_default_only_for_an_external_etcd() -> Result<()> {
+    let external = r#"etcd.external={"secretName":"etcd","endpoints":["https://etcd.example.com:2379"]}"#;
+    let chosen = r#"certificateAuthority.rotation.encryptionKeyRetention="2d""#;
+    for (settings, days) in [(&[][..], 0), (&[external][..], 30), (&[external, chosen][..], 2)] {
+        let authority = config(&Rendered::of(CHART, &[], settings)?, "certificate-authority")?;
+        assert_eq!(authority.encryption_key_retention().as_secs(), days * 24 * 3600);
     }
     Ok(())
 }

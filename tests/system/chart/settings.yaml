@@ -211,6 +211,7 @@ invalid:
   certificateAuthority.rotation.adminKubeconfig: [0]
   certificateAuthority.rotation.serviceAccountKeyNotice: [1500ms]
   certificateAuthority.rotation.serviceAccountKeyOverlap: [1500ms]
+  certificateAuthority.rotation.encryptionKeyRetention: [1500ms]
   certificateAuthority.rotation.certificateAuthorityOverlap: [1500ms]
 
   nodes.joinAddress: [api.example.com, "api.example.com:65536", "api..example.com:443", "[2001:db8]:443"]

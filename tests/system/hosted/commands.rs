@@ -46,12 +46,12 @@ demo env | has "^$exports\$"
 
 # A pause outlasts another upgrade, and keeps the members.
 export KUBECONFIG=$management
-echo 'etcd: {quota: 500Mi, replicas: 3, paused: true}' > etcd.yaml
+echo '{etcd: {quota: 500Mi, replicas: 3}, paused: true}' > etcd.yaml
 upgrade -f rotation.yaml
 kubectl -n tenant wait statefulset/demo-etcd --for=jsonpath='{.status.replicas}'=0 --timeout 3m
 upgrade -f rotation.yaml
 kubectl -n tenant get statefulset demo-etcd | has ' 0/0 '
-demo status || true
+demo status | has '^Paused'
 sed --in-place 's/paused: true/paused: false/' etcd.yaml
 upgrade -f rotation.yaml
 demo wait --timeout 6m

@@ -2,9 +2,11 @@
 
 mod bad_input;
 mod connection;
+mod credentials;
 mod drill;
 mod history;
 mod import;
+mod in_place;
 mod large_objects;
 mod lost_objects;
 mod outages;

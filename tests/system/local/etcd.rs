@@ -3,6 +3,7 @@
 //!
 //! Run it with `cargo xtask test --suite local -- etcd::`.
 
+mod downgrade;
 mod external;
 mod harness;
 pub(super) mod leader;

@@ -101,6 +101,11 @@ pub(crate) fn ensure_previous_servers() -> Result<PathBuf> {
     build_set(&ComponentSet::of_servers(&release)?)
 }
 
+/// The etcd server of the oldest release.
+pub(crate) fn ensure_older_etcd() -> Result<PathBuf> {
+    build_set(&ComponentSet::of_etcd(Release::older()?.first().context("only one release is pinned")?)?)
+}
+
 /// The node binaries of a release.
 pub(crate) fn ensure_node(release: &Release) -> Result<PathBuf> {
     build_set(&ComponentSet::of_node(release)?)

@@ -159,6 +159,16 @@ impl ComponentSet {
         })
     }
 
+    /// Only the etcd server of a release.
+    pub(crate) fn of_etcd(release: &Release) -> Result<Self> {
+        Ok(Self {
+            title: format!("etcd {}", release.etcd_version),
+            name: format!("etcd-{}", release.etcd_version),
+            recipes: Recipe::all(release)?.into_iter().filter(|recipe| recipe.name == "etcd").collect(),
+            minimum_go: release.etcd.go.clone(),
+        })
+    }
+
     /// A set of test tools. Node binaries are those of the newest release.
     pub(crate) fn of_tools(tools: Tools) -> Result<Self> {
         match tools {

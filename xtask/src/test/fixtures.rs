@@ -7,8 +7,8 @@ use anyhow::Result;
 
 use self::Fixture::{
     Cilium, ClusterApi, DebugBinaries, Emulator, EveryStore, FaultTools, Helm, Kubeadm, Minio, NodeTools,
-    Nodes, OlderNodes, OlderVersions, PreviousBuild, PreviousServers, Prometheus, Registry, Routers,
-    StaticBinaries, UpstreamTests, Workers,
+    Nodes, OlderEtcd, OlderNodes, OlderVersions, PreviousBuild, PreviousServers, Prometheus, Registry,
+    Routers, StaticBinaries, UpstreamTests, Workers,
 };
 use super::{previous, routes, stores};
 use crate::cargo_metadata::Workspace;
@@ -29,12 +29,14 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("local::backup::outages::", &[EveryStore]),
     ("local::backup::restore::a_restore_across_an_upgrade", &[OlderVersions]),
     ("local::backup::revocation::", &[EveryStore]),
+    ("local::etcd::downgrade::", &[OlderEtcd]),
     ("local::keys::own_ca::", &[Kubeadm]),
     ("local::lifecycle::upgrade::upgrades_keep_the_data", &[OlderVersions]),
     ("local::supervisors_in_cluster::", &[NodeTools]),
     ("local::workers::join::", &[Kubeadm]),
     ("local::workers::join::kubeadm_and_kube_proxy_follow", &[OlderVersions]),
     ("hosted::", &[StaticBinaries, Nodes]),
+    ("hosted::backup::in_place::", &[Workers]),
     ("hosted::backup::restore::a_lost_management_cluster", &[Minio, Workers]),
     ("hosted::backup::restore::moving::", &[Minio, Workers]),
     ("hosted::backup::restore::the_migration_guide", &[Kubeadm, FaultTools]),
@@ -52,6 +54,7 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::network_policies::", &[Cilium]),
     ("hosted::node_failure::", &[Workers]),
     ("hosted::older_nodes::", &[OlderVersions, OlderNodes]),
+    ("hosted::pause::", &[Minio, Workers]),
     ("hosted::readme::", &[Registry, Workers]),
     ("hosted::rollouts::", &[PreviousServers]),
     ("hosted::routes::", &[Routers, Workers]),
@@ -88,6 +91,8 @@ pub(crate) enum Fixture {
     UpstreamTests,
     /// The control planes of all older Kubernetes versions.
     OlderVersions,
+    /// Only the etcd server of the previous minor version.
+    OlderEtcd,
     /// The node binaries of all older Kubernetes versions.
     OlderNodes,
     /// The servers of the previous Kubernetes version, with the newest etcd.
@@ -162,6 +167,7 @@ impl Fixture {
             Kubeadm | Workers => management_cluster::use_workers(command)?,
             UpstreamTests => management_cluster::use_upstream_tests(command)?,
             OlderVersions => _ = command.env(UPGRADE_FROM, env::join_paths(components::ensure_older()?)?),
+            OlderEtcd => _ = command.env("PILOTHOUSE_OLDER_ETCD", components::ensure_older_etcd()?),
             OlderNodes => {
                 command
                     .env("PILOTHOUSE_OLDER_NODE_TOOLS", env::join_paths(components::ensure_older_nodes()?)?);

@@ -21,9 +21,9 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" $component | nindent 2 }}
+  {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
 spec:
-  replicas: {{ $api.replicas }}
+  replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $api.replicas) }}
   {{- include "pilothouse.rollout" (dict "maxSurge" 1) | nindent 2 }}
   selector:
     matchLabels:

@@ -9,10 +9,10 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" $component | nindent 2 }}
+  {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
 spec:
   {{- /* A new Pod catches up from etcd's history, so a standby would only double the uploads. */}}
-  replicas: 1
+  replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" 1) }}
   {{- if $isDirectory }}
   {{- /* The volume may attach to only one node. */}}
   progressDeadlineSeconds: 1800
@@ -32,8 +32,9 @@ spec:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
     spec:
       {{- include "pilothouse.podSpec" $component | nindent 6 }}
-      {{- /* 10 s to store the last changes, and a margin. */}}
-      terminationGracePeriodSeconds: 15
+      {{- /* 10 s to store the last changes, and a margin. Only in a pause, the Pod first waits for up to
+             130 s for the API servers (ADR 76). */}}
+      terminationGracePeriodSeconds: 150
       {{- with include "pilothouse.initContainers" $component }}
       {{- . | nindent 6 }}
       {{- end }}
@@ -77,6 +78,7 @@ clusterName: "{{ .Release.Namespace }}.{{ $release }}"
 peers:
   etcd:
     url: https://{{ $release }}-etcd.{{ .Release.Namespace }}.svc:2379
+    service: {{ $release }}-etcd-peers.{{ .Release.Namespace }}.svc
 state:
   clusterRecord: {object: {{ $release }}-etcd-record}
 {{- end }}

@@ -7,9 +7,9 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" $component | nindent 2 }}
+  {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
 spec:
-  replicas: {{ $values.replicas }}
+  replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $values.replicas) }}
   {{- include "pilothouse.rollout" (dict "maxSurge" 1) | nindent 2 }}
   selector:
     matchLabels:
@@ -48,6 +48,10 @@ spec:
 certificateAuthority:
   evictUnreachablePods: {{ and .Values.certificateAuthority.evictUnreachablePods .Values.podDisruptionBudgets }}
   tokenReview: {{ omit .Values.certificateAuthority.tokenReview "createClusterRole" | toJson }}
+  {{- /* This process does not receive etcd.external, which decides the default. */}}
+  {{- if and (.Values.etcd.external).endpoints (not .Values.certificateAuthority.rotation.encryptionKeyRetention) }}
+  rotation: {encryptionKeyRetention: 30d}
+  {{- end }}
 management:
   release: {{ $release | quote }}
 state:
@@ -82,6 +86,8 @@ advertise:
 {{- /* The query of the URL only says how to reach the store. */}}
 {{- $location := splitList "?" .Values.restore.url | first }}
 restore: {{ set $restore "url" $location | toJson }}
+kubernetesVersion: {{ include "pilothouse.kubernetesVersion" . | quote }}
+emulatedVersion: {{ toJson .Values.emulatedVersion }}
 {{- else if .Values.import.secretName }}
 import: {{ pick .Values.import "secretName" "awaitSnapshot" | toJson }}
 {{- end }}

@@ -33,6 +33,10 @@ rules:
     resourceNames:
       {{- toYaml $pods | nindent 6 }}
     verbs: [get, watch]
+  {{- /* In a pause, the members wait until the API servers and the backup have stopped. */}}
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list]
   {{- $replacesLostVolumes := include "pilothouse.seconds" .Values.etcd.lostVolumeTimeout | int }}
   {{- if and $replacesLostVolumes (not .Values.etcd.storage.emptyDir) }}
   - apiGroups: [""]

@@ -23,13 +23,17 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "pilothouse.metadata" $component | nindent 2 }}
+  {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
   annotations:
     {{- /* Pruning this object could delete the volumes. Deleting the Application still works. */}}
     argocd.argoproj.io/sync-options: Prune=false
+    {{- if include "pilothouse.paused" . }}
+    {{- /* validation/_pause.tpl compares a resume with this count. */}}
+    pilothouse.io/paused-replicas: {{ int $etcd.replicas | quote }}
+    {{- end }}
 spec:
   {{- /* Supervisors read the count from this object, so scaling does not restart any Pod. */}}
-  replicas: {{ if $etcd.paused }}0{{ else }}{{ $etcd.replicas }}{{ end }}
+  replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $etcd.replicas) }}
   serviceName: {{ $release }}-etcd-peers
   {{- /* Members must start together to bootstrap a cluster or to recover from a full outage. */}}
   podManagementPolicy: Parallel

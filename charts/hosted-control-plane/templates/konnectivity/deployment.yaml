@@ -9,9 +9,9 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" $component | nindent 2 }}
+  {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
 spec:
-  replicas: {{ $values.replicas }}
+  replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $values.replicas) }}
   {{- /* All new servers start together, so that a tunnel does not first move to another old server. */}}
   {{- include "pilothouse.rollout" (dict "maxSurge" "100%") | nindent 2 }}
   selector:

@@ -17,6 +17,10 @@
     {{- $groups = append $groups (dict "name" $group.name "rules" $rules) }}
   {{- end }}
 {{- end }}
+{{- /* The object stays during a pause, because a GitOps tool may not prune it. */}}
+{{- if include "pilothouse.paused" . }}
+  {{- $groups = list }}
+{{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

@@ -6,9 +6,9 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  {{- include "pilothouse.metadata" $component | nindent 2 }}
+  {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
 spec:
-  replicas: {{ $values.replicas }}
+  replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $values.replicas) }}
   {{- include "pilothouse.rollout" (dict "maxSurge" "100%") | nindent 2 }}
   selector:
     matchLabels:

@@ -67,6 +67,9 @@ spec:
   enableServiceLinks: false
   {{- include "pilothouse.commonPodSpec" (dict
         "root" $ "pod" .Values.pods "uid" 10008 "volumeGroup" true "tolerations" list) | nindent 2 }}
+  {{- /* Flux can roll back an upgrade whose test fails. A paused release passes once its Pods are gone. */}}
+  {{- $paused := include "pilothouse.paused" . }}
+  {{- if not $paused }}
   initContainers:
     {{- /* kubectl does not retry failed connections, so the kubelet does the waiting: it starts the
            next container only after this sidecar's startup probe has succeeded. The probe also
@@ -94,13 +97,14 @@ spec:
     - name: {{ .name }}
       {{- include "pilothouse.kubectlContainer" (dict "root" $ "args" .args) | nindent 6 }}
     {{- end }}
+  {{- end }}
   containers:
     - name: check-conditions
       {{- $image := dict "root" $ "image" .Values.clusterBootstrap.image "name" "cluster-bootstrap" }}
       image: {{ include "pilothouse.pilothouseImage" $image | quote }}
       imagePullPolicy: {{ .Values.images.pullPolicy }}
       command: [/cluster-bootstrap]
-      args: [check-release, {{ $release | quote }}, --timeout={{ $stepSeconds }}s]
+      args: [check-release, {{ $release | quote }}, --timeout={{ empty $paused | ternary $stepSeconds $deadline }}s]
       resources:
         {{- toYaml .Values.test.resources | nindent 8 }}
       {{- include "pilothouse.containerSecurity" "" | nindent 6 }}

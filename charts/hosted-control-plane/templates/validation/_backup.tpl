@@ -59,7 +59,7 @@
       `identity`, and set restore.identitySecret to that Secret's name.
   {{- end }}
   {{- $hasDetails := or $restore.time $restore.revision $restore.cluster $restore.ignoreTimeline }}
-  {{- if and (not $restore.url) (or $hasDetails $restore.identitySecret) }}
+  {{- if and (not $restore.url) (or $hasDetails $restore.acceptOlderKeys $restore.identitySecret) }}
     - A restore needs the location of the backups. Set restore.url, or remove the other restore values.
   {{- end }}
   {{- $etcdMounts := or (.Values.etcd.pod).volumeMounts .Values.pods.volumeMounts }}

@@ -18,6 +18,7 @@
     {{- $cluster := dict "root" . "running" $running "record" $record }}
     {{- include "pilothouse.validate.nameChanges" $cluster }}
     {{- include "pilothouse.validate.etcdChanges" . }}
+    {{- include "pilothouse.validate.pause" . }}
     {{- include "pilothouse.validate.versionChanges" . }}
     {{- include "pilothouse.validate.storedDataChanges" $cluster }}
     {{- include "pilothouse.validate.nodeChanges" $cluster }}

@@ -22,12 +22,13 @@
   {{- if and $storage.emptyDir $storage.className }}
     - An emptyDir has no storage class. Remove etcd.storage.className, or set etcd.storage.emptyDir to false.
   {{- end }}
-  {{- if and $etcd.paused $storage.emptyDir }}
-    - Pausing etcd would delete its data, because etcd.storage.emptyDir is true. Set etcd.paused to false.
-  {{- else if and $etcd.paused (not .Values.keepStateOnUninstall) }}
+  {{- $pausesEtcd := and (include "pilothouse.paused" .) (not ($etcd.external).endpoints) }}
+  {{- if and $pausesEtcd $storage.emptyDir }}
+    - Pausing etcd would delete its data, because etcd.storage.emptyDir is true. Set paused to false.
+  {{- else if and $pausesEtcd (not .Values.keepStateOnUninstall) }}
     {{- /* Kubernetes removes the owner of a claim only while its Pod exists. */}}
     - The volumes of a paused etcd cannot be protected from an uninstall later. Apply keepStateOnUninstall: true
-      first, and then set etcd.paused.
+      first, and then set paused.
   {{- end }}
   {{- if and $storage.emptyDir .Values.keepStateOnUninstall }}
     - etcd.storage.emptyDir cannot be combined with keepStateOnUninstall, because a reinstall would wait forever

@@ -29,7 +29,6 @@
           "backup.url" .Values.backup.url
           "restore.url" .Values.restore.url
           "import.awaitSnapshot" .Values.import.awaitSnapshot
-          "etcd.paused" $etcd.paused
           "etcd.storage" (or (ne $storage.size $defaults.storage.size) $storage.className $storage.emptyDir)
           "etcd.supervision" ($etcd.supervision | default dict | values | compact)
           "etcd.metricsPort" $etcd.metricsPort

@@ -144,6 +144,7 @@ certificateAuthority:
     serviceAccountKey: 2
     serviceAccountKeyNotice: 3h
     serviceAccountKeyOverlap: 26h
+    encryptionKeyRetention: 14d
     encryptionKey: 2
     certificateAuthorities: 2
     certificateAuthorityOverlap: 1d

@@ -1,10 +1,11 @@
-//! Streams the base and the folded log into the staging directory.
+//! Streams the base and the folded log, and writes them into the staging directory.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use base_fs::{FileError, copy_private, create_private_directory, remove_file, write_private};
 use bytes::{Buf as _, Bytes};
+use etcd_api::in_place::Transfer;
 use etcd_api::staging::{Change, Staging, Summary, timed};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -16,27 +17,45 @@ use crate::store::StoreError;
 const QUEUE: usize = 8;
 
 impl Restore {
-    /// Makes one attempt with the current plan.
-    pub(crate) async fn stage(&self, volume: &Path) -> Result<(), RestoreError> {
-        let (staging, base) = (Staging::on_volume(volume), &self.plan.base);
-        create_private_directory(staging.directory())?;
-        remove_file(&staging.snapshot())?;
-        let summary = Summary {
-            revision: base.name.start,
-            etcd_version: base.manifest.etcd_version.clone(),
+    fn summary(&self) -> Summary {
+        Summary {
+            revision: self.plan.base.name.start,
+            etcd_version: self.plan.base.manifest.etcd_version.clone(),
             highest_revision: self.highest_revision,
-        };
-        // Numbers and strings cannot fail to serialize.
-        write_private(&staging.summary(), &serde_json::to_vec(&summary).unwrap_or_default())?;
+        }
+    }
+
+    /// Returns the source of the snapshot's chunks.
+    pub(crate) fn snapshot(&self) -> impl AsyncFnMut() -> Result<Option<Bytes>, StoreError> {
+        let mut reader = self.store.read_base(&self.plan.timeline.id, &self.plan.base, &self.data_identity);
+        async move || reader.next().await
+    }
+
+    /// Returns the source of the encoded changes. Each chunk has only whole changes.
+    pub(crate) fn changes(&self) -> impl AsyncFnMut() -> Result<Option<Bytes>, StoreError> {
         let mut fold = self.store.fold(&self.plan, &self.data_identity);
         let mut ancestor = Some(vec![self.ancestor()]);
-        let next_changes = async || Ok(fold.next().await?.or_else(|| ancestor.take()).map(encode));
-        let mut reader = self.store.read_base(&self.plan.timeline.id, base, &self.data_identity);
+        async move || Ok(fold.next().await?.or_else(|| ancestor.take()).map(encode))
+    }
+
+    /// Reads all objects of the current plan, and keeps only their sizes.
+    pub(crate) async fn measure(&self) -> Result<Transfer, RestoreError> {
+        let (snapshot_bytes, change_bytes) = (size(self.snapshot()).await?, size(self.changes()).await?);
+        Ok(Transfer { summary: self.summary(), snapshot_bytes, change_bytes })
+    }
+
+    /// Makes one attempt with the current plan.
+    pub(crate) async fn stage(&self, volume: &Path) -> Result<(), RestoreError> {
+        let staging = Staging::on_volume(volume);
+        create_private_directory(staging.directory())?;
+        remove_file(&staging.snapshot())?;
+        // Numbers and strings cannot fail to serialize.
+        write_private(&staging.summary(), &serde_json::to_vec(&self.summary()).unwrap_or_default())?;
         let (changes, snapshot) =
             (FileWriter::start(staging.changes()), FileWriter::start(staging.snapshot()));
         let downloaded = tokio::try_join!(
-            timed("download the log", changes.append(next_changes)),
-            timed("download the base", snapshot.append(async || reader.next().await)),
+            timed("download the log", changes.append(self.changes())),
+            timed("download the base", snapshot.append(self.snapshot())),
         );
         // The snapshot comes last, because it marks the directory as complete.
         let changes = changes.close(downloaded.is_ok()).await;
@@ -46,16 +65,21 @@ impl Restore {
     }
 }
 
+async fn size(mut next: impl AsyncFnMut() -> Result<Option<Bytes>, StoreError>) -> Result<u64, StoreError> {
+    let mut bytes = 0;
+    while let Some(chunk) = next().await? {
+        bytes += chunk.len() as u64;
+    }
+    Ok(bytes)
+}
+
 fn encode(changes: Vec<crate::store::Change>) -> Bytes {
-    let mut bytes = Vec::new();
-    for change in changes {
+    let staged = |change: crate::store::Change| {
         // A lease that had expired when it was logged has no positive TTL.
         let ttl = change.lease.map(|lease| lease.ttl.clamp(1, i32::MAX.into()) as u32);
-        let change = Change { key: change.key.into(), value: change.value.map(Into::into), ttl };
-        // Writing to a Vec fails only for a value of 4 GiB, which a segment cannot hold.
-        let _infallible = change.write_to(&mut bytes);
-    }
-    bytes.into()
+        Change { key: change.key.into(), value: change.value.map(Into::into), ttl }
+    };
+    Change::encode_all(changes.into_iter().map(staged)).into()
 }
 
 /// Writes a file on another thread.

@@ -32,6 +32,7 @@ pub struct RestoreCommand {
     source: Source,
     /// This release's own store, which is checked for a later timeline.
     backup: Option<StoreConfig>,
+    accept_older_keys: Option<String>,
     management: ManagementAccess,
 }
 
@@ -61,6 +62,7 @@ impl RestoreCommand {
             request,
             source,
             backup: StoreConfig::for_backup(config)?,
+            accept_older_keys: config.restore.accept_older_keys.clone(),
             management: management_access(config),
         })
     }
@@ -102,7 +104,11 @@ impl RestoreCommand {
         }
         let mut planned = Restore::plan(&self.source).await?;
         planned
-            .check_destination(&format!("{}.{}", api.namespace(), self.release), self.backup.as_ref())
+            .check_destination(
+                &format!("{}.{}", api.namespace(), self.release),
+                self.backup.as_ref(),
+                self.accept_older_keys.as_deref(),
+            )
             .await?;
         tracing::info!(state = %planned, "downloading the backup");
         self.report(api, objects, &format!("downloading {planned}"), BTreeMap::new()).await?;

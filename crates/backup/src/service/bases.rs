@@ -34,7 +34,7 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
         session.until_log(|log| log.watch().is_some()).await;
         timeline.mark_unchanged();
         if let Some(reason) = due() {
-            service.record(Task::Base, Box::pin(take_base(service, session, reason)).await.map(drop));
+            service.record(Task::Base, Box::pin(take_due_base(service, session, reason)).await);
             tokio::time::sleep(backoff.next_delay()).await;
         } else {
             service.succeeded(Task::Base);
@@ -42,6 +42,22 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
             let _either = tokio::time::timeout(CHECK_INTERVAL.min(interval), timeline.changed()).await;
         }
     }
+}
+
+/// Takes a base, unless the last snapshot still cannot be read back. That object may stay unreadable
+/// forever, so it prevents other uploads for only one base interval.
+async fn take_due_base(service: &Service, session: &Session, reason: &str) -> Result<(), Error> {
+    let (now, interval) = (service.time().time, signed(service.settings.base_interval));
+    let unread = {
+        let timeline = session.timeline.borrow();
+        let newest_base = timeline.bases.last().map(|base| base.name);
+        let recent = timeline.unfinished.iter().copied().filter(|it| (now - it.began).abs() < interval);
+        recent.max().filter(|it| Some(*it) > newest_base)
+    };
+    if let Some(name) = unread {
+        service.store()?.check_readable(&session.id, &name.data_path()).await?;
+    }
+    take_base(service, session, reason).await.map(drop)
 }
 
 /// Streams a snapshot to the store, and reads it back.
@@ -73,7 +89,11 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
         current_at: Some(whole_milliseconds(before.earliest)),
         key_bundle: session.timeline.borrow().bundle_at(revision).map(BundleName::path),
     };
-    let base = writer.finish(point, &version, context).await?;
+    let base = writer.finish(point, &version, context).await.inspect_err(|error| {
+        if error.failed_read().is_some() {
+            session.change_timeline(|timeline| timeline.unfinished.push(name));
+        }
+    })?;
     // The snapshot and its manifest.
     service.uploaded();
     service.uploaded();

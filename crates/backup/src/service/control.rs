@@ -3,15 +3,14 @@
 //! The service has the store's credentials and the data identity, so the caller needs neither.
 
 use std::convert::Infallible;
-use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use supervisor_runtime::channel;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 
 use crate::service::error::Error;
 use crate::service::session::Session;
@@ -50,6 +49,15 @@ pub struct Response {
     pub text: String,
 }
 
+/// A state that can be restored.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct StoredState {
+    /// The ID of its timeline.
+    pub timeline: String,
+    /// etcd's revision.
+    pub revision: i64,
+}
+
 /// The service did not respond.
 #[derive(Debug, thiserror::Error)]
 #[error("no response from etcd-backup at {}; check `pilothouse status`", path.display())]
@@ -61,8 +69,7 @@ pub struct Unreachable {
 /// Sends a command to the service with this runtime directory, and waits for the result.
 pub async fn send(runtime_directory: &Path, request: Request) -> Result<Response, Unreachable> {
     let exchange = async {
-        let directory = File::open(runtime_directory)?;
-        let mut stream = UnixStream::connect(socket_path(&directory)).await?;
+        let mut stream = channel::connect(runtime_directory, SOCKET).await?;
         stream.write_all(&serde_json::to_vec(&request)?).await?;
         stream.shutdown().await?;
         let mut response = Vec::new();
@@ -72,14 +79,8 @@ pub async fn send(runtime_directory: &Path, request: Request) -> Result<Response
     exchange.await.map_err(|source| Unreachable { path: runtime_directory.join(SOCKET), source })
 }
 
-/// The path of a socket is limited to 108 bytes, and a state directory can be anywhere.
-fn socket_path(directory: &File) -> String {
-    format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd())
-}
-
 pub(crate) fn listen(runtime_directory: &Path) -> io::Result<UnixListener> {
-    base_fs::remove_file(&runtime_directory.join(SOCKET)).map_err(io::Error::other)?;
-    UnixListener::bind(socket_path(&File::open(runtime_directory)?))
+    channel::listen(runtime_directory, SOCKET)
 }
 
 /// Executes one command at a time.
@@ -100,31 +101,35 @@ pub(crate) async fn serve(service: &Service, listener: &UnixListener) -> Infalli
 }
 
 async fn respond(service: &Service, request: Request) -> Response {
-    let session = service.session.borrow().clone().filter(|it| !it.timeline.borrow().bundles.is_empty());
-    let result = match (request, session) {
-        (Request::List { json }, _) => list(service, json).await,
-        (Request::Verify, Some(session)) => {
-            let verify = session.ended.run_until_cancelled(verify::verify_all(service, &session));
-            verify.await.unwrap_or(Err(Error::Diverged))
-        }
-        (Request::Create, Some(session)) => {
-            session.ended.run_until_cancelled(create(service, &session)).await.unwrap_or(Err(Error::Diverged))
-        }
-        (Request::Flush, Some(session)) => session
-            .ended
-            .run_until_cancelled(Box::pin(flush(service, &session)))
-            .await
-            .unwrap_or(Err(Error::Diverged)),
-        (_, None) => {
-            let why = service.failure().unwrap_or_else(|| "it is starting".to_owned());
-            Ok((format!("The backup is not running: {why}\n"), false))
-        }
+    let result = match request {
+        Request::List { json } => list(service, json).await,
+        Request::Verify => in_session(service, verify::verify_all).await,
+        Request::Create => in_session(service, create).await,
+        Request::Flush => store_last_write(service).await.map(|StoredState { timeline, revision }| {
+            (format!("restore:\n  cluster: {timeline:?}\n  revision: {revision}\n"), true)
+        }),
     };
     let (text, success) = result.unwrap_or_else(|error| (base_telemetry::error_chain(&error) + "\n", false));
     Response { success, text }
 }
 
-async fn flush(service: &Service, session: &Session) -> Result<(String, bool), Error> {
+/// Runs `work` for as long as the current timeline lasts.
+async fn in_session<T>(
+    service: &Service,
+    work: impl AsyncFnOnce(&Service, &Session) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let session = service.session.borrow().clone().filter(|it| !it.timeline.borrow().bundles.is_empty());
+    let why = || service.failure().unwrap_or_else(|| "it is starting".to_owned());
+    let session = session.ok_or_else(|| Error::NotRunning(why()))?;
+    session.ended.run_until_cancelled(Box::pin(work(service, &session))).await.unwrap_or(Err(Error::Diverged))
+}
+
+/// Stores etcd's current revision, and checks that the store has all that its restore needs.
+pub(crate) async fn store_last_write(service: &Service) -> Result<StoredState, Error> {
+    in_session(service, flush).await
+}
+
+async fn flush(service: &Service, session: &Session) -> Result<StoredState, Error> {
     // The read is linearizable, so the revision covers every acknowledged write.
     let revision = session.connect(&*service.environment).await?.revision();
     let target = Target::Revision(revision);
@@ -138,18 +143,18 @@ async fn flush(service: &Service, session: &Session) -> Result<(String, bool), E
     };
     if tokio::time::timeout(LOG_TIMEOUT, store).await.is_err() {
         let why = service.failure().unwrap_or_else(|| "the backup is catching up".to_owned());
-        return Ok((format!("{target} was not stored within {LOG_TIMEOUT:?}: {why}\n"), false));
+        return Err(Error::NotStored { revision, timeout: LOG_TIMEOUT, why });
     }
     // A restore sees the store, which may have lost objects that this process has written.
     let catalog = service.store()?.catalog().await?;
     if let Some(newer) = catalog.newest(&service.settings.cluster).filter(|it| it.id != session.id) {
-        let why = "which a restore would prefer; delete it if it is left from an aborted move";
-        return Ok((format!("the store has a newer timeline {}, {why}\n", newer.id), false));
+        return Err(Error::NewerTimeline(newer.id.clone()));
     }
-    Ok(match catalog.plan(Some(&session.id), target) {
-        Ok(_) => (format!("restore:\n  cluster: {:?}\n  revision: {revision}\n", session.id), true),
-        Err(error) => (format!("{error}; run `pilothouse backup create`\n"), false),
-    })
+    catalog.plan(Some(&session.id), target).map_err(|error| Error::NotRestorable {
+        store: service.settings.store.url.object(""),
+        reason: Box::new(error),
+    })?;
+    Ok(StoredState { timeline: session.id.clone(), revision })
 }
 
 async fn list(service: &Service, json: bool) -> Result<(String, bool), Error> {

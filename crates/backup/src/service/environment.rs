@@ -28,6 +28,8 @@ pub(crate) trait Environment {
     async fn backup_keys(&self) -> Result<BackupKeys, Error>;
     /// Lets the next request reach another replica of the certificate-authority.
     fn reconnect_authority(&self);
+    /// Returns when a shutdown may store the last changes. In a pause, the API servers stop first.
+    async fn delay_shutdown(&self) {}
 }
 
 /// A connection to one etcd member.

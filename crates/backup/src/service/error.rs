@@ -28,6 +28,17 @@ pub(crate) enum Error {
     NoOwner(String),
     #[error("etcd has another history than the current timeline")]
     Diverged,
+    #[error("the backup is not running: {0}")]
+    NotRunning(String),
+    #[error("revision {revision} was not stored within {timeout:?}: {why}")]
+    NotStored { revision: i64, timeout: Duration, why: String },
+    #[error(
+        "the store has a newer timeline {0}, which a restore would prefer; delete it if it is left from an \
+         aborted move"
+    )]
+    NewerTimeline(String),
+    #[error("{store} has lost objects; check it, and then run `pilothouse backup create` ({reason})")]
+    NotRestorable { store: String, reason: Box<crate::store::PlanError> },
     #[error("the log did not reach the new base within {0:?}")]
     LogBehind(Duration),
     #[error("cannot take a base, because the watch of etcd was interrupted")]

@@ -7,8 +7,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use etcd_api::MemberClient;
 use etcd_client::{EventType, GetOptions, KeyValue, ResponseHeader, WatchOptions, WatchStream};
+use futures_util::future::select_ok;
 use futures_util::{StreamExt as _, stream};
 use net::tls::TlsFiles;
+use supervisor_runtime::ReplicaService;
 
 use crate::service::environment::{Member, Responses, Transaction, Watched};
 use crate::service::error::Error;
@@ -37,7 +39,31 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects, and checks that the member has a quorum.
     pub(crate) async fn connect(endpoint: &str, files: &TlsFiles) -> Result<Self, Error> {
-        let client = MemberClient::new(endpoint, files).await?;
+        Self::open(MemberClient::new(endpoint, files).await?).await
+    }
+
+    /// Like [`Self::connect`], but bypasses the Service `endpoint` and uses the first of `members` that
+    /// responds.
+    pub(crate) async fn connect_directly(
+        endpoint: &str,
+        members: &ReplicaService,
+        files: &TlsFiles,
+    ) -> Result<Self, Error> {
+        let name =
+            endpoint.trim_start_matches("https://").rsplit_once(':').map_or(endpoint, |(host, _)| host);
+        let addresses = members.resolve().await.map_err(|error| Error::Etcd {
+            action: "find the etcd members",
+            endpoint: members.to_string(),
+            reason: error.to_string(),
+        })?;
+        let attempts = addresses.into_iter().map(|address| {
+            Box::pin(async move { Self::open(MemberClient::at_address(name, address, files).await?).await })
+        });
+        let (connection, _) = select_ok(attempts).await?;
+        Ok(connection)
+    }
+
+    async fn open(client: MemberClient) -> Result<Self, Error> {
         let member = Self { client, id: 0, cluster_id: 0, revision: 0 };
         let header = member.read().await?;
         Ok(Self {
@@ -107,7 +133,12 @@ impl Member for Connection {
     async fn snapshot(&self) -> Result<(String, Responses<'_, Bytes>), Error> {
         const ACTION: &str = "take a snapshot";
         let mut client = self.client.inner().maintenance_client();
-        let version = self.request(ACTION, client.status()).await?.version().to_owned();
+        let status = self.request(ACTION, client.status()).await?;
+        // Once the data is converted for a downgrade, the older etcd can restore it.
+        let stored = status.storage_version();
+        let is_converted =
+            status.downgrade_info().is_some_and(|it| it.enabled() && it.target_version() == stored);
+        let version = String::from(if is_converted { stored } else { status.version() });
         let chunks = self.client.request(CHUNK_TIMEOUT, ACTION, client.snapshot()).await?;
         let chunks = stream::try_unfold(chunks, move |mut chunks| async move {
             let chunk = self.client.request(CHUNK_TIMEOUT, ACTION, chunks.message()).await?;

@@ -25,6 +25,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a shutdown checks whether a revocation has been stored.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A bundle that was uploaded, but could not be read back.
+struct Unread {
+    id: String,
+    path: String,
+    since: Instant,
+}
+
 /// Reads the published generations, named as in a bundle, and records the admin kubeconfig number.
 fn read_published(service: &Service) -> BTreeMap<String, u64> {
     let published = service.environment.published();
@@ -50,8 +57,10 @@ pub(crate) async fn flush(service: &Service) {
 pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infallible {
     let published = || read_published(service);
     loop {
-        let seen =
-            service.retry(Task::Keys, async || store_bundle(service, session, published()).await).await;
+        let mut unread = None;
+        let seen = service
+            .retry(Task::Keys, async || store_bundle(service, session, published(), &mut unread).await)
+            .await;
         let next_poll = Instant::now() + POLL_INTERVAL;
         while Instant::now() < next_poll
             && published() == seen
@@ -67,6 +76,7 @@ async fn store_bundle(
     service: &Service,
     session: &Session,
     published: BTreeMap<String, u64>,
+    unread: &mut Option<Unread>,
 ) -> Result<BTreeMap<String, u64>, Error> {
     let keys = service.environment.backup_keys().await?;
     // A restore takes CAs and revocations from the newest bundle, so an older one must not follow it.
@@ -85,6 +95,13 @@ async fn store_bundle(
         .newest_bundle()
         .is_none_or(|it| it.id != keys.bundle_id || now - it.time >= interval)
     {
+        // Other keys are uploaded at once, because a restore needs their revocations.
+        if let Some(last) = unread.as_ref()
+            && last.id == keys.bundle_id
+            && last.since.elapsed() < service.settings.base_interval
+        {
+            service.store()?.check_readable(&session.id, &last.path).await?;
+        }
         let bundle = base64::engine::general_purpose::STANDARD.decode(&keys.bundle).ok();
         let bundle = bundle.filter(|_| keys.bundle_id.bytes().all(|byte| byte.is_ascii_hexdigit()));
         let bundle = bytes::Bytes::from(bundle.ok_or(Error::InvalidKeys("a malformed key bundle"))?);
@@ -99,7 +116,10 @@ async fn store_bundle(
             admin_kubeconfig,
         };
         let name = session.timeline.borrow().place_bundle(name);
-        service.store()?.write_bundle(&session.id, &name, bundle).await?;
+        service.store()?.write_bundle(&session.id, &name, bundle).await.inspect_err(|error| {
+            let path = error.failed_read().map(str::to_owned);
+            *unread = path.map(|path| Unread { id: name.id.clone(), path, since: Instant::now() });
+        })?;
         // Both copies.
         service.uploaded();
         service.uploaded();

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use base_names::{Component, is_dns_label};
+use base_names::{Component, is_dns_label, ports};
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use futures_util::FutureExt as _;
+use futures_util::future::select_ok;
 use k8s_openapi::api::core::v1::ConfigMap;
 use net::health::ReloadBehavior::OwnClient;
 use net::health::State;
@@ -17,9 +19,10 @@ use pki_certificates::{
     Authority, AuthorityClient, BackupKeys, Profile, PublishedGenerations, RuntimeDirectory,
 };
 use sha2::{Digest as _, Sha256};
+use supervisor_runtime::channel::{self, RESTORE_SOCKET};
 use supervisor_runtime::config::process::Location;
 use supervisor_runtime::config::{Config, ensure, required};
-use supervisor_runtime::{Context, Credentials, Fence, RuntimeError};
+use supervisor_runtime::{Context, Credentials, Fence, PauseOrder, ReplicaService, RuntimeError};
 use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +30,7 @@ use crate::service::environment::{Environment, Member};
 use crate::service::error::Error;
 use crate::service::etcd::Connection;
 use crate::service::state::{Service, Settings};
-use crate::service::{control, tasks};
+use crate::service::{control, in_place, tasks};
 use crate::store::{Store, StoreConfig, StoreError};
 
 /// The file in the runtime directory that holds the owner and the data identity.
@@ -63,7 +66,7 @@ impl supervisor_runtime::Service for Settings {
     }
 
     async fn serve(self, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
-        if let Some(record) = &self.owner_config_map
+        if let Some(record) = &context.config.state.cluster_record
             && stop.run_until_cancelled(Fence::new(&context, record)?.until_open()).await.is_none()
         {
             return Ok(());
@@ -79,18 +82,28 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
         None => None,
     };
     let listener = control::listen(context.paths.runtime_directory()).map_err(RuntimeError::Process)?;
+    let restores =
+        channel::listen(context.paths.runtime_directory(), RESTORE_SOCKET).map_err(RuntimeError::Process)?;
     let authority =
         required(context.authority.clone(), "peers.certificate-authority.url", "https://HOST:PORT")?;
     let mut source = Source { context: &context, authority: &authority, owner };
     // Longer than both requests, so that the cached result gets its turn.
-    let (pace, waiting) = (Pace { probe_timeout: Duration::from_secs(15), ..Pace::EAGER }, Waiting(&context));
+    let (pace, waiting) =
+        (Pace { probe_timeout: Duration::from_secs(15), ..Pace::EAGER }, Waiting(&context, State::Waiting));
     let source = wait_for(&mut source, pace, &waiting);
     let Some((identity, owner)) = stop.run_until_cancelled(source).await else { return Ok(()) };
     let registry = context.registry.clone();
-    let process = Process { settings: settings.clone(), context, authority, endpoint: Cell::default() };
+    let process = Process {
+        settings: settings.clone(),
+        context,
+        authority,
+        endpoint: Cell::default(),
+        stop: stop.clone(),
+    };
     let service = Service::new(settings, Box::new(process), registry, identity, owner);
     tokio::select! {
         () = Box::pin(tasks::run(&service, &stop)) => Ok(()),
+        never = Box::pin(in_place::serve(&service, &restores)) => match never {},
         never = Box::pin(control::serve(&service, &listener)) => match never {},
     }
 }
@@ -101,6 +114,7 @@ struct Process {
     authority: Arc<AuthorityClient>,
     /// The index of the endpoint that is tried first.
     endpoint: Cell<usize>,
+    stop: CancellationToken,
 }
 
 #[async_trait(?Send)]
@@ -116,6 +130,18 @@ impl Environment for Process {
     async fn connect(&self) -> Result<Box<dyn Member>, Error> {
         let files = self.context.paths.tls_files(Profile::EtcdBackupClient, Authority::Etcd);
         let endpoints = &self.settings.etcd_endpoints;
+        // In a pause, the members are terminating too, and only their headless Service still lists them.
+        if self.stop.is_cancelled()
+            && let Some(members) = self.context.config.peer(Component::Etcd).service_at(ports::ETCD_CLIENT)
+        {
+            let members = ReplicaService::from(members);
+            let attempts = [
+                Connection::connect(&endpoints[0], &files).boxed_local(),
+                Connection::connect_directly(&endpoints[0], &members, &files).boxed_local(),
+            ];
+            let (member, _) = select_ok(attempts).await?;
+            return Ok(Box::new(member));
+        }
         let (first, mut tried) = (self.endpoint.get(), 0);
         loop {
             let index = (first + tried) % endpoints.len();
@@ -138,6 +164,16 @@ impl Environment for Process {
 
     fn reconnect_authority(&self) {
         self.authority.reconnect();
+    }
+
+    async fn delay_shutdown(&self) {
+        let context = &self.context;
+        if self.settings.owner_config_map.is_some()
+            && let Ok(api) = context.management.api()
+        {
+            Box::pin(PauseOrder::Backup.wait(&api, &context.config, &Waiting(context, State::Draining)))
+                .await;
+        }
     }
 }
 
@@ -194,11 +230,11 @@ impl Condition for Source<'_> {
     }
 }
 
-struct Waiting<'a>(&'a Context);
+struct Waiting<'a>(&'a Context, State);
 
 impl Progress for Waiting<'_> {
     fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
-        self.0.registry.enter(State::Waiting, awaits);
+        self.0.registry.enter(self.1, awaits);
         if let Some(seen) = last_seen {
             self.0.registry.observed(seen);
         }

@@ -12,6 +12,7 @@ use crate::service::{bases, follow, keys, maintenance, open, report, upload};
 pub(crate) async fn run(service: &Service, stop: &CancellationToken) {
     let shut_down = async {
         stop.cancelled().await;
+        service.environment.delay_shutdown().await;
         flush(service).await;
     };
     tokio::select! {

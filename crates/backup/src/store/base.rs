@@ -114,7 +114,14 @@ impl BaseWriter {
             BaseManifest { format, point, etcd_version, size, stored_size: parts.size, sha256, context };
         let json = manifest.to_json().map_err(|it| cannot_encode(&parts.object, &it))?;
         let base = Base { name, manifest };
-        store.verify_base(&timeline, &base, &identity).await?;
+        if let Err(error) = store.verify_base(&timeline, &base, &identity).await {
+            // After a denial, the snapshot stays to show when reads work again.
+            if !error.is_denied() {
+                // Retention reports a store that denies deletes.
+                drop(store.delete(&timeline, &[name.data_path()]).await);
+            }
+            return Err(error);
+        }
         store.put(&timeline, &name.manifest_path(), json.into()).await?;
         Ok(base)
     }

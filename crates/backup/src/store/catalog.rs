@@ -57,7 +57,7 @@ pub struct BaseManifest {
     /// revision, which lies between [`BaseName::start`] and this one.
     #[serde(flatten)]
     pub point: Point,
-    /// The version of the etcd member, such as `3.7.3`.
+    /// The version of the etcd member, such as `3.7.3`, or of its data during a downgrade.
     pub etcd_version: String,
     /// The size of the snapshot in bytes, including its hash.
     pub size: u64,

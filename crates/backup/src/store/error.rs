@@ -38,12 +38,13 @@ impl StoreError {
     /// an archive tier gives such errors. A key bundle is left out, because no other has its content.
     #[must_use]
     pub(crate) fn unreadable_path(&self) -> Option<&str> {
-        match self {
-            Self::Request { action: "read", object, .. } => {
-                path_of(object).filter(|path| !path.contains("keys/"))
-            }
-            _ => self.lost_path(),
-        }
+        self.failed_read().filter(|path| !path.contains("keys/")).or_else(|| self.lost_path())
+    }
+
+    /// The path in its timeline of the object whose read request has failed.
+    pub(crate) fn failed_read(&self) -> Option<&str> {
+        let Self::Request { action: "read", object, .. } = self else { return None };
+        path_of(object)
     }
 
     pub(crate) fn is_denied(&self) -> bool {

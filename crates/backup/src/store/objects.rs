@@ -168,6 +168,15 @@ impl Store {
         Ok(())
     }
 
+    /// Fails while an upload that could not be read back still exists and cannot be read. Another upload
+    /// would then only fill the store.
+    pub(crate) async fn check_readable(&self, timeline: &str, path: &str) -> Result<(), StoreError> {
+        match self.get(timeline, path).await {
+            Ok(_) | Err(StoreError::Missing { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Stores a checkpoint.
     pub(crate) async fn write_checkpoint(
         &self,

@@ -2,18 +2,20 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
 use crate::store::catalog::{Base, Catalog, Gap, Point, Segment, Timeline};
 use crate::store::layout::rfc3339;
 
 /// The state to restore.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum Target {
     /// The last stored revision.
     Latest,
     /// The state at this time. See [`crate::store::Resolved::check`] for the precision.
-    Time(OffsetDateTime),
+    Time(#[serde(with = "time::serde::rfc3339")] OffsetDateTime),
     /// Exactly this revision.
     Revision(i64),
 }

@@ -16,6 +16,8 @@ pub const NODE_AUTHORITY: &str = "pilothouse.io/certificate-authority";
 pub const NODE_API_ADDRESS: &str = "pilothouse.io/api-address";
 /// The annotation with which `pilothouse fence` keeps a release from starting (ADR 51).
 pub const FENCE: &str = "pilothouse.io/fence";
+/// The label on the workloads of a release with the value `paused` (ADR 76).
+pub const PAUSED: &str = "pilothouse.io/paused";
 /// The value of [`NAME`] on every object of the Pilothouse chart.
 pub const CHART: &str = "hosted-control-plane";
 

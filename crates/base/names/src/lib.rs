@@ -1,6 +1,7 @@
 //! Component descriptors, names, ports, paths and durations that the chart, the supervisors, the
 //! CLI and the tests must agree on. No I/O.
 
+pub mod bindings;
 pub mod component;
 mod dns_label;
 pub mod environment;

@@ -49,7 +49,7 @@ pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Resp
     Ok(Response { success: status.status.as_deref() == Some("Success"), text })
 }
 
-fn is_running(pod: &Pod) -> bool {
+pub(crate) fn is_running(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     pod.metadata.deletion_timestamp.is_none() && phase == Some("Running")
 }

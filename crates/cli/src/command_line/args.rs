@@ -21,6 +21,7 @@ use self::selection::{
 pub(crate) use self::up::UpArguments;
 use crate::access::MIN_TTL;
 use crate::local::{Drill, NodeRequest};
+use crate::restore::{RestoreRequest, SelectedState};
 
 /// Run Kubernetes control planes on this machine, and manage those installed with Helm
 ///
@@ -155,6 +156,15 @@ pub(crate) enum Action {
     /// to list pods, and to get and create pods/exec.
     #[command(subcommand)]
     Backup(BackupCommand),
+    /// Take a control plane back in time, or recover it after etcd's volumes are lost
+    ///
+    /// The command restores a copy from the control plane's backup, checks it, and shows what would
+    /// change. With --yes, it then stops the API briefly, switches to the copy, and prints the command
+    /// that undoes this. Services, addresses, keys and values stay as they are.
+    ///
+    /// If the command is interrupted before it prints "Restored", run it again. With --release, you need
+    /// the `edit` role.
+    Restore(RestoreArguments),
     /// Print the chart values that keep the settings of a kubeadm cluster
     ///
     /// Comments in the output name each setting that the values do not keep.
@@ -170,11 +180,10 @@ pub(crate) enum Action {
     /// If the command is interrupted, run it again. You need the `edit` role in the namespace.
     #[command(mut_arg("release", |release| release.required(true)))]
     Fence(HostedArguments),
-    /// Abort a move, and start a fenced release again
+    /// Start the API again after an aborted move or an interrupted restore
     ///
-    /// Remove the target of the move first. Two control planes must not manage the same nodes.
-    #[command(mut_arg("release", |release| release.required(true)))]
-    Unfence(HostedArguments),
+    /// Remove the target of a move first. Two control planes must not manage the same nodes.
+    Unfence(ControlPlane),
     /// Stop a control plane and keep its data
     Down(DownArguments),
     /// Download the Kubernetes and etcd binaries and print their directory
@@ -368,6 +377,53 @@ pub(crate) enum BackupCommand {
 }
 
 #[derive(Debug, Args)]
+struct PointInTime {
+    /// Restore the state at this time, such as 2026-12-24T18:30:00Z [default: the latest state]
+    #[arg(long, value_name = "TIME", value_parser = backup::restore::parse_time)]
+    time: Option<time::OffsetDateTime>,
+    /// Restore the state at this etcd revision
+    #[arg(long, value_name = "NUMBER", conflicts_with = "time")]
+    revision: Option<i64>,
+}
+
+impl PointInTime {
+    fn target(&self) -> backup::store::Target {
+        backup::restore::target(self.time, self.revision)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArguments {
+    /// File with the age identity that decrypts the backup
+    #[arg(long, value_name = "FILE", value_parser = Unquoted(pki_age::identity_path))]
+    identity: PathBuf,
+    #[command(flatten)]
+    point: PointInTime,
+    /// Timeline from `backup list`. Required only if several timelines hold the state
+    #[arg(long, value_name = "ID")]
+    timeline: Option<String>,
+    /// Restore even if etcd may have writes that the backup lacks, for example without a quorum
+    #[arg(long)]
+    discard_data: bool,
+    /// Switch to the restored data instead of only showing what would change
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    pub(crate) plane: ControlPlane,
+}
+
+impl RestoreArguments {
+    pub(crate) fn request(&self) -> RestoreRequest {
+        RestoreRequest {
+            state: SelectedState { timeline: self.timeline.clone(), target: self.point.target() },
+            identity_file: self.identity.clone(),
+            discard_data: self.discard_data,
+            confirmed: self.yes,
+        }
+    }
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct DrillArguments {
     /// File with the age identity that decrypts the backup
     #[arg(long, value_name = "FILE", value_parser = Unquoted(pki_age::identity_path))]
@@ -375,12 +431,8 @@ pub(crate) struct DrillArguments {
     /// Cluster name or timeline ID. Required if the store holds several clusters
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// Restore the state at this time, such as 2026-12-24T18:30:00Z [default: the latest state]
-    #[arg(long, value_name = "TIME", value_parser = backup::restore::parse_time)]
-    time: Option<time::OffsetDateTime>,
-    /// Restore the state at this etcd revision
-    #[arg(long, value_name = "NUMBER", conflicts_with = "time")]
-    revision: Option<i64>,
+    #[command(flatten)]
+    point: PointInTime,
     /// Name of the cluster's KMS provider. Its objects are counted, but not decrypted
     #[arg(long, value_name = "NAME")]
     kms_name: Option<String>,
@@ -411,7 +463,7 @@ impl DrillArguments {
                 store: self.store.config().context("set --store-url")?,
                 identity_file: self.identity,
                 cluster: self.cluster,
-                target: backup::restore::target(self.time, self.revision),
+                target: self.point.target(),
                 ignored_timeline: None,
             },
             kms_name: self.kms_name,

@@ -1,12 +1,13 @@
-//! Runs the subcommands of `pilothouse backup`.
+//! Runs the subcommands of `pilothouse backup`, and `pilothouse restore`.
 
 use anyhow::Result;
 use base_process::Signals;
+use tokio::sync::Mutex;
 
-use super::args::{BackupCommand, Output};
-use super::exit_code::interrupted;
+use super::args::{BackupCommand, Output, RestoreArguments};
+use super::exit_code::{SUCCESS, interrupted};
 use super::interrupt::interruptible;
-use super::output::print_result;
+use super::output::{print_error, print_line, print_result};
 use crate::backup::{self, Request, Response};
 
 pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<u8> {
@@ -30,6 +31,24 @@ pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<
             Ok(report) => print_result(&report.text, report.passed),
             Err(signal) => Ok(interrupted(signal)),
         },
+    }
+}
+
+pub(super) async fn restore(arguments: RestoreArguments, signals: &Signals) -> Result<u8> {
+    let (request, target) = (arguments.request(), arguments.plane.target()?);
+    // Neither Ctrl-C nor a closed terminal may leave the API stopped.
+    let (outage, print) = (Mutex::new(()), |text: &str| drop(print_line(text)));
+    let stop = async {
+        let signal = signals.stop_requested().await;
+        if outage.try_lock().is_err() {
+            print_error(format_args!("received {signal}: it is too late to cancel, so the switch continues"));
+        }
+        drop(outage.lock().await);
+        signal
+    };
+    tokio::select! {
+        result = Box::pin(crate::restore::restore(&target, &request, &outage, print)) => Ok(result.map(|()| SUCCESS)?),
+        signal = stop => Ok(interrupted(signal)),
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use anyhow::Result;
 use base_process::Signals;
 use time::OffsetDateTime;
-use verdict::{ControlPlaneStatus, Report, Verdict, problem_list, table_for_terminal};
+use verdict::{ControlPlaneStatus, Health, Report, Verdict, problem_list, table_for_terminal};
 
 use super::args::{ListArguments, Output, StatusArguments};
 use super::exit_code::{FAILURE, NOT_READY, SUCCESS};
@@ -97,6 +97,9 @@ pub(super) async fn list(ListArguments { all_namespaces, output, management }: L
 
 /// A problem that the change did not cause does not fail `wait`, but is printed.
 pub(super) fn completion(verdict: &Verdict) -> String {
+    if verdict.health == Health::Paused {
+        return "The control plane is paused. All its Pods have stopped.".to_owned();
+    }
     if verdict.is_healthy() {
         return "The control plane is ready and up to date.".to_owned();
     }

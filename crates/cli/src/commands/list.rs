@@ -96,6 +96,7 @@ fn summarize(
     let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
     let service = status.of(Component::EtcdBackup).max_by_key(|it| it.ready);
     let backup = match service.map(|it| (it.ready, &it.backup)) {
+        _ if status.is_paused() && status.has(Component::EtcdBackup) => "Paused",
         None => "Off",
         Some((_, None)) => "Unknown",
         Some((_, Some(it))) if it.verification_failure.is_some() => "Damaged",

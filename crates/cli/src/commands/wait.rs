@@ -18,17 +18,19 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const FAIL_AFTER: Duration = Duration::from_secs(10);
 
 impl Target {
-    /// Returns the verdict once no change is outstanding, and reports the progress on stderr. Returns
-    /// [`CommandError::Incomplete`] after `timeout`, or [`CommandError::Blocked`] earlier.
+    /// Returns the verdict once no change is outstanding, and reports the progress on stderr after
+    /// `first_report`. Returns [`CommandError::Incomplete`] after `timeout`, or
+    /// [`CommandError::Blocked`] earlier.
     pub(crate) async fn wait(
         &self,
         timeout: Duration,
         with_rotations: bool,
+        first_report: Duration,
     ) -> Result<Verdict, CommandError> {
         let mut outstanding = vec!["the first status".to_owned()];
         let polling = async {
             let mut observer = self.observer().await?;
-            let mut next_report = Instant::now();
+            let mut next_report = Instant::now() + first_report;
             let mut has_worked = false;
             let mut blocked = Blocked::default();
             loop {

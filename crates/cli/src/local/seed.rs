@@ -11,8 +11,7 @@ use base_names::Component;
 use etcd_api::staging::Staging;
 use pki_authority::{ImportError, ImportedKeys, PROVIDED_FILES, RestoreBundles, ServedNames};
 use pki_certificates::{NamingSettings, Requester};
-use supervisor_flags::skew::{self, SkewCheck};
-use supervisor_flags::{KubernetesVersion, Release};
+use supervisor_flags::KubernetesVersion;
 use supervisor_runtime::config::{Config, ConfigError};
 use time::OffsetDateTime;
 
@@ -42,14 +41,6 @@ pub(crate) enum SeedError {
     /// The keys cannot be used.
     #[error(transparent)]
     Keys(#[from] ImportError),
-    /// The binaries cannot read the restored objects.
-    #[error("the backup is from Kubernetes {version}; select that version with --kubernetes ({reason})")]
-    Version {
-        /// The version record of the backup.
-        version: Release,
-        /// The violated rule.
-        reason: String,
-    },
     /// The snapshot cannot be opened.
     #[error("cannot read the snapshot {}", path.display())]
     Snapshot {
@@ -97,7 +88,13 @@ pub(crate) async fn write(
     let _backup_bundle =
         backup.as_mut().map(|it| stores::trust(it, config.backup.ca_bundle.as_deref())).transpose()?;
     let mut restore = Restore::plan(&source).await?;
-    restore.check_destination(manifest.name.as_str(), backup.as_ref()).await?;
+    restore
+        .check_destination(
+            manifest.name.as_str(),
+            backup.as_ref(),
+            config.restore.accept_older_keys.as_deref(),
+        )
+        .await?;
     let bundles = RestoreBundles {
         newest: &restore.newest_keys,
         later: &restore.later_keys,
@@ -108,8 +105,8 @@ pub(crate) async fn write(
     for warning in &keys.warnings {
         base_telemetry::print_stderr(&format!("Warning: {warning}."));
     }
+    keys.check_version(&version.effective().to_string())?;
     if let Some(recorded) = &keys.kubernetes_version {
-        check_version(version, recorded)?;
         base_fs::write_private(&paths.version_record(), recorded.as_bytes())?;
     }
     display.message(&format!("Restoring {restore}, with the cluster CA {}.", keys.fingerprint));
@@ -118,15 +115,6 @@ pub(crate) async fn write(
     tracing::info!(state, "downloaded the backup");
     manifest.restored_from = Some(state);
     Ok(keys.write_directory(&paths.authority())?)
-}
-
-fn check_version(binary: KubernetesVersion, recorded: &str) -> Result<(), SeedError> {
-    // The API server's supervisor reports a record that is not a version.
-    let Ok(version) = Release::parse(recorded) else { return Ok(()) };
-    match skew::api_server(binary, Some(version), &[]) {
-        SkewCheck::Allowed => Ok(()),
-        SkewCheck::Wait(reason) | SkewCheck::Rejected(reason) => Err(SeedError::Version { version, reason }),
-    }
 }
 
 /// Reads and checks the keys in `import.directory`, and prints their warnings. A restore has its own keys.

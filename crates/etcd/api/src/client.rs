@@ -1,5 +1,6 @@
 //! Requests to a single etcd member.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use etcd_client::{
@@ -10,7 +11,7 @@ use etcd_planner::recovery::Position;
 use etcd_planner::{ClusterId, ListedMember, MemberId, Quorum};
 use net::tls::TlsFiles;
 
-use crate::connect::etcd_client_without_timeout;
+use crate::connect::{etcd_client_for_address, etcd_client_without_timeout};
 use crate::error::EtcdError;
 
 /// The key used for linearizable reads. It does not have to exist.
@@ -54,6 +55,8 @@ pub struct MemberStatus {
     pub quota_bytes: Option<u64>,
     /// The storage version that all members agreed on. `None` before etcd 3.6 and during startup.
     pub storage_version: Option<String>,
+    /// The target version of a downgrade that is enabled, such as `3.6.0`.
+    pub downgrade_target: Option<String>,
     /// Whether the member reports an alarm, or that it has no leader.
     pub has_errors: bool,
 }
@@ -85,6 +88,16 @@ impl MemberClient {
     /// Creates a client for `endpoint`. It connects on the first request.
     pub async fn new(endpoint: &str, files: &TlsFiles) -> Result<Self, EtcdError> {
         Self::balanced(&[endpoint.to_owned()], files).await
+    }
+
+    /// Creates a client for the member at `address`, whose certificate has `name`. Each response must begin
+    /// within 5 s.
+    pub async fn at_address(name: &str, address: SocketAddr, files: &TlsFiles) -> Result<Self, EtcdError> {
+        let endpoint = format!("https://{address}");
+        match etcd_client_for_address(name, address, files).await {
+            Ok(client) => Ok(Self { client, endpoint }),
+            Err(cause) => Err(EtcdError::Client { endpoint, cause }),
+        }
     }
 
     /// Creates a client that sends each request to any of `endpoints`.
@@ -145,6 +158,10 @@ impl MemberClient {
             has_errors: !status.errors().is_empty(),
             quota_bytes: quota(status.db_size_quota()),
             storage_version: Some(status.storage_version().to_owned()).filter(|text| !text.is_empty()),
+            downgrade_target: status
+                .downgrade_info()
+                .filter(|info| info.enabled())
+                .map(|info| info.target_version().to_owned()),
         })
     }
 
@@ -230,6 +247,16 @@ impl MemberClient {
         options.with_member(member.0);
         let disarm = client.alarm(AlarmAction::Deactivate, AlarmType::Nospace, Some(options));
         self.request(CHANGE_TIMEOUT, "disarm the NOSPACE alarm", disarm).await.map(drop)
+    }
+
+    /// Raises or disarms the CORRUPT alarm of a member.
+    pub async fn set_corrupt_alarm(&self, member: MemberId, is_raised: bool) -> Result<(), EtcdError> {
+        let mut client = self.client.clone();
+        let mut options = AlarmOptions::new();
+        options.with_member(member.0);
+        let action = if is_raised { AlarmAction::Activate } else { AlarmAction::Deactivate };
+        let change = client.alarm(action, AlarmType::Corrupt, Some(options));
+        self.request(CHANGE_TIMEOUT, "change the CORRUPT alarm", change).await.map(drop)
     }
 
     /// Starts streaming a snapshot of the member's database. Works without a quorum.

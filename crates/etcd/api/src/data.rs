@@ -1,6 +1,7 @@
 //! Reads and writes keys, for completing and checking a restored database.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use etcd_client::{GetOptions, PutOptions, Txn, TxnOp};
@@ -22,7 +23,7 @@ impl MemberClient {
         let mut client = self.client.clone();
         let mut leases = BTreeMap::new();
         for ttl in changes.iter().filter_map(|change| change.ttl) {
-            if let std::collections::btree_map::Entry::Vacant(entry) = leases.entry(ttl) {
+            if let Entry::Vacant(entry) = leases.entry(ttl) {
                 let grant = client.lease_grant(ttl.max(MIN_TTL_SECONDS).into(), None);
                 entry.insert(self.request(TIMEOUT, "grant a lease", grant).await?.id());
             }
@@ -40,16 +41,52 @@ impl MemberClient {
 
     /// Calls `visit` with each value whose key is in `start..end`, in the order of the keys.
     pub async fn scan(&self, start: &str, end: &str, mut visit: impl FnMut(&[u8])) -> Result<(), EtcdError> {
-        let (client, mut pages) = (self.client.kv_client(), EtcdPages::new(PAGE));
-        let mut from = start.as_bytes().to_vec();
-        loop {
-            let read = pages.read(&client, &from, GetOptions::new().with_range(end));
-            let page = self.request(TIMEOUT, "read keys", read).await?;
-            page.kvs().iter().for_each(|pair| visit(pair.value()));
-            match page.kvs().last() {
-                Some(last) if page.more() => from = [last.key(), &[0]].concat(),
-                _ => return Ok(()),
-            }
+        let mut pages = self.pages(start, end);
+        while let Some(page) = pages.next().await? {
+            page.iter().filter_map(|pair| pair.value.as_deref()).for_each(&mut visit);
         }
+        Ok(())
+    }
+
+    /// Returns a reader of the keys in `start..end` and their values.
+    #[must_use]
+    pub fn pages(&self, start: &str, end: &str) -> Scan {
+        Scan { client: self.clone(), pages: EtcdPages::new(PAGE), from: Some(start.into()), end: end.into() }
+    }
+}
+
+/// Reads a range in the order of its keys.
+pub struct Scan {
+    client: MemberClient,
+    pages: EtcdPages,
+    from: Option<Vec<u8>>,
+    end: Vec<u8>,
+}
+
+impl Scan {
+    /// Returns the next keys as the changes that would write them again, or `None` at the end.
+    pub async fn next(&mut self) -> Result<Option<Vec<Change>>, EtcdError> {
+        let Some(from) = &self.from else { return Ok(None) };
+        let client = self.client.client.kv_client();
+        let read = self.pages.read(&client, from, GetOptions::new().with_range(self.end.clone()));
+        let page = self.client.request(TIMEOUT, "read keys", read).await?;
+        self.from = page.kvs().last().filter(|_| page.more()).map(|last| [last.key(), &[0]].concat());
+        let (mut ttls, mut changes) = (BTreeMap::from([(0, None)]), Vec::new());
+        for pair in page.kvs() {
+            let ttl = match ttls.entry(pair.lease()) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(unknown) => *unknown.insert(Some(self.ttl(pair.lease()).await?)),
+            };
+            changes.push(Change { key: pair.key().into(), value: Some(pair.value().into()), ttl });
+        }
+        Ok(Some(changes).filter(|changes| !changes.is_empty()))
+    }
+
+    /// The remaining seconds of a lease. etcd reports -1 for an expired one.
+    async fn ttl(&self, lease: i64) -> Result<u32, EtcdError> {
+        let mut client = self.client.client.clone();
+        let lease =
+            self.client.request(TIMEOUT, "read a lease", client.lease_time_to_live(lease, None)).await?;
+        Ok(lease.ttl().clamp(0, i32::MAX.into()) as u32)
     }
 }

@@ -4,6 +4,7 @@
 //! types of `etcd-planner`. [`etcd_client()`] returns a client of the underlying library. Retries are
 //! left to the caller.
 
+pub mod in_place;
 pub mod staging;
 
 mod client;
@@ -15,6 +16,7 @@ mod rejoin_lock;
 
 pub use client::{Alarms, DEFRAGMENT_TIMEOUT, MemberClient, MemberStatus, SnapshotStream};
 pub use connect::{etcd_client, etcd_client_for_address, etcd_client_without_timeout};
+pub use data::Scan;
 pub use error::{ConnectError, EtcdError, describe_error};
 pub use pages::EtcdPages;
 pub use rejoin_lock::{LockAttempt, RejoinLock};

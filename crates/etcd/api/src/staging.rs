@@ -96,6 +96,21 @@ impl Change {
         output.write_all(self.value.as_deref().unwrap_or_default())
     }
 
+    /// Writes changes one after the other.
+    pub fn encode_all(changes: impl IntoIterator<Item = Self>) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for change in changes {
+            // Writing to a Vec fails only for a value of 4 GiB, which etcd cannot hold.
+            let _infallible = change.write_to(&mut bytes);
+        }
+        bytes
+    }
+
+    /// Reads the output of [`Self::encode_all`].
+    pub fn decode_all(mut input: &[u8]) -> io::Result<Vec<Self>> {
+        std::iter::from_fn(|| Self::read_from(&mut input).transpose()).collect()
+    }
+
     /// Reads the next change. Returns `None` at the end, and an error if a change is incomplete.
     pub fn read_from(input: &mut impl BufRead) -> io::Result<Option<Self>> {
         if input.fill_buf()?.is_empty() {
@@ -129,10 +144,6 @@ mod tests {
 
     use super::*;
 
-    fn read_all(mut input: &[u8]) -> io::Result<Vec<Change>> {
-        std::iter::from_fn(|| Change::read_from(&mut input).transpose()).collect()
-    }
-
     proptest! {
         #[test]
         fn changes_are_read_back_and_a_truncated_change_is_an_error(
@@ -143,8 +154,8 @@ mod tests {
             for change in &changes {
                 change.write_to(&mut file).unwrap();
             }
-            prop_assert_eq!(read_all(&file).unwrap(), changes);
-            prop_assert!(read_all(&file[..file.len() - 1]).is_err());
+            prop_assert_eq!(Change::decode_all(&file).unwrap(), changes);
+            prop_assert!(Change::decode_all(&file[..file.len() - 1]).is_err());
         }
     }
 
@@ -152,6 +163,9 @@ mod tests {
     fn format_1_is_stable() {
         let sample = b"\0\0\0\x01\0\0\0\x01\0\0\0\x3ckv\0\0\0\x01\xff\xff\xff\xff\xff\xff\xff\xffx";
         let put = Change { key: b"k".into(), value: Some(b"v".into()), ttl: Some(60) };
-        assert_eq!(read_all(sample).unwrap(), [put, Change { key: b"x".into(), value: None, ttl: None }]);
+        assert_eq!(
+            Change::decode_all(sample).unwrap(),
+            [put, Change { key: b"x".into(), value: None, ttl: None }]
+        );
     }
 }

@@ -54,6 +54,12 @@ impl Child {
         self.health.borrow().serves
     }
 
+    /// Has this process stopped, because a recovery has replaced its cluster.
+    pub(crate) fn abandon(&self) {
+        self.abandoned.set(true);
+        self.recovery_due.notify_one();
+    }
+
     /// Waits for `pause`, or until etcd starts or stops serving.
     pub(crate) async fn pause(&self, pause: impl Future<Output = ()>) {
         tokio::select! {

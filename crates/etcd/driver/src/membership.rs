@@ -1,6 +1,7 @@
 //! A member's way into and out of the cluster, and the leader's changes to the member list.
 
 mod command_line;
+mod downgrade;
 mod reconcile;
 mod scale_down;
 pub(crate) mod shutdown;

@@ -5,9 +5,11 @@
 
 mod build;
 mod command;
+mod credentials;
 mod etcdutl;
 mod files;
 mod import;
+mod in_place;
 mod monitor;
 mod private_etcd;
 mod requests;
@@ -17,6 +19,7 @@ mod steps;
 mod view;
 
 pub use command::{RecoverCommand, Snapshot};
+pub(crate) use in_place::serve as serve_restores;
 pub(crate) use monitor::monitor;
 pub(crate) use staged::{restore_staged, unfinished_restore};
 pub(crate) use state::Recovery;

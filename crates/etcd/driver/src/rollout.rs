@@ -13,6 +13,8 @@ use etcd_planner::{
 };
 use net::health::{Problem, Reason};
 use net::management_api::{Evicted, evict, follow};
+use supervisor_flags::Release;
+use supervisor_flags::skew::{self, SkewCheck};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -21,7 +23,9 @@ use crate::cluster::objects::{Pod, StatefulSet};
 use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
 use crate::member::Member;
 use crate::membership::remove_surplus;
+use crate::membership::version::cluster_version;
 use crate::status_line::{ProblemGuard, StatusLine};
+use crate::volume::VolumeFiles;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How often a StatefulSet that is missing or cannot be read is tried again.
@@ -31,8 +35,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const PEER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const REVISION_LABEL: &str = "controller-revision-hash";
-/// How often a rejected quota is compared with the database, which may shrink.
-const QUOTA_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// How often a rejected template is checked again. The database may shrink or be downgraded.
+const REJECTION_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs until it is dropped. Returns at once if the member list is fixed.
 pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
@@ -52,7 +56,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         update_status: StatusLine::new(&member.status, "update", "rolling update"),
         surplus_status: StatusLine::new(&member.status, "surplus", "scale-down"),
         only_copy_problem: ProblemGuard::new(&member.status, "onlyCopy"),
-        quota_problem: ProblemGuard::new(&member.status, "lowerQuota"),
+        rejection_problem: ProblemGuard::new(&member.status, "template"),
     };
     loop {
         while !child.leads() {
@@ -84,7 +88,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         rollout.reset();
         child.maintenance.borrow_mut().pod_change = None;
         rollout.only_copy_problem.set(None);
-        rollout.quota_problem.set(None);
+        rollout.rejection_problem.set(None);
     }
 }
 
@@ -105,7 +109,7 @@ struct Rollout<'a> {
     update_status: StatusLine,
     surplus_status: StatusLine,
     only_copy_problem: ProblemGuard,
-    quota_problem: ProblemGuard,
+    rejection_problem: ProblemGuard,
 }
 
 impl Rollout<'_> {
@@ -172,10 +176,13 @@ impl Rollout<'_> {
             }
         };
         remove_surplus(member, set, &etcd, status.member, &listed, &mut self.surplus_status).await?;
-        let rejection = quota_rejection(&object, member.config.etcd.quota.0, status.database_bytes);
-        self.quota_problem.set(rejection.clone());
+        // The next Pod checks the version on the volume, which follows etcd's status with a delay.
+        let stored = member.volume.blocking(VolumeFiles::cluster_version).await.ok().flatten();
+        let rejection = quota_rejection(&object, member.config.etcd.quota.0, status.database_bytes)
+            .or_else(|| version_rejection(&object, stored.or_else(|| cluster_version(&status))));
+        self.rejection_problem.set(rejection.clone());
         let text = if rejection.is_some() {
-            self.next_read = Some(Instant::now() + QUOTA_RETRY_INTERVAL);
+            self.next_read = Some(Instant::now() + REJECTION_RETRY_INTERVAL);
             None
         } else {
             self.update(&etcd, &object, &listed).await
@@ -304,6 +311,15 @@ fn quota_rejection(set: &StatefulSet, running_quota: u64, database: u64) -> Opti
     })
 }
 
+/// A Pod with a rejected version would not start. That stops a single member for good, and etcd
+/// converts its data for a downgrade only while all members run.
+fn version_rejection(set: &StatefulSet, cluster: Option<Release>) -> Option<Problem> {
+    match skew::etcd_member(set.spec.template.spec.etcd_version()?, cluster) {
+        SkewCheck::Rejected(why) => Some(Problem::rejected(&why)),
+        SkewCheck::Allowed | SkewCheck::Wait(_) => None,
+    }
+}
+
 /// With any other strategy, Kubernetes updates the Pods itself.
 fn uses_on_delete(set: &StatefulSet) -> bool {
     set.spec.update_strategy.kind == "OnDelete"
@@ -360,6 +376,24 @@ mod tests {
         assert!(rejection("2Gi", 3).unwrap().remedy.starts_with("set etcd.quota to 8192Mi"));
         assert_eq!(rejection("2Gi", 1), None);
         assert_eq!(rejection("8Gi", 9), None, "an update may be what repairs a full database");
+    }
+
+    #[test]
+    fn an_older_image_is_rejected_until_the_data_is_downgraded() {
+        for (image, cluster, rejected) in [
+            ("example.org:5000/etcd:3.6.16-0", "3.7.0", true),
+            ("etcd:v3.6.16", "3.7.0", true),
+            ("etcd:3.6.16-0", "3.6.0", false),
+            ("etcd:3.7.3-0", "3.6.0", false),
+            ("etcd:1.2.3", "3.7.0", false),
+            ("etcd@sha256:36", "3.7.0", false),
+        ] {
+            let container =
+                json!({"image": image, "args": ["run", r#"--set-json=etcd={"quota":"2Gi"}"#, "--", "etcd"]});
+            let set = json!({"spec": {"template": {"spec": {"containers": [container]}}}});
+            let set: StatefulSet = serde_json::from_value(set).unwrap();
+            assert_eq!(version_rejection(&set, Release::parse(cluster).ok()).is_some(), rejected, "{image}");
+        }
     }
 
     fn set(generation: i64, observed: i64, updated: i32) -> StatefulSet {

@@ -2,12 +2,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Once;
 
 use base_fs::FileLock;
 use base_names::Component;
 use base_names::environment::NO_PROXY;
 use base_process::ChildExit;
 use base_wait::{Progress, Silent};
+use supervisor_runtime::channel::{self, RESTORE_SOCKET};
 use supervisor_runtime::config::Config;
 use supervisor_runtime::lifecycle::{ChildCommand, Health, PrepareError, Supervised};
 use supervisor_runtime::probes::preflight::{UpstreamBinary, wait_for_port};
@@ -31,11 +33,12 @@ pub struct EtcdSupervisor {
     recovery: Rc<Recovery>,
     volume_lock: RefCell<Option<FileLock>>,
     /// The state of the current etcd process, or of the one being prepared.
-    child: RefCell<Rc<Child>>,
+    child: Rc<RefCell<Rc<Child>>>,
     /// The background tasks of the current process. Dropping them aborts them.
     tasks: RefCell<JoinSet<()>>,
     /// Whether the next process replaces one that crashed while leaving the cluster.
     restart_to_leave: Cell<bool>,
+    restore_socket: Once,
 }
 
 impl SupervisedComponent for EtcdConfiguration {
@@ -66,9 +69,10 @@ impl EtcdSupervisor {
             member: Rc::new(Member::new(configuration, &context)?),
             recovery: Rc::new(Recovery::new(context.clone())),
             volume_lock: RefCell::default(),
-            child: RefCell::default(),
+            child: Rc::default(),
             tasks: RefCell::default(),
             restart_to_leave: Cell::new(false),
+            restore_socket: Once::new(),
             context,
         })
     }
@@ -104,6 +108,8 @@ impl EtcdSupervisor {
         self.lock_volume(progress).await;
         version::wait_until_compatible(&self.member, &self.context.events, etcd_version.into(), progress)
             .await;
+        // A member that waits for another version could not install restored data.
+        self.restore_socket.call_once(|| self.serve_restores());
         let start = Box::pin(membership::plan_start(&self.member, &self.recovery, progress)).await?;
         self.wait_for_ports(start, progress).await
     }
@@ -146,6 +152,22 @@ impl EtcdSupervisor {
         }
     }
 
+    /// The task lasts as long as the supervisor, because a member without data runs no etcd.
+    fn serve_restores(&self) {
+        match channel::listen(self.context.paths.runtime_directory(), RESTORE_SOCKET) {
+            Ok(listener) => {
+                let (member, child) = (Rc::clone(&self.member), Rc::clone(&self.child));
+                tokio::task::spawn_local(recovery::serve_restores(
+                    listener,
+                    member,
+                    child,
+                    Rc::clone(&self.recovery),
+                ));
+            }
+            Err(error) => tracing::warn!(%error, "cannot listen for `pilothouse restore`"),
+        }
+    }
+
     fn spawn_tasks(&self) {
         let member = || Rc::clone(&self.member);
         let mut tasks = self.tasks.borrow_mut();
@@ -181,6 +203,14 @@ impl Supervised for EtcdSupervisor {
 
     async fn delay_shutdown(&self, progress: &dyn Progress) {
         Box::pin(shutdown::delay(&self.member, &self.child(), progress)).await;
+    }
+
+    /// etcd would wait up to 14 s for its clients and for another leader, while the API is down.
+    async fn shutdown_is_futile(&self) -> String {
+        if !self.child().abandoned.get() {
+            std::future::pending::<()>().await;
+        }
+        "a recovery has replaced its cluster".to_owned()
     }
 
     /// Restarts a member that crashes before it has left the cluster. The kubelet restarts nothing

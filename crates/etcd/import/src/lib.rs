@@ -12,7 +12,7 @@ mod snapshot;
 mod tests;
 
 pub use report::{InputError, values_file};
-pub use snapshot::{CONFIG_MAPS, Rejection, check_snapshot};
+pub use snapshot::{CONFIG_MAPS, Rejection, changed_settings, check_snapshot};
 
 /// The data of ConfigMaps in `kube-system`, by name and key.
 type ConfigMaps = std::collections::BTreeMap<String, std::collections::BTreeMap<String, String>>;

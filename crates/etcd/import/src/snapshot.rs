@@ -7,7 +7,7 @@ use prost::Message;
 use serde_json::Value;
 
 use crate::report::SERVING_CERTIFICATES;
-use crate::setting::{Setting, items, keeping_values};
+use crate::setting::{Setting, items, keeping_values, printable};
 use crate::{ConfigMaps, kubeadm};
 
 /// With these limits, a rejection fits into the 16 KiB of a recovery's response after JSON escaping.
@@ -114,6 +114,18 @@ pub fn check_snapshot(
     let values = Some(keeping.to_string()).filter(|it| it.len() <= MAX_REMEDY_BYTES);
     let values = values.unwrap_or_else(|| "(see `pilothouse import-values`)".to_owned());
     Err(Rejection::Changes { changes, values })
+}
+
+/// Describes each setting of a stored `kubeadm-config` that has another value in `values`. Settings that
+/// `values` lacks are skipped.
+#[must_use]
+pub fn changed_settings(stored: &[u8], values: &Value) -> Vec<String> {
+    let maps = decode(stored).map(|data| ("kubeadm-config".to_owned(), data)).into_iter().collect();
+    let describe = |Setting { name, path, old, .. }| {
+        let new = path.iter().fold(values, |value, key| &value[key]);
+        (!new.is_null() && *new != old).then(|| printable(&format!("{name} was {old}, and is now {new}")))
+    };
+    kubeadm::settings(&maps).0.into_iter().filter_map(describe).collect()
 }
 
 /// An API server stores protobuf, or JSON with `--storage-media-type`.

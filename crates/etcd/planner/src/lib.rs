@@ -3,6 +3,7 @@
 #![doc = include_str!("../README.md")]
 
 mod defragmentation;
+pub mod encryption;
 mod ids;
 mod learners;
 mod lost_volume;
@@ -10,6 +11,7 @@ mod observation;
 mod preconditions;
 #[cfg(test)]
 mod proptest_config;
+mod protobuf;
 pub mod quorum;
 pub mod recovery;
 mod rollout;

@@ -2,6 +2,7 @@
 //! lost, and which steps it takes. The operator must name the lost members. No I/O.
 
 mod content;
+mod credentials;
 mod report;
 mod revision;
 mod steps;
@@ -9,7 +10,8 @@ mod steps;
 mod tests;
 mod validation;
 
-pub use content::{KmsPlugin, UnreadableSecrets, service_subnet_rejection, stored_service_subnet};
+pub use content::{UnreadableSecrets, service_subnet_rejection, stored_service_subnet};
+pub use credentials::CredentialUpdate;
 pub use report::report;
 pub use revision::first_revision;
 use serde::{Deserialize, Serialize};
@@ -18,6 +20,7 @@ pub use validation::{Rejection, validate};
 
 pub use self::steps::RecoverySource;
 use crate::ClusterId;
+pub use crate::encryption::KmsPlugin;
 use crate::observation::{Data, PeerVolume};
 use crate::quorum::has_quorum;
 

@@ -15,7 +15,6 @@ use net::health::HealthClient;
 use net::proxy::Proxy;
 use pki_certificates::{Authority, Profile};
 use supervisor_flags::kube_apiserver;
-use supervisor_runtime::config::process::Location;
 use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use supervisor_runtime::probes::health::HealthProbe;
 use supervisor_runtime::probes::preflight::{
@@ -37,6 +36,7 @@ use crate::apiserver::first_start::FirstStart;
 use crate::apiserver::flags::{external_etcd_arguments, flags};
 use crate::apiserver::health::Probes;
 use crate::apiserver::hibernation::Hibernator;
+use crate::apiserver::missing_keys::MissingKeys;
 use crate::apiserver::recorded_settings::RecordedApiServer;
 use crate::apiserver::reload::ReloadTracker;
 use crate::apiserver::upgrade::{Recording, Upgrades};
@@ -53,6 +53,7 @@ pub struct Apiserver {
     external: Option<Rc<ExternalEtcd>>,
     fence: Option<Fence>,
     settings: Option<Rc<RecordedApiServer>>,
+    missing_keys: MissingKeys,
     first_start: FirstStart,
     config_files: ConfigFiles,
     loaded: ReloadTracker,
@@ -128,14 +129,15 @@ impl Apiserver {
                 etcd.clone(),
                 external.clone(),
                 Rc::clone(&serving),
-                context.published.clone(),
-                context.registry.clone(),
+                &base,
+                context.clone(),
             ),
             upgrades: Rc::new(upgrades),
             recording: Recording::default(),
             binary: UpstreamBinary::new(context.child.program.clone()),
-            fence: record.and_then(Location::object).map(|name| Fence::new(&context, &name)).transpose()?,
+            fence: record.map(|record| Fence::new(&context, record)).transpose()?,
             settings: RecordedApiServer::new(etcd.clone(), &context)?,
+            missing_keys: MissingKeys::default(),
             first_start: FirstStart::new(etcd.clone(), &context.instance),
             _cluster_id_poller: proxy
                 .is_none()
@@ -182,13 +184,13 @@ impl Supervised for Apiserver {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         self.recording.end();
         self.probes.reset();
-        if let Some(fence) = &self.fence {
-            fence.until_open().await;
-        }
         audit_policy::check(&self.context.config, &self.context.child.extra_arguments)?;
         retry_while_disk_full(progress, || self.config_files.refresh(), RenderError::is_disk_full).await?;
         let mut etcd = self.etcd.clone();
         let quorum = async {
+            if let Some(fence) = &self.fence {
+                fence.until_open().await;
+            }
             Ok(match &self.external {
                 Some(external) => external.until_usable(progress).await,
                 None => wait_for(&mut etcd, Pace::EAGER, progress).await,
@@ -214,6 +216,7 @@ impl Supervised for Apiserver {
         // The keys may have changed during the waits.
         self.config_files.refresh_or_report(&self.context.registry);
         self.loaded.child_starts(&self.config_files.files());
+        self.missing_keys.child_starts(self.etcd.clone(), self.context.clone());
         let direct = direct_hosts(&self.etcd.endpoints, self.configuration.advertise_address);
         Ok(ChildCommand {
             program: self.context.child.program.clone(),
@@ -239,6 +242,7 @@ impl Supervised for Apiserver {
             hibernator.gate.open();
         }
         if health.ready.is_ok() {
+            self.missing_keys.child_is_ready();
             self.deprecated.poll();
             if let Some(settings) = &self.settings {
                 settings.record();

@@ -19,7 +19,7 @@ pub(crate) const AUTHENTICATION: &str = "authentication.json";
 pub(crate) const ENCRYPTION: &str = "encryption.json";
 
 /// Largest source file, in bytes. kube-apiserver rejects an `AuthenticationConfiguration` of 1 MiB.
-const MAX_FILE_SIZE: u64 = 512 * 1024;
+pub(crate) const MAX_FILE_SIZE: u64 = 512 * 1024;
 
 /// A failure to generate a file.
 #[derive(Debug, thiserror::Error)]

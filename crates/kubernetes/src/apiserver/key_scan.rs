@@ -1,48 +1,61 @@
-//! Confirms that no value in etcd needs an old encryption key, so that a rotation may remove the key
-//! (ADR 47). The Kubernetes API cannot show this, because it may not serve all stored objects.
+//! Confirms that no value in etcd needs an old encryption key, an old KMS key, or a KMS plugin that
+//! only decrypts. They may be removed after a rotation (ADR 47, ADR 75). The Kubernetes API cannot
+//! show this, because it may not serve all stored objects.
 
 use std::cell::Cell;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
 use base_names::files;
 use etcd_api::{EtcdPages, etcd_client_without_timeout};
 use etcd_client::{GetOptions, KvClient};
-use net::health::StatusRegistry;
-use pki_certificates::PublishedGenerations;
+use etcd_planner::encryption::{DecryptionKeys, KmsPlugin, NeededKey};
+use pki_certificates::{Authority, Profile, PublishedGenerations, sha256_hex};
+use supervisor_runtime::Context;
+use supervisor_runtime::config::Config;
+use supervisor_runtime::config::values::KmsMode;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum};
 use crate::apiserver::external_etcd::ExternalEtcd;
+use crate::apiserver::metrics::scrape;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A scan that takes longer continues with a new connection.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// etcd counts all remaining keys for each open-ended request, so there should be few of them.
 const KEYS_PER_REQUEST: usize = 1024;
 /// A value has up to 1.5 MiB by default.
 const VALUES_PER_REQUEST: usize = 16;
 /// The longest etcd key in a status message, in bytes.
 const MAX_SHOWN_KEY: usize = 400;
+/// An alpha metric: when the KMS plugin last named each key ID as its current one (k8s.io/apiserver
+/// `pkg/storage/value/encrypt/envelope/metrics`).
+const KMS_KEY_METRIC: &str = "apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds{";
+/// kube-apiserver asks a healthy plugin for its key ID at most this often.
+const KMS_KEY_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Scans etcd whenever the certificate authority requests re-encryption in the directory
-/// `published`. Must be called in a `LocalSet`.
+/// Scans etcd whenever the certificate authority requests re-encryption. `base` is the URL of the
+/// API server. Must be called in a `LocalSet`.
 pub(crate) fn start(
     etcd: EtcdQuorum,
     external: Option<Rc<ExternalEtcd>>,
     serving: Rc<Cell<Option<EtcdCluster>>>,
-    published: PathBuf,
-    registry: StatusRegistry,
+    base: &str,
+    context: Context,
 ) -> AbortOnDropHandle<()> {
+    let metrics = format!("{base}/metrics");
     AbortOnDropHandle::new(tokio::task::spawn_local(async move {
+        let registry = &context.registry;
         let report = |text: &str| registry.detail(PublishedGenerations::SCAN_DETAIL, text);
         let (mut scan, mut subject) = (None, None);
+        let (mut kms_key, mut kms_key_due) = (None, Instant::now());
         loop {
             registry.next_check(POLL_INTERVAL).await;
             registry.until_awake().await;
-            let content = std::fs::read(published.join(files::GENERATIONS)).unwrap_or_default();
-            let request = PublishedGenerations::parse(&content);
+            let published = std::fs::read(context.published.join(files::GENERATIONS)).unwrap_or_default();
+            let request = PublishedGenerations::parse(&published);
             let Some(generation) = request.rewrite_stored else {
                 subject = None;
                 report("");
@@ -51,22 +64,41 @@ pub(crate) fn start(
             // A recovery creates another cluster, and can bring old values back.
             let current = (generation, serving.get());
             if subject.replace(current) != Some(current) {
-                scan = Some(Scan::new(&request.encryption_keys, &etcd.prefix));
+                (scan, kms_key_due) = (Some(Scan::new(&etcd.prefix)), Instant::now());
                 registry.key_generation(PublishedGenerations::SCANNED, 0);
                 report("a scan of etcd for objects that need the old key");
             }
             let Some(running) = &mut scan else { continue };
-            match tokio::time::timeout(ATTEMPT_TIMEOUT, running.advance(&etcd, external.as_deref())).await {
+            if Instant::now() >= kms_key_due {
+                let latest = match Box::pin(current_kms_key(&metrics, &context)).await {
+                    Ok(latest) => latest,
+                    Err(why) => {
+                        report(&format!("kube-apiserver to report the current KMS key: {why}"));
+                        tokio::time::sleep(KMS_KEY_INTERVAL).await;
+                        continue;
+                    }
+                };
+                if latest != kms_key {
+                    *running = Scan::new(&etcd.prefix);
+                }
+                (kms_key, kms_key_due) = (latest, Instant::now() + KMS_KEY_INTERVAL);
+            }
+            let keys =
+                DecryptionKeys { secretbox: &request.encryption_keys, kms: kms_plugin(&context.config) };
+            let retiring = |value: &[u8]| keys.retiring(value, |id| kms_key == Some(sha256_hex(id)));
+            let attempt = Box::pin(running.advance(&etcd, external.as_deref(), retiring));
+            let result = timeout(ATTEMPT_TIMEOUT, attempt).await;
+            match result {
                 Ok(Ok(None)) if serving.get() == current.1 => {
                     tracing::info!(generation, "no object in etcd needs the old encryption key");
                     registry.key_generation(PublishedGenerations::SCANNED, generation);
                     report("");
                     scan = None;
                 }
-                Ok(Ok(Some(key))) => report(&format!(
-                    "{key} in etcd, which needs the old key. If this lasts, make the API servers serve its \
-                     resource (check `served` in its CRD, and --runtime-config), and list the resource in \
-                     apiServer.encryption.resources"
+                Ok(Ok(Some(Found { etcd_key, needs }))) => report(&format!(
+                    "{etcd_key} in etcd, which needs the old key ({needs}). If this lasts, make the API \
+                     servers serve its resource (check `served` in its CRD, and --runtime-config), and list \
+                     the resource in apiServer.encryption.resources"
                 )),
                 Ok(Err(error)) => report(&format!("a scan of etcd, which failed: {error}")),
                 Ok(Ok(None)) | Err(_) => report("a slow scan of etcd for objects that need the old key"),
@@ -75,10 +107,41 @@ pub(crate) fn start(
     }))
 }
 
+/// Returns the plugin with which an API server decrypts.
+pub(crate) fn kms_plugin(config: &Config) -> KmsPlugin<'_> {
+    config.api_server.encryption.plugin().map_or(KmsPlugin::Absent, |kms| KmsPlugin::Named(&kms.name))
+}
+
+/// Returns the SHA-256 of the ID of the KMS key that encrypts, or `None` if no plugin encrypts. The
+/// error is a status message.
+async fn current_kms_key(url: &str, context: &Context) -> Result<Option<String>, String> {
+    if context.config.api_server.encryption.plugin().is_none_or(|kms| kms.mode != KmsMode::Encrypt) {
+        return Ok(None);
+    }
+    let identity = context.paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::Cluster);
+    let metrics = scrape(url, &identity, &[KMS_KEY_METRIC]).await?;
+    let name = KMS_KEY_METRIC.trim_end_matches('{');
+    let hash = newest_key_hash(&metrics).ok_or_else(|| format!("it lacks the metric {name}"))?;
+    Ok(Some(hash.to_owned()))
+}
+
+fn newest_key_hash(metrics: &str) -> Option<&str> {
+    let samples = metrics.lines().filter_map(|line| {
+        let hash = line.split_once("key_id_hash=\"sha256:")?.1.split_once('"')?.0;
+        Some((line.rsplit_once(' ')?.1.parse::<f64>().ok()?, hash))
+    });
+    samples.max_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, hash)| hash)
+}
+
+/// A value at which a scan has stopped.
+pub(crate) struct Found {
+    /// Shortened and escaped for a status message.
+    pub(crate) etcd_key: String,
+    pub(crate) needs: NeededKey,
+}
+
 /// One pass over all values. It never goes back, because nothing writes with the old keys any more.
 pub(crate) struct Scan {
-    /// The beginnings of values that need an old key.
-    old_prefixes: Vec<String>,
     /// The first etcd key that has not passed the check.
     next: Vec<u8>,
     /// The end of the range, exclusive. For etcd, a zero byte means no limit.
@@ -88,35 +151,21 @@ pub(crate) struct Scan {
 }
 
 impl Scan {
-    /// All of `key_names` but the first are about to be removed.
-    fn new(key_names: &[String], prefix: &str) -> Self {
-        let old = key_names.iter().skip(1).map(|name| format!("k8s:enc:secretbox:v1:{name}:"));
-        Self::with_prefixes(old.collect(), prefix)
-    }
-
-    /// Returns a scan for values that a KMS plugin has encrypted.
-    pub(crate) fn for_kms(prefix: &str) -> Self {
-        Self::with_prefixes(vec!["k8s:enc:kms:".to_owned()], prefix)
-    }
-
-    fn with_prefixes(old_prefixes: Vec<String>, prefix: &str) -> Self {
+    pub(crate) fn new(prefix: &str) -> Self {
         // `0` is the byte after `/`.
         let (next, end) = prefix
             .strip_suffix('/')
             .map_or((vec![0], vec![0]), |it| (prefix.into(), format!("{it}0").into()));
-        Self { old_prefixes, next, end, client: None }
+        Self { next, end, client: None }
     }
 
-    fn needs_old_key(&self, value: &[u8]) -> bool {
-        self.old_prefixes.iter().any(|prefix| value.starts_with(prefix.as_bytes()))
-    }
-
-    /// Returns the next etcd key whose value needs an old key, or `None` at the end. Cancel-safe.
+    /// Returns the next value for which `check` returns a key, or `None` at the end. Cancel-safe.
     pub(crate) async fn advance(
         &mut self,
         etcd: &EtcdQuorum,
         external: Option<&ExternalEtcd>,
-    ) -> Result<Option<String>, EtcdError> {
+        check: impl Fn(&[u8]) -> Option<NeededKey>,
+    ) -> Result<Option<Found>, EtcdError> {
         let mut client = if let Some(client) = self.client.take() {
             client
         } else {
@@ -127,9 +176,10 @@ impl Scan {
             (EtcdPages::new(KEYS_PER_REQUEST), EtcdPages::new(VALUES_PER_REQUEST));
         loop {
             let first = value_pages.read(&client, &self.next, GetOptions::new()).await?;
-            if first.kvs().iter().any(|entry| self.needs_old_key(entry.value())) {
+            if let Some(needs) = first.kvs().iter().find_map(|entry| check(entry.value())) {
                 self.client = Some(client);
-                return Ok(Some(self.next[..self.next.len().min(MAX_SHOWN_KEY)].escape_ascii().to_string()));
+                let etcd_key = self.next[..self.next.len().min(MAX_SHOWN_KEY)].escape_ascii().to_string();
+                return Ok(Some(Found { etcd_key, needs }));
             }
             let keys = GetOptions::new().with_range(self.end.clone()).with_keys_only();
             let keys = key_pages.read(&client, &self.next, keys).await?;
@@ -150,7 +200,7 @@ impl Scan {
                 let range = GetOptions::new().with_range(end.clone()).with_revision(revision);
                 while self.next < end {
                     let values = value_pages.read(&client, &self.next, range.clone()).await?;
-                    if let Some(old) = values.kvs().iter().find(|entry| self.needs_old_key(entry.value())) {
+                    if let Some(old) = values.kvs().iter().find(|entry| check(entry.value()).is_some()) {
                         self.next = old.key().to_vec();
                         break 'keys;
                     }
@@ -167,11 +217,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_values_of_a_key_that_is_about_to_be_removed_count() {
-        let scan = Scan::new(&["key10".to_owned(), "key1".to_owned()], "");
-        assert!(scan.needs_old_key(b"k8s:enc:secretbox:v1:key1:\xff"));
-        for value in ["k8s:enc:secretbox:v1:key10:a", "k8s:enc:kms:v2:key1:a", "k8s\0plain", ""] {
-            assert!(!scan.needs_old_key(value.as_bytes()), "{value}");
-        }
+    fn the_current_kms_key_is_the_one_that_the_plugin_named_last() {
+        let lines = [("a", "1.7e+09"), ("b", "1.7000000205e+09"), ("c", "9e+08")].map(|(hash, time)| {
+            format!("{KMS_KEY_METRIC}key_id_hash=\"sha256:{hash}\",provider_name=\"kms\"}} {time}\n")
+        });
+        assert_eq!(newest_key_hash(&lines.concat()), Some("b"));
+        assert_eq!(newest_key_hash(""), None);
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use base_names::Component;
 use base_telemetry::error_chain;
 use base_wait::Backoff;
+use etcd_planner::encryption::NeededKey;
 use etcd_planner::recovery::stored_service_subnet;
 use ipnet::IpNet;
 use supervisor_runtime::store::{ApiServerSettings, RecordedSettings, Update, check_service_subnets};
@@ -53,7 +54,7 @@ impl RecordedApiServer {
             return;
         }
         // The scan continues where the last attempt stopped.
-        let mut scan = Scan::for_kms(&self.etcd.prefix);
+        let mut scan = Scan::new(&self.etcd.prefix);
         let check = async |recorded| self.check(recorded, &mut scan).await;
         self.check.until(check).await;
         self.is_accepted.set(true);
@@ -82,9 +83,16 @@ impl RecordedApiServer {
         }
         self.check_record(&recorded)?;
         if let Some(previous) = recorded.api_server.filter(|it| !self.own.can_read_kms_objects_of(it))
-            && let Some(key) = scan.advance(&self.etcd, None).await.map_err(unknown)?
+            && let Some(plugin) = &previous.kms
         {
-            return Err(previous.kms_is_needed(&key).into());
+            let needs_plugin = |value: &[u8]| {
+                NeededKey::split(value)
+                    .map(|(key, _)| key)
+                    .filter(|key| key.is_kms() && key.name == plugin.name)
+            };
+            if let Some(found) = scan.advance(&self.etcd, None, needs_plugin).await.map_err(unknown)? {
+                return Err(previous.kms_is_needed(&found.etcd_key).into());
+            }
         }
         Ok(())
     }

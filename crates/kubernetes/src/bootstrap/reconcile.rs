@@ -27,7 +27,7 @@ use crate::bootstrap::events::Warning;
 /// Memory for the fields of a live object that Pilothouse sets. The largest is a Corefile.
 const MAX_OBJECT_BYTES: usize = 2 * 1024 * 1024;
 /// The server-side apply field manager.
-pub(crate) const FIELD_MANAGER: &str = "pilothouse-cluster-bootstrap";
+pub(crate) const FIELD_MANAGER: &str = base_names::bindings::FIELD_MANAGER;
 /// The field manager of the operator's manifests.
 pub(crate) const MANIFESTS_MANAGER: &str = "pilothouse-manifests";
 /// A round that takes longer has failed.

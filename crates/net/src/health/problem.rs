@@ -52,6 +52,8 @@ pub enum OnWait {
 /// The kind of a problem. Likely causes come before their effects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reason {
+    /// The value `paused` is set, so the control plane runs no Pods.
+    Paused,
     /// etcd has raised an alarm, because it exceeded its quota or its members' data differs.
     EtcdRejectsWrites,
     /// No etcd member is ready.
@@ -60,12 +62,20 @@ pub enum Reason {
     APIServerUnavailable,
     /// A new Pod does not start because of a changed or mistyped value. The old Pods keep serving.
     ChangeRejected,
+    /// An object in etcd needs an encryption key or KMS plugin that an API server does not have.
+    EncryptionKeyMissing,
     /// An update is not applied, because replacing a Pod would delete data.
     UpdateBlocked,
     /// The data directory of a running etcd member was deleted.
     EtcdDataDeleted,
     /// An etcd member cannot reach its volume.
     EtcdVolumeLost,
+    /// All etcd members have lost their data.
+    EtcdDataLost,
+    /// An etcd member without data cannot join, because a downgrade of etcd is enabled.
+    EtcdJoinBlocked,
+    /// A downgrade of etcd is enabled. Until it ends, a member that loses its data cannot rejoin.
+    EtcdDowngradeEnabled,
     /// An etcd member needs a defragmentation, and the last attempt has failed.
     DefragmentationFailed,
     /// A Pod does not respond, and cannot be evicted.
@@ -148,12 +158,15 @@ impl Reason {
     /// `wait` only reports what a tenant can cause without touching the operator's change.
     fn consequences(self) -> (Effect, OnWait) {
         match self {
+            Self::Paused => (Effect::Unavailable, OnWait::Report),
             Self::EtcdRejectsWrites | Self::EtcdUnavailable | Self::APIServerUnavailable => {
                 (Effect::Unavailable, OnWait::Wait)
             }
             Self::ChangeRejected | Self::UpdateBlocked => (Effect::Degraded, OnWait::Fail),
             Self::EtcdDataDeleted
             | Self::EtcdVolumeLost
+            | Self::EtcdDataLost
+            | Self::EtcdJoinBlocked
             | Self::EvictionBlocked
             | Self::CredentialsRejected
             | Self::InstanceNotReady
@@ -164,8 +177,10 @@ impl Reason {
             | Self::ManifestFailed
             | Self::Unknown => (Effect::Degraded, OnWait::Wait),
             Self::NoLeader
+            | Self::EtcdDowngradeEnabled
             | Self::DefragmentationFailed
             | Self::CertificateNotRenewed
+            | Self::EncryptionKeyMissing
             | Self::ReencryptionFailed
             | Self::BackupDamaged
             | Self::BackupFailing

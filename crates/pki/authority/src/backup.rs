@@ -16,7 +16,7 @@ use pki_certificates::{BackupKeys, PublishedGenerations, SharedKeySet, sha256_he
 use serde::{Deserialize, Serialize};
 
 use crate::AuthorityKeys;
-use crate::generate::{FORMAT_VERSION, json};
+use crate::generate::{FORMAT_VERSION, json, lineage};
 use crate::key_set_id::KeySetId;
 use crate::rotation::StoredKeys;
 
@@ -41,15 +41,15 @@ pub(crate) struct BundledKeys {
 }
 
 impl BundledKeys {
-    /// Returns what all timelines that restores made of one cluster have in common: a hash of the last
-    /// encryption keys of its first timeline.
+    /// Returns what all timelines that restores made of one cluster have in common: a hash of the first
+    /// encryption keys of its first installation.
     ///
     /// Those keys are secret, so someone who can write to the store cannot claim a lineage. They are also
     /// never imported, so an empty reinstallation with the operator's own CA has another one.
     pub(crate) fn lineage(&self) -> String {
         self.lineage.clone().unwrap_or_else(|| {
             let set = self.key_sets.get(KeySetId::Shared(SharedKeySet::Encryption).name());
-            sha256_hex(&json(&("lineage", set.map(|set| &set.keys.files))))
+            set.map(|set| lineage(&set.keys)).unwrap_or_default()
         })
     }
 

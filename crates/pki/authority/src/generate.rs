@@ -68,6 +68,20 @@ pub(crate) fn other_format(json: &[u8]) -> Option<u32> {
 pub(crate) struct EncryptionKey {
     pub(crate) name: String,
     pub(crate) secret: String,
+    /// When a rotation found that etcd no longer needs this key, in seconds since the Unix epoch.
+    #[serde(rename = "retiredAt", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) retired_at: Option<i64>,
+    /// The [`lineage`] of the keys that this one succeeds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lineage: Option<String>,
+}
+
+/// Returns a hash of an installation's first encryption keys. Each rotation passes it on.
+pub(crate) fn lineage(encryption: &SharedKeys) -> String {
+    let file = encryption.files.get(SharedKeySet::ENCRYPTION).map_or("", String::as_str);
+    let keys: Vec<EncryptionKey> = serde_json::from_str(file).unwrap_or_default();
+    let inherited = keys.into_iter().find_map(|key| key.lineage);
+    inherited.unwrap_or_else(|| sha256_hex(&json(&("lineage", &encryption.files))))
 }
 
 pub(crate) fn certificate_file(authority: Authority) -> String {
@@ -177,7 +191,7 @@ pub(crate) fn new_encryption_secret() -> Result<String, GenerateError> {
 
 /// Generates the first generation of the encryption set, with one key.
 pub(crate) fn new_encryption_keys(name: String) -> Result<SharedKeys, GenerateError> {
-    let keys = [EncryptionKey { name, secret: new_encryption_secret()? }];
+    let keys = [EncryptionKey { name, secret: new_encryption_secret()?, retired_at: None, lineage: None }];
     let content = String::from_utf8_lossy(&json(&keys)).into_owned();
     Ok(SharedKeys { generation: 1, files: BTreeMap::from([(SharedKeySet::ENCRYPTION.to_owned(), content)]) })
 }

@@ -72,6 +72,30 @@ pub struct RestoreBundles<'a> {
     pub admin_kubeconfig: u64,
 }
 
+/// What a restore in place needs from the keys of one bundle.
+pub struct DataKeys {
+    /// The keys that encrypt Secrets, in the format of [`SharedKeySet::ENCRYPTION`].
+    pub encryption_keys: String,
+    /// The version record, such as `1.37.2`.
+    pub kubernetes_version: Option<String>,
+    /// Equal for the newest bundles of all installations that restores made of one cluster.
+    pub lineage: String,
+}
+
+impl DataKeys {
+    /// Decrypts the keys of a bundle.
+    pub fn open(ciphertext: &[u8], identity: &Identity) -> Result<Self, ImportError> {
+        let keys = open(ciphertext, identity)?;
+        let id = KeySetId::Shared(SharedKeySet::Encryption);
+        let file = keys.key_sets.get(id.name()).and_then(|set| set.keys.files.get(SharedKeySet::ENCRYPTION));
+        Ok(Self {
+            encryption_keys: file.ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?.clone(),
+            lineage: keys.lineage(),
+            kubernetes_version: keys.kubernetes_version,
+        })
+    }
+}
+
 /// What the manifest of restored keys takes from the backup.
 struct Restored {
     admin_kubeconfig: u64,
@@ -155,6 +179,21 @@ impl ImportedKeys {
             kubernetes_version: None,
             fingerprint: signing.fingerprint,
             warnings: Vec::new(),
+        })
+    }
+
+    /// Checks that a control plane with the `effective` Kubernetes version, such as `1.37.2`, keeps the
+    /// minor version of the backup. A newer one would finish an upgrade within seconds (ADR 14).
+    pub fn check_version(&self, effective: &str) -> Result<(), ImportError> {
+        let minor = |version: &str| version.split('.').nth(1)?.parse::<u32>().ok();
+        let recorded = self.kubernetes_version.as_deref().unwrap_or_default().trim();
+        // The API server's supervisor reports a record that is not a version.
+        if minor(recorded).is_none_or(|it| Some(it) == minor(effective)) {
+            return Ok(());
+        }
+        Err(ImportError::Version {
+            recorded: recorded.escape_debug().to_string(),
+            effective: effective.to_owned(),
         })
     }
 

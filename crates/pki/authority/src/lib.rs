@@ -31,7 +31,7 @@ mod trust_version;
 
 pub use directory_store::{PublishError, StateError, publish_bundles};
 pub use generate::GenerateError;
-pub use import::{ImportError, ImportedKeys, PROVIDED_FILES, RestoreBundles, ServedNames};
+pub use import::{DataKeys, ImportError, ImportedKeys, PROVIDED_FILES, RestoreBundles, ServedNames};
 pub use in_cluster::addresses::{AddressError, ExternalAddress};
 pub use in_cluster::import::KeySource;
 pub use keys::{AuthorityKeys, Origin};

@@ -4,11 +4,13 @@
 //! A binary implements [`SupervisedComponent`] or [`Service`] and calls [`supervisor_main`] or
 //! [`service_main`].
 //!
+//! - [`channel`]: the connection between `pilothouse restore` and an instance.
 //! - [`config`]: the types, defaults and validation of all settings.
 //! - [`lifecycle`]: the state machine for one child, and its driver.
 //! - [`probes`]: preflight checks and health probes of the upstream components.
 //! - [`store`]: small records in a file or a ConfigMap.
 
+pub mod channel;
 pub mod config;
 pub mod lifecycle;
 pub mod probes;
@@ -26,6 +28,7 @@ mod loaded;
 mod management;
 mod memory_limit;
 mod no_proxy;
+mod pause;
 mod pod_events;
 mod replica_service;
 mod restart;
@@ -44,10 +47,11 @@ pub use command_line::{
 pub use component::{Service, SupervisedComponent};
 pub use context::{ChildBinary, Context, Credentials, Paths, RestartRequester};
 pub use error::RuntimeError;
-pub use fence::Fence;
+pub use fence::{Fence, RESTORE_FENCE, fence_file};
 pub use files::inputs::FileInput;
 pub use hibernation::{Activity, HIBERNATION_POLL_INTERVAL, Hibernation};
 pub use management::Management;
+pub use pause::PauseOrder;
 pub use pod_events::PodEvents;
 pub use replica_service::{InvalidReplicaService, ReplicaService, ResolveError};
 pub use restart::peers::Replicas;

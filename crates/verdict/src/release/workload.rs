@@ -1,6 +1,6 @@
 //! Builds the rows for the missing Pods and the unfinished rollout of a Deployment or StatefulSet.
 
-use base_names::Component;
+use base_names::{Component, labels};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -16,6 +16,8 @@ const MAX_MISSING: usize = 100;
 #[derive(Debug)]
 pub(super) struct Workload {
     pub(super) component: Component,
+    /// Whether the value `paused` has scaled the workload to 0.
+    pub(super) is_paused: bool,
     name: String,
     kind: Kind,
     template: PodTemplateSpec,
@@ -52,6 +54,7 @@ impl Workload {
         let paused = spec.paused.unwrap_or(false).then(|| "the rollout is paused".to_owned());
         Some(Self {
             component: component_of(&deployment.metadata, spec.template.spec.as_ref()?)?,
+            is_paused: is_paused(&deployment.metadata, spec.replicas),
             name: name_of(&deployment.metadata).to_owned(),
             kind: Kind::Deployment,
             template: spec.template.clone(),
@@ -69,6 +72,7 @@ impl Workload {
         let status = set.status.clone().unwrap_or_default();
         Some(Self {
             component: component_of(&set.metadata, spec.template.spec.as_ref()?)?,
+            is_paused: is_paused(&set.metadata, spec.replicas),
             name: name_of(&set.metadata).to_owned(),
             template: spec.template.clone(),
             kind: Kind::StatefulSet {
@@ -167,6 +171,10 @@ impl Workload {
 
 fn containers(spec: Option<&PodSpec>) -> impl Iterator<Item = &Container> {
     spec.into_iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers))
+}
+
+fn is_paused(metadata: &ObjectMeta, replicas: Option<i32>) -> bool {
+    replicas == Some(0) && metadata.labels.as_ref().is_some_and(|it| it.contains_key(labels::PAUSED))
 }
 
 fn is_observed(metadata: &ObjectMeta, observed: Option<i64>) -> bool {

@@ -75,6 +75,12 @@ fn unconfirmed_keys(instance: &InstanceStatus, status: &ControlPlaneStatus) -> O
 /// Returns the problems that show only when the instances are compared.
 pub(super) fn of_control_plane(status: &ControlPlaneStatus, now: OffsetDateTime) -> Vec<Problem> {
     let mut problems = status.problems.clone();
+    if status.is_paused() {
+        if let Some(instance) = status.instances.first() {
+            problems.push(Problem::new(Reason::RollingOut, format!("{} is stopping", instance.name), ""));
+        }
+        return problems;
+    }
     problems.extend(unavailable(status).filter(|_| !status.is_stopped()));
     problems.extend(etcd_members(status));
     problems.extend(konnectivity(status, now));

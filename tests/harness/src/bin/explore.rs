@@ -21,7 +21,7 @@ struct Arguments {
     /// Seed of the first plan. Each further plan adds one [default: random]
     #[arg(long)]
     seed: Option<u64>,
-    /// Time after which no further step begins
+    /// Stop after this time, once the current step has finished
     #[arg(long, default_value = "10m", value_parser = humantime::parse_duration)]
     duration: Duration,
     /// Number of steps in each plan. Every plan starts a new control plane

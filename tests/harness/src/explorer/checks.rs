@@ -5,10 +5,11 @@ use std::net::IpAddr;
 
 use base_names::Component;
 use ipnet::IpNet;
+use k8s_openapi::api::admissionregistration::v1::ValidatingWebhookConfiguration;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServiceAccount};
-use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, Resource};
 use net::health::Reason;
 use pki_certificates::RotationTarget;
@@ -23,6 +24,16 @@ const TOKEN_SECONDS: i64 = 24 * 3_600;
 /// Flags with these words in their name differ between two processes with the same values.
 const PER_PROCESS_FLAGS: [&str; 7] =
     ["address", "-url", "initial-", "server-id", "--name", "--master", "etcd-servers"];
+/// The first join address creates these. They stay without it, because a load balancer that loses its
+/// address must not take the DNS and the Services of running nodes with it.
+const NODE_OBJECTS: [&str; 6] = [
+    "ConfigMap kubeadm-config",
+    "ConfigMap kubelet-config",
+    "ConfigMap coredns",
+    "ConfigMap kube-proxy",
+    "Deployment coredns",
+    "DaemonSet kube-proxy",
+];
 /// Kubernetes itself creates and updates these ConfigMaps in its own time, whatever the values are.
 const UPSTREAM_CONFIG_MAPS: [&str; 3] = [
     "extension-apiserver-authentication",
@@ -69,7 +80,11 @@ pub(super) async fn collect(plane: &impl Plane, step: usize) -> Result<Evidence,
     let admin = plane.admin().await?;
     put::<ServiceAccount>(&admin.client, ACCOUNT, json!({})).await?;
     let name = secret_name(step);
+    // Every state that a plan restores has this webhook, so the API cannot repair the admin binding.
+    let webhook = crate::block_admin_binding(&admin.client).await.map_err(describe)?;
     let secret: Secret = put(&admin.client, &name, json!({"stringData": {"value": name}})).await?;
+    let webhooks = Api::<ValidatingWebhookConfiguration>::all(admin.client.clone());
+    webhooks.delete(webhook, &DeleteParams::default()).await.map_err(describe)?;
     let spec = TokenRequestSpec { expiration_seconds: Some(TOKEN_SECONDS), ..TokenRequestSpec::default() };
     let request = TokenRequest { spec, ..TokenRequest::default() };
     let accounts = Api::<ServiceAccount>::namespaced(admin.client.clone(), "default");
@@ -107,8 +122,10 @@ pub(super) async fn secrets(plane: &impl Plane, model: &Model) -> Result<(), Str
     Ok(())
 }
 
-/// etcd holds all Secrets encrypted with the key that the status calls current.
+/// The API servers have the key of every value in etcd, and all Secrets are encrypted with the key that
+/// the status calls current.
 pub(super) async fn encryption(plane: &impl Plane) -> Result<(), String> {
+    Box::pin(crate::etcd::check_keys_are_present(plane)).await?;
     let rotation = plane.status().await.rotations().remove(RotationTarget::Encryption.name());
     check_encrypted_with(plane, rotation.ok_or("no key is reported")?.key, 1).await
 }
@@ -209,7 +226,10 @@ pub(super) async fn member_list(plane: &impl Plane, model: &Model) -> Result<(),
 
 /// The configuration is as it was at an earlier step.
 pub(super) async fn rolled_back(plane: &impl Plane, before: &Configuration) -> Result<(), String> {
-    let now = configuration(plane).await?;
+    let mut now = configuration(plane).await?;
+    if !before.contains_key(NODE_OBJECTS[0]) {
+        now.retain(|name, _| !NODE_OBJECTS.contains(&name.as_str()));
+    }
     let differing = before.keys().chain(now.keys()).find(|name| before.get(*name) != now.get(*name));
     let text = |value: Option<&Value>| value.map_or("absent".to_owned(), Value::to_string);
     differing.map_or(Ok(()), |name| {

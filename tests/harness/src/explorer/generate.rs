@@ -166,7 +166,12 @@ impl Generator {
             10 => self.add_sleep(),
             11..14 if self.plan.backup => {
                 let step = self.random.random_range(0..=self.plan.steps.len());
-                self.add(Change::Restore { step });
+                let change = if self.random.random() {
+                    Change::Restore { step }
+                } else {
+                    Change::RestoreInPlace { step }
+                };
+                self.add(change);
             }
             14 | 15 => {
                 let change = self.maintenance();
@@ -498,8 +503,8 @@ mod tests {
 
     #[test]
     fn the_seeds_reach_every_kind_of_event() {
-        let both = "defragment fillVolume freeze isolate kill loseVolume loss restart restore revokeAdminKubeconfig \
-                    rollBack rotate set setForbidden sleep slowVolume stall stop";
+        let both = "defragment fillVolume freeze isolate kill loseVolume loss restart restore restoreInPlace \
+                    revokeAdminKubeconfig rollBack rotate set setForbidden sleep slowVolume stall stop";
         for (place, specific) in [
             (Place::Local, "clockAhead cutOff delay downAndUp snapshot"),
             (Place::Hosted, "abortRollout clockJump drain killNode scaleEtcd syncForbidden"),

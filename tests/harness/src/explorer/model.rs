@@ -84,7 +84,9 @@ impl Model {
                 self.first_valid_kubeconfig = self.step();
             }
             // A restore takes back data, but never a rotation or a revocation.
-            Change::Restore { step } => self.secrets = self.history[*step].clone(),
+            Change::Restore { step } | Change::RestoreInPlace { step } => {
+                self.secrets = self.history[*step].clone();
+            }
             _ => {}
         }
     }

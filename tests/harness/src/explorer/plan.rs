@@ -52,8 +52,8 @@ impl Plan {
         let plan: Self = serde_json::from_str(text).map_err(|error| error.to_string())?;
         for (earlier_steps, events) in plan.steps.iter().enumerate() {
             for timed in events {
-                let Event::Change(Change::Restore { step }) = timed.event else { continue };
-                if !plan.backup || step > earlier_steps {
+                let Event::Change(change) = &timed.event else { continue };
+                if change.restored_step().is_some_and(|step| !plan.backup || step > earlier_steps) {
                     return Err(format!("step {} restores a state that no backup has", earlier_steps + 1));
                 }
             }

@@ -99,7 +99,7 @@ impl<P: Plane> Run<'_, P> {
         let undo = self.model.borrow().undo.clone().filter(|_| changes.contains(&&Change::RollBack));
         // Clients prevent sleep, and a restore takes back their writes.
         let sleeps = changes.contains(&&Change::Sleep);
-        let has_clients = !sleeps && !changes.iter().any(|change| matches!(change, Change::Restore { .. }));
+        let has_clients = !sleeps && !changes.iter().any(|change| change.restored_step().is_some());
         if !faults.is_empty() {
             self.attempt("preparing the faults", self.plane.prepare_for(&faults)).await;
         }
@@ -198,6 +198,14 @@ impl<P: Plane> Run<'_, P> {
                 self.plane.apply(&Change::SyncForbidden(Values::new())).await;
             }
             (Change::Restore { step }, _) => self.restore(*step).await,
+            (Change::RestoreInPlace { step }, _) => {
+                let (store, revision) =
+                    (&self.backup.expect("the plan has a backup").store, self.evidence[*step].revision);
+                store
+                    .restore_in_place(self.plane, &[&format!("--revision={revision}"), "--yes"])
+                    .await
+                    .unwrap();
+            }
             _ => self.plane.apply(change).await,
         }
         self.model.borrow_mut().apply(change);

@@ -98,6 +98,7 @@ samples:
   # One-way
   - set: {certificateAuthority.rotation.serviceAccountKeyOverlap: 3s}
   - set: {certificateAuthority.rotation.certificateAuthorityOverlap: 8s}
+  - set: {certificateAuthority.rotation.encryptionKeyRetention: 1h}
   - set: {nodes.delayCARotation: false}
   - set: {backup.retention: 1d}
   - {place: hosted, set: {kubeconfigs: {ci: [{clusterRole: view}]}}}
@@ -122,6 +123,7 @@ notExplored:
     - backup.credentialsSecret
     - restore
   The explorer cannot check a cluster that is stopped on purpose:
+    - paused
     - etcd.paused
   It needs an image or a registry that the test nodes lack:
     - global

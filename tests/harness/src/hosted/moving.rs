@@ -66,6 +66,14 @@ impl Move {
         output.into_owned()
     }
 
+    /// Writes the operator's identity to a file, and returns its path.
+    #[must_use]
+    pub fn identity_file(&self) -> std::path::PathBuf {
+        let file = self.directory.path().join("identity");
+        base_fs::write_private(&file, self.identity.as_bytes()).unwrap();
+        file
+    }
+
     /// The additional Helm arguments of the target, for the output of `pilothouse fence`.
     #[must_use]
     pub fn restore_values(&self, fenced: &str) -> Vec<String> {

@@ -26,7 +26,7 @@ pub(super) async fn apply(plane: &impl Plane, change: &Change) {
             let mut member = find_target(plane, *target, connect).await;
             println!("  defragmented {}: {:?}", member.name, member.client.defragment().await.map(drop));
         }
-        Change::SetForbidden(_) | Change::Restore { .. } => {
+        Change::SetForbidden(_) | Change::Restore { .. } | Change::RestoreInPlace { .. } => {
             panic!("{change:?} needs the model of the explorer")
         }
         _ => plane.apply_specific(change).await,

@@ -52,6 +52,7 @@ async fn harmful_changes_are_rejected_with_the_way_back() {
     the_record_decides(&management).await;
     ready_pods_decide_without_a_record(&management).await;
     names_and_the_kind_of_etcd_are_fixed(&management);
+    a_pause_changes_nothing_that_needs_running_members(&management);
 }
 
 async fn the_record_decides(management: &Management) {
@@ -119,6 +120,22 @@ async fn ready_pods_decide_without_a_record(management: &Management) {
         (other_subnet, r#"Set network.serviceSubnets to ["10.100.0.0/16"]"#),
         ("apiServer.externalAddresses={new.example}", "Nodes reach the API at api.example:6443"),
         (early_rotation, "Change apiServer.encryption first"),
+    ]);
+}
+
+fn a_pause_changes_nothing_that_needs_running_members(management: &Management) {
+    management.helm(HELM, "install idle --set=keepStateOnUninstall=false", Some(&chart()), &[]);
+    management.record("idle-etcd-record", "record.json", "{}");
+    management.assert_upgrades("idle", "paused=true", &[("keepStateOnUninstall=true", "without paused")]);
+    for values in ["keepStateOnUninstall=true", "paused=true"] {
+        management.helm(HELM, &format!("upgrade idle --set={values}"), Some(&chart()), &[]);
+        management.assert_upgrades("idle", "paused=true", &[("etcd.replicas=5", "Set etcd.replicas to 3")]);
+    }
+    #[rustfmt::skip]
+    management.assert_upgrades("idle", "paused=false", &[
+        ("etcd.replicas=1", "Set etcd.replicas to 3"),
+        ("etcd.version=3.6.16", "cannot convert its data"),
+        ("etcd.replicas=5", ""),
     ]);
 }
 

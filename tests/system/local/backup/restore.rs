@@ -270,6 +270,9 @@ async fn a_restore_across_an_upgrade_needs_the_version_of_its_target() {
     set(&mut plane, &restoring(&backups, &backups, &["--etcd=1"]));
     plane.assert_start_fails(&["the backup is from Kubernetes 1.37"]).await;
     let earlier = format!("--set=restore.revision={}", revisions[0]);
+    let mut newer = LocalPlane::planned(&[]);
+    set(&mut newer, &restoring(&backups, &backups, &["--etcd=1", &earlier]));
+    newer.assert_start_fails(&["a restore never upgrades", "emulatedVersion=1.36"]).await;
     for (mut plane, more) in [(plane, &["--etcd=1", &earlier][..]), (LocalPlane::planned(&[]), &["--etcd=1"])]
     {
         start(&mut plane, &restoring(&backups, &backups, more)).await;

@@ -6,6 +6,7 @@ use base_process::{Child, Output, Signal, Spawn};
 use etcd_client::{Client, DeleteOptions, GetOptions, Permission};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ListParams, VersionMatch};
+use net::health::Reason;
 use net::tls::TlsFiles;
 use pki_certificates::RotationTarget::Encryption;
 use tempfile::TempDir;
@@ -226,6 +227,36 @@ async fn a_wrong_etcd_or_prefix_never_starts_an_api_server() {
         root.put(words[1], words[0], None).await.unwrap();
         plane.until_ready(TIMEOUT).await;
         assert!(has_secret(&api, NAMESPACE, "kept").await);
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_from_before_a_rotation_stays_readable_and_a_missing_key_is_named() {
+    const OLD: &str = "/a/secrets/kube-system/old";
+    const LOST: &str = "/a/secrets/kube-system/unreadable";
+    Box::pin(with_slow_polling(async {
+        let etcd = Etcd::start(&TestCa::new("etcd")).await;
+        let (mut root, mut plane) = (etcd.client("root").await, LocalPlane::planned(&[]));
+        etcd.up(&mut plane, "a", &[]);
+        plane.until_ready(TIMEOUT).await;
+        let api = client(&plane.kubeconfig()).await;
+        create_secret(&api, NAMESPACE, "old").await;
+        let snapshot = root.get(OLD, None).await.unwrap();
+        assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
+        plane.until_rotation(Encryption, TIMEOUT, |it| it.key == 2 && !it.in_progress).await;
+        plane.stop().await;
+
+        root.put(OLD, snapshot.kvs()[0].value(), None).await.unwrap();
+        root.put(LOST, "k8s:enc:secretbox:v1:key0:value", None).await.unwrap();
+        etcd.up(&mut plane, "a", &[]);
+        let message = format!("{LOST} in etcd needs the secretbox key \"key0\"");
+        let reason = Reason::EncryptionKeyMissing;
+        plane.until_verdict("the key is named", TIMEOUT, |it| it.find(reason, &message).is_some()).await;
+        root.delete(LOST, None).await.unwrap();
+        plane.until_ready(TIMEOUT).await;
+        plane.until_verdict("no key is missing", TIMEOUT, |it| it.find(reason, "").is_none()).await;
+        assert!(has_secret(&api, NAMESPACE, "old").await);
     }))
     .await;
 }

@@ -30,6 +30,8 @@ pub(crate) struct Cluster {
     pki: Pki,
     /// Arguments of `--set` for every supervisor.
     settings: Vec<String>,
+    /// The etcd binary of the supervisors that start from now on.
+    pub(crate) etcd: PathBuf,
     /// Extra arguments for etcd itself.
     pub(crate) etcd_arguments: Vec<&'static str>,
     /// How many members a supervisor is configured with when it starts.
@@ -82,6 +84,7 @@ impl Cluster {
             directory,
             pki,
             settings: settings.iter().map(ToString::to_string).collect(),
+            etcd: component("etcd"),
             etcd_arguments: Vec::new(),
             desired: size,
             volume_mib: None,
@@ -152,7 +155,7 @@ impl Cluster {
             .on_its_volume(member)
             .arguments(["run", "--set-json", &values.to_string()])
             .arguments(self.settings.iter().flat_map(|setting| ["--set", setting]))
-            .arguments([Path::new("--"), &component("etcd")])
+            .arguments([Path::new("--"), &self.etcd])
             .arguments(&self.etcd_arguments);
         let process = Process::new(&me.name, spawn, &home.join("log"), &me.health_address());
         self.members[member].process.insert(process).start();

@@ -11,7 +11,9 @@ use net::health::Reason;
 use pki_certificates::RotationTarget::{Encryption, ServiceAccount};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_harness::{LocalPlane, Phase, Plane, SMALLEST, Verdict, component, eventually, stored_objects};
+use test_harness::{
+    EtcdMember, LocalPlane, Phase, Plane, SMALLEST, Verdict, component, eventually, stored_objects,
+};
 
 use crate::local::at_phase;
 use crate::local::input::changes::until_rejected;
@@ -205,6 +207,32 @@ fn kms_plugin(directory: &TempDir) -> (Child, String) {
     (plugin, format!("--set=apiServer.encryption.kms.mode=Encrypt,apiServer.encryption.kms.{socket}"))
 }
 
+async fn apply(plane: &LocalPlane, object: &Value) {
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("object.json");
+    base_fs::write_private(&path, object.to_string().as_bytes()).unwrap();
+    kubectl(plane, &format!("apply --validate=false -f {}", path.display())).await;
+}
+
+fn widget_definition(served: bool) -> Value {
+    let schema = json!({"openAPIV3Schema": {"type": "object"}});
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "widgets.example.com"},
+        "spec": {
+            "group": "example.com", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
+            "versions": [{"name": "v1", "served": served, "storage": true, "schema": schema}],
+        },
+    })
+}
+
+async fn create_unserved_widget(plane: &LocalPlane) {
+    apply(plane, &widget_definition(true)).await;
+    apply(plane, &json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "old"}}))
+        .await;
+    apply(plane, &widget_definition(false)).await;
+}
+
 async fn assert_stored(plane: &LocalPlane, resource: &str, prefix: &str) {
     let stored = stored_objects(plane, resource).await.unwrap();
     assert!(stored.values().all(|value| value.starts_with(prefix)), "{resource}: {stored:?}");
@@ -294,26 +322,7 @@ async fn a_failed_kms_plugin_is_named_and_restarts_nothing() {
 async fn the_old_key_stays_while_an_unserved_resource_needs_it() {
     let arguments = [&SMALLEST[..], &["--set=apiServer.encryption.resources={widgets.example.com}"]].concat();
     let plane = LocalPlane::ready(&arguments).await;
-    let directory = TempDir::new().unwrap();
-    let apply = async |object: Value| {
-        let path = directory.path().join("object.json");
-        base_fs::write_private(&path, object.to_string().as_bytes()).unwrap();
-        kubectl(&plane, &format!("apply --validate=false -f {}", path.display())).await;
-    };
-    let definition = |served: bool| {
-        let schema = json!({"openAPIV3Schema": {"type": "object"}});
-        json!({
-            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-            "metadata": {"name": "widgets.example.com"},
-            "spec": {
-                "group": "example.com", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
-                "versions": [{"name": "v1", "served": served, "storage": true, "schema": schema}],
-            },
-        })
-    };
-    apply(definition(true)).await;
-    apply(json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "old"}})).await;
-    apply(definition(false)).await;
+    create_unserved_widget(&plane).await;
 
     assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
     eventually("the rotation names the object", ROTATION_TIMEOUT, async || {
@@ -323,7 +332,56 @@ async fn the_old_key_stays_while_an_unserved_resource_needs_it() {
         if reason.contains("/registry/example.com/widgets/old") { Ok(()) } else { Err(reason) }
     })
     .await;
-    apply(definition(true)).await;
+    apply(&plane, &widget_definition(true)).await;
+    plane.until_rotation(Encryption, TIMEOUT, at_phase(Phase::Settled, 2)).await;
+    assert_stored(&plane, "example.com/widgets", &format!("{SECRETBOX}key2:")).await;
+}
+
+/// Waits until the rotation to key 2 waits for this etcd key. Panics if the rotation ends.
+async fn until_rotation_needs(plane: &LocalPlane, etcd_key: &str) {
+    plane
+        .until_rotation(Encryption, ROTATION_TIMEOUT, |it| {
+            assert!(it.key == 1 || it.in_progress, "the rotation did not wait for {etcd_key}");
+            it.waiting_for.as_ref().is_some_and(|awaited| awaited.contains(etcd_key))
+        })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_kms_key_and_its_plugin_stay_while_an_unserved_resource_needs_them() {
+    const WIDGET: &str = "/registry/example.com/widgets/old";
+    net::tls::install_provider();
+    let directory = TempDir::new().unwrap();
+    let (_plugin, socket) = kms_plugin(&directory);
+    // The scan has to pass the ConfigMaps, which have the current KMS key, to reach the Widget.
+    let resources = "--set=apiServer.encryption.resources={configmaps,widgets.example.com}";
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &[socket.as_str(), resources]].concat()).await;
+    create_unserved_widget(&plane).await;
+
+    // The Widget gets the ID of an earlier KMS key. The fake plugin decrypts with any ID.
+    let mut member = EtcdMember::all(&plane).await.unwrap().remove(0);
+    let mut value = member.get(WIDGET, 0).await.unwrap()[0].value().to_vec();
+    let id = value.windows(8).position(|bytes| bytes == b"fake-key").unwrap();
+    value[id..id + 8].copy_from_slice(b"past-key");
+    member.client.put(WIDGET, value, None).await.unwrap();
+    drop(member);
+    assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
+    until_rotation_needs(&plane, WIDGET).await;
+
+    let kms = |mode: &str, name: &str| {
+        format!("--set=apiServer.encryption.kms.mode={mode},apiServer.encryption.kms.name={name}")
+    };
+    restart(&mut plane, &[&kms("DecryptOnly", "kms")]).await;
+    until_rotation_needs(&plane, WIDGET).await;
+    for rejected in [kms("Disabled", "kms"), kms("DecryptOnly", "renamed")] {
+        plane.stop().await;
+        plane.set_arguments(&[&rejected]);
+        plane.start();
+        until_rejected(&plane, &format!("could not decrypt {WIDGET}")).await;
+    }
+
+    restart(&mut plane, &[&kms("DecryptOnly", "kms")]).await;
+    apply(&plane, &widget_definition(true)).await;
     plane.until_rotation(Encryption, TIMEOUT, at_phase(Phase::Settled, 2)).await;
     assert_stored(&plane, "example.com/widgets", &format!("{SECRETBOX}key2:")).await;
 }

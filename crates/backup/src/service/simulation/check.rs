@@ -52,7 +52,7 @@ impl Restored {
     }
 }
 
-fn source(cluster: Option<&str>, target: Target) -> Source {
+pub(super) fn source(cluster: Option<&str>, target: Target) -> Source {
     Source {
         store: store_config(),
         identity_file: PathBuf::new(),
@@ -66,7 +66,7 @@ async fn download(store: &Store, source: &Source) -> Result<Restored, RestoreErr
     let mut restore = Restore::plan_in(store.clone(), OPERATOR.clone(), source).await?;
     // The other restores are drills.
     if source.ignored_timeline.is_some() {
-        restore.check_destination(CLUSTER, None).await?;
+        restore.check_destination(CLUSTER, None, None).await?;
     }
     // A memory file system spares thousands of disk flushes.
     let volume = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();

@@ -2,10 +2,14 @@
 
 use net::health::BackupStatus;
 
+use super::check::source;
+use super::fake_cluster::identity_text;
 use super::fake_store::Fault;
 use super::steps::EIGHT_DAYS;
 use super::steps::Step::{self, Check, Crash, Disaster, Idle, Lose, RollBack, Skew, Start, Store, Work};
-use crate::store::Timeline;
+use super::world::{CLUSTER, RECIPIENTS};
+use crate::restore::{Restore, RestoreError};
+use crate::store::{Target, Timeline};
 
 /// Returns the status and the timelines after `steps`.
 fn after(steps: &[Step]) -> (BackupStatus, Vec<Timeline>) {
@@ -94,5 +98,38 @@ fn a_timeline_in_a_newer_format_is_reported_and_left_untouched() {
         assert_eq!(store.paths().await, before);
         let status = format!("{:?}", world.writers[0].registry.document());
         assert!(status.contains("use a newer version"), "{status}");
+    });
+}
+
+#[test]
+fn a_store_that_denies_reads_gets_each_upload_once() {
+    // The second base is due after 200 s.
+    let steps = [Idle(170), Store(Some(Fault::DenyRead)), Step::Revoke, Idle(180)];
+    let timeline = after(&steps).1.remove(0);
+    assert_eq!((timeline.unfinished.len(), timeline.bundles.len(), timeline.admin_kubeconfig()), (1, 2, 2));
+    let (status, timelines) = after(&[&steps[..], &[Store(None), Idle(130), Check]].concat());
+    assert!(status.failure.is_none() && timelines[0].bases.len() == 2, "{status:?}");
+}
+
+#[test]
+fn the_states_before_a_wrong_recipient_restore_once_older_keys_are_accepted() {
+    let steps = [Work(20), Step::ChangeRecipient, Step::Revoke, Work(10), Idle(10)];
+    super::simulate(0, &steps, async |world| {
+        let plan = async |target: Target| {
+            let (identity, source) = (identity_text(RECIPIENTS[0]).parse().unwrap(), source(None, target));
+            Box::pin(Restore::plan_in(world.cluster.store.copy(), identity, &source)).await
+        };
+        let Err(RestoreError::RecipientChanged { last_revision }) = plan(Target::Latest).await else {
+            panic!("no earlier state is offered");
+        };
+        let mut restore = plan(Target::Revision(last_revision)).await.unwrap();
+        assert!(restore.to_string().contains("lacks the rotations"), "{restore}");
+        for accepted in [None, Some("another timeline")] {
+            let checked = restore.check_destination(CLUSTER, None, accepted).await;
+            assert!(matches!(checked, Err(RestoreError::OlderKeys { .. })), "{checked:?}");
+        }
+        let timeline = restore.timeline().to_owned();
+        restore.check_destination(CLUSTER, None, Some(&timeline)).await.unwrap();
+        assert_eq!(restore.admin_kubeconfig, 2);
     });
 }

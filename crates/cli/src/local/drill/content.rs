@@ -3,16 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use poly1305::Poly1305;
-use poly1305::universal_hash::KeyInit as _;
-use salsa20::XSalsa20;
-use salsa20::cipher::{KeyIvInit as _, StreamCipher as _};
 use supervisor_flags::EncryptionKey;
 
-const ENCRYPTED: &[u8] = b"k8s:enc:";
-const KMS: &[u8] = b"k8s:enc:kms:";
+use crate::stored_object::{ENCRYPTED, KMS, Keyring, resource};
+
 /// The first bytes of an object in protobuf, JSON and CBOR.
 const ENCODINGS: [&[u8]; 3] = [b"k8s\0", b"{", b"\xd9\xd9\xf7"];
 /// The most unreadable objects that the report names.
@@ -21,8 +15,7 @@ const MAX_NAMED: usize = 20;
 /// The findings so far. `Display` prints them, without any value.
 #[derive(Default)]
 pub(super) struct Content {
-    /// Each secretbox key, after the prefix of the values that it encrypts.
-    keys: Vec<(String, Vec<u8>)>,
+    keys: Keyring,
     resources: BTreeMap<String, u64>,
     secrets: Counts,
     /// The encrypted objects of other resources.
@@ -40,29 +33,24 @@ struct Counts {
 
 impl Content {
     pub(super) fn new(keys: &[EncryptionKey]) -> Self {
-        let decode = |key: &EncryptionKey| {
-            (format!("k8s:enc:secretbox:v1:{}:", key.name), STANDARD.decode(&key.secret).unwrap_or_default())
-        };
-        Self { keys: keys.iter().map(decode).collect(), ..Self::default() }
+        Self { keys: Keyring::new(keys), ..Self::default() }
     }
 
     /// Records one key under `/registry/`.
     pub(super) fn add(&mut self, key: &str, value: &[u8]) {
-        let resource = resource(key);
+        let resource = resource(key.strip_prefix("/registry/").unwrap_or(key));
         let is_secret = resource == "secrets";
         *self.resources.entry(resource).or_default() += 1;
         if !is_secret && !value.starts_with(ENCRYPTED) {
             return;
         }
         let is_object = |bytes: &[u8]| ENCODINGS.iter().any(|start| bytes.starts_with(start));
-        let open =
-            |(prefix, key): &(String, Vec<u8>)| open_secretbox(key, value.strip_prefix(prefix.as_bytes())?);
         let counts = if is_secret { &mut self.secrets } else { &mut self.others };
         if value.starts_with(KMS) {
             counts.kms += 1;
         } else if is_object(value) {
             counts.plain += 1;
-        } else if self.keys.iter().find_map(open).is_some_and(|plain| is_object(&plain)) {
+        } else if self.keys.decrypt(value).is_some_and(|plain| is_object(&plain)) {
             counts.decrypted += 1;
         } else {
             counts.failed += 1;
@@ -75,28 +63,6 @@ impl Content {
     pub(super) fn is_usable(&self) -> bool {
         self.unreadable.is_empty() && self.resources.contains_key("namespaces")
     }
-}
-
-/// The resource of an etcd key. A few resources are stored under historical names.
-fn resource(key: &str) -> String {
-    let mut parts = key.split('/').skip(2);
-    match (parts.next().unwrap_or_default(), parts.next().unwrap_or_default()) {
-        ("minions", _) => "nodes".to_owned(),
-        ("services", "endpoints") => "endpoints".to_owned(),
-        (group, resource) if group.contains('.') => format!("{resource}.{group}"),
-        (resource, _) => resource.to_owned(),
-    }
-}
-
-/// Opens a secretbox as kube-apiserver stores it: the nonce, the tag and the ciphertext. The first 32
-/// bytes of the key stream are the key of the tag (<https://nacl.cr.yp.to/secretbox.html>).
-fn open_secretbox(key: &[u8], stored: &[u8]) -> Option<Vec<u8>> {
-    let (nonce, rest) = stored.split_at_checked(24)?;
-    let (tag, ciphertext) = rest.split_at_checked(16)?;
-    let mut buffer = [&[0; 32], ciphertext].concat();
-    XSalsa20::new_from_slices(key, nonce).ok()?.apply_keystream(&mut buffer);
-    let plaintext = buffer.split_off(32);
-    (Poly1305::new_from_slice(&buffer).ok()?.compute_unpadded(ciphertext)[..] == *tag).then_some(plaintext)
 }
 
 impl fmt::Display for Counts {
@@ -138,6 +104,8 @@ impl fmt::Display for Content {
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
     use proptest::prelude::*;
 
     use super::*;

@@ -73,7 +73,15 @@ impl HostedControlPlane {
     pub(crate) async fn pods(&self) -> Result<Vec<Pod>, HostedError> {
         let mut pods = self.list::<Pod>("pods").await?;
         pods.retain(|pod| component_of_pod(pod).is_some());
-        if pods.is_empty() { Err(self.not_found().await?) } else { Ok(pods) }
+        if !pods.is_empty() {
+            return Ok(pods);
+        }
+        let deployments = Box::pin(self.list::<Deployment>("deployments")).await.unwrap_or_default();
+        let workloads = Observation { deployments, ..Observation::default() };
+        if workloads.is_paused() {
+            return Err(HostedError::Paused(self.access.release.to_string()));
+        }
+        Err(self.not_found().await?)
     }
 
     /// Returns a row for each existing or missing instance and for each workload that is rolling out.
@@ -100,7 +108,11 @@ impl HostedControlPlane {
         let ((deployments, stateful_sets), answers) = (workloads?, self.answers(&pods).await?);
         let status =
             Observation { pods, deployments, stateful_sets, answers }.status(OffsetDateTime::now_utc());
-        if status.instances.is_empty() { Err(self.not_found().await?) } else { Ok(status) }
+        if status.instances.is_empty() && !status.is_paused() {
+            Err(self.not_found().await?)
+        } else {
+            Ok(status)
+        }
     }
 
     async fn answers(&self, pods: &[Pod]) -> Result<BTreeMap<String, Answer>, HostedError> {

@@ -79,6 +79,9 @@ pub(crate) enum HostedError {
         /// The URL of the API server.
         server: String,
     },
+    /// The command needs a Pod of this release.
+    #[error("control plane {0} is paused and has no Pods; to resume, set the value `paused` to false")]
+    Paused(String),
     /// The namespace has no such release.
     #[error("there is no control plane {release} in namespace {namespace}; {hint}")]
     NoRelease {

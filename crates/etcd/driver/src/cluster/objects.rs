@@ -7,6 +7,7 @@ use std::path::Path;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::NamespaceResourceScope;
 use serde::{Deserialize, Serialize};
+use supervisor_flags::{EtcdVersion, Release};
 use supervisor_runtime::config::{Bytes, ContainerArguments};
 
 /// The fields of a `StatefulSet` that the supervisor reads.
@@ -90,6 +91,7 @@ pub(crate) struct Condition {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Container {
+    image: String,
     args: Vec<String>,
     volume_mounts: Vec<VolumeMount>,
 }
@@ -115,6 +117,12 @@ impl PodSpec {
         let arguments =
             self.containers.iter().find_map(|container| ContainerArguments::parse(&container.args))?;
         arguments.values.get("etcd.quota")?.as_str()?.to_owned().try_into().ok()
+    }
+
+    /// Returns the supported etcd version that the tag of the supervisor's container names.
+    pub(crate) fn etcd_version(&self) -> Option<Release> {
+        let container = self.containers.iter().find(|it| ContainerArguments::parse(&it.args).is_some())?;
+        EtcdVersion::parse(container.image.rsplit_once(':')?.1).ok().map(Release::from)
     }
 
     /// Whether the files in `directory` are deleted with the Pod.

@@ -13,12 +13,14 @@ use net::health::{Problem, Reason};
 use supervisor_flags::Release;
 use tokio::time::{Instant, timeout};
 
+use super::downgrade;
 use super::version::cluster_version;
 use crate::child::Child;
 use crate::cluster::{REQUEST_TIMEOUT, display_name};
 use crate::error::StepError;
 use crate::member::Member;
 use crate::record::{ClusterRecord, MemberEntry};
+use crate::status_line::ProblemGuard;
 use crate::volume::{CrashHistory, VolumeFiles};
 
 /// Used while nothing changes. A member that joins needs about this long to start and catch up.
@@ -48,6 +50,7 @@ pub(crate) async fn reconcile(member: Rc<Member>, child: Rc<Child>) {
         learners: LearnerMonitor::default(),
         stored_identity: None,
         stored_version: None,
+        downgrade_problem: ProblemGuard::new(&member.status, "downgrade"),
         record_checked: None,
         record_error: None,
         quarantine_cleared: false,
@@ -74,6 +77,7 @@ struct Reconciler<'a> {
     learners: LearnerMonitor,
     stored_identity: Option<Identity>,
     stored_version: Option<Release>,
+    downgrade_problem: ProblemGuard,
     record_checked: Option<Instant>,
     record_error: Option<String>,
     quarantine_cleared: bool,
@@ -110,6 +114,7 @@ impl Reconciler<'_> {
         self.publish(&status);
         self.store_identity(&status).await;
         self.store_cluster_version(&status).await;
+        self.downgrade_problem.set(downgrade::enabled(&status, self.stored_version));
         if self.child.serves() && !status.learner {
             member.save_crashes(CrashHistory::default()).await;
             self.update_record_if_due(&status).await;
@@ -234,8 +239,7 @@ impl Reconciler<'_> {
             None => member.record.change(mark_started).await?,
         };
         if record.abandoned.contains(&cluster) {
-            self.child.abandoned.set(true);
-            self.child.recovery_due.notify_one();
+            self.child.abandon();
         }
         member.last_record.replace(Some(record));
         Ok(())

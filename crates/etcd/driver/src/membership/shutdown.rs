@@ -1,4 +1,4 @@
-//! Delays the shutdown of the local member for as long as the quorum depends on it.
+//! Delays the shutdown of the local member for as long as the quorum or a pause depends on it.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use etcd_planner::{
     Leaving, LeavingView, ListedMember, LocalState, MemberId, MemberRole, PeerState, ShutdownStep,
     plan_leave, plan_shutdown_step,
 };
+use supervisor_runtime::PauseOrder;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::child::Child;
@@ -35,7 +36,7 @@ pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progres
         return;
     }
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
-    let started = Instant::now();
+    let mut started = Instant::now();
     let (mut all_stop, mut surplus) = (false, false);
     let mut next_refresh = started;
     loop {
@@ -49,6 +50,10 @@ pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progres
                 Lookup::NoMembers(reason) if !all_stop => {
                     tracing::info!(reason, "all members are stopping and none is expected back");
                     all_stop = true;
+                    if let Some(set) = member.desired.set() {
+                        Box::pin(PauseOrder::Etcd.wait(&set.api, &member.config, progress)).await;
+                        started = Instant::now();
+                    }
                 }
                 Lookup::Included => (all_stop, surplus) = (false, false),
                 Lookup::Excluded(_) | Lookup::NoMembers(_) | Lookup::Unknown(_) => {}

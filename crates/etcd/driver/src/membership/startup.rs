@@ -7,17 +7,21 @@ use base_telemetry::error_chain;
 use base_wait::{Backoff, Pace, Progress};
 use etcd_api::{LockAttempt, MemberClient, RejoinLock};
 use etcd_planner::{
-    Data, Identity, Observation, QuarantineReason, Record, RecordEntry, Step, needs_disk_space, next_step,
+    Data, Identity, Observation, PeerVolume, QuarantineReason, Record, RecordEntry, Step, needs_disk_space,
+    next_step,
 };
+use net::health::{Problem, Reason};
 use supervisor_runtime::lifecycle::PrepareError;
 use tokio::time::Instant;
 
 use super::command_line::Start;
+use super::downgrade;
 use crate::cluster::{KnownMember, Lookup};
 use crate::error::StepError;
 use crate::member::{Member, RECORD_TIMEOUT, initial_members, unix_time};
 use crate::record::{ClusterRecord, Creation, MemberEntry};
 use crate::recovery::{self, Advance, Recovery};
+use crate::status_line::ProblemGuard;
 use crate::volume::{ABANDONED, VolumeFiles};
 
 /// A member with data reads the record only to detect that it was deleted or that a recovery
@@ -36,6 +40,12 @@ enum Outcome {
     },
     /// There is no data to restore, for this reason.
     AwaitRestore(String),
+    /// A wait that only an operator can end.
+    Blocked {
+        waiting_for: String,
+        detail: String,
+        problem: Problem,
+    },
     Fail(PrepareError),
 }
 
@@ -46,13 +56,20 @@ pub(crate) async fn plan_start(
     progress: &dyn Progress,
 ) -> Result<Start, PrepareError> {
     let mut waiter = Waiter::new(progress);
+    let join_problem = ProblemGuard::new(&member.status, "join");
     loop {
         let outcome = Box::pin(iterate(member, recovery)).await;
         member.status.signal(|it| it.awaits_restore = matches!(outcome, Ok(Outcome::AwaitRestore(_))));
+        join_problem.set(match &outcome {
+            Ok(Outcome::Blocked { problem, .. }) => Some(problem.clone()),
+            _ => None,
+        });
         match outcome {
             Ok(Outcome::Start(start)) => return Ok(start),
             Ok(Outcome::Progress) => waiter = Waiter::new(progress),
-            Ok(Outcome::Wait { waiting_for, detail }) => waiter.wait(waiting_for, detail).await,
+            Ok(Outcome::Wait { waiting_for, detail } | Outcome::Blocked { waiting_for, detail, .. }) => {
+                waiter.wait(waiting_for, detail).await;
+            }
             Ok(Outcome::AwaitRestore(why)) => waiter.wait("a restore".to_owned(), why).await,
             Ok(Outcome::Fail(error)) => return Err(error),
             Err(error) => waiter.wait("the next startup step".to_owned(), error_chain(&error)).await,
@@ -103,10 +120,17 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     {
         return Ok(Outcome::AwaitRestore(detail));
     }
-    if step == Step::TakeRejoinLock {
+    if matches!(step, Step::TakeRejoinLock | Step::AddSelfAsLearner) {
+        let peers = member.peers.etcd_statuses().await;
+        if let Some(problem) = downgrade::blocks_join(&member.name, &peers) {
+            if observation.rejoin_lock.is_some() {
+                Box::pin(release_rejoin_lock(member)).await?;
+            }
+            let (waiting_for, detail) = ("the end of the downgrade".to_owned(), problem.message.clone());
+            return Ok(Outcome::Blocked { waiting_for, detail, problem });
+        }
         // The copy that this member is about to receive must fit next to the quarantined data.
-        let sizes = member.peers.etcd_statuses().await.into_iter().map(|status| status.database_bytes);
-        let copy = sizes.max().unwrap_or_default();
+        let copy = peers.iter().map(|status| status.database_bytes).max().unwrap_or_default();
         member.volume.blocking(move |volume| volume.reclaim_space(copy)).await?;
     }
     if needs_disk_space(&step, observation.volume.data, observation.crashes.count > 0)
@@ -205,6 +229,12 @@ fn record_view(mut record: ClusterRecord, me: &str) -> Record {
 async fn execute(member: &Member, step: Step, observation: &Observation) -> Result<Outcome, StepError> {
     let volume_id = &observation.volume.id;
     match step {
+        Step::Wait { waiting_for, detail } if has_lost_all_data(observation) => {
+            let remedy = "run `pilothouse restore --identity FILE`; without a continuous backup, follow the guide \
+                          \"Recover etcd after quorum loss\"";
+            let problem = Problem::new(Reason::EtcdDataLost, "no etcd member has data", remedy);
+            return Ok(Outcome::Blocked { waiting_for, detail, problem });
+        }
         Step::Wait { waiting_for, detail } => return Ok(Outcome::Wait { waiting_for, detail }),
         Step::Fail { problem, remedy } => {
             return Ok(Outcome::Fail(PrepareError { what: problem, remedy, source: None }));
@@ -236,6 +266,15 @@ async fn execute(member: &Member, step: Step, observation: &Observation) -> Resu
     }
     tracing::info!(?step, "completed startup step");
     Ok(Outcome::Progress)
+}
+
+fn has_lost_all_data(observation: &Observation) -> bool {
+    let peers = observation.live.as_ref().map(|live| &live.peers);
+    matches!(observation.record, Record::Present { cluster: Some(_), .. })
+        && observation.volume.data != Data::Present
+        && peers.is_some_and(|peers| {
+            peers.iter().all(|peer| peer.report == PeerVolume::Empty && !peer.etcd_answers)
+        })
 }
 
 async fn create_record(member: &Member, record: &ClusterRecord) -> Result<(), StepError> {

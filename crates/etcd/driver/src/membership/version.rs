@@ -71,7 +71,7 @@ async fn peers_version(member: &Member) -> Option<Release> {
 }
 
 /// The storage version follows the cluster version within seconds (`monitorStorageVersion`).
-pub(super) fn cluster_version(status: &MemberStatus) -> Option<Release> {
+pub(crate) fn cluster_version(status: &MemberStatus) -> Option<Release> {
     parse_storage_version(status.storage_version.as_deref()?)
 }
 

@@ -2,7 +2,7 @@
 //! failure aborts the recovery.
 
 use std::fs::File;
-use std::io::{self, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::SystemTime;
@@ -13,6 +13,7 @@ use etcd_planner::recovery::{
     KmsPlugin, Position, RecoverySource, UnreadableSecrets, first_revision, service_subnet_rejection,
 };
 
+use super::credentials::update_credentials;
 use super::etcdutl::{EtcdutlError, NewCluster};
 use super::files::Checkpoint;
 use super::import::{ImportError, check_import};
@@ -20,7 +21,6 @@ use super::private_etcd::{MAX_OPERATIONS, PrivateEtcd, PrivateEtcdError};
 use super::staged::published_generations;
 use super::state::Recovery;
 use super::view::read_record;
-use crate::cluster::REQUEST_TIMEOUT;
 use crate::member::Member;
 use crate::volume::{VolumeError, VolumeFiles, io_error};
 
@@ -79,22 +79,19 @@ pub(super) async fn build(
     tracing::warn!(database = %database.display(), revision = first, "restoring into a new cluster");
     let built = member.volume.built();
     timed("run etcdutl", recovery.etcdutl.restore(&database, from_snapshot, &built, &cluster)).await?;
+    let etcd =
+        timed("start a private etcd", Box::pin(PrivateEtcd::start(member, &recovery.context, built))).await?;
     if from_snapshot {
-        let etcd =
-            timed("start a private etcd", Box::pin(PrivateEtcd::start(member, &recovery.context))).await?;
-        // The snapshot carries the alarm, which would reject the changes. etcd raises it again if
-        // the database is still above its quota.
-        for alarmed in etcd.client.alarms(REQUEST_TIMEOUT).await?.no_space {
-            etcd.client.disarm_no_space(alarmed).await?;
-        }
         if request.staged {
             check_still_staged(&member.volume, &database)?;
             timed("apply the log", Box::pin(apply_changes(&member.volume, &etcd.client))).await?;
         }
-        timed("check the content", check_content(member, recovery, &etcd.client)).await?;
+        Box::pin(timed("check the content", check_content(member, recovery, &etcd.client))).await?;
         check_import(member, recovery, &etcd.client).await?;
-        timed("stop the private etcd", etcd.stop()).await?;
     }
+    // A survivor's own data can also be from before a revocation.
+    update_credentials(&recovery.context.published, &etcd.client).await?;
+    timed("stop the private etcd", etcd.stop()).await?;
     Ok(first)
 }
 
@@ -134,7 +131,8 @@ async fn apply_changes(volume: &VolumeFiles, client: &MemberClient) -> Result<()
     }
 }
 
-fn next_batch(file: &mut BufReader<File>) -> io::Result<Vec<Change>> {
+/// Reads the changes for one transaction.
+pub(super) fn next_batch(file: &mut impl BufRead) -> io::Result<Vec<Change>> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
     while batch.len() < MAX_OPERATIONS && bytes < TRANSACTION_BYTES {
         let Some(change) = Change::read_from(file)? else { break };

@@ -82,6 +82,7 @@ impl Monitor<'_> {
     }
 
     async fn round(&mut self) -> Result<(), StepError> {
+        let _exclusive = self.recovery.steps.lock().await;
         self.report_completion().await?;
         self.check_abandoned().await;
         if !self.child.abandoned.get() {

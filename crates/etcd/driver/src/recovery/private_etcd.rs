@@ -4,6 +4,7 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use base_names::environment;
@@ -56,12 +57,16 @@ pub(super) struct PrivateEtcd {
 
 impl PrivateEtcd {
     /// Starts etcd on the new data directory and waits until it serves.
-    pub(super) async fn start(member: &Member, context: &Context) -> Result<Self, PrivateEtcdError> {
+    pub(super) async fn start(
+        member: &Member,
+        context: &Context,
+        data_directory: PathBuf,
+    ) -> Result<Self, PrivateEtcdError> {
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let free = TcpListener::bind(any_port).and_then(|listener| listener.local_addr());
         let url = listen_url(free.map_err(PrivateEtcdError::Port)?);
         let flags = EtcdFlags {
-            data_directory: member.volume.built(),
+            data_directory,
             listen_client_urls: vec![url.clone()],
             listen_peer_urls: vec![listen_url(any_port)],
             listen_client_http_urls: vec![listen_url(any_port)],
@@ -74,6 +79,9 @@ impl PrivateEtcd {
             // Even a single member waits for up to one election timeout before it leads.
             "--heartbeat-interval=10".to_owned(),
             "--election-timeout=100".to_owned(),
+            // By default, the last 5000 transactions stay in memory, and the next start reads them again.
+            "--snapshot-count=16".to_owned(),
+            "--snapshot-catchup-entries=1".to_owned(),
             "--log-level=error".to_owned(),
         ];
         let mut process = Spawn::new(&context.child.program)
@@ -93,6 +101,11 @@ impl PrivateEtcd {
             serves = timeout(STARTUP_TIMEOUT, serves) => {
                 serves.map_err(|_elapsed| PrivateEtcdError::Timeout("serve", STARTUP_TIMEOUT))?;
             }
+        }
+        // A snapshot carries the alarm, which would reject all changes. etcd raises it again if the
+        // database is still above its quota.
+        for alarmed in client.alarms(REQUEST_TIMEOUT).await?.no_space {
+            client.disarm_no_space(alarmed).await?;
         }
         Ok(Self { client, process })
     }

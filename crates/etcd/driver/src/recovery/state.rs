@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use supervisor_runtime::Context;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::etcdutl::Etcdutl;
@@ -14,6 +15,8 @@ pub(crate) struct Recovery {
     pub(super) etcdutl: Etcdutl,
     /// Whether the most recent etcd process applied its whole log to its database.
     pub(super) replayed: Cell<bool>,
+    /// Held during each step, so that none runs in the middle of the commit of a restore in place.
+    pub(super) steps: Mutex<()>,
     /// When a failed attempt at a staged restore was noticed.
     pub(super) restore_failed: Cell<Option<Instant>>,
 }
@@ -21,6 +24,12 @@ pub(crate) struct Recovery {
 impl Recovery {
     pub(crate) fn new(context: Context) -> Self {
         let etcdutl = Etcdutl::next_to(&context.child.program);
-        Self { context, etcdutl, replayed: Cell::new(false), restore_failed: Cell::new(None) }
+        Self {
+            context,
+            etcdutl,
+            replayed: Cell::new(false),
+            steps: Mutex::default(),
+            restore_failed: Cell::new(None),
+        }
     }
 }

@@ -13,7 +13,7 @@ use super::state::Recovery;
 use super::view::{observe, record_state};
 use crate::error::StepError;
 use crate::member::{Member, initial_members, unix_time};
-use crate::record::ClusterRecord;
+use crate::record::{ClusterRecord, Creation};
 use crate::volume::{CrashHistory, RECOVERED, VolumeFiles};
 
 /// The result of [`advance`].
@@ -28,6 +28,7 @@ pub(crate) enum Advance {
 
 /// Responds to a pending request, and takes the next step of the recovery in the checkpoint.
 pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Advance, StepError> {
+    let _exclusive = recovery.steps.lock().await;
     let volume = &member.volume;
     Box::pin(handle_request(member, &recovery.etcdutl)).await?;
     let Some(checkpoint) = volume.blocking(VolumeFiles::recovery_checkpoint).await? else {
@@ -67,7 +68,7 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
             }
             save_checkpoint(member, Checkpoint { phase: Phase::Built, first_revision, ..checkpoint }).await?;
         }
-        RecoveryStep::SwitchRecord => switch_record(member, &checkpoint).await?,
+        RecoveryStep::SwitchRecord => _ = switch_record(member, &checkpoint).await?,
         RecoveryStep::MarkSwitched => {
             save_checkpoint(member, Checkpoint { phase: Phase::Switched, ..checkpoint }).await?;
         }
@@ -113,8 +114,9 @@ async fn progress(
     })
 }
 
-/// Points the cluster record at the new cluster and marks the old one as abandoned.
-async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> Result<(), StepError> {
+/// Points the cluster record at the new cluster and marks the old one as abandoned. Returns `false` if
+/// another recovery was first.
+pub(super) async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> Result<bool, StepError> {
     let mut volume = member.volume.blocking(VolumeFiles::read).await?;
     if volume.id.is_none() {
         member.volume.blocking(VolumeFiles::write_id).await?;
@@ -139,11 +141,9 @@ async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> Result<(), S
     if member.record.read().await?.is_none() {
         let mut record = ClusterRecord::for_bootstrap(members.clone());
         switch(&mut record);
-        member.record.create(&record).await?;
-    } else {
-        member.record.change(switch).await?;
+        return Ok(member.record.create(&record).await? == Creation::Created);
     }
-    Ok(())
+    Ok(member.record.change(switch).await?.recovery.as_ref() == Some(&checkpoint.request.nonce))
 }
 
 async fn abort(member: &Member, checkpoint: Checkpoint, reason: &str) -> Result<(), StepError> {

@@ -67,7 +67,10 @@ pub(super) async fn observe(
         others,
         record,
         etcdutl: etcdutl.version().await.map_err(|error| error_chain(&error)),
-        version_mismatch: snapshot.iter().flatten().find_map(|content| version_mismatch(member, content)),
+        version_mismatch: snapshot
+            .iter()
+            .flatten()
+            .find_map(|content| version_mismatch(member, content.version.as_deref()?)),
         snapshot,
         space_shortage: space_shortage(member, request).await?,
     })
@@ -157,8 +160,8 @@ async fn inspect_snapshot(
 }
 
 /// etcdutl restores a snapshot of any version, and etcd then exits at every start.
-fn version_mismatch(member: &Member, snapshot: &SnapshotContent) -> Option<String> {
-    let (own, written_by) = (member.version.get()?, Release::parse(snapshot.version.as_deref()?).ok()?);
+pub(super) fn version_mismatch(member: &Member, snapshot: &str) -> Option<String> {
+    let (own, written_by) = (member.version.get()?, Release::parse(snapshot).ok()?);
     matches!(skew::etcd_member(own, Some(written_by)), SkewCheck::Rejected(_))
         .then(|| format!("the snapshot is from etcd {}, which etcd {own} cannot read", written_by.series()))
 }

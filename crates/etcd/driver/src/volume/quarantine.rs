@@ -1,7 +1,8 @@
 //! Quarantined data directories and their retention.
 //!
 //! Data that a recovery abandoned may be the only copy of some writes. It is deleted only when the
-//! member needs the space. Other quarantined data is deleted once a quorum has replaced it.
+//! member needs the space, or after several later recoveries.
+//! Other quarantined data is deleted once a quorum has replaced it.
 
 use std::path::{Path, PathBuf};
 
@@ -14,10 +15,11 @@ const PREFIX: &str = "member-data.quarantine-";
 pub(crate) const RECOVERED: &str = "recovered";
 /// Quarantine reason on the other members of a cluster that a recovery replaced.
 pub(crate) const ABANDONED: &str = "abandoned";
+/// Each restore in place leaves a copy, and an operator may need many attempts to find the right time.
+const MAX_RECOVERY_COPIES: usize = 3;
 
 impl VolumeFiles {
     /// Renames the data directory and deletes older quarantined data that a quorum has replaced.
-    /// After a recovery, older data is deleted only if a new copy would not fit otherwise.
     pub(crate) fn quarantine(&self, reason: &str, now: i64) -> Result<PathBuf, VolumeError> {
         let target = self.root.join(format!("{PREFIX}{reason}-{now}"));
         std::fs::rename(self.data(), &target).map_err(io_error("quarantine", &self.data()))?;
@@ -28,6 +30,11 @@ impl VolumeFiles {
                 remove(entry)?;
             }
         }
+        let entries = self.quarantined()?;
+        let earlier = entries.iter().rev().filter(|entry| **entry != target && is_from_recovery(entry));
+        earlier
+            .skip(MAX_RECOVERY_COPIES - usize::from(is_from_recovery(&target)))
+            .try_for_each(|entry| remove(entry))?;
         self.reclaim_space(target.join(DATABASE).metadata().map_or(0, |metadata| metadata.len()))?;
         Ok(target)
     }

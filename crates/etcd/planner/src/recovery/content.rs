@@ -2,76 +2,50 @@
 
 use std::collections::BTreeMap;
 
-/// The prefix of an encrypted value: `k8s:enc:PROVIDER:VERSION:KEY:`.
-const ENCRYPTED: &[u8] = b"k8s:enc:";
-/// Longer than any such prefix. It keeps a damaged value out of messages.
-const MAX_PREFIX: usize = 128;
-
-/// The KMS v2 plugin of the API servers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum KmsPlugin<'a> {
-    /// The supervisor was not told, so the values of any plugin pass.
-    Unknown,
-    /// The API servers have no plugin.
-    Absent,
-    /// The API servers have a plugin with this provider name.
-    Named(&'a str),
-}
+use crate::encryption::{DecryptionKeys, KmsPlugin, NeededKey};
+use crate::protobuf::protobuf_field;
 
 /// Counts the stored Secrets whose key the API servers lack. One such Secret keeps every API server
 /// from becoming ready.
 #[derive(Debug)]
 pub struct UnreadableSecrets<'a> {
-    known: &'a [String],
-    kms: KmsPlugin<'a>,
-    /// The number of Secrets by provider and key name.
-    counts: BTreeMap<(String, String), u64>,
+    keys: DecryptionKeys<'a>,
+    /// The number of Secrets that need each missing key.
+    counts: BTreeMap<NeededKey, u64>,
 }
 
 impl<'a> UnreadableSecrets<'a> {
     /// `known` holds the names of the control plane's secretbox keys.
     #[must_use]
     pub fn new(known: &'a [String], kms: KmsPlugin<'a>) -> Self {
-        Self { known, kms, counts: BTreeMap::new() }
+        Self { keys: DecryptionKeys { secretbox: known, kms }, counts: BTreeMap::new() }
     }
 
     /// Checks one stored value. Keys and KMS providers are compared only by name.
     pub fn check(&mut self, value: &[u8]) {
-        let Some(rest) = value.strip_prefix(ENCRYPTED) else { return };
-        let prefix = String::from_utf8_lossy(&rest[..rest.len().min(MAX_PREFIX)]);
-        let mut parts = prefix.split(':');
-        let mut next = || parts.next().unwrap_or_default();
-        let (provider, version, key) = (next(), next(), next());
-        let is_readable = match provider {
-            "secretbox" => self.known.iter().any(|known| known == key),
-            "kms" => self.kms == KmsPlugin::Unknown || (version, self.kms) == ("v2", KmsPlugin::Named(key)),
-            _ => false,
-        };
-        if !is_readable {
-            *self.counts.entry((provider.to_owned(), key.to_owned())).or_default() += 1;
+        if let Some(key) = self.keys.missing(value) {
+            *self.counts.entry(key).or_default() += 1;
         }
     }
 
     /// Returns the problem and its remedy, if any Secret is unreadable.
     #[must_use]
     pub fn rejection(&self) -> Option<String> {
-        let ((provider, key), count) = self.counts.first_key_value()?;
-        let remedy = if provider == "secretbox" {
+        let (key, count) = self.counts.first_key_value()?;
+        let remedy = if key.provider == "secretbox" {
             format!(
                 "this control plane has {}; restore the keys from the time of the snapshot first, or \
                  decrypt the Secrets in the source cluster and take a new snapshot",
-                self.known.join(" and ")
+                self.keys.secretbox.join(" and ")
             )
-        } else if provider == "kms" {
+        } else if key.is_kms() {
             "configure a KMS v2 plugin with that name in apiServer.encryption.kms, \
              or decrypt them in the source cluster and take a new snapshot"
                 .to_owned()
         } else {
             "decrypt them in the source cluster and take a new snapshot".to_owned()
         };
-        Some(format!(
-            "{count} Secrets in the snapshot are encrypted with the {provider} key {key:?}: {remedy}"
-        ))
+        Some(format!("{count} Secrets in the snapshot are encrypted with {key}: {remedy}"))
     }
 }
 
@@ -81,22 +55,6 @@ pub fn stored_service_subnet(stored: &[u8]) -> Option<&str> {
     // The fields are `raw` of runtime.Unknown, `spec` and `cidrs`.
     let object = protobuf_field(stored.strip_prefix(b"k8s\0")?, 2)?;
     str::from_utf8(protobuf_field(protobuf_field(object, 2)?, 1)?).ok()
-}
-
-/// Returns the first field with this number. All fields before it must be length-delimited.
-fn protobuf_field(mut message: &[u8], number: u8) -> Option<&[u8]> {
-    const LENGTH_DELIMITED: u8 = 2;
-    loop {
-        let (tag, rest) = message.split_first().filter(|(tag, _)| *tag & 0x87 == LENGTH_DELIMITED)?;
-        // A length has 7 bits per byte, lowest first. Four bytes exceed the size of any object.
-        let (length, rest) = rest.split_at(rest.iter().take(4).position(|byte| *byte < 0x80)? + 1);
-        let length = length.iter().rev().fold(0, |sum, byte| (sum << 7) | usize::from(byte & 0x7f));
-        let (value, rest) = rest.split_at_checked(length)?;
-        if tag >> 3 == number {
-            return Some(value);
-        }
-        message = rest;
-    }
 }
 
 /// Returns why the stored default `ServiceCIDR` object rules out the Service subnet `expected`.

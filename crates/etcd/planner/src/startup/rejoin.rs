@@ -148,7 +148,8 @@ fn recovery_advice(view: &Observation, live: &LiveView) -> String {
     let lost: String = lost.iter().flat_map(|name| [" --lost ", *name]).collect();
     let command = if holders.is_empty() {
         format!(
-            "`etcd-supervisor recover --snapshot FILE{lost}` on any member. Without a snapshot, first scale up to \
+            "`pilothouse restore` if you have a continuous backup, or \
+             `etcd-supervisor recover --snapshot FILE{lost}` on any member. Without a snapshot, first scale up to \
              check the volumes of removed members for older data. To discard all stored objects, run \
              `etcd-supervisor recover --force-new-empty-cluster{lost}`"
         )

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base_names::bindings::CLIENT_PREFIX;
 use pki_certificates::identities::{client_user, is_client_user};
 use serde_json::{Value, json};
 use supervisor_runtime::config::values::Grant;
@@ -36,7 +37,7 @@ impl Plan {
         let mut plan = Self::default();
         for (client, grants) in clients {
             for Grant { cluster_role, namespace } in grants {
-                let name = format!("pilothouse:client:{client}:{cluster_role}");
+                let name = format!("{CLIENT_PREFIX}{client}:{cluster_role}");
                 let mut body = binding(None, &name, cluster_role, &[]).body;
                 body["metadata"]["labels"][LABEL] = json!(client);
                 if let Some(namespace) = namespace {

@@ -68,7 +68,11 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
     // The object is never created here, because Cluster API deletes it with the Cluster.
     let no_plane =
         format!("{KIND} {name} was deleted; run `helm upgrade` to create it, or uninstall the release");
-    let no_cluster = format!("Cluster {name} does not exist; create it in namespace {}", api.namespace());
+    let no_cluster = format!(
+        "Cluster {name} does not exist in namespace {}; if it exists elsewhere, move it here with its \
+         Machines, and otherwise create it",
+        api.namespace()
+    );
     let rounds = async {
         let mut backoff = Backoff::new(INPUT_INTERVAL, MAX_BACKOFF);
         loop {

@@ -1,5 +1,6 @@
 //! Roles and bindings that the components need and Kubernetes does not include. No I/O.
 
+use base_names::bindings::ADMINISTRATORS;
 use pki_certificates::identities;
 use serde_json::{Value, json};
 
@@ -28,7 +29,7 @@ pub(crate) fn desired(cloud_accounts: &[String]) -> Vec<Desired> {
 
 /// Grants cluster-admin to the admin kubeconfigs with this sequence number, and to no earlier ones.
 pub(crate) fn administrators(number: u64) -> Desired {
-    binding_of_group("pilothouse:cluster-admins", &identities::administrators_group(number), "cluster-admin")
+    binding_of_group(ADMINISTRATORS, &identities::administrators_group(number), "cluster-admin")
 }
 
 /// Lets anyone read the issuer's discovery documents, or removes that permission.
@@ -84,6 +85,17 @@ fn account_rules(cloud_accounts: &[String]) -> Vec<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Otherwise cluster-bootstrap has to write, which a webhook in the restored data can block.
+    #[test]
+    fn a_restore_writes_the_desired_admin_binding() {
+        let group = identities::administrators_group(2);
+        let mut update = etcd_planner::recovery::CredentialUpdate::new(Some(group), false);
+        assert!(update.keeps(b"/registry/clusterrolebindings/cluster-admin", b""));
+        let mut written: Value = serde_json::from_str(&update.admin_binding(0).unwrap().1).unwrap();
+        written["metadata"].as_object_mut().unwrap().retain(|key, _| key != "uid" && key != "managedFields");
+        assert_eq!(written, administrators(2).body);
+    }
 
     #[test]
     fn all_names_have_the_pilothouse_prefix() {

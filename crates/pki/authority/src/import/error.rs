@@ -14,6 +14,18 @@ pub enum ImportError {
     /// The bundle has another format.
     #[error("cannot use the key bundle: {0}; restore it with the Pilothouse release that wrote it")]
     Bundle(String),
+    /// The control plane would run another minor version than the restored cluster did.
+    #[error(
+        "the backup is from Kubernetes {recorded}, but this control plane would run {effective}, and a restore \
+         never upgrades or downgrades; set kubernetesVersion={recorded}, or run the next minor version with \
+         emulatedVersion={recorded}"
+    )]
+    Version {
+        /// The version record of the backup.
+        recorded: String,
+        /// The emulated version, or else that of the binaries.
+        effective: String,
+    },
     /// A provided file is missing or unusable.
     #[error("cannot import {file}: {problem}")]
     Provided {

@@ -215,6 +215,14 @@ fn the_bundle_id_changes_with_a_stage_or_the_version_but_not_with_time() {
 }
 
 #[test]
+fn a_restore_keeps_the_minor_version() {
+    let bundle = bundle(&new_keys(), "1.36.3");
+    let keys = restore(&bundle, &bundle, 1).unwrap();
+    let allowed = ["1.35.3", "1.36.0", "1.36.9", "1.37.3"].map(|it| keys.check_version(it).is_ok());
+    assert_eq!(allowed, [false, true, true, false]);
+}
+
+#[test]
 fn a_wrong_identity_is_rejected() {
     let bundle = bundle(&new_keys(), "1.37.2");
     let error = restore(&bundle, &bundle, 2).unwrap_err();

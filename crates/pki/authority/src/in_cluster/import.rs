@@ -33,6 +33,8 @@ pub enum KeySource {
         request: String,
         /// The Secret with the operator's age identity.
         identity_secret: String,
+        /// The version that the API servers will emulate or run, if the chart passes it.
+        kubernetes_version: Option<String>,
     },
     /// A Secret with the files of [`crate::PROVIDED_FILES`].
     Provided {
@@ -75,6 +77,9 @@ impl SecretStore {
             };
         }
         let keys = self.load(source, names, now).await?;
+        if let KeySource::Backup { kubernetes_version: Some(effective), .. } = source {
+            keys.check_version(effective)?;
+        }
         let hash = sha256_hex(&keys.manifest.0);
         for (id, secret) in &secrets {
             let data = secret.data.clone().unwrap_or_default();
@@ -137,7 +142,7 @@ impl SecretStore {
                     now,
                 )?);
             }
-            KeySource::Backup { request, identity_secret } => (request, identity_secret),
+            KeySource::Backup { request, identity_secret, .. } => (request, identity_secret),
         };
         let files = self.files(identity_secret).await?.ok_or_else(|| missing(identity_secret))?;
         let identity = files.get(restore::IDENTITY).and_then(|text| text.parse().ok()).ok_or_else(|| {

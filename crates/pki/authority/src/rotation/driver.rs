@@ -26,7 +26,7 @@ use super::planner::{Confirmation, Position, Stage, Step, WaitTimes, is_hidden, 
 use super::poll_schedule::PollSchedule;
 use super::stage_timer::{DisplayClock, Moment, StageTimers, is_checkpoint_due};
 use super::stored::StoredKeys;
-use super::transition::next_stage;
+use super::transition::{KeyPolicy, next_stage_with};
 use crate::key_set_id::KeySetId;
 use crate::{AuthorityKeys, token_key};
 
@@ -51,6 +51,8 @@ pub struct RotationSettings {
     /// How long an old service account key stays trusted after it stops signing. Must cover the
     /// longest token lifetime.
     pub token_overlap: Duration,
+    /// The minimum time for which a retired encryption key still decrypts, for earlier snapshots of etcd.
+    pub encryption_retention: Duration,
     /// How long a new CA is trusted before it signs, and how long an old CA stays trusted after the
     /// control plane stops using its certificates. This gives external clients time to update.
     pub authority_overlap: Duration,
@@ -361,9 +363,12 @@ impl<P: RotationBackend> Rotations<P> {
         if (before.position().key, before.position().stage) != (position.key, position.stage) {
             return Ok(());
         }
-        let after =
-            next_stage(id, &before, stage, self.keys.manifest_hash(), now, self.settings.token_algorithm)
-                .map_err(|error| error_chain(&error))?;
+        let policy = KeyPolicy {
+            tokens: self.settings.token_algorithm,
+            retention: self.settings.encryption_retention,
+        };
+        let after = next_stage_with(id, &before, stage, self.keys.manifest_hash(), now, policy)
+            .map_err(|error| error_chain(&error))?;
         let stored = self.backend.store(id, &before, &after).await;
         stored.map_err(|reason| format!("the {id} to be stored: {reason}"))?;
         self.keys.adopt(id, after).map_err(|error| format!("the {id} to be usable: {error}"))?;

@@ -18,7 +18,7 @@ const MAX_NAMED: usize = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Stage {
-    /// There is one key, and no rotation is in progress.
+    /// One key is in use, and no rotation is in progress.
     Settled,
     /// The new key is trusted, and the old key is in use.
     Introduced,

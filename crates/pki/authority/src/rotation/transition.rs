@@ -1,13 +1,14 @@
 //! Computes the keys of the next rotation stage. The planner decides when to enter that stage.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use pki_certificates::{Authority, CertificateInfo, SharedKeySet, SharedKeys, TokenAlgorithm, pem_blocks};
 use time::OffsetDateTime;
 
 use super::planner::Stage;
 use super::stored::{Rotation, StoredKeys};
-use crate::generate::{EncryptionKey, encryption_name, json, new_encryption_secret, next_authority};
+use crate::generate::{EncryptionKey, encryption_name, json, lineage, new_encryption_secret, next_authority};
 use crate::key_set_id::KeySetId;
 use crate::{GenerateError, token_key};
 
@@ -21,8 +22,17 @@ pub(crate) enum TransitionError {
     Incomplete { id: KeySetId, target: &'static str },
 }
 
-/// Returns the keys for stage `to`, which must be the stage after that of `before`. A new
-/// service account key is for `tokens`, or else for the algorithm of the current key.
+/// The operator's choices for new and old keys.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KeyPolicy {
+    /// The algorithm of a new service account key. `None` keeps that of the current key.
+    pub(crate) tokens: Option<TokenAlgorithm>,
+    /// The minimum time for which a retired encryption key still decrypts.
+    pub(crate) retention: Duration,
+}
+
+/// Like [`next_stage_with`], without any retention.
+#[cfg(test)]
 pub(crate) fn next_stage(
     id: KeySetId,
     before: &StoredKeys,
@@ -30,6 +40,18 @@ pub(crate) fn next_stage(
     manifest_hash: &str,
     now: OffsetDateTime,
     tokens: Option<TokenAlgorithm>,
+) -> Result<StoredKeys, TransitionError> {
+    next_stage_with(id, before, to, manifest_hash, now, KeyPolicy { tokens, retention: Duration::ZERO })
+}
+
+/// Returns the keys for stage `to`, which must be the stage after that of `before`.
+pub(crate) fn next_stage_with(
+    id: KeySetId,
+    before: &StoredKeys,
+    to: Stage,
+    manifest_hash: &str,
+    now: OffsetDateTime,
+    policy: KeyPolicy,
 ) -> Result<StoredKeys, TransitionError> {
     let position = before.position();
     let next_signing_key = before.rotation.as_ref().and_then(|rotation| rotation.next_signing_key.clone());
@@ -42,8 +64,10 @@ pub(crate) fn next_stage(
     }
     match id {
         KeySetId::Authority(of) => authority(&mut keys, &mut rotation, of, to, &before.bundle(), now)?,
-        KeySetId::Shared(SharedKeySet::Encryption) => encryption(&mut keys, to, position.key)?,
-        KeySetId::Shared(_) => service_account(&mut keys, &mut rotation, to, tokens)?,
+        KeySetId::Shared(SharedKeySet::Encryption) => {
+            encryption(&mut keys, to, position.key, now, policy.retention)?;
+        }
+        KeySetId::Shared(_) => service_account(&mut keys, &mut rotation, to, policy.tokens)?,
     }
     if to == Stage::Settled {
         rotation.key += 1;
@@ -123,28 +147,52 @@ fn certificates(bundle: &str) -> Vec<String> {
     pem_blocks(bundle, "CERTIFICATE")
 }
 
-fn encryption(keys: &mut SharedKeys, to: Stage, old: u64) -> Result<(), TransitionError> {
+fn encryption(
+    keys: &mut SharedKeys,
+    to: Stage,
+    old: u64,
+    now: OffsetDateTime,
+    retention: Duration,
+) -> Result<(), TransitionError> {
     let missing =
         |target| TransitionError::Incomplete { id: KeySetId::Shared(SharedKeySet::Encryption), target };
     let text = keys.files.get(SharedKeySet::ENCRYPTION).map_or("", String::as_str);
     let mut list: Vec<EncryptionKey> = serde_json::from_str(text).map_err(|_| missing("a list of keys"))?;
     match to {
         Stage::Introduced => {
-            list.push(EncryptionKey { name: encryption_name(old + 1), secret: new_encryption_secret()? });
+            list.push(EncryptionKey {
+                name: encryption_name(old + 1),
+                secret: new_encryption_secret()?,
+                retired_at: None,
+                lineage: Some(lineage(keys)),
+            });
         }
         // The first key in the list encrypts.
-        Stage::Used if list.len() == 2 => list.swap(0, 1),
+        Stage::Used if list.len() >= 2 => list.rotate_right(1),
         Stage::Used => return Err(missing("the next key")),
         Stage::Rejoining | Stage::Retiring | Stage::Dropped => {}
-        Stage::Settled => list.truncate(1),
+        Stage::Settled => remove_expired(&mut list, now, retention),
     }
     let content = String::from_utf8_lossy(&json(&list)).into_owned();
     keys.files = BTreeMap::from([(SharedKeySet::ENCRYPTION.to_owned(), content)]);
     Ok(())
 }
 
+/// Retires all keys but the first, and removes those whose retention is over. No timer does this,
+/// because only the scan of a rotation shows that a restore of etcd has not put a key back into use.
+fn remove_expired(list: &mut Vec<EncryptionKey>, now: OffsetDateTime, retention: Duration) {
+    let now = now.unix_timestamp();
+    for mut key in list.split_off(list.len().min(1)) {
+        let age = now.saturating_sub(*key.retired_at.get_or_insert(now));
+        if u64::try_from(age).unwrap_or(0) < retention.as_secs() {
+            list.push(key);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
     use rcgen::KeyPair;
     use time::macros::datetime;
 
@@ -231,6 +279,41 @@ mod tests {
         )
         .unwrap();
         assert_eq!(names(&again), "key2 key3");
+    }
+
+    #[test]
+    fn every_stage_keeps_the_lineage_of_its_installation() {
+        let lineages: Vec<_> =
+            rotated(SharedKeySet::Encryption).iter().map(|stored| lineage(&stored.keys)).collect();
+        assert!(lineages.iter().all(|later| *later == lineages[0]), "{lineages:?}");
+        let other = crate::generate::new_encryption_keys(encryption_name(1)).unwrap();
+        assert_ne!(lineage(&other), lineages[0]);
+    }
+
+    proptest! {
+        #[test]
+        fn a_retired_encryption_key_stays_until_a_rotation_after_its_retention(
+            pauses in proptest::collection::vec(0_u64..10, 1..6),
+            retention in 0_u64..20,
+        ) {
+            let id = KeySetId::Shared(SharedKeySet::Encryption);
+            let policy = KeyPolicy { tokens: None, retention: Duration::from_secs(retention) };
+            let mut stored = rotated(SharedKeySet::Encryption).remove(0);
+            let (mut seconds, mut retired) = (0_u64, Vec::new());
+            for (old, pause) in (1_u64..).zip(pauses) {
+                seconds += pause;
+                let now = NOW + Duration::from_secs(seconds);
+                for to in [Stage::Introduced, Stage::Used, Stage::Retiring, Stage::Settled] {
+                    stored = next_stage_with(id, &stored, to, MANIFEST_HASH, now, policy).unwrap();
+                }
+                retired.insert(0, (old, seconds));
+                let kept = retired.iter().filter(|it| seconds - it.1 < retention).map(|it| it.0);
+                let expected: Vec<_> = std::iter::once(old + 1).chain(kept).map(encryption_name).collect();
+                let list: Vec<EncryptionKey> =
+                    serde_json::from_str(&stored.keys.files[SharedKeySet::ENCRYPTION]).unwrap();
+                prop_assert_eq!(list.into_iter().map(|key| key.name).collect::<Vec<_>>(), expected);
+            }
+        }
     }
 
     #[test]

@@ -89,6 +89,7 @@ impl Fixture {
                 token_algorithm: None,
                 token_notice: Duration::ZERO,
                 token_overlap: DAY,
+                encryption_retention: Duration::ZERO,
                 authority_overlap: DAY,
                 wait_for_nodes: true,
             },

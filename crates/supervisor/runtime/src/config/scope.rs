@@ -33,7 +33,7 @@ const KEY_SCOPES: &[(Scope, &[&str])] = &[
     (Scope::Chart, &[
         "global", "nameOverride", "images", "pods", "platformAssignedIDs", "nodeFailureToleration",
         "readinessProbePeriodSeconds", "ipFamilyPolicy", "clusterBootstrap", "podDisruptionBudgets",
-        "networkPolicies", "prometheusRule", "grafanaDashboard", "test",
+        "networkPolicies", "prometheusRule", "grafanaDashboard", "test", "paused",
         "*.image", "*.supervisorImage", "*.resources", "*.pod", "*.extraEnv",
         "*.serviceAccountAnnotations", "*.terminationGracePeriodSeconds",
         "etcd.paused", "etcd.version", "etcd.storage", "etcd.metricsPort",

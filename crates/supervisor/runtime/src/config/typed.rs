@@ -25,6 +25,8 @@ const INTERNAL_ISSUER: &str = "https://kubernetes.default.svc";
 /// External verifiers may cache the public keys for an hour (kube-apiserver,
 /// pkg/serviceaccount/jwt.go), and an API server publishes a new key only after its restart.
 const EXTERNAL_KEY_NOTICE: Duration = Duration::from_hours(2);
+/// The default of `encryptionKeyRetention` with an external etcd. The chart has the same default.
+const EXTERNAL_KEY_RETENTION: Duration = Duration::from_hours(30 * 24);
 
 /// Every setting that a process reads.
 #[derive(Debug, Clone, Deserialize)]
@@ -176,6 +178,13 @@ impl Config {
         let flag = (readers.contains(&component) && !gates.is_empty())
             .then(|| format!("--feature-gates={}", gates.join(",")));
         flag.iter().chain(self.section(component).iter().flat_map(|(_, extra, _)| *extra)).cloned().collect()
+    }
+
+    /// Returns the minimum time for which a retired encryption key still decrypts.
+    #[must_use]
+    pub fn encryption_key_retention(&self) -> Duration {
+        let default = if self.etcd.external.is_enabled() { EXTERNAL_KEY_RETENTION } else { Duration::ZERO };
+        self.certificate_authority.rotation.encryption_key_retention.map_or(default, |it| it.0)
     }
 
     /// Returns the time that a new ServiceAccount key is published before it signs tokens.

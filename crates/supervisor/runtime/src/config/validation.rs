@@ -229,6 +229,7 @@ fn certificate_authority(Config { certificate_authority: authority, .. }: &Confi
         within(&number, 1..=1_000_000, &key(name))?;
     }
     seconds(rotation.service_account_key_notice, Duration::ZERO, &key("serviceAccountKeyNotice"))?;
+    seconds(rotation.encryption_key_retention, Duration::ZERO, &key("encryptionKeyRetention"))?;
     seconds(rotation.service_account_key_overlap, Duration::ZERO, &key("serviceAccountKeyOverlap"))?;
     seconds(rotation.certificate_authority_overlap, Duration::ZERO, &key("certificateAuthorityOverlap"))
 }
@@ -271,7 +272,9 @@ fn data_sources(Config { backup, restore, import, .. }: &Config) -> Checked {
     )?;
     let has_identity = restore.identity_secret.is_some() || restore.identity_file.is_some();
     let has_target = restore.revision != 0
-        || [&restore.time, &restore.cluster, &restore.ignore_timeline].iter().any(|it| it.is_some());
+        || [&restore.time, &restore.cluster, &restore.ignore_timeline, &restore.accept_older_keys]
+            .iter()
+            .any(|it| it.is_some());
     ensure(restore.url.is_some() || !(has_identity || has_target), "restore.url", problem)?;
     let problem =
         "a restore needs the age identity; set restore.identityFile, or restore.identitySecret in the chart";

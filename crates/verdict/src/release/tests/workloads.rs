@@ -3,7 +3,8 @@
 use base_names::Component;
 use serde_json::json;
 
-use super::cluster::{Cluster, workload};
+use super::cluster::{Cluster, NOW, workload};
+use crate::verdict::{Health, Verdict};
 
 #[test]
 fn a_missing_member_has_a_row_with_its_name() {
@@ -92,4 +93,24 @@ fn a_workload_scaled_to_zero_has_no_rows() {
     let mut cluster = Cluster::empty();
     cluster.deployments.push(workload(Component::KubeScheduler, 0));
     assert_eq!(cluster.rows(), []);
+}
+
+#[test]
+fn a_pause_needs_the_label_and_is_complete_without_pods() {
+    let judge = |cluster: &Cluster| {
+        let verdict = Verdict::of(&cluster.status(), NOW);
+        let outstanding = verdict.outstanding(true).count();
+        (verdict.health, outstanding)
+    };
+    let mut cluster = Cluster::healthy();
+    for workload in cluster.deployments.iter_mut().chain(&mut cluster.stateful_sets) {
+        workload["spec"]["replicas"] = json!(0);
+    }
+    assert_ne!(judge(&cluster).0, Health::Paused);
+    for workload in cluster.deployments.iter_mut().chain(&mut cluster.stateful_sets) {
+        workload["metadata"]["labels"][base_names::labels::PAUSED] = json!("true");
+    }
+    assert_eq!(judge(&cluster), (Health::Paused, 1));
+    cluster.pods.clear();
+    assert_eq!(judge(&cluster), (Health::Paused, 0));
 }

@@ -2,9 +2,10 @@
 
 use base_names::Component;
 use management_cluster::ComponentVersions;
+use net::health::Reason;
 use tokio::time::Instant;
 
-use super::{TIMEOUT, Upgrade, etcd_version, last_observation, print_row, series};
+use super::{TIMEOUT, Upgrade, etcd_version, series};
 use crate::Status;
 use crate::eventually;
 use crate::load::assert_leader_transfers;
@@ -57,18 +58,18 @@ impl Upgrade<'_> {
         self.until_etcd_cluster_version(self.older).await;
     }
 
-    /// Attempts a downgrade. One member waits and two keep serving until the rollback.
+    /// Attempts a downgrade. The leader rejects it, and all members keep serving.
     pub async fn check_etcd_downgrade_rejected(&self) {
         let load = self.load().await;
         self.set(&[&etcd_version(self.older)]).await;
         let message = format!("cannot downgrade to etcd {}: the cluster version is", self.older.etcd);
-        let row = self
-            .row_of(Component::Etcd, "the downgrade is rejected", |row| {
-                row.state == "Waiting" && last_observation(row).contains(&message)
-            })
-            .await;
-        print_row(&row);
-        self.until_rejection_event(&row.name, &message).await;
+        eventually("the downgrade is rejected", TIMEOUT, async || {
+            let status = Status::of(self.plane.release, self.tenant.kubeconfig()).await;
+            let is_rejected = status.verdict.is_degraded_by(Reason::ChangeRejected, &message);
+            let all_ready = self.plane.pods_of(Component::Etcd).await.iter().all(|pod| pod.ready);
+            if is_rejected && all_ready { Ok(()) } else { Err(format!("{:?}", status.verdict)) }
+        })
+        .await;
         self.roll_back().await;
         load.finish("an etcd downgrade rejected and rolled back").await;
         self.until_etcd_cluster_version(self.newer).await;

@@ -71,6 +71,7 @@ fn new_run(keys: &Rc<AuthorityKeys>, writes: &Rc<Cell<usize>>, responds: &'stati
         token_algorithm: None,
         token_notice: Duration::ZERO,
         token_overlap: OVERLAP,
+        encryption_retention: Duration::ZERO,
         authority_overlap: OVERLAP,
         wait_for_nodes: true,
     };

@@ -1,0 +1,36 @@
+{{/* Errors for changes that need running etcd members, together with a pause or a resume. Argument: context. */}}
+{{- define "pilothouse.validate.pause" }}
+  {{- $name := printf "%s-etcd" (include "pilothouse.release" .) }}
+  {{- $statefulSet := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+  {{- $pausedReplicas := dig "metadata" "annotations" "pilothouse.io/paused-replicas" "" $statefulSet }}
+  {{- $pauses := include "pilothouse.paused" . }}
+  {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-record" $name) }}
+  {{- if and $statefulSet $record (or $pauses $pausedReplicas) }}
+    {{- $whenDeleted := dig "spec" "persistentVolumeClaimRetentionPolicy" "whenDeleted" "" $statefulSet }}
+    {{- if and $pauses .Values.keepStateOnUninstall (eq $whenDeleted "Delete") }}
+      - keepStateOnUninstall protects the volumes and keys only once the Pods have run with it. Apply it without
+        paused, run `pilothouse wait`, and then set paused.
+    {{- end }}
+
+    {{- /* A resume may raise both values, which repairs a change that Helm did not check. */}}
+    {{- $members := $pausedReplicas | default $statefulSet.spec.replicas | int }}
+    {{- $replicas := int .Values.etcd.replicas }}
+    {{- if and $members (ne $replicas $members) (or $pauses (lt $replicas $members)) }}
+      {{- include "pilothouse.changeError" (dict
+            "key" "etcd.replicas" "from" $members "to" $replicas
+            "reason" "a paused etcd cannot change its members") }}
+    {{- end }}
+
+    {{- $image := (first $statefulSet.spec.template.spec.containers).image }}
+    {{- $version := regexFind `:v?3\.[0-9]+\.[0-9]+` $image | trimAll ":v" }}
+    {{- if and $version (not (.Values.etcd.image).tag) }}
+      {{- $wanted := include "pilothouse.etcdVersion" . }}
+      {{- $step := sub (semver $wanted).Minor (semver $version).Minor }}
+      {{- if and $step (or $pauses (lt $step 0)) }}
+        {{- include "pilothouse.changeError" (dict
+              "key" "etcd.version" "from" $version "to" $wanted
+              "reason" "a paused etcd cannot convert its data") }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,155 @@
+//! etcd-backup's part of `pilothouse restore`: reads the backup with the service's access to the store,
+//! and stores the last write before the switch (ADR 74).
+
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use etcd_api::in_place::Transfer;
+use serde::{Deserialize, Serialize};
+use supervisor_runtime::channel::{self, Channel, ChannelError};
+use tokio::net::UnixListener;
+
+use crate::restore::{Restore, RestoreError, Source};
+pub use crate::service::control::StoredState;
+use crate::service::control::store_last_write;
+use crate::service::error::Error;
+use crate::service::state::Service;
+use crate::store::{StoreError, Target};
+
+/// The command is idle here while etcd loads the data, which may take as long as a member's start.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
+/// Each chunk costs two round trips to the management cluster.
+const CHUNK_BYTES: usize = 2 << 20;
+
+/// A request to etcd-backup, which first sends an empty message.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Request {
+    /// Respond with the certificate authority's [`CurrentKeys`].
+    Keys,
+    /// Store etcd's current revision, and respond with its [`StoredState`].
+    Flush,
+    /// Select and verify a state, and respond with [`Planned`]. The data is the operator's identity. The
+    /// snapshot and then the changes must be read next.
+    Plan {
+        /// The ID of a timeline. The default is any timeline with the control plane's name.
+        timeline: Option<String>,
+        /// The state in it.
+        target: Target,
+    },
+    /// Respond with the next chunk. Empty data ends the snapshot or the changes.
+    Read,
+}
+
+/// The keys that the control plane uses now.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CurrentKeys {
+    /// Changes with every stage of a rotation, every revocation and every upgrade.
+    pub id: String,
+    /// The key bundle in base64.
+    pub bundle: String,
+}
+
+/// A state that is ready to be read.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Planned {
+    /// The time, the revision and the timeline.
+    pub description: String,
+    /// What the reads return.
+    pub transfer: Transfer,
+    /// The encrypted keys at that state.
+    pub target_keys: Vec<u8>,
+    /// The newest encrypted keys of the timeline, unless this installation has written it.
+    pub foreign_keys: Option<Vec<u8>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SessionError {
+    #[error(transparent)]
+    Channel(#[from] ChannelError),
+    #[error(transparent)]
+    Service(#[from] Error),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+    #[error(transparent)]
+    Identity(#[from] pki_age::AgeError),
+    #[error("cannot store the current state, so a restore could not be undone; repair the backup first")]
+    Flush(#[source] Error),
+}
+
+pub(crate) async fn serve(service: &Service, listener: &UnixListener) -> Infallible {
+    channel::serve(listener, IDLE_TIMEOUT, async |channel| respond(service, channel).await).await
+}
+
+async fn respond(service: &Service, channel: &mut Channel) -> Result<(), SessionError> {
+    channel.send((), &[]).await?;
+    loop {
+        match channel.receive().await? {
+            (Request::Keys, _) => {
+                let keys = service.environment.backup_keys().await?;
+                channel.send(CurrentKeys { id: keys.bundle_id, bundle: keys.bundle }, &[]).await?;
+            }
+            (Request::Flush, _) => {
+                let stored = Box::pin(store_last_write(service)).await.map_err(SessionError::Flush)?;
+                channel.send(stored, &[]).await?;
+            }
+            (Request::Plan { timeline, target }, identity) => {
+                let source = Source {
+                    store: service.settings.store.clone(),
+                    identity_file: PathBuf::new(),
+                    cluster: timeline.or_else(|| Some(service.settings.cluster.clone())),
+                    target,
+                    ignored_timeline: None,
+                };
+                let identity = String::from_utf8_lossy(&identity).parse()?;
+                let restore = Box::pin(Restore::plan_in(service.store()?, identity, &source)).await?;
+                Box::pin(send_state(service, restore, channel)).await?;
+            }
+            (Request::Read, _) => return Err(ChannelError::Unexpected.into()),
+        }
+    }
+}
+
+async fn send_state(
+    service: &Service,
+    mut restore: Restore,
+    channel: &mut Channel,
+) -> Result<(), SessionError> {
+    let planned = Planned {
+        transfer: restore.verify().await?,
+        description: restore.to_string(),
+        target_keys: restore.target_keys.clone(),
+        foreign_keys: (!restore.is_encrypted_to(&service.identity)).then(|| restore.newest_keys.clone()),
+    };
+    channel.send(planned, &[]).await?;
+    send_chunks(channel, restore.snapshot()).await?;
+    send_chunks(channel, restore.changes()).await
+}
+
+async fn send_chunks(
+    channel: &mut Channel,
+    mut next: impl AsyncFnMut() -> Result<Option<Bytes>, StoreError>,
+) -> Result<(), SessionError> {
+    let mut has_ended = false;
+    loop {
+        let (Request::Read, _) = channel.receive().await? else {
+            return Err(ChannelError::Unexpected.into());
+        };
+        let mut chunk = Vec::new();
+        while !has_ended && chunk.len() < CHUNK_BYTES {
+            match next().await? {
+                Some(bytes) => chunk.extend_from_slice(&bytes),
+                None => has_ended = true,
+            }
+        }
+        channel.send((), &chunk).await?;
+        if chunk.is_empty() {
+            return Ok(());
+        }
+    }
+}

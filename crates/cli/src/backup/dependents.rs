@@ -1,0 +1,134 @@
+//! Checks what depends on a release and does not follow a move: Cluster API and scoped kubeconfigs.
+
+use base_names::{Component, ReleaseObjects};
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::Api;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
+use serde_json::Value;
+use supervisor_runtime::config::{ContainerArguments, Document};
+use verdict::main_container;
+
+use crate::backup::BackupError;
+use crate::backup::in_pod::within;
+use crate::status::Access;
+
+/// A move or a restore must not begin.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DependentsError {
+    #[error(transparent)]
+    Request(#[from] BackupError),
+    #[error(
+        "Cluster {0} is not paused, so Cluster API could replace machines meanwhile; set its \
+         spec.paused to true, and run the command again"
+    )]
+    ClusterNotPaused(String),
+}
+
+/// The Cluster API Cluster of a release.
+enum Cluster {
+    Absent,
+    Active,
+    Paused,
+    /// The `edit` role, which is enough for a fence, cannot read Clusters.
+    Unreadable(String),
+}
+
+/// Reports what the operator has to move by hand. Fails while Cluster API manages the release's
+/// machines. Changes nothing.
+pub(crate) async fn check_dependents(access: &Access, report: fn(&str)) -> Result<(), DependentsError> {
+    let release = ReleaseObjects::of(access.release.as_str());
+    let (values, cluster) = Box::pin(observe(access, &release)).await?;
+    for warning in warnings(&release, &values, &cluster)? {
+        // The text comes from the network and could hold terminal escape sequences.
+        report(&format!("Warning: {}", warning.replace(char::is_control, " ")));
+    }
+    Ok(())
+}
+
+/// Fails while Cluster API manages the release's machines. It deletes a machine whose Node a restore removes.
+pub(crate) async fn check_cluster_is_paused(
+    access: &Access,
+    report: fn(&str),
+) -> Result<(), DependentsError> {
+    let name = access.release.as_str();
+    match Box::pin(observe(access, &ReleaseObjects::of(name))).await?.1 {
+        Cluster::Active => return Err(DependentsError::ClusterNotPaused(name.to_owned())),
+        Cluster::Unreadable(_) => {
+            report(&format!("Warning: cannot read Cluster {name}. Check that it is paused."));
+        }
+        Cluster::Absent | Cluster::Paused => {}
+    }
+    Ok(())
+}
+
+/// Returns the settings of cluster-bootstrap, and the state of the Cluster.
+async fn observe(access: &Access, release: &ReleaseObjects) -> Result<(Document, Cluster), BackupError> {
+    let management = access.connect().await?;
+    let deployments: Api<Deployment> = Api::namespaced(management.client.clone(), &management.namespace);
+    let name = release.component(Component::ClusterBootstrap);
+    let found =
+        within(access, &format!("get Deployment {name}"), Box::pin(deployments.get_opt(&name))).await?;
+    let values = found.as_ref().and_then(settings).unwrap_or_default();
+    if values.get("clusterAPI.enabled") != Some(&Value::Bool(true)) {
+        return Ok((values, Cluster::Absent));
+    }
+    let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("cluster.x-k8s.io", "v1beta2", "Cluster"));
+    let clusters: Api<DynamicObject> = Api::namespaced_with(management.client, &management.namespace, &kind);
+    let name = release.release();
+    let cluster = match within(access, &format!("get Cluster {name}"), Box::pin(clusters.get_opt(name))).await
+    {
+        Ok(None) => Cluster::Absent,
+        Ok(Some(cluster)) if cluster.data["spec"]["paused"].as_bool() == Some(true) => Cluster::Paused,
+        Ok(Some(_)) => Cluster::Active,
+        Err(error) => Cluster::Unreadable(error.to_string()),
+    };
+    Ok((values, cluster))
+}
+
+fn settings(deployment: &Deployment) -> Option<Document> {
+    let container = main_container(deployment.spec.as_ref()?.template.spec.as_ref()?)?;
+    Some(ContainerArguments::parse(container.args.as_deref()?)?.values)
+}
+
+fn warnings(
+    release: &ReleaseObjects,
+    values: &Document,
+    cluster: &Cluster,
+) -> Result<Vec<String>, DependentsError> {
+    let name = release.release();
+    let stays = format!(
+        "Cluster {name} and its Machines need this release's Secrets. Move them before you uninstall it, and \
+         do not create a second Cluster. See docs/how-to/move-a-control-plane.md."
+    );
+    let mut warnings = match cluster {
+        Cluster::Absent => Vec::new(),
+        Cluster::Active => return Err(DependentsError::ClusterNotPaused(name.to_owned())),
+        Cluster::Paused => vec![stays],
+        Cluster::Unreadable(why) => vec![format!("Check that Cluster {name} is paused ({why})."), stays],
+    };
+    let clients = values.get("kubeconfigs").and_then(Value::as_object).into_iter().flatten();
+    warnings.extend(clients.map(|(client, _)| {
+        let secret = release.scoped_kubeconfig(client);
+        format!("The move revokes the kubeconfig in Secret {secret}. Give its users the target's new one.")
+    }));
+    Ok(warnings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_active_cluster_stops_a_move_and_other_dependents_are_named() {
+        let release = ReleaseObjects::of("demo");
+        assert!(warnings(&release, &Document::default(), &Cluster::Absent).unwrap().is_empty());
+        let arguments = [r#"--set-json=kubeconfigs={"ci":[{"clusterRole":"view"}]}"#.to_owned()];
+        let values = ContainerArguments::parse(&arguments).unwrap().values;
+        let rejected = warnings(&release, &values, &Cluster::Active);
+        assert!(matches!(rejected, Err(DependentsError::ClusterNotPaused(_))));
+        for cluster in [Cluster::Paused, Cluster::Unreadable("forbidden".to_owned())] {
+            let text = warnings(&release, &values, &cluster).unwrap().join(" ");
+            assert!(text.contains("its Machines") && text.contains("demo-kubeconfig-ci"), "{text}");
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The requests to a management cluster with which `fence` and `restore` stop a release.
+
+use std::time::Duration;
+
+use base_names::labels::{FENCE, selector};
+use base_names::{Component, ReleaseObjects};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod};
+use kube::api::{AttachParams, AttachedProcess, DeleteParams, ListParams, Patch, PatchParams};
+use kube::{Api, ResourceExt as _};
+use time::OffsetDateTime;
+use tokio::time::{Instant, sleep};
+
+use crate::backup::BackupError;
+use crate::backup::in_pod::within;
+use crate::status::Access;
+
+/// The grace period if no other replica takes over, so that draining would only make the outage longer.
+/// With 0, the Pod would disappear before the kubelet has confirmed that its containers have exited.
+pub(crate) const IMMEDIATELY: Option<u32> = Some(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(90);
+/// A working kubelet removes a Pod within this time after its grace period.
+const OVERDUE_SECONDS: i64 = 30;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const PIPE_BYTES: usize = 256 * 1024;
+
+/// The Pods and the records of a release.
+pub(crate) struct Release<'a> {
+    access: &'a Access,
+    pub(crate) objects: ReleaseObjects,
+    maps: Api<ConfigMap>,
+    pods: Api<Pod>,
+}
+
+impl<'a> Release<'a> {
+    pub(crate) async fn open(access: &'a Access) -> Result<Self, BackupError> {
+        let management = access.connect().await?;
+        Ok(Self {
+            access,
+            objects: ReleaseObjects::of(access.release.as_str()),
+            maps: Api::namespaced(management.client.clone(), &management.namespace),
+            pods: Api::namespaced(management.client, &management.namespace),
+        })
+    }
+
+    pub(crate) async fn record(&self, name: &str) -> Result<ConfigMap, BackupError> {
+        let found = within(self.access, &format!("get ConfigMap {name}"), self.maps.get_opt(name)).await?;
+        found.ok_or_else(|| BackupError::NoRecord(name.to_owned()))
+    }
+
+    /// Returns the fence annotation of a record.
+    pub(crate) async fn fence(&self, record: &str) -> Result<Option<String>, BackupError> {
+        Ok(self.record(record).await?.annotations().get(FENCE).cloned())
+    }
+
+    pub(crate) async fn set_fence(&self, record: &str, value: Option<&str>) -> Result<(), BackupError> {
+        let patch = Patch::Merge(serde_json::json!({"metadata": {"annotations": {FENCE: value}}}));
+        let action = format!("patch ConfigMap {record}");
+        within(self.access, &action, self.maps.patch(record, &PatchParams::default(), &patch)).await.map(drop)
+    }
+
+    fn selected(&self, components: &[Component]) -> ListParams {
+        ListParams::default().labels(&selector(&self.objects, components))
+    }
+
+    pub(crate) async fn pods(&self, components: &[Component]) -> Result<Vec<Pod>, BackupError> {
+        Ok(within(self.access, "list pods", self.pods.list(&self.selected(components))).await?.items)
+    }
+
+    /// Runs the subcommand `connect` in a Pod of etcd or etcd-backup.
+    pub(crate) async fn connect(
+        &self,
+        component: Component,
+        pod: &str,
+    ) -> Result<AttachedProcess, BackupError> {
+        // An init container copies a supervisor into the upstream image.
+        let directory = if component == Component::Etcd { "/pilothouse" } else { "" };
+        let command = [format!("{directory}/{}", component.supervisor()), "connect".to_owned()];
+        let attach = AttachParams::default().container(component.name()).stdin(true).stderr(false);
+        let attach = attach.max_stdin_buf_size(PIPE_BYTES).max_stdout_buf_size(PIPE_BYTES);
+        within(
+            self.access,
+            &format!("run a command in Pod {pod}"),
+            Box::pin(self.pods.exec(pod, command, &attach)),
+        )
+        .await
+    }
+
+    /// Fails if the user may not delete Pods, or if a kubelet has not removed a deleted Pod in time.
+    pub(crate) async fn check_stoppable(&self, components: &[Component]) -> Result<(), BackupError> {
+        self.delete(components, &DeleteParams::default().dry_run()).await?;
+        let limit = OffsetDateTime::now_utc().unix_timestamp() - OVERDUE_SECONDS;
+        let is_overdue = |pod: &Pod| {
+            pod.metadata.deletion_timestamp.as_ref().is_some_and(|time| time.0.as_second() < limit)
+        };
+        self.pods(components)
+            .await?
+            .into_iter()
+            .find(is_overdue)
+            .map_or(Ok(()), |pod| Err(still_running(pod)))
+    }
+
+    async fn delete(&self, components: &[Component], options: &DeleteParams) -> Result<(), BackupError> {
+        within(self.access, "delete pods", self.pods.delete_collection(options, &self.selected(components)))
+            .await
+            .map(drop)
+    }
+
+    /// Deletes the Pods of these components, and waits until their kubelets have removed them. Pods that are
+    /// not in the first list were created after the fence.
+    pub(crate) async fn stop(
+        &self,
+        components: &[Component],
+        grace_period_seconds: Option<u32>,
+    ) -> Result<(), BackupError> {
+        let old = self.pods(components).await?;
+        self.delete(components, &DeleteParams { grace_period_seconds, ..DeleteParams::default() }).await?;
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        while let Some(left) =
+            self.pods(components).await?.into_iter().find(|pod| old.iter().any(|it| it.uid() == pod.uid()))
+        {
+            if Instant::now() >= deadline {
+                return Err(still_running(left));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
+
+fn still_running(pod: Pod) -> BackupError {
+    BackupError::StillRunning {
+        pod: pod.name_any(),
+        node: pod.spec.and_then(|spec| spec.node_name).unwrap_or_default(),
+    }
+}

@@ -1,0 +1,244 @@
+//! Reaches, fences and stops the instances of a control plane, on one machine or in Pods.
+
+use std::time::Duration;
+
+use base_names::Component;
+use base_names::objects::SETTINGS_RECORD_KEY;
+use base_process::Signal;
+use futures_util::FutureExt as _;
+use futures_util::future::{Fuse, LocalBoxFuture};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use kube::api::AttachedProcess;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use supervisor_runtime::channel::{self, Channel, ChannelError, RESTORE_SOCKET};
+use supervisor_runtime::config::{Config, ContainerArguments, ValueArguments};
+use supervisor_runtime::fence_file;
+use supervisor_runtime::store::{Record as _, RecordedSettings};
+
+use super::error::RestoreError;
+use crate::backup::{IMMEDIATELY, Release, is_running};
+use crate::commands::Target;
+use crate::local::{PidFile, Plan, StatePaths};
+
+/// Covers a member's switch, and the time that etcd-backup waits for its store.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
+/// One request can read the whole backup, or load it into etcd.
+const DATA_TIMEOUT: Duration = Duration::from_hours(1);
+const MAX_RECORD_BYTES: u64 = 256 * 1024;
+
+/// A connection to one instance. No other restore can use the instance while it is open.
+pub(super) struct Connection {
+    pub(super) instance: String,
+    channel: Channel,
+    process: Option<AttachedProcess>,
+    /// kube does not close the pipes of a process whose connection has broken.
+    ended: Fuse<LocalBoxFuture<'static, ()>>,
+}
+
+impl Connection {
+    /// Sends a request that takes little time.
+    pub(super) async fn call<T: DeserializeOwned>(
+        &mut self,
+        request: impl Serialize,
+    ) -> Result<T, RestoreError> {
+        self.channel.timeout = RESPONSE_TIMEOUT;
+        Ok(self.exchange(request, &[]).await?.0)
+    }
+
+    /// Sends a request whose time depends on the size of the data.
+    pub(super) async fn transfer<T: DeserializeOwned>(
+        &mut self,
+        request: impl Serialize,
+        data: &[u8],
+    ) -> Result<(T, Vec<u8>), RestoreError> {
+        self.channel.timeout = DATA_TIMEOUT;
+        self.exchange(request, data).await
+    }
+
+    async fn exchange<T: DeserializeOwned>(
+        &mut self,
+        request: impl Serialize,
+        data: &[u8],
+    ) -> Result<(T, Vec<u8>), RestoreError> {
+        self.run(async |channel| {
+            channel.send(request, data).await?;
+            channel.receive().await
+        })
+        .await
+    }
+
+    async fn run<T>(
+        &mut self,
+        work: impl AsyncFnOnce(&mut Channel) -> Result<T, ChannelError>,
+    ) -> Result<T, RestoreError> {
+        let result = tokio::select! {
+            // The last message may explain the end.
+            biased;
+            result = work(&mut self.channel) => result,
+            () = &mut self.ended => return Err(RestoreError::Unreachable(self.instance.clone())),
+        };
+        result.map_err(|error| self.error(error))
+    }
+
+    pub(super) fn error(&self, error: ChannelError) -> RestoreError {
+        match error {
+            ChannelError::Closed(_) => RestoreError::Unreachable(self.instance.clone()),
+            source => RestoreError::Instance { instance: self.instance.clone(), source },
+        }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.process.as_ref().inspect(|process| process.abort());
+    }
+}
+
+/// The instances of one control plane.
+pub(super) enum Instances<'a> {
+    Local(&'a StatePaths, Plan),
+    Hosted(Box<Release<'a>>),
+}
+
+impl<'a> Instances<'a> {
+    pub(super) async fn open(target: &'a Target) -> Result<Self, RestoreError> {
+        Ok(match target {
+            Target::Local(paths, name) => Self::Local(paths, Plan::load(paths, name)?),
+            Target::Hosted(access) => Self::Hosted(Box::new(Release::open(access).await?)),
+        })
+    }
+
+    /// Returns the names of the running instances of a component, in order.
+    pub(super) async fn running(&self, component: Component) -> Result<Vec<String>, RestoreError> {
+        Ok(match self {
+            Self::Local(paths, plan) => {
+                let own = plan.instances.iter().filter(|instance| instance.component == component);
+                own.map(|instance| instance.name.clone())
+                    .filter(|name| PidFile::read_running(paths, name).is_some())
+                    .collect()
+            }
+            Self::Hosted(release) => release
+                .pods(&[component])
+                .await?
+                .iter()
+                .filter(|pod| is_running(pod))
+                .map(Pod::name_any)
+                .collect(),
+        })
+    }
+
+    /// Connects to an instance, and returns its first message too.
+    pub(super) async fn connect<T: DeserializeOwned>(
+        &self,
+        component: Component,
+        instance: &str,
+    ) -> Result<(Connection, T), RestoreError> {
+        let unreachable = || RestoreError::Unreachable(instance.to_owned());
+        let (channel, mut process) = match self {
+            Self::Local(paths, _) => {
+                let stream = channel::connect(&paths.runtime(instance), RESTORE_SOCKET).await;
+                (Channel::new(stream.map_err(|_| unreachable())?, RESPONSE_TIMEOUT), None)
+            }
+            Self::Hosted(release) => {
+                let mut process = release.connect(component, instance).await?;
+                let (stdout, stdin) = process.stdout().zip(process.stdin()).ok_or_else(unreachable)?;
+                (Channel::new(tokio::io::join(stdout, stdin), RESPONSE_TIMEOUT), Some(process))
+            }
+        };
+        let ended = match process.as_mut().and_then(AttachedProcess::take_status) {
+            Some(status) => status.map(drop).boxed_local().fuse(),
+            None => Fuse::terminated(),
+        };
+        let mut connection = Connection { instance: instance.to_owned(), channel, process, ended };
+        let (message, _) = connection.run(async |channel| channel.receive().await).await?;
+        Ok((connection, message))
+    }
+
+    /// Returns the value of the fence that keeps API servers from starting.
+    pub(super) async fn fence(&self) -> Result<Option<String>, RestoreError> {
+        match self {
+            Self::Local(paths, _) => read_optional(&fence_file(&paths.version_record())),
+            Self::Hosted(release) => Ok(release.fence(&release.objects.version_record()).await?),
+        }
+    }
+
+    pub(super) async fn set_fence(&self, value: Option<&str>) -> Result<(), RestoreError> {
+        match (self, value) {
+            (Self::Local(paths, _), Some(value)) => {
+                base_fs::write_private(&fence_file(&paths.version_record()), value.as_bytes())?;
+            }
+            (Self::Local(paths, _), None) => base_fs::remove_file(&fence_file(&paths.version_record()))?,
+            (Self::Hosted(release), _) => release.set_fence(&release.objects.version_record(), value).await?,
+        }
+        Ok(())
+    }
+
+    /// Fails if [`Self::replace`] would fail for a reason that is known in advance.
+    pub(super) async fn check_replaceable(&self, components: &[Component]) -> Result<(), RestoreError> {
+        match self {
+            Self::Local(..) => Ok(()),
+            Self::Hosted(release) => Ok(release.check_stoppable(components).await?),
+        }
+    }
+
+    /// Kills the instances of these components, and waits until they have exited. Kubernetes or
+    /// `pilothouse up` starts new ones.
+    pub(super) async fn replace(&self, components: &[Component]) -> Result<(), RestoreError> {
+        let (paths, plan) = match self {
+            Self::Local(paths, plan) => (paths, plan),
+            Self::Hosted(release) => return Ok(release.stop(components, IMMEDIATELY).await?),
+        };
+        for instance in plan.instances.iter().filter(|instance| components.contains(&instance.component)) {
+            let Some(file) = PidFile::read(paths, &instance.name) else { continue };
+            let failed = || RestoreError::Stop(instance.name.clone());
+            // The kernel kills the child of a supervisor with it.
+            if let Some(process) = file.process.open().map_err(|_| failed())? {
+                process.signal(Signal::SIGKILL).map_err(|_| failed())?;
+                process.exited().await.map_err(|_| failed())?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn settings_record(&self) -> Result<RecordedSettings, RestoreError> {
+        let text = match self {
+            Self::Local(paths, _) => read_optional(&paths.settings_record())?,
+            Self::Hosted(release) => {
+                let record = release.record(&release.objects.settings_record()).await?;
+                record.data.unwrap_or_default().remove(SETTINGS_RECORD_KEY)
+            }
+        };
+        Ok(RecordedSettings::parse(text.as_deref().unwrap_or("{}").as_bytes())?)
+    }
+
+    /// Returns the settings of cluster-bootstrap, which publishes them in the hosted cluster.
+    pub(super) async fn bootstrap_config(&self) -> Result<Option<Config>, RestoreError> {
+        let component = Component::ClusterBootstrap;
+        let values = match self {
+            Self::Local(paths, _) => {
+                let values = vec![paths.values(&component.instance(0))];
+                Some(ValueArguments { values, ..ValueArguments::default() }.document()?)
+            }
+            Self::Hosted(release) => {
+                let newest =
+                    release.pods(&[component]).await?.into_iter().max_by_key(Pod::creation_timestamp);
+                let containers = newest.and_then(|pod| pod.spec).unwrap_or_default().containers;
+                containers
+                    .iter()
+                    .find_map(|container| Some(ContainerArguments::parse(container.args.as_ref()?)?.values))
+            }
+        };
+        // A newer release can have keys that this command does not know.
+        Ok(values.and_then(|values| Config::new(&values).ok()))
+    }
+}
+
+fn read_optional(path: &std::path::Path) -> Result<Option<String>, RestoreError> {
+    match base_fs::read_limited(path, MAX_RECORD_BYTES) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.is_not_found() => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}

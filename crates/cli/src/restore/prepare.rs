@@ -1,0 +1,248 @@
+//! Copies a state from etcd-backup into a private etcd, and checks it. The control plane keeps serving.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use backup::service::in_place::{self as service, CurrentKeys, Planned, StoredState};
+use base_names::Component;
+use base_telemetry::print_stderr;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use etcd_api::in_place::{self as member, MemberState};
+use etcd_api::staging::Change;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use pki_age::{Identity, KeyBundle};
+use pki_authority::DataKeys;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use supervisor_flags::encryption_keys;
+use supervisor_runtime::channel::ChannelError;
+use supervisor_runtime::store::RecordedSettings;
+use tokio::time::timeout;
+
+use super::content::{Content, Report};
+use super::error::RestoreError;
+use super::instances::{Connection, Instances};
+use super::rules::{self, Rejection};
+use crate::backup::MAX_IDENTITY_SIZE;
+
+/// How long the last members get once enough have responded. A busy member says so after 3 s.
+const MINORITY_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The arguments of `pilothouse restore`.
+pub(crate) struct RestoreRequest {
+    pub(crate) state: SelectedState,
+    pub(crate) identity_file: PathBuf,
+    /// Whether to accept the loss of writes that the backup lacks.
+    pub(crate) discard_data: bool,
+    /// `false` stops before the switch.
+    pub(crate) confirmed: bool,
+}
+
+/// The state that the operator has asked for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SelectedState {
+    pub(crate) timeline: Option<String>,
+    pub(crate) target: backup::store::Target,
+}
+
+/// A restore that only lacks the switch. Dropping it deletes the restored copy.
+pub(super) struct Prepared {
+    pub(super) backup: Connection,
+    pub(super) member: Connection,
+    /// Whether etcd serves, so that its last write can be stored.
+    pub(super) serves: bool,
+    /// Identifies the keys for which the data was prepared.
+    pub(super) keys_id: String,
+    /// The target and the effects of the switch, for the operator.
+    pub(super) summary: String,
+}
+
+/// Makes each member follow the cluster record, and returns the first name and all states of those
+/// that did. The others cannot form a quorum.
+pub(super) async fn sync_members(
+    instances: &Instances<'_>,
+) -> Result<(String, Vec<MemberState>), RestoreError> {
+    let running = instances.running(Component::Etcd).await?;
+    let sync = async |name: String| {
+        let (_, state) = instances.connect::<MemberState>(Component::Etcd, &name).await?;
+        Ok::<_, RestoreError>((name, state))
+    };
+    let mut pending: FuturesUnordered<_> = running.into_iter().map(sync).collect();
+    let (mut names, mut states) = (Vec::new(), Vec::new());
+    let mut result = Err(RestoreError::NotRunning(Component::Etcd));
+    loop {
+        let patience = if result.is_ok() { MINORITY_TIMEOUT } else { Duration::MAX };
+        match timeout(patience, pending.next()).await {
+            Ok(Some(Ok((name, state)))) => {
+                names.push(name);
+                states.push(state);
+                result = rules::check_majority(&states).map_err(RestoreError::from);
+            }
+            Ok(Some(Err(error))) if error.is_busy() => return Err(error),
+            Ok(Some(Err(error))) if states.is_empty() => result = Err(error),
+            Ok(Some(Err(_))) => {}
+            // A scale-down removes the first member last.
+            Ok(None) | Err(_) => {
+                return result.map(|()| (names.into_iter().min().unwrap_or_default(), states));
+            }
+        }
+    }
+}
+
+pub(super) async fn connect_backup(instances: &Instances<'_>) -> Result<Connection, RestoreError> {
+    let component = Component::EtcdBackup;
+    let name = instances.running(component).await?.pop().ok_or(RestoreError::NotRunning(component))?;
+    Ok(instances.connect::<()>(component, &name).await?.0)
+}
+
+pub(super) async fn prepare(
+    instances: &Instances<'_>,
+    request: &RestoreRequest,
+) -> Result<Prepared, RestoreError> {
+    let identity_text = base_fs::read_mounted_secret(&request.identity_file, MAX_IDENTITY_SIZE)?;
+    let identity: Identity = String::from_utf8_lossy(&identity_text).parse()?;
+    let mut backup = connect_backup(instances).await?;
+    let (first, states) = sync_members(instances).await?;
+    let SelectedState { timeline, target } = request.state.clone();
+    let serves =
+        rules::check_members(&states, target == backup::store::Target::Latest, request.discard_data)?;
+    // This also proves that the identity can undo the restore.
+    let keys: CurrentKeys = backup.call(service::Request::Keys).await?;
+    let bundle = KeyBundle::open(&STANDARD.decode(&keys.bundle).unwrap_or_default(), &identity)?;
+    let now = DataKeys::open(&bundle.keys, &identity)?;
+
+    print_stderr("Reading the backup.");
+    if serves {
+        backup.call::<StoredState>(service::Request::Flush).await?;
+    }
+    let (planned, _) =
+        backup.transfer::<Planned>(service::Request::Plan { timeline, target }, &identity_text).await?;
+    if let Some(keys) = &planned.foreign_keys
+        && DataKeys::open(keys, &identity)?.lineage != now.lineage
+    {
+        return Err(Rejection::OtherCluster.into());
+    }
+    let then = DataKeys::open(&planned.target_keys, &identity)?;
+    let version =
+        rules::check_version(then.kubernetes_version.as_deref(), now.kubernetes_version.as_deref())?;
+
+    let (mut member, _) = instances.connect::<MemberState>(Component::Etcd, &first).await?;
+    print_stderr(&format!("Restoring a copy on the volume of {}.", member.instance));
+    member
+        .call::<()>(member::Request::Begin { transfer: planned.transfer, may_reclaim: request.confirmed })
+        .await?;
+    copy(&mut backup, &mut member, &member::Request::Snapshot).await?;
+    copy(&mut backup, &mut member, &member::Request::Apply).await?;
+
+    let settings = instances.settings_record().await?;
+    let content = Content::new(
+        &encryption_keys(now.encryption_keys.as_bytes())?,
+        &encryption_keys(then.encryption_keys.as_bytes())?,
+        settings.api_server.as_ref(),
+    );
+    let report = check_objects(&mut member, content, serves).await?;
+    member.transfer::<()>(member::Request::Finish, &[]).await?;
+    let mut differences = changed_settings(instances, &settings, &report).await?;
+    differences.extend(version);
+    let summary = summary(&planned.description, &report, &differences, serves);
+    Ok(Prepared { backup, member, serves, keys_id: keys.id, summary })
+}
+
+/// Passes on chunks, including the empty one at the end.
+async fn copy(
+    backup: &mut Connection,
+    member: &mut Connection,
+    request: &member::Request,
+) -> Result<(), RestoreError> {
+    loop {
+        let ((), chunk) = backup.transfer(service::Request::Read, &[]).await?;
+        member.transfer::<()>(request, &chunk).await?;
+        if chunk.is_empty() {
+            return Ok(());
+        }
+    }
+}
+
+/// The encryption keys stay in this process, so that etcd's Pods never see them.
+async fn check_objects(
+    member: &mut Connection,
+    mut content: Content,
+    serves: bool,
+) -> Result<Report, RestoreError> {
+    while serves && let Some(page) = read_page(member, member::Request::ReadCurrent).await? {
+        for object in &page {
+            content.add_current(object);
+        }
+    }
+    while let Some(page) = read_page(member, member::Request::ReadRestored).await? {
+        let mut writes = Vec::new();
+        for object in &page {
+            writes.extend(content.add_restored(object, rand::random())?);
+        }
+        if !writes.is_empty() {
+            member.transfer::<()>(member::Request::Apply, &Change::encode_all(writes)).await?;
+        }
+    }
+    Ok(content.finish()?)
+}
+
+async fn read_page(
+    member: &mut Connection,
+    request: member::Request,
+) -> Result<Option<Vec<Change>>, RestoreError> {
+    let ((), data) = member.transfer(request, &[]).await?;
+    let page = Change::decode_all(&data).map_err(|_| member.error(ChannelError::Unexpected))?;
+    Ok(Some(page).filter(|page| !page.is_empty()))
+}
+
+/// A tenant can edit `kubeadm-config`, so a difference is only reported.
+async fn changed_settings(
+    instances: &Instances<'_>,
+    record: &RecordedSettings,
+    report: &Report,
+) -> Result<Vec<String>, RestoreError> {
+    let (Some(stored), Some(config)) = (&report.kubeadm_config, instances.bootstrap_config().await?) else {
+        return Ok(Vec::new());
+    };
+    let configured = config.nodes.join_address.as_ref().or(config.advertise.join.address.as_ref());
+    let join_address =
+        configured.map(ToString::to_string).or_else(|| record.nodes.as_ref()?.join_address.clone());
+    let network = &config.network;
+    let values = json!({
+        "clusterName": config.cluster_name,
+        "nodes": {"joinAddress": join_address},
+        "network": {
+            "serviceSubnets": network.service_subnets,
+            "podSubnets": network.pod_subnets,
+            "dnsDomain": network.dns_domain,
+        },
+    });
+    Ok(etcd_import::changed_settings(stored, &values))
+}
+
+fn summary(target: &str, report: &Report, differences: &[String], serves: bool) -> String {
+    let mut lines = vec![
+        format!("Target: {}", target.replace(char::is_control, " ")),
+        format!(
+            "The copy works. It has {} objects, of which {} were decrypted.",
+            report.objects, report.decrypted
+        ),
+    ];
+    if report.needing_kms > 0 {
+        lines.push(format!(
+            "Not checked, because only your KMS plugin decrypts them: {}.",
+            report.needing_kms
+        ));
+    }
+    lines.push(format!("\n{report}"));
+    if !differences.is_empty() {
+        lines.push(format!("These settings keep their current values:\n  {}\n", differences.join("\n  ")));
+    }
+    if !serves {
+        lines
+            .push("etcd is not serving, so writes after the end of the backup cannot be saved.\n".to_owned());
+    }
+    lines.join("\n")
+}

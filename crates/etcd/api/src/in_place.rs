@@ -1,0 +1,71 @@
+//! The messages between `pilothouse restore` and an etcd supervisor (ADR 74).
+//!
+//! The supervisor first sends a [`MemberState`]. It then responds to each [`Request`], which must come in
+//! the order of their definition. Nothing is replaced before [`Request::Commit`].
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::staging::Summary;
+
+/// A member does not write the cluster record later than this after [`Request::Commit`].
+pub const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The state of a member that has no unfinished recovery and no data of a replaced cluster.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MemberState {
+    /// The number of desired members, or of the voters if a scale-down has not removed them yet.
+    pub members: usize,
+    /// The minor version of its etcd, such as `3.7`.
+    pub version: Option<String>,
+    /// Whether the member serves with a quorum.
+    pub serves: bool,
+    /// Whether its volume has data.
+    pub has_data: bool,
+    /// The ID of the last recovery or restore, from the cluster record.
+    pub recovery: Option<String>,
+}
+
+/// What a restore is about to send.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Transfer {
+    /// The content of the snapshot.
+    pub summary: Summary,
+    /// The size of the snapshot.
+    pub snapshot_bytes: u64,
+    /// The size of the changes that follow it.
+    pub change_bytes: u64,
+}
+
+/// A request to an etcd supervisor.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Request {
+    /// Check the version and the free space.
+    Begin {
+        /// What follows.
+        transfer: Transfer,
+        /// Whether older quarantined data may be deleted to make space.
+        may_reclaim: bool,
+    },
+    /// Append the data to the snapshot. Empty data ends the snapshot, and starts a private etcd on it.
+    Snapshot,
+    /// Apply the changes in the data to the private etcd. Also allowed between the reads.
+    Apply,
+    /// Respond with the next objects of the running cluster, or with empty data at their end.
+    ReadCurrent,
+    /// Like [`Self::ReadCurrent`], for the private etcd.
+    ReadRestored,
+    /// Stop the private etcd, and sync its data.
+    Finish,
+    /// Replace the cluster with the restored data.
+    Commit {
+        /// The ID under which the cluster record lists this restore.
+        id: String,
+        /// Whether the backup has the last write. If not, no member may serve.
+        is_backed_up: bool,
+    },
+}

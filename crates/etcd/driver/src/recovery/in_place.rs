@@ -1,0 +1,385 @@
+//! The member's part of `pilothouse restore`: builds a data directory while the cluster serves, and then
+//! switches to it (ADR 74).
+//!
+//! The switch is the commit of a recovery, so the recovery's steps install the data, also after a crash.
+
+use std::cell::RefCell;
+use std::convert::Infallible;
+use std::fs::File;
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::{Duration, SystemTime};
+
+use base_telemetry::error_chain;
+use etcd_api::in_place::{COMMIT_TIMEOUT, MemberState, Request, Transfer};
+use etcd_api::staging::{Change, timed};
+use etcd_api::{EtcdError, MemberClient, Scan};
+use etcd_planner::Data;
+use etcd_planner::recovery::{Phase, RecoveryRequest, RecoverySource, first_revision};
+use supervisor_runtime::channel::{self, Channel, ChannelError};
+use tokio::net::UnixListener;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::build::next_batch;
+use super::credentials::update_credentials;
+use super::etcdutl::{EtcdutlError, NewCluster};
+use super::files::Checkpoint;
+use super::private_etcd::{PrivateEtcd, PrivateEtcdError};
+use super::requests::save_checkpoint;
+use super::state::Recovery;
+use super::steps::switch_record;
+use super::view::version_mismatch;
+use super::{DEFAULT_BUMP_REVISION, files};
+use crate::child::Child;
+use crate::cluster::{REQUEST_TIMEOUT, count_voters};
+use crate::error::StepError;
+use crate::member::Member;
+use crate::record::{ClusterRecord, RecordError, random_identifier};
+use crate::volume::{
+    LOG_SEGMENT_BYTES, MIB, MIN_FREE_BYTES, VolumeError, VolumeFiles, io_error, remove_directory,
+};
+
+/// Longer than the command takes to stop the API servers and to store the last write.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
+/// The time to stop etcd and to rename its data directory.
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(45);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The space that a restore leaves to the running etcd.
+const RESERVED_BYTES: u64 = MIN_FREE_BYTES + LOG_SEGMENT_BYTES;
+/// All keys that begin with a slash, so that any `--etcd-prefix` is covered.
+const OBJECTS: (&str, &str) = ("/", "0");
+
+#[derive(Debug, thiserror::Error)]
+enum SessionError {
+    #[error(transparent)]
+    Channel(#[from] ChannelError),
+    #[error(transparent)]
+    Volume(#[from] VolumeError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error(transparent)]
+    Step(#[from] StepError),
+    #[error(transparent)]
+    Etcdutl(#[from] EtcdutlError),
+    #[error(transparent)]
+    Start(#[from] PrivateEtcdError),
+    #[error(transparent)]
+    Etcd(#[from] EtcdError),
+    #[error("{0}; choose another time, or change etcd.version first")]
+    Version(String),
+    #[error("the volume has {} MiB free, but the restore needs {} MiB; expand the volume, or try \
+         --yes, which first deletes old quarantined data", free / MIB, needed / MIB)]
+    Space { free: u64, needed: u64 },
+    #[error("the restored data has {} MiB, which exceeds etcd.quota; raise that value first", .0 / MIB)]
+    Quota(u64),
+    #[error("the member is still starting or recovering; `pilothouse status` shows why")]
+    Unfinished,
+    #[error("etcd has lost or regained its quorum, or was recovered meanwhile; run the command again")]
+    Changed,
+    #[error(
+        "the volume or the cluster record did not respond within {COMMIT_TIMEOUT:?}; run the command again"
+    )]
+    Slow,
+}
+
+/// Serves `pilothouse restore`. `child` follows the current etcd process.
+pub(crate) async fn serve(
+    listener: UnixListener,
+    member: Rc<Member>,
+    child: Rc<RefCell<Rc<Child>>>,
+    recovery: Rc<Recovery>,
+) -> Infallible {
+    let session = Session { member: &member, child: &child, recovery: &recovery };
+    session.clean_up().await;
+    channel::serve(&listener, IDLE_TIMEOUT, async |channel| {
+        let result = Box::pin(session.run(channel)).await;
+        session.clean_up().await;
+        result
+    })
+    .await
+}
+
+struct Session<'a> {
+    member: &'a Member,
+    child: &'a RefCell<Rc<Child>>,
+    recovery: &'a Recovery,
+}
+
+impl Session<'_> {
+    async fn run(&self, channel: &mut Channel) -> Result<(), SessionError> {
+        let member = self.member;
+        let record = member.record.read().await?;
+        let state = timeout(SWITCH_TIMEOUT, self.state(record.as_ref()))
+            .await
+            .map_err(|_| SessionError::Unfinished)??;
+        channel.send(&state, &[]).await?;
+
+        let (Request::Begin { transfer, may_reclaim }, _) = channel.receive().await? else {
+            return unexpected();
+        };
+        tracing::info!(bytes = transfer.snapshot_bytes, "preparing a restore in place");
+        self.receive_snapshot(channel, &transfer, may_reclaim).await?;
+        let current = Box::pin(self.serving_client()).await;
+        let mut known =
+            transfer.summary.highest_revision.max(record.and_then(|it| it.first_revision).unwrap_or(0));
+        if let Some(current) = &current {
+            known = known.max(current.status(REQUEST_TIMEOUT).await?.revision);
+        }
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let (first, token) = (first_revision(known, DEFAULT_BUMP_REVISION, now), random_identifier());
+        let etcd =
+            Box::pin(self.start_private_etcd(&token, first.abs_diff(transfer.summary.revision))).await?;
+        channel.send((), &[]).await?;
+        Box::pin(self.serve_data(channel, &etcd.client, current)).await?;
+        Box::pin(self.finish(etcd)).await?;
+        channel.send((), &[]).await?;
+
+        let (Request::Commit { id, is_backed_up }, _) = channel.receive().await? else { return unexpected() };
+        let deadline = Instant::now() + COMMIT_TIMEOUT;
+        if !is_backed_up && Box::pin(self.serving_client()).await.is_some() {
+            return Err(SessionError::Changed);
+        }
+        Box::pin(self.commit(checkpoint(id, token, state.recovery, first), deadline)).await?;
+        Ok(channel.send((), &[]).await?)
+    }
+
+    async fn state(&self, record: Option<&ClusterRecord>) -> Result<MemberState, SessionError> {
+        let member = self.member;
+        while member.desired.known().is_empty() {
+            sleep(POLL_INTERVAL).await;
+        }
+        let has_data = self.follow_record(record).await?;
+        let child = self.child.borrow();
+        Ok(MemberState {
+            members: member.desired.known().len().max(count_voters(&child.members.borrow())),
+            version: member.version.get().map(supervisor_flags::Release::series),
+            serves: child.serves(),
+            has_data,
+            recovery: record.and_then(|record| record.recovery.clone()),
+        })
+    }
+
+    /// Waits until this member has given up the data of any cluster that `record` has abandoned. Without
+    /// this, it would notice a switch only after a minute. Returns whether the member has data.
+    async fn follow_record(&self, record: Option<&ClusterRecord>) -> Result<bool, SessionError> {
+        let files = &self.member.volume;
+        loop {
+            // The process is noted before the volume is read, so it is never one that has the new data.
+            let running = self.running_child();
+            let is_recovering = files.blocking(VolumeFiles::recovery_checkpoint).await?.is_some();
+            let volume = files.blocking(VolumeFiles::read).await?;
+            let has_data = volume.data == Data::Present;
+            let cluster = volume.identity.filter(|_| has_data).map(|identity| identity.cluster.to_string());
+            if record.zip(cluster).is_some_and(|(record, cluster)| record.abandoned.contains(&cluster)) {
+                running.inspect(|child| child.abandon());
+            } else if !is_recovering {
+                return Ok(has_data);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn running_child(&self) -> Option<Rc<Child>> {
+        self.member.status.document().pid.map(|_| Rc::clone(&self.child.borrow()))
+    }
+
+    async fn serving_client(&self) -> Option<MemberClient> {
+        if let Ok(own) = self.member.etcd.grpc().await
+            && own.read_linearizable(REQUEST_TIMEOUT).await.is_ok()
+        {
+            return Some(own);
+        }
+        self.member.peers.serving_client().await
+    }
+
+    /// Leaves the last request without a response.
+    async fn receive_snapshot(
+        &self,
+        channel: &mut Channel,
+        transfer: &Transfer,
+        may_reclaim: bool,
+    ) -> Result<(), SessionError> {
+        let volume = &self.member.volume;
+        if let Some(mismatch) = version_mismatch(self.member, &transfer.summary.etcd_version) {
+            return Err(SessionError::Version(mismatch));
+        }
+        // etcdutl copies the snapshot. etcd writes changes to its log and its database, and allocates two
+        // segments of the log in advance.
+        let needed = 2 * (transfer.snapshot_bytes + transfer.change_bytes + LOG_SEGMENT_BYTES);
+        if may_reclaim {
+            volume.blocking(move |volume| volume.reclaim_space(needed)).await?;
+        }
+        self.check_space(needed).await?;
+        volume.blocking(|volume| Ok(base_fs::create_private_directory(&volume.restore_directory())?)).await?;
+        loop {
+            channel.send((), &[]).await?;
+            let (Request::Snapshot, data) = channel.receive().await? else { return unexpected() };
+            if data.is_empty() {
+                return self.check_space(needed - transfer.snapshot_bytes).await;
+            }
+            self.check_space(data.len() as u64).await?;
+            volume.blocking(move |volume| volume.append_to_snapshot(&data)).await?;
+        }
+    }
+
+    async fn check_space(&self, bytes: u64) -> Result<(), SessionError> {
+        let needed = bytes + RESERVED_BYTES;
+        match self.member.volume.blocking(|volume| Ok(volume.free_bytes())).await? {
+            Some(free) if free < needed => Err(SessionError::Space { free, needed }),
+            _ => Ok(()),
+        }
+    }
+
+    async fn start_private_etcd(&self, token: &str, bump_revision: u64) -> Result<PrivateEtcd, SessionError> {
+        let Member { name, volume, desired, .. } = self.member;
+        let cluster = NewCluster { name, peer_url: &desired.me().peer_url, token, bump_revision };
+        let (snapshot, data) = (volume.received_snapshot(), volume.restored_data());
+        timed("run etcdutl", self.recovery.etcdutl.restore(&snapshot, true, &data, &cluster)).await?;
+        volume.blocking(move |_| Ok(base_fs::remove_file(&snapshot)?)).await?;
+        Ok(Box::pin(timed(
+            "start a private etcd",
+            PrivateEtcd::start(self.member, &self.recovery.context, data),
+        ))
+        .await?)
+    }
+
+    /// Responds to reads and writes until [`Request::Finish`] arrives.
+    async fn serve_data(
+        &self,
+        channel: &mut Channel,
+        restored: &MemberClient,
+        current: Option<MemberClient>,
+    ) -> Result<(), SessionError> {
+        let mut current_pages = current.map(|client| client.pages(OBJECTS.0, OBJECTS.1));
+        let mut restored_pages = restored.pages(OBJECTS.0, OBJECTS.1);
+        loop {
+            let response = match channel.receive().await? {
+                (Request::Apply, data) => {
+                    self.check_space(LOG_SEGMENT_BYTES).await?;
+                    let mut rest = data.as_slice();
+                    while !rest.is_empty() {
+                        restored.apply(next_batch(&mut rest).map_err(|_| ChannelError::Unexpected)?).await?;
+                    }
+                    Vec::new()
+                }
+                (Request::ReadCurrent, _) => {
+                    next_page(current_pages.as_mut().ok_or(SessionError::Changed)?).await?
+                }
+                (Request::ReadRestored, _) => next_page(&mut restored_pages).await?,
+                (Request::Finish, _) => return Ok(()),
+                _ => return unexpected(),
+            };
+            channel.send((), &response).await?;
+        }
+    }
+
+    async fn finish(&self, etcd: PrivateEtcd) -> Result<(), SessionError> {
+        update_credentials(&self.recovery.context.published, &etcd.client).await?;
+        let (mut status, quota) =
+            (etcd.client.status(REQUEST_TIMEOUT).await?, self.member.config.etcd.quota.0);
+        // The file also holds the values that the log and the new encryption have replaced.
+        if status.database_bytes > quota / 4 * 3 {
+            self.check_space(status.used_bytes).await?;
+            etcd.client.compact(status.revision).await?;
+            etcd.client.defragment().await?;
+            status = etcd.client.status(REQUEST_TIMEOUT).await?;
+        }
+        if status.database_bytes > quota {
+            return Err(SessionError::Quota(status.database_bytes));
+        }
+        etcd.stop().await?;
+        Ok(self.member.volume.blocking(VolumeFiles::sync).await?)
+    }
+
+    async fn commit(&self, checkpoint: Checkpoint, deadline: Instant) -> Result<(), SessionError> {
+        let member = self.member;
+        let _exclusive = self.recovery.steps.lock().await;
+        if member.volume.blocking(|volume| Ok(volume.has_recovery_files())).await? {
+            return Err(SessionError::Unfinished);
+        }
+        member.volume.blocking(VolumeFiles::use_restored_data).await?;
+        save_checkpoint(member, checkpoint.clone()).await?;
+        if Instant::now() >= deadline {
+            return Err(SessionError::Slow);
+        }
+        if !timeout_at(deadline, switch_record(member, &checkpoint))
+            .await
+            .map_err(|_| SessionError::Slow)??
+        {
+            return Err(SessionError::Changed);
+        }
+        tracing::warn!(revision = checkpoint.first_revision, "a restore in place has replaced the cluster");
+        self.running_child().inspect(|child| child.abandon());
+        Ok(())
+    }
+
+    async fn clean_up(&self) {
+        let removed =
+            self.member.volume.blocking(|volume| remove_directory(&volume.restore_directory())).await;
+        if let Err(error) = removed {
+            tracing::warn!(error = error_chain(&error), "cannot remove the files of a restore");
+        }
+    }
+}
+
+fn unexpected() -> Result<(), SessionError> {
+    Err(ChannelError::Unexpected.into())
+}
+
+async fn next_page(pages: &mut Scan) -> Result<Vec<u8>, EtcdError> {
+    Ok(Change::encode_all(pages.next().await?.unwrap_or_default()))
+}
+
+/// The checkpoint has no snapshot, so it never passes a validation. A supervisor that restarts before the
+/// record has changed therefore aborts the restore, instead of dropping later writes.
+fn checkpoint(id: String, token: String, previous: Option<String>, first_revision: i64) -> Checkpoint {
+    let request = files::Request {
+        nonce: id,
+        options: RecoveryRequest {
+            source: RecoverySource::Snapshot,
+            lost: Vec::new(),
+            discard_data: Vec::new(),
+        },
+        bump_revision: DEFAULT_BUMP_REVISION,
+        confirmed: true,
+        staged: false,
+        highest_revision: 0,
+    };
+    Checkpoint {
+        request,
+        phase: Phase::Built,
+        token,
+        previous,
+        report: String::new(),
+        position: None,
+        others: Vec::new(),
+        snapshot: None,
+        first_revision: Some(first_revision),
+    }
+}
+
+impl VolumeFiles {
+    fn restore_directory(&self) -> PathBuf {
+        self.root.join("restore-in-place")
+    }
+
+    fn received_snapshot(&self) -> PathBuf {
+        self.restore_directory().join("snapshot.db")
+    }
+
+    fn restored_data(&self) -> PathBuf {
+        self.restore_directory().join("data")
+    }
+
+    fn append_to_snapshot(&self, data: &[u8]) -> Result<(), VolumeError> {
+        let path = self.received_snapshot();
+        let file = File::options().create(true).append(true).open(&path);
+        file.and_then(|mut file| file.write_all(data)).map_err(io_error("write", &path))
+    }
+
+    fn use_restored_data(&self) -> Result<(), VolumeError> {
+        self.remove_built()?;
+        std::fs::rename(self.restored_data(), self.built()).map_err(io_error("rename", &self.restored_data()))
+    }
+}

@@ -1,0 +1,133 @@
+//! Decides which key a value in etcd needs, and whether the API servers have that key (ADR 75).
+//! Keys and KMS providers are compared by name. No I/O.
+
+use std::fmt;
+
+use crate::protobuf::protobuf_field;
+
+/// An encrypted value starts with `k8s:enc:PROVIDER:VERSION:NAME:`.
+const ENCRYPTED: &[u8] = b"k8s:enc:";
+/// The most bytes of one part of that prefix. It keeps a damaged value out of messages.
+const MAX_PART: usize = 253;
+/// `keyID` of `EncryptedObject` (k8s.io/apiserver, `envelope/kmsv2/v2/api.proto`).
+const KMS_KEY_ID_FIELD: u8 = 2;
+
+/// The KMS v2 plugin of the API servers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KmsPlugin<'a> {
+    /// The supervisor was not told, so the values of any plugin pass.
+    Unknown,
+    /// The API servers have no plugin.
+    Absent,
+    /// The API servers have a plugin with this provider name.
+    Named(&'a str),
+}
+
+/// The key that an encrypted value names.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NeededKey {
+    /// For example `secretbox` or `kms`.
+    pub provider: String,
+    /// The name of the key, or of the KMS plugin.
+    pub name: String,
+    version: String,
+}
+
+impl NeededKey {
+    /// Splits a stored value into its key and its ciphertext. Returns `None` if it is not encrypted.
+    #[must_use]
+    pub fn split(value: &[u8]) -> Option<(Self, &[u8])> {
+        let mut parts = value.strip_prefix(ENCRYPTED)?.splitn(4, |byte| *byte == b':');
+        let mut next = || {
+            let part = parts.next().unwrap_or_default();
+            String::from_utf8_lossy(&part[..part.len().min(MAX_PART)]).into_owned()
+        };
+        let (provider, version, name) = (next(), next(), next());
+        Some((Self { provider, name, version }, parts.next().unwrap_or_default()))
+    }
+
+    /// Returns whether a KMS plugin holds the key.
+    #[must_use]
+    pub fn is_kms(&self) -> bool {
+        self.provider == "kms"
+    }
+}
+
+impl fmt::Display for NeededKey {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "the {} key {:?}", self.provider, self.name)
+    }
+}
+
+/// The keys with which an API server decrypts.
+#[derive(Debug, Clone, Copy)]
+pub struct DecryptionKeys<'a> {
+    /// The names of the secretbox keys, of which the first encrypts.
+    pub secretbox: &'a [String],
+    /// The KMS plugin.
+    pub kms: KmsPlugin<'a>,
+}
+
+impl DecryptionKeys<'_> {
+    /// Returns whether these keys can read the values that need `key`.
+    #[must_use]
+    pub fn contain(&self, key: &NeededKey) -> bool {
+        match (key.provider.as_str(), self.kms) {
+            ("secretbox", _) => self.secretbox.contains(&key.name),
+            ("kms", KmsPlugin::Unknown) => true,
+            ("kms", KmsPlugin::Named(name)) => key.version == "v2" && key.name == name,
+            _ => false,
+        }
+    }
+
+    /// Returns the key that `value` needs, unless it is one of these keys.
+    #[must_use]
+    pub fn missing(&self, value: &[u8]) -> Option<NeededKey> {
+        NeededKey::split(value).map(|(key, _)| key).filter(|key| !self.contain(key))
+    }
+
+    /// Returns the key that `value` needs, if that key may be removed after a rotation.
+    /// `kms_encrypts_with` says whether the plugin encrypts new values with a key ID.
+    ///
+    /// A value of any other plugin counts, because another API server may have that plugin.
+    #[must_use]
+    pub fn retiring(&self, value: &[u8], kms_encrypts_with: impl Fn(&[u8]) -> bool) -> Option<NeededKey> {
+        let (key, ciphertext) = NeededKey::split(value)?;
+        let is_retiring = if key.is_kms() {
+            !(self.contain(&key)
+                && protobuf_field(ciphertext, KMS_KEY_ID_FIELD).is_some_and(kms_encrypts_with))
+        } else {
+            self.contain(&key) && self.secretbox.first() != Some(&key.name)
+        };
+        is_retiring.then_some(key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(crate::proptest_config::config(2000))]
+
+        #[test]
+        fn a_rotation_waits_for_exactly_the_values_that_would_become_unreadable(
+            prefix in "k8s\\x00|k8s:enc:(secretbox:v1|kms:v2|aescbc:v1):key(1|10|2):",
+            key_id in "old|new",
+            kms_encrypts in any::<bool>(),
+        ) {
+            let value = format!("{prefix}\x0a\x03a:b\x12\x03{key_id}").into_bytes();
+            let names = ["key10".to_owned(), "key1".to_owned()];
+            let before = DecryptionKeys { secretbox: &names, kms: KmsPlugin::Named("key1") };
+            let kms = if kms_encrypts && key_id == "new" { before.kms } else { KmsPlugin::Absent };
+            let after = DecryptionKeys { secretbox: &names[..1], kms };
+            let awaited = before.retiring(&value, |id| kms_encrypts && id == b"new");
+            match before.missing(&value) {
+                None => prop_assert_eq!(awaited, after.missing(&value)),
+                Some(key) => prop_assert_eq!(awaited.is_some(), key.is_kms()),
+            }
+        }
+    }
+}

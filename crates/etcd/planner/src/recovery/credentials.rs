@@ -1,0 +1,169 @@
+//! Decides which restored objects could give access to a revoked or retired credential (ADR 40).
+//!
+//! Objects are selected by their key, because their values may be encrypted.
+
+use base_names::bindings::{ADMINISTRATORS, CLIENT_PREFIX, FIELD_MANAGER};
+use serde_json::json;
+
+use crate::protobuf::{protobuf_field, split_protobuf_field};
+
+const CLUSTER_BINDINGS: &str = "/registry/clusterrolebindings/";
+const BINDINGS: &str = "/registry/rolebindings/";
+/// The client CAs of aggregated API servers. kube-apiserver creates this ConfigMap if it is missing, but
+/// removes no CA from it before that CA expires.
+const CLIENT_AUTHORITIES: &str = "/registry/configmaps/kube-system/extension-apiserver-authentication";
+const RBAC: &str = "rbac.authorization.k8s.io";
+const ADMIN_ROLE: &str = "cluster-admin";
+
+/// Compares restored objects with the credentials that are valid now.
+#[derive(Debug)]
+pub struct CredentialUpdate {
+    admin_group: Option<String>,
+    has_rotated_authorities: bool,
+    has_bindings: bool,
+    is_admin_bound: bool,
+}
+
+impl CredentialUpdate {
+    /// The prefixes of all keys that [`Self::keeps`] has to see.
+    pub const PREFIXES: [&str; 3] = [CLUSTER_BINDINGS, BINDINGS, CLIENT_AUTHORITIES];
+
+    /// `admin_group` is the group of the current admin kubeconfigs, if a certificate authority issues any.
+    #[must_use]
+    pub fn new(admin_group: Option<String>, has_rotated_authorities: bool) -> Self {
+        Self { admin_group, has_rotated_authorities, has_bindings: false, is_admin_bound: false }
+    }
+
+    /// Takes account of one stored object. Returns `false` if it must be deleted.
+    pub fn keeps(&mut self, key: &[u8], value: &[u8]) -> bool {
+        let key = String::from_utf8_lossy(key);
+        let cluster_binding = key.strip_prefix(CLUSTER_BINDINGS);
+        self.has_bindings |= cluster_binding.is_some();
+        if cluster_binding == Some(ADMINISTRATORS) {
+            self.is_admin_bound = self.admin_group.as_deref().is_some_and(|group| binds_only(value, group));
+        }
+        match cluster_binding.or_else(|| Some(key.strip_prefix(BINDINGS)?.split_once('/')?.1)) {
+            // Only cluster-bootstrap knows the current users, and it binds them again.
+            Some(name) => !name.starts_with(CLIENT_PREFIX),
+            None => !(self.has_rotated_authorities && key == CLIENT_AUTHORITIES),
+        }
+    }
+
+    /// Returns the key and the value to write after all objects were seen. Returns `None` if the admin
+    /// binding is correct, or if no API server has used the data. `unique` becomes part of the UID.
+    #[must_use]
+    pub fn admin_binding(&self, unique: u32) -> Option<(String, String)> {
+        let group = self.admin_group.as_deref().filter(|_| self.has_bindings && !self.is_admin_bound)?;
+        Some((format!("{CLUSTER_BINDINGS}{ADMINISTRATORS}"), binding(group, unique).to_string()))
+    }
+}
+
+/// The binding as cluster-bootstrap would apply it. kube-apiserver reads unencrypted JSON for every
+/// resource, and treats an object without a UID as absent in a patch.
+fn binding(group: &str, unique: u32) -> serde_json::Value {
+    let version = format!("{RBAC}/v1");
+    json!({
+        "apiVersion": version,
+        "kind": "ClusterRoleBinding",
+        "metadata": {
+            "name": ADMINISTRATORS,
+            "uid": format!("{unique:08x}-0000-4000-8000-000000000000"),
+            "labels": {"app.kubernetes.io/managed-by": "pilothouse"},
+            // Without an owner of these fields, the next revocation would count as a tenant's edit.
+            "managedFields": [{
+                "manager": FIELD_MANAGER,
+                "operation": "Apply",
+                "apiVersion": version,
+                "fieldsType": "FieldsV1",
+                "fieldsV1": {"f:roleRef": {}, "f:subjects": {}},
+            }],
+        },
+        "roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": ADMIN_ROLE},
+        "subjects": [{"apiGroup": RBAC, "kind": "Group", "name": group}],
+    })
+}
+
+/// Whether a stored binding is known to grant the admin role to `group` and to no other subject.
+fn binds_only(stored: &[u8], group: &str) -> bool {
+    let Some(envelope) = stored.strip_prefix(b"k8s\0") else {
+        let expected = binding(group, 0);
+        return serde_json::from_slice::<serde_json::Value>(stored)
+            .is_ok_and(|it| it["roleRef"] == expected["roleRef"] && it["subjects"] == expected["subjects"]);
+    };
+    // The fields are `raw` of runtime.Unknown, and `subjects`, which only `roleRef` (3) may follow.
+    let first = protobuf_field(envelope, 2).and_then(|object| split_protobuf_field(object, 2));
+    first.is_some_and(|(subject, rest)| {
+        protobuf_field(subject, 1) == Some(b"Group".as_slice())
+            && protobuf_field(subject, 3) == Some(group.as_bytes())
+            && protobuf_field(rest, 2).is_none()
+            && protobuf_field(rest, 3).and_then(|role| protobuf_field(role, 3)) == Some(ADMIN_ROLE.as_bytes())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    type Data = BTreeMap<String, Vec<u8>>;
+
+    fn updated(mut data: Data, has_rotated: bool, unique: u32) -> Data {
+        let mut update = CredentialUpdate::new(Some("current".to_owned()), has_rotated);
+        data.retain(|key, value| update.keeps(key.as_bytes(), value));
+        data.extend(update.admin_binding(unique).map(|(key, value)| (key, value.into_bytes())));
+        data
+    }
+
+    fn protobuf(groups: &[String], role: &str) -> Vec<u8> {
+        let field = |number: u8, value: &[u8]| [&[(number << 3) | 2, value.len() as u8][..], value].concat();
+        let mut object = field(1, b"metadata");
+        for group in groups {
+            object.extend(field(2, &[field(1, b"Group"), field(3, group.as_bytes())].concat()));
+        }
+        object.extend(field(3, &field(3, role.as_bytes())));
+        [b"k8s\0".to_vec(), field(1, b"type"), field(2, &object)].concat()
+    }
+
+    #[test]
+    fn data_without_bindings_is_unchanged() {
+        let data = Data::from([("key".to_owned(), Vec::new())]);
+        assert_eq!(updated(data.clone(), true, 1), data);
+    }
+
+    proptest! {
+        #[test]
+        fn only_current_credentials_keep_access_and_a_second_update_changes_nothing(
+            groups in proptest::collection::vec("current|revoked", 0..3),
+            role in "cluster-admin|view",
+            form in 0..4_usize,
+            has_rotated in any::<bool>(),
+        ) {
+            let admin = format!("{CLUSTER_BINDINGS}{ADMINISTRATORS}");
+            let others = [
+                (format!("{CLUSTER_BINDINGS}tenant"), true),
+                (format!("{CLUSTER_BINDINGS}{CLIENT_PREFIX}ci:view"), false),
+                (format!("{BINDINGS}shop/{CLIENT_PREFIX}ci:edit"), false),
+                (format!("{BINDINGS}shop/{ADMINISTRATORS}"), true),
+                (format!("{CLIENT_AUTHORITIES}-copy"), true),
+                (CLIENT_AUTHORITIES.to_owned(), !has_rotated),
+            ];
+            let as_json = |group: &str| binding(group, 1).to_string().into_bytes();
+            // In the fourth form, the binding is missing.
+            let forms = [protobuf(&groups, &role), b"k8s:enc:kms:v2:".to_vec(), as_json("revoked")];
+            let mut data: Data = others.iter().map(|(key, _)| (key.clone(), Vec::new())).collect();
+            data.extend(forms.get(form).map(|value| (admin.clone(), value.clone())));
+
+            let after = updated(data, has_rotated, 1);
+            let was_correct = form == 0 && groups == ["current"] && role == ADMIN_ROLE;
+            let expected = if was_correct { forms[0].clone() } else { as_json("current") };
+            prop_assert_eq!(&after[&admin], &expected);
+            for (key, is_kept) in others {
+                prop_assert_eq!(after.contains_key(&key), is_kept);
+            }
+            prop_assert_eq!(updated(after.clone(), has_rotated, 2), after);
+        }
+    }
+}

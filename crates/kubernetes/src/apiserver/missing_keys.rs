@@ -1,0 +1,106 @@
+//! Names a key that a value in etcd needs and the API server lacks (ADR 75). kube-apiserver itself
+//! only fails the check `informer-sync`, or stays ready if the value is a custom resource.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use etcd_planner::encryption::DecryptionKeys;
+use net::health::{Problem, Reason};
+use pki_certificates::SharedKeySet;
+use supervisor_runtime::Context;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::apiserver::config_files::MAX_FILE_SIZE;
+use crate::apiserver::etcd_read::EtcdQuorum;
+use crate::apiserver::key_scan::{ATTEMPT_TIMEOUT, Found, Scan, kms_plugin};
+
+const CHECK: &str = "missingEncryptionKey";
+/// A start that takes longer is a reason to scan Pilothouse's own etcd.
+const SLOW_START: Duration = Duration::from_secs(30);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The search of one API server. It never delays a start, because other resources may still work.
+#[derive(Debug, Default)]
+pub(crate) struct MissingKeys {
+    was_ready: Rc<Cell<bool>>,
+    search: RefCell<Option<AbortOnDropHandle<()>>>,
+}
+
+impl MissingKeys {
+    /// Starts a new search. Must be called in a `LocalSet`.
+    pub(crate) fn child_starts(&self, etcd: EtcdQuorum, context: Context) {
+        let was_ready = Rc::clone(&self.was_ready);
+        was_ready.set(false);
+        let search = tokio::task::spawn_local(async move {
+            let is_reported = context
+                .registry
+                .document()
+                .problems
+                .iter()
+                .any(|it| it.reason == Reason::EncryptionKeyMissing);
+            // An external etcd can be restored without any check by Pilothouse.
+            if !context.config.etcd.external.is_enabled() && !is_reported {
+                sleep(SLOW_START).await;
+                if was_ready.get() {
+                    return;
+                }
+            }
+            Box::pin(report_until_readable(&etcd, &context)).await;
+        });
+        self.search.replace(Some(AbortOnDropHandle::new(search)));
+    }
+
+    pub(crate) fn child_is_ready(&self) {
+        self.was_ready.set(true);
+    }
+}
+
+async fn report_until_readable(etcd: &EtcdQuorum, context: &Context) {
+    let mut scan = Scan::new(&etcd.prefix);
+    loop {
+        if let Some(names) = key_names(context) {
+            let keys = DecryptionKeys { secretbox: &names, kms: kms_plugin(&context.config) };
+            let attempt = Box::pin(scan.advance(etcd, None, |value| keys.missing(value)));
+            let result = timeout(ATTEMPT_TIMEOUT, attempt).await;
+            match result {
+                Ok(Ok(None)) => break,
+                // A rotation may have added the key during the scan.
+                Ok(Ok(Some(found))) if key_names(context).as_ref() == Some(&names) => {
+                    context.registry.problem(CHECK, Some(problem(&found, &names)));
+                }
+                // The probes report a failure of etcd.
+                _ => {}
+            }
+        }
+        sleep(RECHECK_INTERVAL).await;
+        context.registry.until_awake().await;
+    }
+    context.registry.problem(CHECK, None);
+}
+
+fn key_names(context: &Context) -> Option<Vec<String>> {
+    let path = context.paths.shared_key(SharedKeySet::Encryption, SharedKeySet::ENCRYPTION);
+    let keys = supervisor_flags::encryption_keys(&base_fs::read_private(&path, MAX_FILE_SIZE).ok()?).ok()?;
+    Some(keys.into_iter().map(|key| key.name).collect())
+}
+
+fn problem(found: &Found, names: &[String]) -> Problem {
+    let Found { etcd_key, needs } = found;
+    let remedy = if needs.is_kms() {
+        format!(
+            "configure the KMS plugin {:?} in apiServer.encryption.kms, and list the object's resource in \
+             apiServer.encryption.resources",
+            needs.name
+        )
+    } else {
+        format!(
+            "restore a snapshot of etcd that needs only {}, or restore the encryption keys from the time of \
+             this data",
+            names.join(" or ")
+        )
+    };
+    let message = format!("{etcd_key} in etcd needs {needs}, which the API server does not have");
+    Problem::new(Reason::EncryptionKeyMissing, message, remedy)
+}

@@ -1,0 +1,181 @@
+//! Orders the shutdown of a paused release: the API servers, then the backup, then etcd (ADR 76).
+
+use std::time::Duration;
+
+use base_names::{Component, ReleaseObjects, labels};
+use base_wait::Progress;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::{Metadata, NamespaceResourceScope, Resource};
+use kube::core::{ObjectMeta, PartialObjectMeta};
+use net::management_api::{ManagementApi, ManagementError, find, list};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::config::Config;
+use crate::config::process::Location;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a shutdown waits to learn whether the release is paused.
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A component that stops after others in a pause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PauseOrder {
+    /// etcd-backup waits for the API servers, which accept writes while they drain.
+    Backup,
+    /// etcd waits for the API servers and the backup.
+    Etcd,
+}
+
+impl PauseOrder {
+    fn predecessors(self) -> &'static [Component] {
+        match self {
+            Self::Backup => &[Component::KubeApiserver],
+            Self::Etcd => &[Component::KubeApiserver, Component::EtcdBackup],
+        }
+    }
+
+    /// If an API server does not stop, etcd gives up first and exits within 35 s. That ends the writes
+    /// while the backup still runs. The chart's grace period for etcd-backup includes its timeout.
+    fn timeout(self) -> Duration {
+        Duration::from_secs(match self {
+            Self::Backup => 130,
+            Self::Etcd => 90,
+        })
+    }
+
+    /// Returns when this component may stop. Outside a pause, that takes one request.
+    pub async fn wait(self, api: &ManagementApi, config: &Config, progress: &dyn Progress) {
+        let record = config.state.cluster_record.as_ref().and_then(Location::object);
+        let Some(release) = record.as_deref().and_then(ReleaseObjects::of_cluster_record) else { return };
+        let selector = labels::selector(&release, self.predecessors());
+        let is_paused = async || match Box::pin(self.workload(api, &release)).await {
+            Ok(found) => {
+                Some(found.and_then(|it| it.labels).is_some_and(|it| it.contains_key(labels::PAUSED)))
+            }
+            // An uninstall removes the permission, and a custom chart may not grant it.
+            Err(error) => (error.is_forbidden() || error.is_unauthorized()).then_some(false),
+        };
+        let blocker = async || match Box::pin(list::<Pod>(api, &selector)).await {
+            Ok(pods) => pods.into_iter().find(Pod::may_run).and_then(|pod| pod.metadata.name),
+            Err(error) => Some(error.summary()),
+        };
+        Box::pin(wait_in_pause(self.timeout(), is_paused, blocker, progress)).await;
+    }
+
+    /// Reads this component's own workload. The update that scales it to 0 also sets the label, whereas
+    /// the other workloads may not be updated yet.
+    async fn workload(
+        self,
+        api: &ManagementApi,
+        release: &ReleaseObjects,
+    ) -> Result<Option<ObjectMeta>, ManagementError> {
+        Ok(match self {
+            Self::Backup => {
+                let name = release.component(Component::EtcdBackup);
+                find::<PartialObjectMeta<Deployment>>(api, &name).await?.map(|it| it.metadata)
+            }
+            Self::Etcd => {
+                let name = release.component(Component::Etcd);
+                find::<PartialObjectMeta<StatefulSet>>(api, &name).await?.map(|it| it.metadata)
+            }
+        })
+    }
+}
+
+/// Waits while the release is paused and there is a `blocker`. `is_paused` returns `None` if it cannot tell.
+async fn wait_in_pause(
+    limit: Duration,
+    is_paused: impl AsyncFn() -> Option<bool>,
+    blocker: impl AsyncFn() -> Option<String>,
+    progress: &dyn Progress,
+) {
+    let started = Instant::now();
+    let detect = async {
+        loop {
+            if let Some(paused) = is_paused().await {
+                return paused;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    if !timeout(DETECTION_TIMEOUT, detect).await.unwrap_or(false) {
+        return;
+    }
+    let wait = async {
+        while let Some(seen) = blocker().await {
+            progress.waiting("the Pods that stop first in a pause", Some(&seen));
+            sleep(POLL_INTERVAL).await;
+            // After a resume, new Pods take the place of the old ones.
+            if is_paused().await == Some(false) {
+                return;
+            }
+        }
+    };
+    if timeout(limit.saturating_sub(started.elapsed()), wait).await.is_err() {
+        tracing::warn!(timeout = ?limit, "the Pods that stop first in a pause may still run; stopping anyway");
+    }
+}
+
+/// The full `k8s-openapi` type would add the parsers for every field of a Pod to the binary.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Pod {
+    metadata: ObjectMeta,
+    status: Value,
+}
+
+impl Pod {
+    /// An evicted Pod stays in the API.
+    fn may_run(&self) -> bool {
+        !matches!(self.status["phase"].as_str(), Some("Succeeded" | "Failed"))
+    }
+}
+
+impl Resource for Pod {
+    const API_VERSION: &'static str = "v1";
+    const GROUP: &'static str = "";
+    const KIND: &'static str = "Pod";
+    const VERSION: &'static str = "v1";
+    const URL_PATH_SEGMENT: &'static str = "pods";
+    type Scope = NamespaceResourceScope;
+}
+
+impl Metadata for Pod {
+    type Ty = ObjectMeta;
+
+    fn metadata(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+
+    fn metadata_mut(&mut self) -> &mut ObjectMeta {
+        &mut self.metadata
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base_wait::Silent;
+
+    use super::*;
+
+    /// Returns the duration of the wait. All times are seconds since SIGTERM.
+    async fn waited(is_paused_at: fn(u64) -> Option<bool>, others_stop_at: u64) -> u64 {
+        let started = Instant::now();
+        let now = || started.elapsed().as_secs();
+        let blocker = async || (now() < others_stop_at).then(String::new);
+        wait_in_pause(Duration::from_secs(90), async || is_paused_at(now()), blocker, &Silent).await;
+        now()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_pause_delays_a_shutdown_and_never_for_longer_than_the_timeout() {
+        assert_eq!(waited(|_| Some(false), 20).await, 0, "a rollout");
+        assert_eq!(waited(|_| None, 20).await, 4, "the management API is down");
+        assert_eq!(waited(|_| Some(true), 20).await, 20, "a pause");
+        assert_eq!(waited(|at| (at == 2).then_some(true), 20).await, 20, "most requests fail");
+        assert_eq!(waited(|at| Some(at < 5), 20).await, 5, "a resume");
+        assert_eq!(waited(|_| Some(true), 1000).await, 90, "a dead node");
+    }
+}
