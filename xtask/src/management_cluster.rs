@@ -100,6 +100,16 @@ pub(crate) fn use_cluster_api(command: &mut Command) -> Result<()> {
     use_workers(command)
 }
 
+/// Builds Flux's controllers, and tells `command` where they and their sources are. The sources hold the CRDs.
+pub(crate) fn use_flux(command: &mut Command) -> Result<()> {
+    command.env("PILOTHOUSE_FLUX", components::ensure_tools(Tools::Flux)?);
+    let source = |module: &str| components::module_directory(&components::pins().join("flux"), module);
+    let sources =
+        [source("github.com/fluxcd/source-controller")?, source("github.com/fluxcd/helm-controller")?];
+    command.env("PILOTHOUSE_FLUX_SOURCES", std::env::join_paths(sources)?);
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

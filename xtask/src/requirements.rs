@@ -33,6 +33,8 @@ pub(crate) enum Need {
     Prometheus,
     /// Tools that run an emulated machine.
     Emulator,
+    /// A PostgreSQL server.
+    Postgresql,
     /// An image registry.
     Registry,
     /// Tools that Cilium uses to enforce network policies.
@@ -151,6 +153,12 @@ const PACKAGES: &[Package] = &[
         is_installed: || find("prometheus").is_some() && find("promtool").is_some(),
     },
     Package {
+        name: "postgresql",
+        purpose: "the database behind kine",
+        needs: &[Need::Postgresql],
+        is_installed: || postgresql().is_some(),
+    },
+    Package {
         name: "docker-registry",
         purpose: "the registry that a test release is pushed to",
         needs: &[Need::Registry],
@@ -222,6 +230,13 @@ pub(crate) fn ensure_go(minimum: &str) -> Result<()> {
 pub(crate) fn libfaketime() -> Option<PathBuf> {
     let libraries = Path::new("/usr/lib").join(format!("{}-linux-gnu", env::consts::ARCH));
     Some(libraries.join("faketime/libfaketime.so.1")).filter(|library| library.exists())
+}
+
+/// The directory with the server programs of PostgreSQL, which Debian keeps off the PATH.
+pub(crate) fn postgresql() -> Option<PathBuf> {
+    let versions = Path::new("/usr/lib/postgresql").read_dir().into_iter().flatten().flatten();
+    let debian = versions.map(|version| version.path().join("bin/initdb")).filter(|it| it.is_file()).max();
+    debian.or_else(|| find("initdb"))?.parent().map(Path::to_path_buf)
 }
 
 /// Finds a program on the PATH or in /usr/sbin, which ordinary users often lack on their PATH.

@@ -40,6 +40,18 @@ pub fn worker_tool(name: &str) -> PathBuf {
     directory("PILOTHOUSE_WORKER_TOOLS").join(name)
 }
 
+/// The kine binary.
+#[must_use]
+pub fn kine() -> PathBuf {
+    directory("PILOTHOUSE_KINE").join("kine")
+}
+
+/// A program of PostgreSQL, such as `initdb`.
+#[must_use]
+pub fn postgresql_tool(name: &str) -> PathBuf {
+    directory("PILOTHOUSE_POSTGRESQL").join(name)
+}
+
 /// A Pilothouse binary.
 #[must_use]
 pub fn binary(name: &str) -> PathBuf {

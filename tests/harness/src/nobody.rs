@@ -39,7 +39,7 @@ impl Nobody {
     }
 
     /// Makes `nobody` the owner of a directory.
-    pub(crate) fn owns(directory: &Path) {
+    pub fn owns(directory: &Path) {
         chown(directory, Some(ID), Some(ID)).expect("chown needs root");
     }
 

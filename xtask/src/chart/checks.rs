@@ -1,6 +1,6 @@
 //! Checks the charts without a cluster: generated files are up to date, Helm 3 and 4 lint and
-//! render them identically, the unit tests pass, and all objects match the schemas of every
-//! supported Kubernetes version. The `chart` suite in tests/system/chart checks the objects' contents.
+//! render them identically, the unit tests pass, and all objects match the schemas of the
+//! supported management clusters. The `chart` suite in tests/system/chart checks the objects' contents.
 
 use std::fs::{self, File};
 use std::io::{BufReader, Write as _};
@@ -11,12 +11,12 @@ use anyhow::{Context, Result, ensure};
 
 use super::files::{annotated, folder, generated, read};
 use super::{openapi, unused};
-use crate::components::{self, Release};
 use crate::stopwatch::Stopwatch;
-use crate::{checkout, program};
+use crate::{checkout, components, program};
 
-/// Supported Kubernetes versions of the management cluster.
-const MANAGEMENT_CLUSTERS: [&str; 3] = ["1.35", "1.36", "1.37"];
+/// The oldest and the newest version of the management cluster. A stable API never loses a field, so
+/// the versions between them accept the same objects.
+const MANAGEMENT_CLUSTERS: [&str; 2] = ["1.33", "1.37"];
 
 /// Checks the main chart and the example charts.
 pub(crate) fn check() -> Result<()> {
@@ -32,7 +32,7 @@ pub(crate) fn check() -> Result<()> {
     let work = checkout::root().join("target/chart");
     let schemas = work.join("schemas");
     for minor in MANAGEMENT_CLUSTERS {
-        write_schemas(&Release::pinned(minor)?, &schemas.join(minor))?;
+        write_schemas(minor, &schemas.join(minor))?;
     }
     program::run(program::program(&tools.unittest).arg(folder()))?;
     for scenario in scenarios()? {
@@ -144,12 +144,13 @@ fn of<'a>(scenario: &Scenario, command: &'a mut Command) -> &'a mut Command {
 }
 
 /// Writes one schema file per kind, from the OpenAPI document in the release's Go module.
-fn write_schemas(release: &Release, directory: &Path) -> Result<()> {
-    let done = directory.join(format!(".{}", release.kubernetes_version));
+fn write_schemas(minor: &str, directory: &Path) -> Result<()> {
+    let done = directory.join(".complete");
     if done.exists() {
         return Ok(());
     }
-    let module = components::module_directory(&release.kubernetes.folder, "k8s.io/kubernetes")?;
+    let pin = components::pins().join(format!("kubernetes-{minor}"));
+    let module = components::module_directory(&pin, "k8s.io/kubernetes")?;
     let document = module.join("api/openapi-spec/swagger.json");
     let file = File::open(&document).with_context(|| format!("cannot read {}", document.display()))?;
     let document = serde_json::from_reader(BufReader::new(file))?;

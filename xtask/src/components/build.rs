@@ -103,7 +103,7 @@ fn check_version(recipe: &Recipe, binary: &Path) -> Result<()> {
         | "install_conf" | "bridge" => {
             return Ok(());
         }
-        name if name.starts_with("capi-") => return Ok(()),
+        name if name.starts_with("capi-") || name.ends_with("-controller") => return Ok(()),
         _ if !recipe.copied_from.is_empty() => return Ok(()),
         "kubectl" => &["version", "--client"],
         "kubeadm" => &["version", "--output=short"],

@@ -32,10 +32,16 @@ pub(crate) enum Tools {
     Policies,
     /// KWOK and its stages, to simulate nodes.
     Kwok,
+    /// cert-manager's controllers and CRDs.
+    CertManager,
+    /// kine with its PostgreSQL driver.
+    Kine,
     /// Flannel, its manifest and its CNI plugins.
     Flannel,
     /// Cluster API's core and kubeadm bootstrap managers.
     ClusterApi,
+    /// Flux's source-controller and helm-controller.
+    Flux,
 }
 
 const PAUSE_VERSION: &str = "1.0.0";
@@ -109,6 +115,9 @@ const POLICIES: [Source; 1] = [Source {
     ..Source::folder("cilium")
 }];
 
+const KINE: [Source; 1] =
+    [Source { module: "github.com/k3s-io/kine", tags: KUBERNETES_TAGS, ..Source::folder("kine") }];
+
 const KWOK: [Source; 1] = [Source {
     module: "sigs.k8s.io/kwok",
     tags: KUBERNETES_TAGS,
@@ -116,8 +125,18 @@ const KWOK: [Source; 1] = [Source {
     ..Source::folder("kwok")
 }];
 
+const CERT_MANAGER: [Source; 1] = [Source {
+    module: "github.com/cert-manager/cert-manager",
+    tags: KUBERNETES_TAGS,
+    data: "deploy/crds",
+    ..Source::folder("cert-manager")
+}];
+
 const CLUSTER_API: [Source; 1] =
     [Source { module: "sigs.k8s.io/cluster-api", tags: KUBERNETES_TAGS, ..Source::folder("cluster-api") }];
+
+const FLUX: [Source; 1] =
+    [Source { module: "github.com/fluxcd/helm-controller", tags: KUBERNETES_TAGS, ..Source::folder("flux") }];
 
 const FLANNEL: [Source; 2] = [
     Source { module: "github.com/flannel-io/flannel", data: "Documentation", ..Source::folder("flannel") },
@@ -185,6 +204,9 @@ impl ComponentSet {
             Tools::Policies => Self::of_sources("Cilium", "policies", POLICIES.iter()),
             Tools::Flannel => Self::of_sources("Flannel", "flannel", FLANNEL.iter()),
             Tools::ClusterApi => Self::of_sources("Cluster API", "cluster-api", CLUSTER_API.iter()),
+            Tools::Kine => Self::of_sources("kine", "kine", KINE.iter()),
+            Tools::CertManager => Self::of_sources("cert-manager", "cert-manager", CERT_MANAGER.iter()),
+            Tools::Flux => Self::of_sources("Flux", "flux", FLUX.iter()),
             Tools::Kwok => Self::of_sources("KWOK", "kwok", KWOK.iter()),
         }
     }

@@ -6,9 +6,9 @@ use std::process::Command;
 use anyhow::Result;
 
 use self::Fixture::{
-    Cilium, ClusterApi, DebugBinaries, Emulator, EveryStore, FaultTools, Helm, Kubeadm, Minio, NodeTools,
-    Nodes, OlderEtcd, OlderNodes, OlderVersions, PreviousBuild, PreviousServers, Prometheus, Registry,
-    Routers, StaticBinaries, UpstreamTests, Workers,
+    Calico, CertManager, Cilium, ClusterApi, DebugBinaries, Emulator, EveryStore, FaultTools, Flux, Helm,
+    Kine, Kubeadm, Minio, NodeTools, Nodes, OlderEtcd, OlderNodes, OlderVersions, OldestCluster,
+    PreviousBuild, PreviousServers, Prometheus, Registry, Routers, StaticBinaries, UpstreamTests, Workers,
 };
 use super::{previous, routes, stores};
 use crate::cargo_metadata::Workspace;
@@ -30,11 +30,14 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("local::backup::restore::a_restore_across_an_upgrade", &[OlderVersions]),
     ("local::backup::revocation::", &[EveryStore]),
     ("local::etcd::downgrade::", &[OlderEtcd]),
+    ("local::etcd::kine::", &[Kine]),
     ("local::keys::own_ca::", &[Kubeadm]),
     ("local::lifecycle::upgrade::upgrades_keep_the_data", &[OlderVersions]),
+    ("local::standalone::a_whole_control_plane", &[NodeTools]),
     ("local::supervisors_in_cluster::", &[NodeTools]),
     ("local::workers::join::", &[Kubeadm]),
     ("local::workers::join::kubeadm_and_kube_proxy_follow", &[OlderVersions]),
+    ("local::workers::join::vendors::calico", &[Calico]),
     ("hosted::", &[StaticBinaries, Nodes]),
     ("hosted::backup::in_place::", &[Workers]),
     ("hosted::backup::restore::a_lost_management_cluster", &[Minio, Workers]),
@@ -47,6 +50,7 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::compatibility::release::", &[Minio, Workers]),
     ("hosted::explorer::", &[FaultTools, Minio]),
     ("hosted::explorer::every_change", &[OlderVersions]),
+    ("hosted::flux::", &[Flux, Registry]),
     ("hosted::hibernation::a_kubelet_keeps_it_awake", &[Workers]),
     ("hosted::hibernation::a_sleeping_control_plane_is_upgraded", &[OlderVersions]),
     ("hosted::hibernation::it_is_turned_on", &[Cilium]),
@@ -54,10 +58,12 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::network_policies::", &[Cilium]),
     ("hosted::node_failure::", &[Workers]),
     ("hosted::older_nodes::", &[OlderVersions, OlderNodes]),
+    ("hosted::oldest_cluster::", &[OldestCluster]),
     ("hosted::pause::", &[Minio, Workers]),
     ("hosted::readme::", &[Registry, Workers]),
     ("hosted::rollouts::", &[PreviousServers]),
     ("hosted::routes::", &[Routers, Workers]),
+    ("hosted::standalone::cert_manager::", &[CertManager]),
     ("hosted::tenants::", &[FaultTools]),
     ("hosted::test_nodes::", &[FaultTools]),
     ("hosted::upgrade::an_emulated_upgrade", &[PreviousServers]),
@@ -87,6 +93,8 @@ pub(crate) enum Fixture {
     /// kubeadm and the programs of the workers' images.
     Workers,
     ClusterApi,
+    Flux,
+    CertManager,
     /// Upstream's end-to-end tests. Their directory replaces that of the workers' tools above.
     UpstreamTests,
     /// The control planes of all older Kubernetes versions.
@@ -95,6 +103,8 @@ pub(crate) enum Fixture {
     OlderEtcd,
     /// The node binaries of all older Kubernetes versions.
     OlderNodes,
+    /// The Kubernetes of the oldest supported management cluster, from conda-forge.
+    OldestCluster,
     /// The servers of the previous Kubernetes version, with the newest etcd.
     PreviousServers,
     /// The previous version of Pilothouse.
@@ -105,6 +115,10 @@ pub(crate) enum Fixture {
     /// Traefik and Flannel.
     Routers,
     Cilium,
+    /// The CRDs of Calico's operator.
+    Calico,
+    /// kine and PostgreSQL.
+    Kine,
     Registry,
     /// An emulated machine, in which the whole test executable runs.
     Emulator,
@@ -133,6 +147,7 @@ impl Fixture {
             Workers => &[Need::Workers],
             Routers => &[Need::Routes],
             Cilium => &[Need::Policies],
+            Kine => &[Need::Postgresql],
             Registry => &[Need::Registry],
             Emulator => &[Need::Emulator],
             _ => &[],
@@ -172,6 +187,10 @@ impl Fixture {
                 command
                     .env("PILOTHOUSE_OLDER_NODE_TOOLS", env::join_paths(components::ensure_older_nodes()?)?);
             }
+            OldestCluster => {
+                let kubeadm = crate::conda::ensure("kubernetes-server=1.33.4", "kubeadm")?;
+                command.env("PILOTHOUSE_OLDEST_KUBERNETES", kubeadm.with_file_name(""));
+            }
             PreviousServers => _ = command.env(UPGRADE_FROM, components::ensure_previous_servers()?),
             PreviousBuild => _ = command.env("PILOTHOUSE_PREVIOUS", previous::ensure()?),
             Minio | EveryStore => stores::use_minio(command)?,
@@ -179,8 +198,21 @@ impl Fixture {
                 routes::use_traefik(command)?;
                 command.env("PILOTHOUSE_FLANNEL", components::ensure_tools(Tools::Flannel)?);
             }
+            CertManager => {
+                command.env("PILOTHOUSE_CERT_MANAGER", components::ensure_tools(Tools::CertManager)?);
+            }
             ClusterApi => management_cluster::use_cluster_api(command)?,
+            Flux => management_cluster::use_flux(command)?,
             Cilium => _ = command.env("PILOTHOUSE_POLICY_TOOLS", components::ensure_tools(Tools::Policies)?),
+            Kine => {
+                command.env("PILOTHOUSE_KINE", components::ensure_tools(Tools::Kine)?);
+                command.envs(requirements::postgresql().map(|it| ("PILOTHOUSE_POSTGRESQL", it)));
+            }
+            Calico => {
+                let pin = components::pins().join("calico");
+                let source = components::module_directory(&pin, "github.com/tigera/operator")?;
+                command.env("PILOTHOUSE_CALICO_CRDS", source.join("pkg/imports/crds/operator"));
+            }
             Emulator => {
                 let runner = checkout::root().join("tests/support/virtual-machine/run");
                 command.env("CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER", runner);
@@ -246,7 +278,7 @@ mod tests {
         assert_eq!(tests.len(), 3, "{tests:?}");
         let fixtures = fixtures_of(tests);
         assert!(
-            [Minio, EveryStore, Routers].iter().all(|fixture| !fixtures.contains(fixture)),
+            [Minio, EveryStore, OldestCluster, Routers].iter().all(|fixture| !fixtures.contains(fixture)),
             "{fixtures:?}"
         );
     }

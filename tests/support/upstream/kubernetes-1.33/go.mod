@@ -1,0 +1,6 @@
+// Pins the OpenAPI document of the oldest management cluster. Nothing is built, so do not tidy this module.
+module pilothouse.test/components/kubernetes-1.33
+
+go 1.24.0
+
+require k8s.io/kubernetes v1.33.4
