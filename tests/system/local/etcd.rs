@@ -6,6 +6,7 @@
 mod downgrade;
 mod external;
 mod harness;
+mod kine;
 pub(super) mod leader;
 mod membership;
 mod pki;

@@ -1,5 +1,7 @@
 //! Checks etcd with a linearizable read. An open port or a responding member does not prove a
 //! quorum.
+//!
+//! An external etcd may be kine, so send it only the kinds of request that kube-apiserver sends (ADR 81).
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -7,6 +9,7 @@ use std::time::Duration;
 
 use base_wait::{CheckResult, Condition};
 use etcd_api::{ConnectError, describe_error, etcd_client};
+use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp};
 use net::health::StatusRegistry;
 use net::proxy::ProxyWatch;
 use net::tls::TlsFiles;
@@ -19,6 +22,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The ID of an etcd cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EtcdCluster(pub(crate) u64);
+
+impl EtcdCluster {
+    /// Every kine reports this ID.
+    pub(crate) const KINE: Self = Self(0);
+}
 
 /// A failed request to etcd.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +43,11 @@ pub(crate) enum EtcdError {
         "etcd.external.prefix is not known to hold this control plane's data; see the API servers' status"
     )]
     NotOwned,
+    #[error(
+        "etcd's list of the keys from {0} is out of order, or differs from its count. If this lasts with \
+         kine, check its log, and delete objects that have control characters in their names"
+    )]
+    Inconsistent(String),
 }
 
 /// etcd, as the API server reaches it.
@@ -129,6 +142,15 @@ impl EtcdQuorum {
 async fn read_from(endpoint: &str, files: &TlsFiles, prefix: &str) -> Result<EtcdCluster, EtcdError> {
     let mut client = etcd_client(&[endpoint.to_owned()], files).await?;
     linearizable_read(&mut client, prefix).await.map(|header| header.cluster)
+}
+
+/// Returns a transaction that writes `key` if it last changed at `revision`. A missing key has revision 0.
+pub(crate) fn put_if_unchanged(key: &str, revision: i64, value: &str, options: Option<PutOptions>) -> Txn {
+    Txn::new()
+        .when([Compare::mod_revision(key, CompareOp::Equal, revision)])
+        .and_then([TxnOp::put(key, value, options)])
+        // kine recognizes an update by this read.
+        .or_else([TxnOp::get(key, None)])
 }
 
 /// The header of a linearizable read.

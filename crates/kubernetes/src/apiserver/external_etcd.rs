@@ -10,7 +10,7 @@ use std::time::Duration;
 use base_names::files;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use etcd_api::etcd_client;
-use etcd_client::{Client, Compare, CompareOp, GetOptions, KvClient, Txn, TxnOp};
+use etcd_client::{Client, GetOptions, KvClient, Txn, TxnOp};
 use futures_util::future::join_all;
 use net::health::StatusRegistry;
 use pki_certificates::PublishedGenerations;
@@ -21,7 +21,7 @@ use supervisor_runtime::{Context, RuntimeError};
 use tokio::time::timeout;
 
 use self::claim::{Claim, Conflict, Content, Step};
-use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum};
+use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum, put_if_unchanged};
 
 /// kubeadm's `MinExternalEtcdVersion` in Kubernetes 1.35 to 1.37.
 const MIN_VERSION: &str = "3.5.24";
@@ -35,6 +35,8 @@ const PACE: Pace = Pace {
     ..Pace::EAGER
 };
 const OWNER: &str = "owner";
+/// kine creates this key in an empty database.
+const KINE_HEALTH_KEY: &str = "/registry/health";
 
 #[derive(Debug, thiserror::Error)]
 enum Problem {
@@ -60,6 +62,7 @@ impl<E: Into<EtcdError>> From<E> for Problem {
 #[derive(Debug)]
 pub(crate) struct ExternalEtcd {
     etcd: EtcdQuorum,
+    is_shared: bool,
     record: Option<Store<Claim>>,
     /// A copy of the final record, so that the container can restart while the management API is down.
     copy: Store<Claim>,
@@ -78,6 +81,7 @@ impl ExternalEtcd {
         let copy = Store::file(context.paths.runtime_directory().join("cluster-record"));
         Ok(Self {
             etcd,
+            is_shared: context.config.etcd.external.is_shared(),
             record,
             copy,
             published: context.published.clone(),
@@ -114,12 +118,16 @@ impl ExternalEtcd {
         // With a changed prefix, etcd would report only a missing permission.
         claim.iter().try_for_each(|it| it.check_prefix(self.prefix()))?;
         let (endpoint, cluster) = self.etcd.first_response().await.map_err(Problem::Etcd)?;
+        let is_kine = cluster == EtcdCluster::KINE;
+        if is_kine && self.is_shared {
+            return Err(Conflict::SharedKine.into());
+        }
         join_all(self.etcd.endpoints.iter().map(|it| self.check_member(it, &endpoint, cluster)))
             .await
             .into_iter()
             .collect::<Result<(), _>>()?;
         let mut client = etcd_client(&[endpoint], &self.etcd.files).await?;
-        let content = self.content(&mut client).await?;
+        let content = self.content(&mut client, is_kine).await?;
         let Some(record) = &self.record else {
             return if matches!(content, Content::OwnedBy(_)) {
                 Err(Conflict::NoRecord.into())
@@ -135,9 +143,7 @@ impl ExternalEtcd {
         let generations = std::fs::read(self.published.join(files::GENERATIONS)).unwrap_or_default();
         match claim.next(self.prefix(), &content, PublishedGenerations::parse(&generations).restored)? {
             Step::WriteOwner => {
-                let free = Compare::create_revision(self.etcd.key(OWNER), CompareOp::Equal, 0);
-                let put = TxnOp::put(self.etcd.key(OWNER), claim.external_owner, None);
-                client.txn(Txn::new().when([free]).and_then([put])).await?;
+                client.txn(put_if_unchanged(&self.etcd.key(OWNER), 0, &claim.external_owner, None)).await?;
             }
             Step::RecordPrefix => {
                 let next = Claim { prefix: Some(self.prefix().to_owned()), ..claim.clone() };
@@ -171,14 +177,17 @@ impl ExternalEtcd {
         too_old(status.version()).map_or(Ok(()), |version| Err(Problem::TooOld(endpoint.to_owned(), version)))
     }
 
-    async fn content(&self, client: &mut Client) -> Result<Content, EtcdError> {
+    async fn content(&self, client: &mut Client, is_kine: bool) -> Result<Content, EtcdError> {
         // Unlike a put, this proves the write permission even while etcd is out of space.
-        client.delete(self.etcd.key("write-check"), None).await?;
-        let any = GetOptions::new().with_prefix().with_keys_only().with_limit(1);
-        let any = client.get(self.etcd.prefix.as_str(), Some(any)).await?;
+        // kine deletes only in a transaction of this form.
+        let key = self.etcd.key("write-check");
+        client.txn(Txn::new().and_then([TxnOp::get(key.as_str(), None), TxnOp::delete(key, None)])).await?;
+        let built_in = if is_kine { client.get(KINE_HEALTH_KEY, None).await?.count() } else { 0 };
+        let all = GetOptions::new().with_prefix().with_count_only();
+        let keys = client.get(self.etcd.prefix.as_str(), Some(all)).await?.count();
         Ok(match client.get(self.etcd.key(OWNER), None).await?.kvs().first() {
             Some(owner) => Content::OwnedBy(String::from_utf8_lossy(owner.value()).into_owned()),
-            None if any.kvs().is_empty() => Content::Empty,
+            None if keys == built_in => Content::Empty,
             None => Content::Unowned,
         })
     }

@@ -6,12 +6,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
-use etcd_client::{Client, Compare, CompareOp, PutOptions, Txn, TxnOp};
+use etcd_client::{Client, KeyValue, PutOptions};
 use supervisor_runtime::probes::health::HealthResponse;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum};
+use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum, put_if_unchanged};
 
 /// One of the supervisor's own keys. With an etcd lease, it names the lock holder. Without a
 /// lease, it marks etcd as initialized.
@@ -71,11 +71,12 @@ impl FirstStart {
         let (etcd, initialized) = (self.etcd.clone(), Rc::clone(&self.initialized));
         *marking = Some(AbortOnDropHandle::new(tokio::task::spawn_local(async move {
             match mark_initialized(&etcd).await {
-                Ok(cluster) => {
+                Ok(Some(cluster)) => {
                     tracing::info!("etcd is initialized; the other API servers may start");
                     initialized.set(Some(cluster));
                 }
                 // The next health poll retries.
+                Ok(None) => {}
                 Err(error) => tracing::debug!(%error, "cannot mark etcd as initialized"),
             }
         })));
@@ -118,9 +119,8 @@ fn has_allocated(readyz: &HealthResponse) -> bool {
 /// Tries to acquire the lock. Returns `false` if another API server holds it.
 async fn try_lock(client: &mut Client, key: &str, instance: &str) -> Result<bool, EtcdError> {
     let lease = client.lease_grant(LOCK_TTL_SECONDS.into(), None).await?.id();
-    let put = TxnOp::put(key, instance, Some(PutOptions::new().with_lease(lease)));
-    let free = Compare::create_revision(key, CompareOp::Equal, 0);
-    let taken = client.txn(Txn::new().when([free]).and_then([put])).await?;
+    let leased = PutOptions::new().with_lease(lease);
+    let taken = client.txn(put_if_unchanged(key, 0, instance, Some(leased))).await?;
     if taken.succeeded() {
         tracing::info!("initializing etcd; the other API servers wait for this one");
     } else {
@@ -130,10 +130,13 @@ async fn try_lock(client: &mut Client, key: &str, instance: &str) -> Result<bool
     Ok(taken.succeeded())
 }
 
-/// Marks etcd as initialized, permanently.
-async fn mark_initialized(etcd: &EtcdQuorum) -> Result<EtcdCluster, EtcdError> {
-    let response = etcd.client().await?.put(etcd.key(KEY), INITIALIZED, None).await?;
-    Ok(EtcdCluster(response.header().ok_or(EtcdError::NoHeader)?.cluster_id()))
+/// Marks etcd as initialized, permanently. Returns `None` if the lock has changed meanwhile.
+async fn mark_initialized(etcd: &EtcdQuorum) -> Result<Option<EtcdCluster>, EtcdError> {
+    let (mut client, key) = (etcd.client().await?, etcd.key(KEY));
+    let revision = client.get(key.as_str(), None).await?.kvs().first().map_or(0, KeyValue::mod_revision);
+    let response = client.txn(put_if_unchanged(&key, revision, INITIALIZED, None)).await?;
+    let cluster = EtcdCluster(response.header().ok_or(EtcdError::NoHeader)?.cluster_id());
+    Ok(response.succeeded().then_some(cluster))
 }
 
 struct MayStart<'a>(&'a FirstStart);

@@ -2,6 +2,8 @@
 //! only decrypts. They may be removed after a rotation (ADR 47, ADR 75). The Kubernetes API cannot
 //! show this, because it may not serve all stored objects.
 
+mod listing;
+
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,6 +19,7 @@ use supervisor_runtime::config::values::KmsMode;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use self::listing::Listing;
 use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum};
 use crate::apiserver::external_etcd::ExternalEtcd;
 use crate::apiserver::metrics::scrape;
@@ -24,6 +27,8 @@ use crate::apiserver::metrics::scrape;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A scan that takes longer continues with a new connection.
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
+/// A range ends early after this time, because the next attempt repeats an unfinished range.
+const RANGE_TIME: Duration = Duration::from_secs(10);
 /// etcd counts all remaining keys for each open-ended request, so there should be few of them.
 const KEYS_PER_REQUEST: usize = 1024;
 /// A value has up to 1.5 MiB by default.
@@ -141,6 +146,7 @@ pub(crate) struct Found {
 }
 
 /// One pass over all values. It never goes back, because nothing writes with the old keys any more.
+/// It moves past a range only if a separate count confirms that it has seen every key (ADR 81).
 pub(crate) struct Scan {
     /// The first etcd key that has not passed the check.
     next: Vec<u8>,
@@ -175,14 +181,14 @@ impl Scan {
         let (mut key_pages, mut value_pages) =
             (EtcdPages::new(KEYS_PER_REQUEST), EtcdPages::new(VALUES_PER_REQUEST));
         loop {
-            let first = value_pages.read(&client, &self.next, GetOptions::new()).await?;
+            let first = EtcdPages::new(1).read(&client, &self.next, GetOptions::new()).await?;
             if let Some(needs) = first.kvs().iter().find_map(|entry| check(entry.value())) {
                 self.client = Some(client);
-                let etcd_key = self.next[..self.next.len().min(MAX_SHOWN_KEY)].escape_ascii().to_string();
-                return Ok(Some(Found { etcd_key, needs }));
+                return Ok(Some(Found { etcd_key: self.position(), needs }));
             }
+            // These keys only choose the end of the next range, so a wrong answer cannot hide a value.
             let keys = GetOptions::new().with_range(self.end.clone()).with_keys_only();
-            let keys = key_pages.read(&client, &self.next, keys).await?;
+            let keys = key_pages.read(&client, &[self.next.as_slice(), &[0]].concat(), keys).await?;
             // A wrong prefix, or an etcd that has lost the data, would look clean.
             if let Some(external) = external
                 && !external.is_owned(&mut client).await?
@@ -190,25 +196,47 @@ impl Scan {
                 self.next = etcd.prefix.clone().into();
                 return Err(EtcdError::NotOwned);
             }
-            if keys.kvs().is_empty() {
-                return Ok(None);
-            }
-            // At this revision, each range has a known number of values.
             let revision = keys.header().ok_or(EtcdError::NoHeader)?.revision();
-            'keys: for last in keys.kvs().chunks(VALUES_PER_REQUEST).filter_map(<[_]>::last) {
-                let end = [last.key(), &[0]].concat();
-                let range = GetOptions::new().with_range(end.clone()).with_revision(revision);
-                while self.next < end {
-                    let values = value_pages.read(&client, &self.next, range.clone()).await?;
-                    if let Some(old) = values.kvs().iter().find(|entry| check(entry.value()).is_some()) {
-                        self.next = old.key().to_vec();
-                        break 'keys;
+            let until = |end: &[u8]| GetOptions::new().with_range(end).with_revision(revision);
+            // The end is an existing key, because PostgreSQL rejects an appended zero byte there.
+            let last = keys.kvs().last().filter(|_| keys.more());
+            let mut end = last.map_or_else(|| self.end.clone(), |entry| entry.key().to_vec());
+            let (mut listing, began) = (Listing::new(&self.next), Instant::now());
+            'values: loop {
+                let values = value_pages.read(&client, listing.next_start(), until(&end)).await?;
+                for entry in values.kvs() {
+                    let is_late = began.elapsed() >= RANGE_TIME && entry.key() > self.next.as_slice();
+                    if is_late || check(entry.value()).is_some() {
+                        entry.key().clone_into(&mut end);
+                        break 'values;
                     }
-                    let partial = values.kvs().last().filter(|_| values.more());
-                    self.next = partial.map_or_else(|| end.clone(), |last| [last.key(), &[0]].concat());
+                    if !listing.add(entry.key()) {
+                        return Err(EtcdError::Inconsistent(self.position()));
+                    }
+                }
+                if !values.more() || values.kvs().is_empty() {
+                    break;
                 }
             }
+            let is_last = end == self.end;
+            // etcd denies a limited user an empty range.
+            if end == self.next && !is_last {
+                continue;
+            }
+            let count = client.get(self.next.as_slice(), Some(until(&end).with_count_only())).await?.count();
+            if !listing.is_complete(&end, count) {
+                return Err(EtcdError::Inconsistent(self.position()));
+            }
+            if is_last {
+                return Ok(None);
+            }
+            self.next = end;
         }
+    }
+
+    /// Returns the next key, shortened and escaped for a status message.
+    fn position(&self) -> String {
+        self.next[..self.next.len().min(MAX_SHOWN_KEY)].escape_ascii().to_string()
     }
 }
 

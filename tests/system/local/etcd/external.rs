@@ -85,7 +85,7 @@ impl Etcd {
 }
 
 /// Waits until the API server's supervisor reports `text` instead of starting its child.
-async fn until_blocked(plane: &LocalPlane, text: &str) -> String {
+pub(super) async fn until_blocked(plane: &LocalPlane, text: &str) -> String {
     let seen = eventually(text, TIMEOUT, async || {
         let found = plane.instances().await?.into_iter().find(|it| it.name == API_SERVER).unwrap();
         assert_eq!(found.pid, None, "{found:?}");
@@ -96,7 +96,7 @@ async fn until_blocked(plane: &LocalPlane, text: &str) -> String {
     seen
 }
 
-async fn until_rotation_waits_for(plane: &LocalPlane, text: &str) {
+pub(super) async fn until_rotation_waits_for(plane: &LocalPlane, text: &str) {
     eventually(text, TIMEOUT, async || {
         let reason = plane.rotations().await.remove("encryption").and_then(|it| it.waiting_for);
         if reason.as_ref().is_some_and(|it| it.contains(text)) { Ok(()) } else { Err(reason) }

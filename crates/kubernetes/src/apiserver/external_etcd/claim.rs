@@ -86,6 +86,11 @@ pub(crate) enum Conflict {
         "etcd.external.prefix belongs to a control plane; use another prefix, or set state.clusterRecord to its record"
     )]
     NoRecord,
+    #[error(
+        "etcd.external.endpoints is kine, which cannot limit a client to a prefix, and relies on the API \
+         servers to compact; remove etcd.external.prefix, and give each control plane its own kine and database"
+    )]
+    SharedKine,
 }
 
 impl Claim {
