@@ -86,7 +86,8 @@ images:
   pullSecrets: []
   # -- Method that adds the Pilothouse supervisor binary to Pods that run upstream images.
   # `InitContainer` copies the binary into a volume and works on any node. `ImageVolume` mounts the
-  # supervisor image read-only and starts faster. It requires containerd 2.1 or CRI-O 1.33.
+  # supervisor image read-only and starts faster. It requires Kubernetes 1.35 in the management
+  # cluster, and containerd 2.1 or CRI-O 1.33.
   # @schema {enum: [InitContainer, ImageVolume]}
   # @change safe
   supervisorDelivery: InitContainer
@@ -374,8 +375,9 @@ etcd:
   pod: {}
 
 apiServer:
-  # -- Number of kube-apiserver replicas.
-  # @schema {minimum: 1, maximum: 16}
+  # -- Number of kube-apiserver replicas. Set it to null to let an autoscaler choose 2 or more. See
+  # docs/how-to/autoscale.md.
+  # @schema {type: [integer, "null"], minimum: 1, maximum: 16}
   # @change safe
   replicas: 2
   # -- Override the kube-apiserver image.
@@ -395,6 +397,10 @@ apiServer:
     # @schema {minimum: 1, maximum: 65535}
     # @change conditional. Rejected if a node would lose the API address that it uses.
     port: 6443
+    # -- Allow a LoadBalancer Service with port 6443 on k3s, whose own API has that port. Set this only
+    # if another load balancer, such as MetalLB, has replaced ServiceLB.
+    # @change safe
+    allowK3sAPIPort: false
     # -- Additional labels for the Service.
     # @schema {open: string}
     # @change safe
@@ -1109,9 +1115,12 @@ addons:
       limits: {memory: 256Mi}
 
 # -- ConfigMaps and Secrets whose keys hold objects for the hosted cluster, for example
-# `[{configMap: flannel}, {secret: cloud}]`. See docs/how-to/apply-manifests.md.
-# @schema {uniqueItems: true, items: {type: object, minProperties: 1, maxProperties: 1,
+# `[{configMap: flannel}, {secret: cloud, namespace: kube-system}]`. `namespace` applies to objects
+# that have none. See docs/how-to/apply-manifests.md.
+# @schema {uniqueItems: true, items: {type: object,
+#   oneOf: [{required: [configMap]}, {required: [secret]}, {required: [directory]}],
 #   additionalProperties: false, properties: {
+#   namespace: {type: string, pattern: '^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$'},
 #   configMap: {type: string, pattern: '^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$'},
 #   secret: {type: string, pattern: '^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$'},
 #   directory: {type: string, pattern: '^/'}}}}
@@ -1148,6 +1157,11 @@ hibernation:
   # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
   # @change safe
   after: ""
+  # -- Time for which a sleeping API server is frozen before it is stopped, such as `7d`. A frozen API
+  # server keeps its memory and wakes much faster. Empty stops it at once. Needs `after`.
+  # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
+  # @change safe
+  freezeFor: ""
 
 # Back up etcd and all keys continuously. See docs/how-to/back-up.md.
 backup:

@@ -7,6 +7,7 @@ mod management;
 mod pod;
 mod problems;
 mod restart_lease;
+mod tunnel_webhooks;
 
 use std::time::Duration;
 

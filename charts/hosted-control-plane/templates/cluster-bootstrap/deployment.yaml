@@ -34,15 +34,20 @@ spec:
             - {name: health, containerPort: 8686}
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
-            {{- range $index, $source := .Values.manifests }}
-            {{- range $kind, $name := omit $source "directory" }}
+            {{- /* A source can be listed for several namespaces. */}}
+            {{- $sources := list }}
+            {{- range .Values.manifests }}
+            {{- $sources = append $sources (pick . "configMap" "secret") }}
+            {{- end }}
+            {{- range $index, $source := uniq $sources }}
+            {{- range $kind, $name := $source }}
             - {name: manifests-{{ $index }}, mountPath: /manifests/{{ lower $kind }}/{{ $name }}, readOnly: true}
             {{- end }}
             {{- end }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
         {{- /* A missing source must not keep the Pod from starting. The status reports it. */}}
-        {{- range $index, $source := .Values.manifests }}
+        {{- range $index, $source := uniq $sources }}
         {{- with $source.configMap }}
         - {name: manifests-{{ $index }}, configMap: {name: {{ quote . }}, optional: true}}
         {{- end }}

@@ -9,7 +9,7 @@ use backup::store::{StoreConfig, StoreUrl};
 use base_names::Component;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use supervisor_runtime::config::nodes::ManifestSource;
+use supervisor_runtime::config::nodes::ManifestLocation;
 use supervisor_runtime::config::{
     Config, ConfigError, Document, ETCD_CLIENT, HostPort, Scope, ensure, key_scopes, parse,
 };
@@ -86,7 +86,8 @@ impl Values {
         check_keys(values.saved.clone())?;
         check_advertised(&values.config)?;
         check_stores(&values.config)?;
-        let are_local = values.config.manifests.iter().all(|it| matches!(it, ManifestSource::Directory(_)));
+        let are_local =
+            values.config.manifests.iter().all(|it| matches!(it.location, ManifestLocation::Directory(_)));
         ensure(are_local, "manifests", "one machine has no ConfigMaps or Secrets; use [{directory: PATH}]")?;
         Ok(values)
     }
@@ -155,6 +156,7 @@ impl Values {
             (!self.config.cloud_controller_manager.enabled).then_some("cloudControllerManager"),
             self.config.api_server.encryption.plugin().is_none().then_some("apiServer.encryption.kms"),
             self.config.etcd.external.is_enabled().then_some("etcd.extraEnv"),
+            self.config.hibernation.after.is_none().then_some("hibernation.freezeFor"),
             // The backup has the imported keys and data.
             self.config.restore.url.is_some().then_some("import"),
         ];

@@ -1,7 +1,7 @@
 //! The add-ons that run on the hosted cluster's nodes. No I/O.
 
 mod api_server_proxy;
-mod core_dns;
+pub(crate) mod core_dns;
 pub(crate) mod konnectivity;
 mod kube_proxy;
 mod workload;

@@ -167,9 +167,18 @@ pub(crate) async fn resources(client: &Client, api_version: &str) -> Result<Vec<
     Ok(all.filter(|it| it["name"].as_str().is_some_and(|name| !name.contains('/'))).cloned().collect())
 }
 
-/// Returns text that a tenant may have chosen as one short line.
+/// Returns text that a tenant may have chosen as one short line. A long text loses its middle,
+/// because the API server gives its reason after the value that it quotes.
 pub(crate) fn one_line(text: &str) -> String {
-    text.chars().take(MAX_MESSAGE).map(|it| if it.is_control() { ' ' } else { it }).collect()
+    const GAP: &str = " ... ";
+    const END: usize = MAX_MESSAGE / 3;
+    let characters = || text.chars().map(|it| if it.is_control() { ' ' } else { it });
+    let length = text.chars().count();
+    if length <= MAX_MESSAGE {
+        return characters().collect();
+    }
+    let start = characters().take(MAX_MESSAGE - END - GAP.len());
+    start.chain(GAP.chars()).chain(characters().skip(length - END)).collect()
 }
 
 /// Returns the status message for a failed request.
@@ -252,6 +261,13 @@ mod tests {
 
     use super::*;
     use crate::bootstrap::fake_api_server::{against, rejection};
+
+    #[test]
+    fn a_long_message_keeps_its_start_and_its_end() {
+        let line = one_line(&format!("field\n{} reason", "é".repeat(MAX_MESSAGE)));
+        assert!(line.starts_with("field é") && line.ends_with("é reason"), "{line}");
+        assert_eq!(line.chars().count(), MAX_MESSAGE);
+    }
 
     #[tokio::test]
     async fn oversized_strings_lists_and_errors_fail_and_large_objects_do_not() {

@@ -37,6 +37,8 @@ pub(crate) struct NodeObjects<'a> {
     pub(crate) tunnel: bool,
     /// Their address. While it is unknown, the agents are left alone.
     pub(crate) tunnel_address: Option<HostPort>,
+    /// Whether a disruption budget for CoreDNS would block a drain forever.
+    pub(crate) dns_budget_blocks: bool,
 }
 
 pub(crate) fn comma_separated(subnets: &[IpNet]) -> String {

@@ -5,6 +5,7 @@
 
 mod addon_health;
 mod cluster_api;
+mod dns_budget;
 mod kubeadm;
 pub(crate) mod manifests;
 mod monitor;
@@ -16,6 +17,7 @@ mod recorder;
 mod serving_policy;
 mod signing_request;
 pub(crate) mod support;
+mod tunnel_webhooks;
 mod used_settings;
 
 use std::time::Duration;

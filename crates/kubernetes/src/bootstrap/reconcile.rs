@@ -199,8 +199,19 @@ impl Reconciler {
         live: Option<Projected>,
     ) -> kube::Result<Outcome> {
         let path = desired.path();
+        let is_reported = self.reached(desired).is_some();
         self.reached.borrow_mut().remove(&path);
         let Some(live) = live.filter(may_delete) else { return Ok(Outcome::Unchanged) };
+        if let Some(workload) = &desired.configures {
+            // Without our workload, the tenant's own may be using the object.
+            let workload = bounded::get(client, workload, &fields(desired)).await?;
+            if is_edited(&live) || !workload.as_ref().is_some_and(may_delete) {
+                if is_reported || kept_event(desired, &live).publish(client).await {
+                    self.remember(desired, None);
+                }
+                return Ok(Outcome::Unchanged);
+            }
+        }
         delete(client, &path, &live).await?;
         Ok(Outcome::Repaired)
     }
@@ -254,12 +265,41 @@ impl Reconciler {
     }
 }
 
+/// Returns the fields of a manifest's `body` that a round would revert.
+pub(crate) async fn would_revert(
+    client: &Client,
+    desired: &Desired,
+    body: &str,
+) -> kube::Result<Vec<String>> {
+    let path = format!("{}?fieldManager={MANIFESTS_MANAGER}&dryRun=All", desired.path());
+    let dry_run = request(Method::PATCH, &path, APPLY, body.to_owned())?;
+    let result = bounded::send(client, dry_run, &fields(desired)).await;
+    let Some(conflict) = rejection_with(StatusCode::CONFLICT, &result) else {
+        return result.map(|_| Vec::new());
+    };
+    let causes = conflict.details.iter().flat_map(|details| &details.causes);
+    let ours = causes.filter(|cause| cause.message.contains(&format!("\"{FIELD_MANAGER}\"")));
+    Ok(edits::give_way(&mut Value::Null, &desired.editable, ours.map(|it| it.field.clone()).collect()))
+}
+
+/// Returns whether the object exists, and has no field from a round.
+pub(crate) async fn is_released(client: &Client, desired: &Desired) -> kube::Result<bool> {
+    let live = bounded::get(client, &desired.path(), &fields(desired)).await?;
+    Ok(live.is_some_and(|live| managers(&live).all(|name| name != FIELD_MANAGER)))
+}
+
+/// Removes the fields that only rounds have set, and leaves the object to its other managers.
+pub(crate) async fn release(client: &Client, desired: &Desired) -> kube::Result<()> {
+    let Desired { resource, name, .. } = desired;
+    let empty = json!({ "apiVersion": resource.api_version(), "kind": resource.kind(), "metadata": { "name": name } });
+    apply(client, desired, &empty, false).await.map(drop)
+}
+
 /// Returns whether the live object needs no write.
 fn is_known_correct(live: &Projected, desired: &Desired, reached: Option<&Reached>) -> bool {
     // Only the API server knows whether an added field conflicts with ours, as in a selector. Such
     // a field must go now, and not with some later change.
-    let is_edited = managers(live).any(|name| name != FIELD_MANAGER);
-    if !is_edited && has_fields(live, &desired.body) {
+    if !is_edited(live) && has_fields(live, &desired.body) {
         return true;
     }
     let last_correct = reached.and_then(|reached| reached.correct_fingerprint.as_ref());
@@ -341,7 +381,11 @@ fn managers(live: &Projected) -> impl Iterator<Item = &Value> {
     entries.filter(|entry| entry["subresource"] != "status").map(|entry| &entry["manager"])
 }
 
-/// A manifest that replaces an add-on is applied only once, so a deleted object would not return.
+fn is_edited(live: &Projected) -> bool {
+    !live.is_complete || managers(live).any(|name| name != FIELD_MANAGER)
+}
+
+/// An object that a manifest has also applied gets a [`release`] instead, so that it keeps serving.
 fn may_delete(live: &Projected) -> bool {
     managers(live).any(|name| name == FIELD_MANAGER) && managers(live).all(|name| name != MANIFESTS_MANAGER)
 }
@@ -355,13 +399,26 @@ fn fingerprint(live: &Projected) -> String {
     short_hash(&json!([metadata["uid"], version, metadata["labels"], metadata["annotations"]]).to_string())
 }
 
+fn reference(desired: &Desired, live: &Projected) -> Value {
+    json!({
+        "apiVersion": desired.resource.api_version(), "kind": desired.resource.kind(),
+        "namespace": desired.namespace, "name": desired.name, "uid": live.text("/metadata/uid"),
+    })
+}
+
+fn kept_event(desired: &Desired, live: &Projected) -> Warning {
+    let message = format!(
+        "Kept {} of a disabled add-on, because it was edited or may be in use. Save and delete it before \
+         you install a Helm chart that has the same object.",
+        desired.describe()
+    );
+    Warning { object: reference(desired, live), reason: "Kept", message }
+}
+
 fn reverted_event(desired: &Desired, live: &Projected, fields: &[String]) -> Warning {
     let what = if fields.is_empty() { "this object".to_owned() } else { one_line(&fields.join(", ")) };
     Warning {
-        object: json!({
-            "apiVersion": desired.resource.api_version(), "kind": desired.resource.kind(),
-            "namespace": desired.namespace, "name": desired.name, "uid": live.text("/metadata/uid"),
-        }),
+        object: reference(desired, live),
         reason: "Reverted",
         message: format!(
             "Reverted a change to {what}, which the control plane manages. Ask the control plane's operator to \

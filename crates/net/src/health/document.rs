@@ -26,7 +26,7 @@ pub enum State {
     Running,
     /// The child has crashed or is being replaced. After a crash, the next start follows a backoff.
     Restarting,
-    /// The control plane hibernates. The child is stopping or has stopped, and the instance counts as
+    /// The control plane hibernates. The child is frozen, stopping or gone, and the instance counts as
     /// ready.
     Asleep,
     /// A stop was requested. The supervisor is delaying SIGTERM, or the child is shutting down.
@@ -248,8 +248,12 @@ pub struct Signals {
     /// Whether an API server's `/readyz` is pending or fails because of etcd. The instance can still
     /// be ready.
     pub suspects_etcd: bool,
+    /// Whether a new API server must get no clients yet, because its admission policies may not work.
+    pub awaits_admission: bool,
     /// Whether hibernation is on and nothing keeps this API server awake.
     pub idle: bool,
+    /// Whether the child is frozen. The state is `Asleep`, and `pid` is set.
+    pub frozen: bool,
     /// The port on which a connection wakes an API server.
     pub wake_port: Option<u16>,
     /// The number of agents that are connected to a konnectivity server.

@@ -86,6 +86,10 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
     ready.set(i64::from(document.ready));
     registry.register("ready", "Readiness: 1 if the instance is ready and 0 if not", ready);
 
+    let frozen = Gauge::<i64>::default();
+    frozen.set(i64::from(document.signals.frozen));
+    registry.register("frozen", "Hibernation: 1 if the child is frozen and 0 if not", frozen);
+
     registry.register(
         "child_restarts",
         "Number of child process restarts since the supervisor started",

@@ -105,6 +105,8 @@ pub enum Reason {
     /// Most nodes have stopped sending heartbeats. They can still be `Ready` because of the outage
     /// guard, or because the control plane is asleep.
     NodesUnreachable,
+    /// No konnectivity agent is ready, and a new one must pass a fail-closed webhook that needs an agent.
+    WebhookBlocksTunnel,
     /// The add-ons or kubeadm's objects are not applied, or nodes have no usable address.
     NodeObjectsFailed,
     /// A manifest cannot be read or applied.
@@ -145,6 +147,8 @@ pub enum Reason {
     EmulatingVersion,
     /// Clients have requested APIs that a later Kubernetes version removes.
     DeprecatedAPIsInUse,
+    /// If all konnectivity agents stop, a fail-closed webhook will block the new ones.
+    WebhookCanBlockTunnel,
     /// A supervisor cannot release its leader Lease.
     SlowFailover,
     /// The cluster uses konnectivity, and has no nodes.
@@ -185,6 +189,7 @@ impl Reason {
             | Self::BackupDamaged
             | Self::BackupFailing
             | Self::NodesUnreachable
+            | Self::WebhookBlocksTunnel
             | Self::NodeObjectsFailed
             | Self::NodesNotReady
             | Self::DNSUnavailable
@@ -204,6 +209,7 @@ impl Reason {
             Self::RotationNeeded
             | Self::EmulatingVersion
             | Self::DeprecatedAPIsInUse
+            | Self::WebhookCanBlockTunnel
             | Self::SlowFailover
             | Self::NoNodes => (Effect::Notice, OnWait::Report),
         }

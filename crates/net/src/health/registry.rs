@@ -144,7 +144,7 @@ impl StatusRegistry {
             inner.document.since = OffsetDateTime::now_utc();
             inner.is_asleep.send_replace(state == State::Asleep);
             inner.woken_at = match (from, state) {
-                (State::Asleep, State::Waiting) => Some(Instant::now()),
+                (State::Asleep, State::Waiting | State::Starting) => Some(Instant::now()),
                 (State::Waiting, State::Starting) => inner.woken_at,
                 _ => None,
             };
@@ -504,6 +504,7 @@ mod tests {
             "version": Signals::VERSION, "leader": true, "kubernetesVersion": "1.37.2", "crashed": true,
             "restartPending": true, "claimsRestart": true, "rejectsWrites": true, "awaitsRestore": true,
             "slow": true, "suspectsEtcd": true, "idle": true, "wakePort": 6444, "agents": 2, "draining": true,
+            "frozen": true, "awaitsAdmission": true,
             "nodes": {"ready": 1, "total": 2}, "members": 3, "voters": 2,
             "nodeOutage": {"unreachable": 2, "guarded": 2, "secondsLeft": 60},
             "nodesOnOldAuthority": {"newAuthority": "ab", "count": 1, "names": "node-1"},

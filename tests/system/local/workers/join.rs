@@ -5,6 +5,7 @@ mod large_objects;
 mod machine;
 mod objects;
 mod outage;
+mod vendors;
 mod zone_loss;
 
 use std::time::Duration;

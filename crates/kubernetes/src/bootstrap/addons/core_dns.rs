@@ -9,7 +9,9 @@ use crate::bootstrap::reconcile::desired::{Desired, KUBE_SYSTEM, Resource, objec
 
 const NAME: &str = "coredns";
 /// The name of the Service, and the label of the Pods.
-const KUBE_DNS: &str = "kube-dns";
+pub(crate) const KUBE_DNS: &str = "kube-dns";
+/// The name of the disruption budget. A tenant's own is likely to be named `coredns`.
+pub(crate) const BUDGET: &str = "pilothouse-coredns";
 /// The version that kubeadm 1.37 installs.
 const TAG: &str = "v1.14.6";
 
@@ -21,14 +23,13 @@ pub(super) fn desired(objects: &NodeObjects<'_>) -> Vec<Desired> {
     ];
     let mut list = vec![service_account(NAME)];
     list.extend(grant(None, "system:coredns", &rules, &[subject("ServiceAccount", NAME)]));
-    // The ConfigMap is never deleted, because it may hold a user's Corefile.
-    if settings.enabled {
-        let given = settings.corefile.clone();
-        let editable = Vec::from_iter(given.is_none().then_some(".data.Corefile"));
-        let corefile = given.unwrap_or_else(|| default_corefile(&objects.network.dns_domain));
-        let data = json!({ "data": { "Corefile": corefile } });
-        list.push(Desired { editable, ..object(Resource::ConfigMap, KUBE_SYSTEM, NAME, data) });
-    }
+    let deployment = deployment(objects);
+    let corefile = settings.corefile.clone().unwrap_or_else(|| default_corefile(&objects.network.dns_domain));
+    list.push(Desired {
+        editable: Vec::from_iter(settings.corefile.is_none().then_some(".data.Corefile")),
+        configures: Some(deployment.path()),
+        ..object(Resource::ConfigMap, KUBE_SYSTEM, NAME, json!({ "data": { "Corefile": corefile } }))
+    });
     list.extend(objects.network.dns_address().map(|address| {
         let port = |name, port, protocol| json!({ "name": name, "port": port, "protocol": protocol });
         let ports = [port("dns", 53, "UDP"), port("dns-tcp", 53, "TCP"), port("metrics", 9153, "TCP")];
@@ -41,8 +42,19 @@ pub(super) fn desired(objects: &NodeObjects<'_>) -> Vec<Desired> {
         labels["kubernetes.io/name"] = "CoreDNS".into();
         service
     }));
-    list.push(deployment(objects));
-    existing_if(settings.enabled, list)
+    list.push(deployment);
+    let mut list = existing_if(settings.enabled, list);
+    list.push(Desired { exists: settings.enabled && !objects.dns_budget_blocks, ..budget() });
+    list
+}
+
+fn budget() -> Desired {
+    let spec = json!({
+        "maxUnavailable": 1,
+        "selector": { "matchLabels": { "k8s-app": KUBE_DNS } },
+        "unhealthyPodEvictionPolicy": "AlwaysAllow",
+    });
+    object(Resource::PodDisruptionBudget, KUBE_SYSTEM, BUDGET, json!({ "spec": spec }))
 }
 
 fn deployment(objects: &NodeObjects<'_>) -> Desired {

@@ -10,7 +10,7 @@ use crate::bootstrap::node_inputs::NodeObjects;
 use crate::bootstrap::rbac::{grant, rule, subject};
 use crate::bootstrap::reconcile::desired::{Desired, KUBE_SYSTEM, Resource};
 
-const AGENT: &str = "konnectivity-agent";
+pub(crate) const AGENT: &str = "konnectivity-agent";
 const TAG: &str = "v0.37.2";
 const TOKEN_DIRECTORY: &str = "/var/run/secrets/konnectivity";
 /// The agent's default health port.

@@ -105,6 +105,7 @@ fn endpoints(addresses: &[ApiServerAddress], port: u16) -> Desired {
         body,
         exists: true,
         editable: Vec::new(),
+        configures: None,
     }
 }
 
@@ -132,6 +133,7 @@ fn slice(name: &str, family: &str, addresses: &[ApiServerAddress], port: u16) ->
         body,
         exists: !addresses.is_empty(),
         editable: Vec::new(),
+        configures: None,
     }
 }
 

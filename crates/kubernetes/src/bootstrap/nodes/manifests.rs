@@ -1,14 +1,14 @@
-//! Applies the operator's manifests to the hosted cluster (ADR 63).
+//! Applies the operator's manifests to the hosted cluster (ADR 63, ADR 80).
 //!
 //! An object is applied once for each change of its text. A failure does not affect other objects.
 
 mod document;
+mod files;
+mod yaml;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use base_wait::Backoff;
 use base64::Engine as _;
@@ -20,22 +20,19 @@ use supervisor_runtime::config::HostPort;
 use supervisor_runtime::config::nodes::ManifestSource;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::document::Header;
+use self::document::Definition;
+use self::files::{Catalog, Listing};
 use super::support::{NodeSupport, Shared, first_of};
-use crate::bootstrap::bounded::{self, APPLY, Projection, failed, object_path, request};
+use crate::bootstrap::bounded::{self, APPLY, Projection, failed, object_path, one_line, request};
 use crate::bootstrap::checks;
-use crate::bootstrap::reconcile::MANIFESTS_MANAGER;
-use crate::bootstrap::reconcile::desired::short_hash;
+use crate::bootstrap::reconcile::desired::{Desired, short_hash};
+use crate::bootstrap::reconcile::{self, MANIFESTS_MANAGER};
 
-/// Where the chart mounts the ConfigMaps and Secrets.
-const MOUNTS: &str = "/manifests";
 /// Holds the hashes of the applied objects. It is a Secret because a hash can reveal a weak password.
 const RECORD: &str = "pilothouse-manifests";
 /// Enough for 5,000 objects.
 const MAX_RECORD_BYTES: usize = 256 * 1024;
 const APPLY_OPTIONS: &str = "force=true&fieldValidation=Strict";
-/// The most that a ConfigMap or Secret can hold.
-const MAX_FILE_BYTES: usize = 1024 * 1024;
 /// How many problems the status shows.
 const MAX_REPORTED: usize = 5;
 /// How often the files' times are compared.
@@ -47,41 +44,46 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 /// For the hash of each applied text, the hash of the object's identity.
 type Record = BTreeMap<String, String>;
 
-#[derive(Debug, Clone, PartialEq)]
-struct File {
-    /// The source and key, for messages.
-    origin: String,
-    path: PathBuf,
-    modified: Option<SystemTime>,
-    is_secret: bool,
-}
-
 /// The files that the last round has read. They outlast a sleep, unlike [`run`].
 #[derive(Default)]
-pub(crate) struct ReadFiles(RefCell<Vec<Result<Vec<File>, String>>>);
+pub(crate) struct ReadFiles {
+    listing: RefCell<Listing>,
+    catalog: RefCell<Catalog>,
+}
 
 impl ReadFiles {
     /// Returns whether the files of `sources` differ, for which sleeping API servers must wake.
     pub(crate) fn have_changed(&self, sources: &[ManifestSource]) -> bool {
-        *self.0.borrow() != sources.iter().map(files).collect::<Vec<_>>()
+        *self.listing.borrow() != files::list(sources)
+    }
+
+    fn define_any_of(&self, managed: &[Desired]) -> bool {
+        self.catalog.borrow().definitions.iter().any(|it| it.find_in(managed).is_some())
     }
 }
 
 /// Runs forever, unless there are no manifests. The future can be dropped at any time.
 pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &ReadFiles) {
     let sources = &support.settings.manifests;
-    let inputs = || (sources.iter().map(files).collect::<Vec<_>>(), shared.join_address.borrow().clone());
+    let inputs = || (files::list(sources), shared.join_address.borrow().clone());
     let mut backoff = Backoff::new(POLL_INTERVAL / 2, RESYNC_INTERVAL / 2);
-    let mut unrecorded = Record::new();
+    let mut unrecorded = None;
     if sources.is_empty() {
         return;
     }
+    // The add-ons go first, so that a manifest meets them in their final state.
+    while shared.object_rounds.get() == 0 {
+        sleep(POLL_INTERVAL / 10).await;
+    }
     loop {
         let current = inputs();
-        if last_read.0.replace(current.0.clone()) != current.0 {
+        if last_read.listing.replace(current.0.clone()) != current.0 {
             checks::MANIFESTS.pending(&support.registry, "applying the manifests");
         }
-        let result = round(support, &current.0, current.1.as_ref(), &mut unrecorded).await;
+        let (managed, object_rounds) = (shared.objects.borrow().clone(), shared.object_rounds.get());
+        let mut catalog = last_read.catalog.take();
+        let result = round(support, &current, &managed, &mut catalog, &mut unrecorded).await;
+        last_read.catalog.replace(catalog);
         let problems = result.unwrap_or_else(|problem| vec![problem]);
         let message = match problems.split_at_checked(MAX_REPORTED) {
             Some((first, others)) => first_of(&[first.join("; ")], others.len() + 1),
@@ -90,6 +92,11 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
         checks::MANIFESTS.report(&support.registry, &message);
         let until = Instant::now() + if problems.is_empty() { RESYNC_INTERVAL } else { backoff.next_delay() };
         while Instant::now() < until && inputs() == current {
+            if shared.object_rounds.get() != object_rounds
+                && last_read.define_any_of(&shared.objects.borrow())
+            {
+                break;
+            }
             sleep(POLL_INTERVAL).await;
         }
         if inputs().1 != current.1 {
@@ -101,52 +108,46 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
     }
 }
 
-/// Returns the problems. `unrecorded` holds the objects that are applied, but not in the record yet.
+/// Returns the problems. `unrecorded` holds a record that could not be written.
 async fn round(
     support: &NodeSupport,
-    sources: &[Result<Vec<File>, String>],
-    address: Option<&HostPort>,
-    unrecorded: &mut Record,
+    inputs: &(Listing, Option<HostPort>),
+    managed: &[Desired],
+    catalog: &mut Catalog,
+    unrecorded: &mut Option<Record>,
 ) -> Result<Vec<String>, String> {
     let client = &support.watching_client()?;
     let stored =
         read_record(client).await.map_err(|error| failed("read the record of applied manifests", error))?;
-    let mut record = stored.clone();
-    record.append(unrecorded);
-    let mut problems: Vec<String> = sources.iter().filter_map(|it| it.as_ref().err().cloned()).collect();
-    let mut present = BTreeSet::new();
-    // Reading the files twice keeps only one of them in memory.
-    for prerequisites in [true, false] {
-        for file in sources.iter().flatten().flatten() {
-            let text = read(&file.path).unwrap_or_else(|why| {
-                problems.extend(prerequisites.then(|| format!("manifest {}: {why}", file.origin)));
-                String::new()
-            });
-            for (line, text) in document::split(&text) {
-                let step = async {
-                    let text = document::with_address(text, address)?;
-                    let hash = short_hash(text.trim_end());
-                    if !record.contains_key(&hash) {
-                        let header = Header::parse(&text, line)?;
-                        if header.is_prerequisite() != prerequisites {
-                            return Ok(());
-                        }
-                        apply(client, file, &header, text).await?;
-                        record.insert(hash.clone(), short_hash(&header.identity()));
-                    }
-                    present.insert(hash);
-                    Ok::<_, String>(())
-                };
-                let problem =
-                    step.await.err().map(|why| format!("manifest {}, line {line}: {why}", file.origin));
-                problems.extend(problem.filter(|it| !problems.contains(it)));
-            }
+    let mut record = unrecorded.take().unwrap_or_else(|| stored.clone());
+    let needed = needed_names(catalog, &record, managed);
+    let lacks_body = catalog.definitions.iter().any(|it| it.body.is_empty() && needed.contains(&it.name));
+    if lacks_body || catalog.inputs.as_ref() != Some(inputs) {
+        // Two catalogs may not fit into memory.
+        *catalog = Catalog::default();
+        let (listing, address) = inputs.clone();
+        let load = tokio::task::spawn_blocking(move || Catalog::load(&listing, address.as_ref()));
+        *catalog = load.await.map_err(|error| format!("cannot read the manifests: {error}"))?;
+    }
+
+    let mut problems = catalog.problems.clone();
+    let (first, others): (Vec<_>, Vec<_>) =
+        due(catalog, &record, managed).into_iter().partition(|it| it.is_prerequisite());
+    let mut applier = Applier { client, catalog, managed, record: &mut record, visited: BTreeSet::new() };
+    for definition in first.into_iter().chain(others) {
+        if let Err(why) = applier.apply(definition).await {
+            problems.push(format!("manifest {}, line {}: {why}", definition.origin.file, definition.line));
         }
     }
     // An object whose source is briefly unavailable must not be applied again when it returns.
-    let current: BTreeSet<String> = present.iter().filter_map(|hash| record.get(hash).cloned()).collect();
-    record
-        .retain(|hash, object| present.contains(hash) || !(problems.is_empty() || current.contains(object)));
+    if problems.is_empty() {
+        let present = hashes(catalog);
+        record.retain(|hash, _| present.contains(hash));
+    }
+    let needed = needed_names(catalog, &record, managed);
+    for definition in catalog.definitions.iter_mut().filter(|it| !needed.contains(&it.name)) {
+        definition.body = String::new();
+    }
     if record != stored {
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": { "name": RECORD },
@@ -154,10 +155,28 @@ async fn round(
         });
         if let Err(error) = send(client, &record_path(), secret.to_string()).await {
             problems.push(failed("write the record of applied manifests", error));
-            *unrecorded = record.into_iter().filter(|(hash, _)| present.contains(hash)).collect();
+            *unrecorded = Some(record);
         }
     }
     Ok(problems)
+}
+
+fn hashes(catalog: &Catalog) -> BTreeSet<&String> {
+    catalog.definitions.iter().map(|it| &it.hash).collect()
+}
+
+/// Returns the definitions that are new, or whose object has lost a definition or is `managed`.
+fn due<'a>(catalog: &'a Catalog, record: &Record, managed: &[Desired]) -> Vec<&'a Definition> {
+    let present = hashes(catalog);
+    let reduced: BTreeSet<&String> =
+        record.iter().filter(|(hash, _)| !present.contains(hash)).map(|(_, object)| object).collect();
+    let has_changed = |it: &Definition| record.get(&it.hash).is_none_or(|object| reduced.contains(object));
+    catalog.definitions.iter().filter(|it| has_changed(it) || it.find_in(managed).is_some()).collect()
+}
+
+/// Returns the names of the objects whose bodies a round needs.
+fn needed_names(catalog: &Catalog, record: &Record, managed: &[Desired]) -> BTreeSet<String> {
+    due(catalog, record, managed).into_iter().map(|it| it.name.clone()).collect()
 }
 
 fn record_path() -> String {
@@ -171,30 +190,100 @@ async fn read_record(client: &Client) -> kube::Result<Record> {
     Ok(content.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default())
 }
 
-async fn apply(client: &Client, file: &File, header: &Header, text: String) -> Result<(), String> {
-    let Header { api_version, kind, metadata } = header;
-    let action = format!("apply {kind} {}", metadata.name);
-    let resources =
-        within(bounded::resources(client, api_version)).await.map_err(|it| failed(&action, it))?;
-    let resource = resources.iter().find(|it| it["kind"] == *kind).ok_or_else(|| {
-        format!(
-            "the cluster has no kind {kind} in {api_version}; correct it, or add its CustomResourceDefinition"
-        )
-    })?;
-    let namespace = metadata.namespace.as_deref().filter(|it| !it.is_empty()).unwrap_or("default");
-    let namespace = if resource["namespaced"] == true { namespace } else { "" };
-    let path =
-        object_path(api_version, resource["name"].as_str().unwrap_or_default(), namespace, &metadata.name);
-    send(client, &path, text).await.map_err(|error| match error {
-        // The API server quotes invalid values.
-        kube::Error::Api(status) if file.is_secret || kind == "Secret" => format!(
+/// Applies the objects of one round.
+struct Applier<'a> {
+    client: &'a Client,
+    catalog: &'a Catalog,
+    /// The objects for nodes, including those of disabled add-ons.
+    managed: &'a [Desired],
+    record: &'a mut Record,
+    visited: BTreeSet<String>,
+}
+
+impl Applier<'_> {
+    /// Applies the object of `definition`, together with its other definitions.
+    async fn apply(&mut self, definition: &Definition) -> Result<(), String> {
+        let (client, Definition { api_version, kind, name, .. }) = (self.client, definition);
+        let action = format!("apply {kind} {name}");
+        let failure = |error| failed(&action, error);
+        let resources = within(bounded::resources(client, api_version)).await.map_err(failure)?;
+        let resource = resources.iter().find(|it| it["kind"] == *kind).ok_or_else(|| {
+            format!(
+                "the cluster has no kind {kind} in {api_version}; correct it, or add its CustomResourceDefinition"
+            )
+        })?;
+        let is_namespaced = resource["namespaced"] == true;
+        let identity = definition.identity(is_namespaced);
+        let object = short_hash(&identity.join("/"));
+        if !self.visited.insert(object.clone()) {
+            return Ok(());
+        }
+
+        let namesakes = self.catalog.definitions.iter().filter(|it| it.name == *name);
+        let parts: Vec<_> = namesakes.filter(|it| it.identity(is_namespaced) == identity).collect();
+        let current: BTreeSet<_> = parts.iter().map(|it| &it.hash).collect();
+        let recorded: BTreeSet<_> =
+            self.record.iter().filter(|(_, it)| **it == object).map(|(hash, _)| hash).collect();
+        if recorded.len() > 1 && !recorded.is_subset(&current) && !self.catalog.problems.is_empty() {
+            return Err(format!(
+                "{kind} {name} may have fields in an unreadable manifest; correct that first"
+            ));
+        }
+        let body = document::combine(&parts)?;
+        let is_secret = kind == "Secret" || parts.iter().any(|it| it.origin.is_secret);
+
+        let managed = definition.find_in(self.managed);
+        if let Some(enabled) = managed.filter(|it| it.exists) {
+            let fields = match within(reconcile::would_revert(client, enabled, &body)).await {
+                Ok(fields) => fields,
+                // Nothing needs a write, so a webhook that is down must not make the object fail.
+                Err(_) if recorded == current => return Ok(()),
+                Err(error) => return Err(rejected(&action, error, is_secret)),
+            };
+            if !fields.is_empty() {
+                self.record.retain(|_, it| *it != object);
+                return Err(one_line(&format!(
+                    "Pilothouse manages {} of {kind} {name}; use the Helm values, or disable the add-on",
+                    fields.join(", ")
+                )));
+            }
+        }
+        let replaced = match managed.filter(|it| !it.exists) {
+            Some(it) if !within(reconcile::is_released(client, it)).await.map_err(failure)? => Some(it),
+            _ if recorded == current => return Ok(()),
+            _ => None,
+        };
+
+        let namespace = if is_namespaced { definition.namespace.as_str() } else { "" };
+        let path = object_path(api_version, resource["name"].as_str().unwrap_or_default(), namespace, name);
+        let write = async {
+            send(client, &path, body).await?;
+            let Some(add_on) = replaced else { return Ok(()) };
+            within(reconcile::release(client, add_on)).await
+        };
+        write.await.map_err(|error| rejected(&action, error, is_secret))?;
+        tracing::info!(kind, namespace, name, "applied an object from a manifest");
+        self.record.retain(|_, it| *it != object);
+        self.record.extend(current.into_iter().map(|hash| (hash.clone(), object.clone())));
+        Ok(())
+    }
+}
+
+/// Describes a failed write. The API server quotes invalid values, which can be long or secret.
+fn rejected(action: &str, error: kube::Error, is_secret: bool) -> String {
+    let kube::Error::Api(status) = &error else { return failed(action, error) };
+    let mut causes = status.details.iter().flat_map(|details| &details.causes);
+    match causes.find(|cause| cause.message.contains("is immutable")) {
+        Some(cause) => one_line(&format!(
+            "cannot {action}: {} is immutable; delete the object in the hosted cluster, or rename it",
+            cause.field
+        )),
+        None if is_secret => format!(
             "cannot {action}: status {}; see why with `kubectl apply --server-side --dry-run=server`",
             status.code
         ),
-        error => failed(&action, error),
-    })?;
-    tracing::info!(kind, namespace, name = metadata.name, "applied an object from a manifest");
-    Ok(())
+        None => failed(action, error),
+    }
 }
 
 async fn send(client: &Client, path: &str, body: String) -> kube::Result<()> {
@@ -204,41 +293,4 @@ async fn send(client: &Client, path: &str, body: String) -> kube::Result<()> {
 
 async fn within<T>(request: impl Future<Output = kube::Result<T>>) -> kube::Result<T> {
     timeout(REQUEST_TIMEOUT, request).await.map_err(bounded::service_error)?
-}
-
-/// Returns the files of a source, in the order of their names.
-fn files(source: &ManifestSource) -> Result<Vec<File>, String> {
-    let mounted =
-        |kind: &str, name| (format!("{kind} {name}"), Path::new(MOUNTS).join(kind.to_lowercase()).join(name));
-    let (origin, directory) = match source {
-        ManifestSource::ConfigMap(name) => mounted("ConfigMap", name),
-        ManifestSource::Secret(name) => mounted("Secret", name),
-        ManifestSource::Directory(path) => (format!("directory {}", path.display()), path.clone()),
-    };
-    let entries =
-        directory.read_dir().map_err(|error| format!("cannot read the manifests in {origin}: {error}"))?;
-    let file = |entry: std::fs::DirEntry| {
-        // The kubelet keeps its own files under hidden names.
-        let name = entry.file_name().into_string().ok().filter(|it| !it.starts_with('.'))?;
-        let (path, is_secret) = (entry.path(), matches!(source, ManifestSource::Secret(_)));
-        let modified = path.metadata().and_then(|it| it.modified()).ok();
-        path.is_file().then(|| File { origin: format!("{name} in {origin}"), path, modified, is_secret })
-    };
-    let mut files: Vec<File> = entries.flatten().filter_map(file).collect();
-    files.sort_by(|a, b| a.path.cmp(&b.path));
-    if files.is_empty() {
-        return Err(format!("{origin} is missing or empty; create it, or remove it from `manifests`"));
-    }
-    Ok(files)
-}
-
-fn read(path: &Path) -> Result<String, String> {
-    let mut content = Vec::new();
-    let file = std::fs::File::open(path).map(|file| file.take(MAX_FILE_BYTES as u64 + 1));
-    if file.and_then(|mut it| it.read_to_end(&mut content)).map_err(|error| error.to_string())?
-        > MAX_FILE_BYTES
-    {
-        return Err("the file is larger than 1 MiB; split it".to_owned());
-    }
-    String::from_utf8(content).map_err(|_| "the file is not text; provide YAML or JSON in UTF-8".to_owned())
 }

@@ -20,6 +20,7 @@ use super::pending::{Claims, Pending, Sample};
 use super::recorder::Recorder;
 use super::serving_policy::{Policy, Request};
 use super::support::{NodeSupport, Shared, first_of};
+use super::tunnel_webhooks;
 use crate::bootstrap::bounded::{self, Projected, Projection, Query, failed, object_path, one_line};
 use crate::bootstrap::checks;
 use crate::bootstrap::events::Warning;
@@ -77,6 +78,7 @@ impl<'a> NodeMonitor<'a> {
             if nodes.is_none_or(|it| it.total == 0) {
                 checks::DNS.report(registry, "");
                 checks::ADDONS.report(registry, "");
+                registry.problem(tunnel_webhooks::CHECK, None);
             }
             if nodes.is_some_and(|it| it.ready < it.total) {
                 pause = pause.min(MAX_PAUSE / 4);

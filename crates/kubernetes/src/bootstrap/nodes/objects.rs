@@ -45,6 +45,7 @@ mod tests {
             bundle: "the bundle",
             pod_bundle_hash: "hash".to_owned(),
             join_address: Some("api.example.com:443".parse().unwrap()),
+            dns_budget_blocks: false,
             tunnel: true,
             tunnel_address: Some("tunnel.example.com:8132".parse().unwrap()),
         };
@@ -85,11 +86,12 @@ mod tests {
     }
 
     #[test]
-    fn a_disabled_add_on_is_deleted_except_for_the_corefile() {
+    fn a_disabled_add_on_is_deleted_with_the_corefile_before_the_deployment() {
         let disabled = list(&json!({"addons": {"coreDNS": {"enabled": false}}}), |_| {});
         let deleted: Vec<&str> =
             disabled.iter().filter(|it| !it.exists).map(|it| it.resource.kind()).collect();
-        assert_eq!(deleted, ["ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Service", "Deployment"]);
+        assert_eq!(deleted[..3], ["ServiceAccount", "ClusterRole", "ClusterRoleBinding"]);
+        assert_eq!(deleted[3..], ["ConfigMap", "Service", "Deployment", "PodDisruptionBudget"]);
     }
 
     #[test]

@@ -23,7 +23,9 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::addon_health::{self, Unready};
+use super::dns_budget;
 use super::kubeadm::CLUSTER_INFO;
+use super::tunnel_webhooks;
 use crate::bootstrap::bounded::{self, Projection, failed, one_line};
 use crate::bootstrap::checks;
 use crate::bootstrap::endpoints::advertised::Advertised;
@@ -85,6 +87,10 @@ pub(crate) struct Shared {
     pub(crate) join_address: RefCell<Option<HostPort>>,
     /// The recorded addresses with which the existing nodes have joined.
     pub(crate) node_addresses: RefCell<Vec<HostPort>>,
+    /// The objects for nodes, as of the last round.
+    pub(crate) objects: RefCell<Vec<Desired>>,
+    /// Counts the first round, and each later one that has compared the objects.
+    pub(crate) object_rounds: Cell<u64>,
     /// The content of the version record's ConfigMap.
     recorded_version: Cell<RecordedVersion>,
 }
@@ -132,6 +138,8 @@ struct RoundState {
     bundle: String,
     /// Identifies the bundle that new Pods get.
     pod_bundle_hash: String,
+    /// Whether a disruption budget for CoreDNS would block a drain forever.
+    dns_budget_blocks: bool,
     /// The objects of the last round.
     objects: Vec<Desired>,
     /// Whether that round succeeded, and no object has changed since.
@@ -172,7 +180,11 @@ impl NodeSupport {
                     backoff.next_delay()
                 }
             };
-            self.check_addons(&mut state).await;
+            if state.drift.is_some() || shared.object_rounds.get() == 0 {
+                shared.objects.replace(state.objects.clone());
+                shared.object_rounds.update(|rounds| rounds + 1);
+            }
+            self.check_addons(shared, &mut state).await;
             if let Some(watches) = state.drift.take() {
                 object_changed.set(watches.wait(&reconciler).fuse());
             }
@@ -185,18 +197,28 @@ impl NodeSupport {
         }
     }
 
-    /// Reports add-ons that are not ready. The node monitor clears both problems while there are no
-    /// nodes.
-    async fn check_addons(&self, state: &mut RoundState) {
+    /// Reports add-ons that are not ready, and webhooks that can block the agents. The node monitor
+    /// clears these problems while there are no nodes.
+    async fn check_addons(&self, shared: &Shared, state: &mut RoundState) {
         let is_due = state.addons_due.is_some_and(|due| due <= Instant::now());
         if !is_due || !self.has_nodes() {
             return;
         }
         let check = async { addon_health::check(&self.client(None)?, &state.objects).await };
         let result = with_timeout(check).await;
+        let webhooks = with_timeout(Box::pin(async {
+            let (client, minor) = (self.client(None)?, shared.version.get().map_or(0, Release::minor));
+            let found = tunnel_webhooks::check(&client, &state.objects, minor).await;
+            found.map_err(|error| failed("check the admission webhooks", error))
+        }))
+        .await;
         // The last node can leave during the check.
         if !self.has_nodes() {
             return;
+        }
+        match webhooks {
+            Ok(problem) => self.registry.problem(tunnel_webhooks::CHECK, problem),
+            Err(why) => tracing::warn!("{why}"),
         }
         let is_ready = result.as_ref().is_ok_and(|unready| *unready == Unready::default());
         state.addons_due = if is_ready { None } else { Some(Instant::now() + UNREADY_INTERVAL) };
@@ -236,6 +258,7 @@ impl NodeSupport {
         shared.set_join_address(state.verified_address.as_ref());
         let tunnel_address = self.tunnel.address();
         self.update_pod_bundle_hash(state).await?;
+        self.check_dns_budget(state).await;
 
         let inputs = NodeObjects {
             cluster_name: &self.cluster_name,
@@ -245,6 +268,7 @@ impl NodeSupport {
             bundle: &state.bundle,
             pod_bundle_hash: state.pod_bundle_hash.clone(),
             join_address: join_address.clone().unwrap_or_default(),
+            dns_budget_blocks: state.dns_budget_blocks,
             tunnel: self.tunnel.is_configured(),
             tunnel_address: tunnel_address.clone().unwrap_or_default(),
         };
@@ -261,6 +285,19 @@ impl NodeSupport {
         join_address?;
         tunnel_address?;
         Ok(())
+    }
+
+    /// An eviction changes the Deployment's status, which causes a round and thus this check.
+    async fn check_dns_budget(&self, state: &mut RoundState) {
+        if state.is_applied || !self.settings.addons.core_dns.enabled {
+            return;
+        }
+        let failure = |error| failed("check the disruption budget of CoreDNS", error);
+        let check = async { dns_budget::would_block(&self.client(None)?).await.map_err(failure) };
+        match with_timeout(Box::pin(check)).await {
+            Ok(blocks) => state.dns_budget_blocks = blocks,
+            Err(why) => tracing::debug!("{why}"),
+        }
     }
 
     /// Reads the bundle for Pods until it has caught up with this process's own.

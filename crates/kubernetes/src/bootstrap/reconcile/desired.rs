@@ -32,6 +32,8 @@ pub(crate) enum Resource {
     DaemonSet,
     /// apps/v1 `Deployment`.
     Deployment,
+    /// policy/v1 `PodDisruptionBudget`.
+    PodDisruptionBudget,
 }
 
 /// The desired state of one object. Fields that it does not set are left alone.
@@ -49,6 +51,9 @@ pub(crate) struct Desired {
     pub(crate) exists: bool,
     /// The fields that are only defaults, such as `.spec.replicas`. A tenant's change to one is kept.
     pub(crate) editable: Vec<&'static str>,
+    /// The path of the workload whose editable configuration this is. The object is deleted only just
+    /// before that workload, and only if nobody has edited it.
+    pub(crate) configures: Option<String>,
 }
 
 impl Resource {
@@ -61,6 +66,7 @@ impl Resource {
             }
             Self::Endpoints | Self::ConfigMap | Self::Service | Self::ServiceAccount => "v1",
             Self::DaemonSet | Self::Deployment => "apps/v1",
+            Self::PodDisruptionBudget => "policy/v1",
             Self::EndpointSlice => "discovery.k8s.io/v1",
         }
     }
@@ -80,6 +86,7 @@ impl Resource {
             Self::ServiceAccount => "ServiceAccount",
             Self::DaemonSet => "DaemonSet",
             Self::Deployment => "Deployment",
+            Self::PodDisruptionBudget => "PodDisruptionBudget",
         }
     }
 
@@ -98,6 +105,7 @@ impl Resource {
             Self::ServiceAccount => "serviceaccounts",
             Self::DaemonSet => "daemonsets",
             Self::Deployment => "deployments",
+            Self::PodDisruptionBudget => "poddisruptionbudgets",
         }
     }
 }
@@ -138,7 +146,15 @@ pub(crate) fn object(
     if let (Some(body), Value::Object(rest)) = (body.as_object_mut(), rest) {
         body.extend(rest);
     }
-    Desired { resource, namespace, name: name.to_owned(), body, exists: true, editable: Vec::new() }
+    Desired {
+        resource,
+        namespace,
+        name: name.to_owned(),
+        body,
+        exists: true,
+        editable: Vec::new(),
+        configures: None,
+    }
 }
 
 pub(crate) const KUBE_SYSTEM: Option<&str> = Some("kube-system");

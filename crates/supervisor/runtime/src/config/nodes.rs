@@ -95,11 +95,40 @@ pub struct Scheduling {
 }
 
 #[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum ManifestSource {
+#[serde(try_from = "ManifestKeys")]
+pub struct ManifestSource {
+    pub location: ManifestLocation,
+    pub namespace: Option<String>,
+}
+
+#[derive(Debug, Clone)]
+pub enum ManifestLocation {
     ConfigMap(String),
     Secret(String),
     Directory(PathBuf),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct ManifestKeys {
+    config_map: Option<String>,
+    secret: Option<String>,
+    directory: Option<PathBuf>,
+    namespace: Option<String>,
+}
+
+impl TryFrom<ManifestKeys> for ManifestSource {
+    type Error = &'static str;
+
+    fn try_from(keys: ManifestKeys) -> Result<Self, Self::Error> {
+        let location = match (keys.config_map, keys.secret, keys.directory) {
+            (Some(name), None, None) => ManifestLocation::ConfigMap(name),
+            (None, Some(name), None) => ManifestLocation::Secret(name),
+            (None, None, Some(path)) => ManifestLocation::Directory(path),
+            _ => return Err("set exactly one of configMap, secret and directory"),
+        };
+        Ok(Self { location, namespace: keys.namespace.filter(|it| !it.is_empty()) })
+    }
 }
 
 impl Image {

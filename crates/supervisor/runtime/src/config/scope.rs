@@ -40,6 +40,7 @@ const KEY_SCOPES: &[(Scope, &[&str])] = &[
         "apiServer.endpointAddresses", "apiServer.tlsRoute", "apiServer.ingress",
         "apiServer.service.type", "apiServer.service.labels", "apiServer.service.ipFamilies",
         "apiServer.service.additionalPorts", "apiServer.service.annotations",
+        "apiServer.service.allowK3sAPIPort",
         "apiServer.service.loadBalancerClass", "apiServer.service.loadBalancerSourceRanges",
         "apiServer.service.nodePort", "apiServer.service.externalTrafficPolicy",
         "konnectivity.enabled", "konnectivity.version", "konnectivity.externalAddress",
@@ -75,7 +76,7 @@ const KEY_SCOPES: &[(Scope, &[&str])] = &[
 
     (Scope::Adopted, &[
         "logging", "listenAddress", "featureGates", "management", "state.restartLock",
-        "peers.kube-apiserver",
+        "peers.kube-apiserver", "credentials.caOverlap",
         "instance.name", "instance.addresses", "instance.podUID", "instance.ports.health",
         "instance.runtimeDirectory", "instance.terminationMessagePath",
         "apiServer.certSANs", "apiServer.extraArgs", "apiServer.minRestartDelay", "apiServer.supervision",

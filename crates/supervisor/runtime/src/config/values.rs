@@ -191,6 +191,7 @@ pub struct Switch {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Hibernation {
     pub after: Option<Period>,
+    pub freeze_for: Option<Period>,
 }
 
 /// The crate `backup` parses the URL and `pki-age` the recipients. No supervisor links those crates.

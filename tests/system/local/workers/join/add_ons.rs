@@ -67,6 +67,12 @@ async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
         code == 0 && output.contains("but degraded") && output.contains("DNSUnavailable"),
         "{output}{errors}"
     );
+
+    restart_with(&mut plane, "addons.coreDNS.enabled=false").await;
+    until_field(admin, DNS, "/kind", Value::Null).await;
+    assert_eq!(get(admin, COREFILE).await["data"]["Corefile"], "# edited");
+    let kept = Api::<Event>::all(admin.clone()).list(&ListParams::default().fields("reason=Kept")).await;
+    assert_eq!(kept.unwrap().items.len(), 1);
 }
 
 /// The objects come before what they need, and after some bad ones.
@@ -107,7 +113,7 @@ async fn manifests_apply_once_per_change_and_bad_ones_block_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let write =
         |name, text: &str| base_fs::write_private(&directory.path().join(name), text.as_bytes()).unwrap();
-    write("large.yaml", &"#\n".repeat(600_000));
+    write("large.yaml", &"#\n".repeat(5_000_000));
     write("network.yaml", MANIFEST);
     let source = format!("--set-json=manifests={}", json!([{"directory": directory.path()}]));
     let mut plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK, &[&source]].concat()).await;

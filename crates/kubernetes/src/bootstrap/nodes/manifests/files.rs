@@ -1,0 +1,159 @@
+//! Lists and reads the files of the manifests, in bounded memory.
+
+use std::io::{self, BufRead as _, BufReader, Read};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use flate2::bufread::MultiGzDecoder;
+use supervisor_runtime::config::HostPort;
+use supervisor_runtime::config::nodes::{ManifestLocation, ManifestSource};
+
+use super::document::{self, Definition, Origin};
+
+/// Where the chart mounts the ConfigMaps and Secrets.
+const MOUNTS: &str = "/manifests";
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+/// One file, one parsed document and all bodies must fit into the chart's limit of 64 MiB.
+const MAX_FILE_MIB: usize = 8;
+const MAX_BODIES_MIB: usize = 16;
+const MAX_DEFINITIONS: usize = 5000;
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct File {
+    origin: Origin,
+    path: PathBuf,
+    /// The modification time, size and inode. Reproducible builds give all files the same time.
+    version: (Option<SystemTime>, u64, u64),
+}
+
+/// For each source, its files or a problem.
+pub(super) type Listing = Vec<Result<Vec<File>, String>>;
+
+/// The content of all files.
+#[derive(Default)]
+pub(super) struct Catalog {
+    pub(super) definitions: Vec<Definition>,
+    /// Why some definitions may be missing.
+    pub(super) problems: Vec<String>,
+    /// What the catalog was made from. `None` if another attempt could have another result.
+    pub(super) inputs: Option<(Listing, Option<HostPort>)>,
+}
+
+impl Catalog {
+    /// Reads and parses all files, which blocks the thread.
+    pub(super) fn load(listing: &Listing, address: Option<&HostPort>) -> Self {
+        let mut catalog = Self {
+            definitions: Vec::new(),
+            problems: listing.iter().filter_map(|it| it.as_ref().err().cloned()).collect(),
+            inputs: Some((listing.clone(), address.cloned())),
+        };
+        for file in listing.iter().flatten().flatten() {
+            if let Err(error) = catalog.add(file, address) {
+                catalog.problems.push(format!("manifest {}: {error}", file.origin.file));
+                catalog.inputs.take_if(|_| error.raw_os_error().is_some());
+            }
+        }
+        catalog
+    }
+
+    fn add(&mut self, File { origin, path, .. }: &File, address: Option<&HostPort>) -> io::Result<()> {
+        let size = |list: &[Definition]| list.iter().map(|it| it.body.len()).sum::<usize>();
+        let mut bytes = size(&self.definitions);
+        let text = decode(std::fs::File::open(path)?)?;
+        for (line, text) in document::split(text.trim_start_matches('\u{feff}')) {
+            let parsed =
+                document::with_address(text, address).and_then(|it| document::parse(&it, origin, line));
+            let found = parsed.unwrap_or_else(|why| {
+                self.problems.push(format!("manifest {}, line {line}: {why}", origin.file));
+                Vec::new()
+            });
+            bytes += size(&found);
+            let count = self.definitions.len() + self.problems.len() + found.len();
+            if bytes > MAX_BODIES_MIB << 20 || count > MAX_DEFINITIONS {
+                return Err(io::Error::other(format!(
+                    "at line {line}, all manifests together exceed {MAX_BODIES_MIB} MiB or \
+                     {MAX_DEFINITIONS} objects; remove some"
+                )));
+            }
+            self.definitions.extend(found);
+        }
+        Ok(())
+    }
+}
+
+/// Lists the files of each source in the order of their names, without opening them.
+pub(super) fn list(sources: &[ManifestSource]) -> Listing {
+    sources.iter().map(files).collect()
+}
+
+fn files(source: &ManifestSource) -> Result<Vec<File>, String> {
+    let mounted =
+        |kind: &str, name| (format!("{kind} {name}"), Path::new(MOUNTS).join(kind.to_lowercase()).join(name));
+    let (location, directory) = match &source.location {
+        ManifestLocation::ConfigMap(name) => mounted("ConfigMap", name),
+        ManifestLocation::Secret(name) => mounted("Secret", name),
+        ManifestLocation::Directory(path) => (format!("directory {}", path.display()), path.clone()),
+    };
+    let entries =
+        directory.read_dir().map_err(|error| format!("cannot read the manifests in {location}: {error}"))?;
+    let file = |entry: std::fs::DirEntry| {
+        // The kubelet keeps its own files under hidden names.
+        let name = entry.file_name().into_string().ok().filter(|it| !it.starts_with('.'))?;
+        let path = entry.path();
+        let metadata = path.metadata().ok().filter(std::fs::Metadata::is_file)?;
+        let origin = Origin {
+            file: format!("{name} in {location}"),
+            is_secret: matches!(source.location, ManifestLocation::Secret(_)),
+            namespace: source.namespace.clone(),
+        };
+        Some(File { origin, path, version: (metadata.modified().ok(), metadata.len(), metadata.ino()) })
+    };
+    let mut files: Vec<File> = entries.flatten().filter_map(file).collect();
+    files.sort_by(|a, b| a.path.cmp(&b.path));
+    if files.is_empty() {
+        return Err(format!("{location} is missing or empty; create it, or remove it from `manifests`"));
+    }
+    Ok(files)
+}
+
+/// Returns the text of a file, which may be compressed. `kubectl` also accepts UTF-16.
+fn decode(file: impl Read) -> io::Result<String> {
+    let (mut file, mut content) = (BufReader::new(file), Vec::new());
+    let is_compressed = file.fill_buf()?.starts_with(&GZIP_MAGIC);
+    let reader: &mut dyn Read = if is_compressed { &mut MultiGzDecoder::new(file) } else { &mut file };
+    reader.take((MAX_FILE_MIB << 20) as u64).read_to_end(&mut content)?;
+    if reader.read(&mut [0])? > 0 {
+        return Err(io::Error::other(format!("the file has more than {MAX_FILE_MIB} MiB of text; split it")));
+    }
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        char::decode_utf16(content.as_chunks().0.iter().copied().map(unit)).map(Result::ok).collect()
+    };
+    let text = match content.first_chunk() {
+        Some([0xff, 0xfe]) => utf16(u16::from_le_bytes),
+        Some([0xfe, 0xff]) => utf16(u16::from_be_bytes),
+        _ => String::from_utf8(content).ok(),
+    };
+    text.ok_or_else(|| io::Error::other("the file is not text; provide YAML or JSON, plain or with gzip"))
+}
+
+#[cfg(test)]
+mod tests {
+    use flate2::Compression;
+    use flate2::read::GzEncoder;
+
+    use super::*;
+
+    #[test]
+    fn decompression_stops_at_the_limit() {
+        let endless = GzEncoder::new(io::repeat(b'#'), Compression::fast());
+        assert!(decode(endless).unwrap_err().to_string().contains("split it"));
+    }
+
+    #[test]
+    fn a_truncated_archive_is_not_taken_for_a_shorter_file() {
+        let archive = || GzEncoder::new(&b"\xff\xfea\0"[..], Compression::none());
+        assert_eq!(decode(archive()).unwrap(), "\u{feff}a");
+        assert!(decode(archive().take(19)).is_err());
+    }
+}

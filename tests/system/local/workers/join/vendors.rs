@@ -1,0 +1,154 @@
+//! Vendors' files, drains and replacements of add-ons work as they do on any other cluster.
+
+use std::path::Path;
+
+use base_names::bindings::FIELD_MANAGER;
+use net::health::Reason;
+use serde_json::{Value, json};
+use test_harness::{LocalPlane, SMALLEST, client, components, eventually, memory_mib, shell};
+
+use super::objects::{create, get, patch, until_field};
+use super::{NETWORK, TIMEOUT, in_own_network, restart_with, until_degraded};
+
+const CHART_VALUES: &str = include_str!("../../../../../charts/hosted-control-plane/values.yaml");
+const SHOP: &str = "/api/v1/namespaces/shop";
+const DNS: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
+const COREFILE: &str = "/api/v1/namespaces/kube-system/configmaps/coredns";
+const BUDGET: &str = "/apis/policy/v1/namespaces/kube-system/poddisruptionbudgets/pilothouse-coredns";
+
+const LABELED: &str = "{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {level: high}}}";
+const BUNDLE: &str = r#"
+apiVersion: v1
+kind: List
+items:
+- {apiVersion: v1, kind: Namespace, metadata: {name: shop}}
+- apiVersion: batch/v1
+  kind: Job
+  metadata: {name: setup}
+  spec:
+    suspend: yes
+    template:
+      spec:
+        restartPolicy: Never
+        volumes: [{name: a, secret: {secretName: a, defaultMode: 0440}}]
+        containers:
+        - &first {name: first, image: "setup:1", args: [2001-01-01, 1.2.3, --a=b, '1', "\N\t\\é"]}
+        - <<: *first
+          name: second
+"#;
+const MANAGED: &str = "{name: coredns, labels: {app.kubernetes.io/managed-by: pilothouse}}";
+const OWN_DNS: &str = "
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: coredns}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: coredns}
+spec:
+  selector: {matchLabels: {k8s-app: kube-dns}}
+  template:
+    metadata: {labels: {k8s-app: kube-dns}}
+    spec: {containers: [{name: coredns, image: own}]}
+";
+
+fn write(path: &Path, text: &str) {
+    base_fs::write_private(path, text.as_bytes()).unwrap();
+}
+
+/// Returns stdout and stderr.
+async fn kubectl(plane: &LocalPlane, line: &str) -> String {
+    let arguments: Vec<&str> = line.split(' ').collect();
+    let ran = management_cluster::kubectl(&components(), &plane.kubeconfig(), &arguments).await.unwrap();
+    ran.output + &ran.stderr
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calico_and_a_bundle_apply_as_shipped_within_the_memory_limit() {
+    let (own, vendor) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (labeled, bundle) = (own.path().join("shop.yaml"), vendor.path().join("bundle.yaml"));
+    write(&labeled, LABELED);
+    write(&bundle, BUNDLE);
+    let calico = std::env::var("PILOTHOUSE_CALICO_CRDS").expect("run this test with `cargo xtask test`");
+    let archive = vendor.path().join("crds.yaml.gz").display().to_string();
+    shell(&format!("for it in '{calico}'/*.yaml; do echo ---; cat \"$it\"; done | gzip > '{archive}'")).await;
+    let sources = json!([{"directory": own.path()}, {"directory": vendor.path(), "namespace": "shop"}]);
+    let sources = format!("--set-json=manifests={sources}");
+    let plane = LocalPlane::ready(&[&SMALLEST[..], &[&sources]].concat()).await;
+    let admin = &client(&plane.kubeconfig()).await;
+    plane.until_verdict("the manifests are applied", TIMEOUT, |it| it.health == "Ready").await;
+    assert_eq!(get(admin, SHOP).await["metadata"]["labels"]["level"], "high");
+    let job = get(admin, "/apis/batch/v1/namespaces/shop/jobs/setup").await;
+    assert_eq!(job["spec"]["template"]["spec"]["containers"][1]["image"], "setup:1");
+    kubectl(&plane, "get crd installations.operator.tigera.io").await;
+    // This fails with a conflict if kubectl reads any value differently.
+    let files = format!("-f {calico} -f {}", bundle.display());
+    kubectl(&plane, &format!("apply --server-side --dry-run=server -n shop {files}")).await;
+
+    write(&bundle, &BUNDLE.replace("setup:1", "setup:2"));
+    shell(&format!("head -c 100M /dev/zero | gzip -1 > '{}'", labeled.display())).await;
+    for part in ["spec.template is immutable", "split it", "Namespace shop may have fields"] {
+        let is_reported = |it: &test_harness::Verdict| it.find(Reason::ManifestFailed, part).is_some();
+        plane.until_verdict(part, TIMEOUT, is_reported).await;
+    }
+    assert_eq!(get(admin, SHOP).await["metadata"]["labels"]["level"], "high");
+    write(&labeled, "");
+    until_field(admin, SHOP, "/metadata/labels", json!({"kubernetes.io/metadata.name": "shop"})).await;
+
+    let values: Value = serde_saphyr::from_str(CHART_VALUES).unwrap();
+    let limit = values["clusterBootstrap"]["resources"]["limits"]["memory"].as_str().unwrap();
+    let peak = memory_mib(plane.instance("cluster-bootstrap-0").await.supervisor_pid.unwrap(), "VmHWM");
+    println!("cluster-bootstrap's peak memory: {peak}Mi of {limit}");
+    assert!(peak < limit.trim_end_matches("Mi").parse::<u64>().unwrap(), "{peak}Mi of {limit}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn core_dns_lets_the_last_node_drain_and_can_be_replaced() {
+    if !in_own_network().await {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    write(&directory.path().join("dns.yaml"), OWN_DNS);
+    let sources = json!([{"directory": directory.path(), "namespace": "kube-system"}]);
+    let sources = format!("--set-json=manifests={sources}");
+    // The Node has no kubelet.
+    let taints = ["not-ready", "unreachable"].map(|it| json!({"key": format!("node.kubernetes.io/{it}")}));
+    let tolerations = format!("--set-json=addons.coreDNS.pod.tolerations={}", json!(taints));
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK, &[&sources, &tolerations]].concat()).await;
+    let admin = &client(&plane.kubeconfig()).await;
+
+    let metadata = json!({"name": "only", "labels": {"kubernetes.io/os": "linux"}});
+    let status = json!({"capacity": {"cpu": "4", "memory": "4Gi", "pods": "10"}});
+    create(admin, "/api/v1/nodes", json!({"metadata": metadata, "status": status})).await;
+    let pods = eventually("both CoreDNS Pods are scheduled", TIMEOUT, async || {
+        let line = "-n kube-system get pods -l k8s-app=kube-dns --field-selector=spec.nodeName=only -o name";
+        let names = kubectl(&plane, line).await;
+        if names.matches("pod/").count() == 2 { Ok(names) } else { Err(names) }
+    })
+    .await;
+    for name in pods.lines().filter_map(|it| it.strip_prefix("pod/")) {
+        let ready =
+            json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
+        patch(admin, &format!("/api/v1/namespaces/kube-system/pods/{name}/status"), ready).await;
+    }
+    until_field(admin, BUDGET, "/status/disruptionsAllowed", 1).await;
+    let drained = kubectl(&plane, "drain only --ignore-daemonsets --grace-period=0 --timeout=90s").await;
+    assert!(drained.contains("disruption budget"), "the second eviction did not wait: {drained}");
+    kubectl(&plane, "delete node only").await;
+
+    until_degraded(&plane, Reason::ManifestFailed, ".image of Deployment coredns").await;
+    restart_with(&mut plane, "addons.coreDNS.enabled=false").await;
+    until_field(admin, DNS, "/spec/template/spec/containers/0/image", "own").await;
+    let account = "/api/v1/namespaces/kube-system/serviceaccounts/coredns";
+    until_field(admin, account, "/kind", "ServiceAccount").await;
+    assert_eq!(get(admin, COREFILE).await, Value::Null);
+
+    // During a rollout, the previous Pod still runs the add-on.
+    let previous = directory.path().join(".previous.yaml");
+    write(
+        &previous,
+        &OWN_DNS.replace("image: own", "image: add-on, args: [a]").replace("{name: coredns}", MANAGED),
+    );
+    let apply = "-n kube-system apply --server-side --force-conflicts";
+    kubectl(&plane, &format!("{apply} --field-manager={FIELD_MANAGER} -f {}", previous.display())).await;
+    until_field(admin, DNS, "/spec/template/spec/containers/0/image", "own").await;
+    until_field(admin, DNS, "/spec/template/spec/containers/0/args", Value::Null).await;
+}
