@@ -14,9 +14,10 @@ etcd:
   resources:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 512Mi}
-  # Collect garbage more often, which trades CPU time for memory: see docs/benchmarks/idle.md.
-  # Helm replaces lists, so repeat this variable if you set your own `extraEnv`.
-  extraEnv: &less-memory [{name: GOGC, value: "25"}]
+  # GOGC trades CPU time for memory. With one thread, Go's timers cause fewer wakeups, but a process
+  # uses at most one core. See docs/benchmarks/idle.md.
+  # Helm replaces lists, so repeat these variables if you set your own `extraEnv`.
+  extraEnv: &go-runtime [{name: GOGC, value: "25"}, {name: GOMAXPROCS, value: "1"}]
 apiServer:
   replicas: 1
   shutdown:
@@ -25,20 +26,19 @@ apiServer:
   resources:
     requests: {cpu: 50m, memory: 256Mi}
     limits: {memory: 1Gi}
-  extraEnv: *less-memory
+  extraEnv: *go-runtime
 controllerManager:
   replicas: 1
   resources:
     requests: {cpu: 20m, memory: 64Mi}
     limits: {memory: 512Mi}
-  # With one thread, Go's timers cause fewer wakeups.
-  extraEnv: &one-thread [{name: GOGC, value: "25"}, {name: GOMAXPROCS, value: "1"}]
+  extraEnv: *go-runtime
 scheduler:
   replicas: 1
   resources:
     requests: {cpu: 10m, memory: 48Mi}
     limits: {memory: 256Mi}
-  extraEnv: *one-thread
+  extraEnv: *go-runtime
 konnectivity:
   replicas: 1
 certificateAuthority:

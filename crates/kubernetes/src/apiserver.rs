@@ -3,6 +3,7 @@
 //! The child starts once etcd has a quorum and the version skew rules allow it. An etcd outage
 //! never fails its liveness. Its drain is cut short if etcd has no quorum.
 
+mod admission;
 mod adopted;
 mod audit_policy;
 mod component;

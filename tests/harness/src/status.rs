@@ -50,7 +50,7 @@ impl Status {
         let always_awake = [Component::Etcd, Component::CertificateAuthority, Component::EtcdBackup];
         let is_as_expected = |row: &Instance| {
             let can_sleep = always_awake.iter().all(|component| component.name() != row.component);
-            row.ready && can_sleep == (row.state == "Asleep" && row.pid.is_none())
+            row.ready && can_sleep == (row.state == "Asleep" && (row.pid.is_none() || row.signals.frozen))
         };
         match self.rows.iter().find(|row| !is_as_expected(row)) {
             Some(row) => Err(format!("{} is {}: {} {:?}", row.name, row.state, row.reason, row.details)),

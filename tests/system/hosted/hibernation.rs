@@ -1,4 +1,4 @@
-//! Upgrades a sleeping control plane, rotates its encryption key and drains one of its nodes. Also
+//! Upgrades a frozen control plane, rotates its encryption key and drains one of its nodes. Also
 //! checks that a real kubelet keeps a control plane awake, and that network policies do not.
 
 use std::time::Duration;
@@ -30,13 +30,15 @@ const TIMEOUT: Duration = Duration::from_secs(240);
 async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
     let (nodes, versions) = TestNodes::for_upgrade("hibernation").await;
     let [.., older, newer] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };
-    let values = [SMALL[0], SMALL[1], HIBERNATE, &kubernetes_version(older)];
+    let values =
+        [SMALL[0], SMALL[1], HIBERNATE, "--set=hibernation.freezeFor=1h", &kubernetes_version(older)];
     let steps = async |plane: &HostedPlane<'_>, _: &Tenant| {
         create_secrets(plane.hosted).await;
         assert_checks_do_not_wake(plane).await;
         let changes = [Change::UpgradeKubernetes, Change::Rotate(RotationTarget::Encryption)];
         Box::pin(change_while_asleep(plane, &changes)).await;
-        plane.until_asleep(TIMEOUT).await;
+        let status = plane.until_asleep(TIMEOUT).await;
+        assert!(status.rows.iter().any(|it| it.signals.frozen), "{}", status.output);
 
         // The only etcd member cannot leave its volume's node.
         let etcd = node_of(&plane.pods_of(Component::Etcd).await[0]);

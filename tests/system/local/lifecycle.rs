@@ -1,5 +1,6 @@
 //! Start, stop, crashes, sleep and upgrades of a whole control plane.
 
+mod admission_policies;
 mod crash_recovery;
 mod detach;
 mod first_start;

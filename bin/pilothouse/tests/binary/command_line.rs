@@ -105,9 +105,9 @@ fn a_detached_start_prints_its_warnings() {
     let home = TempDir::new().unwrap();
     let state = home.path().join("state");
     let up = ["up", "--detach", "--state-dir", text(&state), "--components=/nowhere"];
-    for (delay, warns) in [("--set=hibernation.after=10m", true), ("--set=hibernation.after=15m", false)] {
-        let errors = rejection(&[&up[..], &[delay]].concat(), 1);
-        assert_eq!(errors.contains("compact etcd"), warns, "{errors}");
+    for (value, warns) in [("--set=podDisruptionBudgets=false", true), ("--set=lowPower=true", false)] {
+        let errors = rejection(&[&up[..], &[value]].concat(), 1);
+        assert_eq!(errors.contains("these values are ignored"), warns, "{errors}");
     }
 }
 

@@ -12,13 +12,6 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest time that etcd-backup takes to store its last changes after SIGTERM.
 pub const BACKUP_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long kube-apiserver runs before it first compacts etcd: twice its default interval
-/// (k8s.io/apiserver `pkg/storage/etcd3/compact.go`).
-pub const FIRST_COMPACTION: Duration = Duration::from_mins(10);
-/// The warning for a hibernation delay of at most [`FIRST_COMPACTION`].
-pub const COMPACTION_WARNING: &str = "with a hibernation delay of 10m or less, the API server may never run long \
-                                      enough to compact etcd, and the database grows; use 15m or more";
-
 /// The shortest `etcd.updateSettleTime`. A former leader's supervisor may still evict a Pod after one
 /// status check and one management API call (5 s). The new leader's settle time starts when it is
 /// elected, so the two supervisors never evict at the same time.

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use base_fs::FileError;
 use base_names::Component;
-use base_names::timings::{COMPACTION_WARNING, FIRST_COMPACTION};
 use base_process::ProcessIdentity;
 use base_telemetry::print_stderr;
 use pki_authority::authn::RegistryError;
@@ -168,11 +167,6 @@ fn print_notices(request: &UpRequest, values: &Values, exists: bool) -> Result<(
         print_stderr(
             "Note: by default, these API servers do not compact etcd. Run etcd with --auto-compaction-retention=5m.",
         );
-    }
-    if config.hibernation.after.is_some_and(|after| after.0 <= FIRST_COMPACTION)
-        && !config.etcd.external.is_shared()
-    {
-        print_stderr(&format!("Warning: {COMPACTION_WARNING}."));
     }
     Ok(())
 }

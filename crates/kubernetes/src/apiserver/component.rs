@@ -3,7 +3,7 @@
 //! The child starts only after etcd responds. Otherwise it would exit after 20 s (no connection) or
 //! 33 s (no quorum).
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::rc::Rc;
@@ -24,7 +24,8 @@ use supervisor_runtime::{Context, Fence, HIBERNATION_POLL_INTERVAL, RuntimeError
 use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::config_files::{ConfigFiles, RenderError};
+use crate::apiserver::admission::Admission;
+use crate::apiserver::config_files::{ConfigFiles, FileHashes, RenderError};
 use crate::apiserver::configuration::ApiserverConfiguration;
 use crate::apiserver::deprecated_apis::DeprecatedApis;
 use crate::apiserver::direct_hosts::direct_hosts;
@@ -34,7 +35,7 @@ use crate::apiserver::etcd_read::{EtcdCluster, EtcdQuorum};
 use crate::apiserver::external_etcd::ExternalEtcd;
 use crate::apiserver::first_start::FirstStart;
 use crate::apiserver::flags::{external_etcd_arguments, flags};
-use crate::apiserver::health::Probes;
+use crate::apiserver::health::{PROBE_WAIT, Probes};
 use crate::apiserver::hibernation::Hibernator;
 use crate::apiserver::missing_keys::MissingKeys;
 use crate::apiserver::recorded_settings::RecordedApiServer;
@@ -59,9 +60,13 @@ pub struct Apiserver {
     loaded: ReloadTracker,
     deprecated: DeprecatedApis,
     probes: Probes,
+    admission: Admission,
     upgrades: Rc<Upgrades>,
     recording: Recording,
     hibernator: Option<Hibernator>,
+    started_with: RefCell<Inputs>,
+    /// Whether the child has been frozen, and has not been ready since.
+    was_frozen: Cell<bool>,
     /// The etcd cluster that responded when the child was prepared.
     prepared_with: Cell<Option<EtcdCluster>>,
     /// The etcd cluster that responded most recently.
@@ -72,6 +77,14 @@ pub struct Apiserver {
     _key_scan: AbortOnDropHandle<()>,
     /// Updates `serving` if there is no proxy to do so.
     _cluster_id_poller: Option<AbortOnDropHandle<()>>,
+}
+
+/// Identifies the files that a running child reloads, and that a frozen one would miss.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Inputs {
+    configuration: FileHashes,
+    /// The validity period of each certificate.
+    certificates: Vec<[i64; 2]>,
 }
 
 impl Apiserver {
@@ -142,6 +155,13 @@ impl Apiserver {
             _cluster_id_poller: proxy
                 .is_none()
                 .then(|| etcd.clone().poll_cluster_id(Rc::clone(&serving), context.registry.clone())),
+            admission: Admission::new(
+                &base,
+                front_proxy.clone(),
+                configuration.api_server_supervisors.clone(),
+                supervisors.clone(),
+                &context,
+            ),
             probes: Probes::new(
                 &base,
                 |url| HealthProbe::privileged(url, front_proxy.clone()),
@@ -155,11 +175,46 @@ impl Apiserver {
             deprecated: DeprecatedApis::new(&base, front_proxy.clone(), &context),
             loaded: ReloadTracker::new(&base, front_proxy, context.registry.clone(), context.events.clone()),
             prepared_with: Cell::new(None),
+            started_with: RefCell::default(),
+            was_frozen: Cell::new(false),
             serving,
             _proxy: proxy,
             configuration,
             context,
         })
+    }
+
+    fn inputs(&self) -> Inputs {
+        let certificates = self.context.registry.document().certificates;
+        let periods =
+            certificates.iter().map(|it| [it.not_before.unix_timestamp(), it.not_after.unix_timestamp()]);
+        Inputs { configuration: self.config_files.files(), certificates: periods.collect() }
+    }
+
+    /// A frozen child is kept only while a new one would start with the same inputs (ADR 82). Otherwise,
+    /// this requests its replacement, and fails with the reason.
+    fn replace_if_outdated(&self) -> Result<(), String> {
+        let why = if self.prepared_with.get() != self.serving.get() {
+            "etcd's cluster ID has changed"
+        } else if self.context.registry.document().signals.restart_pending
+            || self.inputs() != *self.started_with.borrow()
+        {
+            "its certificates, keys or settings have changed"
+        } else {
+            return Ok(());
+        };
+        self.context.restart_requester.request(why);
+        Err(why.to_owned())
+    }
+
+    /// Checks that a child that was frozen may have clients again. Nothing polls etcd during sleep.
+    async fn check_thawed(&self) -> Result<(), String> {
+        if !self.was_frozen.get() {
+            return Ok(());
+        }
+        let read = tokio::time::timeout(PROBE_WAIT, self.etcd.read()).await;
+        self.serving.set(Some(read.map_err(|_elapsed| "etcd is slow to respond".to_owned())??));
+        self.replace_if_outdated()
     }
 
     async fn validated(&self) -> Result<Validated, PrepareError> {
@@ -216,7 +271,10 @@ impl Supervised for Apiserver {
         // The keys may have changed during the waits.
         self.config_files.refresh_or_report(&self.context.registry);
         self.loaded.child_starts(&self.config_files.files());
+        self.started_with.replace(self.inputs());
+        self.was_frozen.set(false);
         self.missing_keys.child_starts(self.etcd.clone(), self.context.clone());
+        self.admission.child_starts();
         let direct = direct_hosts(&self.etcd.endpoints, self.configuration.advertise_address);
         Ok(ChildCommand {
             program: self.context.child.program.clone(),
@@ -233,7 +291,8 @@ impl Supervised for Apiserver {
             // the new cluster will reuse.
             self.context.restart_requester.request("etcd's cluster ID has changed");
         }
-        let (health, readyz) = self.probes.poll().await;
+        let ((mut health, readyz), thawed) = tokio::join!(self.probes.poll(), Box::pin(self.check_thawed()));
+        health.ready = thawed.and(health.ready);
         if let (Some(response), Some(cluster)) = (&readyz, self.prepared_with.get()) {
             self.first_start.observe(response, cluster);
         }
@@ -242,11 +301,13 @@ impl Supervised for Apiserver {
             hibernator.gate.open();
         }
         if health.ready.is_ok() {
+            self.was_frozen.set(false);
             self.missing_keys.child_is_ready();
             self.deprecated.poll();
             if let Some(settings) = &self.settings {
                 settings.record();
             }
+            health.ready = self.admission.readiness().await;
         }
         health
     }
@@ -259,7 +320,17 @@ impl Supervised for Apiserver {
 
     async fn until_sleep(&self) -> String {
         let Some(hibernator) = &self.hibernator else { return pending().await };
-        hibernator.until_sleep(&self.recording).await
+        let why = hibernator.until_sleep(&self.recording).await;
+        // Nothing may connect to a frozen child, and no earlier response may count after the thaw.
+        self.recording.end();
+        self.deprecated.reset();
+        self.probes.reset();
+        self.was_frozen.set(hibernator.freezes());
+        why
+    }
+
+    fn freezes(&self) -> bool {
+        self.was_frozen.get()
     }
 
     async fn until_wake(&self) -> String {
@@ -267,7 +338,11 @@ impl Supervised for Apiserver {
         // The old child has no clients, but its controllers write with the old keys until it exits.
         let follow_keys = async {
             while self.context.registry.document().pid.is_some() {
-                base_wait::next_tick(HIBERNATION_POLL_INTERVAL).await;
+                if self.was_frozen.get() {
+                    self.config_files.refresh_or_report(&self.context.registry);
+                    let _is_current = self.replace_if_outdated();
+                }
+                self.context.registry.next_check(HIBERNATION_POLL_INTERVAL).await;
             }
             self.loaded.follow(&self.config_files).await;
             pending().await
@@ -283,6 +358,6 @@ impl Supervised for Apiserver {
             hibernator.gate.close();
         }
         self.recording.end();
-        self.deprecated.child_exited();
+        self.deprecated.reset();
     }
 }

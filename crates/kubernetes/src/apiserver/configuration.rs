@@ -41,6 +41,7 @@ pub struct ApiserverConfiguration {
     pub(crate) shutdown_delay: Duration,
     /// Whether clients have no other replica to move to.
     pub(crate) is_single: bool,
+    pub(crate) low_power: bool,
     /// All API servers, including this one.
     pub(crate) serving_api_servers: ServingApiServers,
     /// The supervisors of all API servers, ready or not. If `None`, only serving API servers are
@@ -108,6 +109,7 @@ impl ApiserverConfiguration {
             service_subnets: config.network.service_subnets.iter().map(ToString::to_string).collect(),
             shutdown_delay: values.shutdown.delay.map_or(SHUTDOWN_DELAY, |it| it.0),
             is_single: own.is_single(),
+            low_power: config.low_power,
             serving_api_servers,
             api_server_supervisors: own.service_at(ports::HEALTH).map(Into::into),
             values,

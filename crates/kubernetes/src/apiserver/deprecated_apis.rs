@@ -71,7 +71,7 @@ impl DeprecatedApis {
     }
 
     /// Starts the schedule again, so that no scrape competes with a start or a wake.
-    pub(crate) fn child_exited(&self) {
+    pub(crate) fn reset(&self) {
         self.due.set(None);
         self.in_progress.take();
     }

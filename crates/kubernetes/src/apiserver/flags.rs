@@ -58,6 +58,7 @@ pub(crate) fn flags(
         send_retry_after: configuration.values.shutdown.send_retry_after,
         goaway_chance: Some(configuration.values.goaway_chance)
             .filter(|it| *it > 0.0 && !configuration.is_single),
+        low_power: configuration.low_power,
     }
 }
 

@@ -18,7 +18,7 @@ use crate::apiserver::liveness::alive;
 use crate::apiserver::readiness::{Poll, Readiness, Verdict};
 
 /// Time a health poll waits for a response. The lifecycle allows 1.4 s per poll.
-const PROBE_WAIT: Duration = Duration::from_millis(1200);
+pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(1200);
 /// A later response is slow. The rest of the poll is for asking the other replicas, so that a
 /// frozen API server is unready when the poll ends.
 const SLOW_AFTER: Duration = Duration::from_millis(800);

@@ -1,8 +1,10 @@
-//! Stops kube-apiserver while it has no clients, and starts it for the next one (ADR 44).
+//! Freezes or stops kube-apiserver while it has no clients, and wakes it for the next one (ADRs 44
+//! and 82).
 //!
 //! Clients connect through a [`Gate`]. The control plane's own components connect to kube-apiserver
 //! directly, so they do not keep it awake.
 
+mod compaction;
 mod cron_jobs;
 mod idleness;
 
@@ -10,14 +12,14 @@ use std::cell::{Cell, RefCell};
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
-use base_names::timings::{COMPACTION_WARNING, FIRST_COMPACTION};
-use net::health::{HIBERNATION_DETAIL, StatusRegistry};
+use net::health::{HIBERNATION_DETAIL, State, StatusRegistry};
 use net::proxy::Gate;
 use pki_certificates::PublishedGenerations;
 use supervisor_runtime::config::Period;
 use supervisor_runtime::probes::preflight::local_address;
 use supervisor_runtime::{Activity, Context, HIBERNATION_POLL_INTERVAL, Hibernation, RuntimeError};
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
 use self::cron_jobs::CronJobs;
 use self::idleness::Idleness;
@@ -38,6 +40,10 @@ pub(crate) struct Hibernator {
     cron_jobs: CronJobs,
     /// The time since `began` at which `CronJobs` last prevented sleep, and the reason.
     last_cron_jobs: RefCell<(Duration, String)>,
+    freeze_for: Duration,
+    /// The length of the latest freeze, or zero if the API server was stopped instead.
+    freeze: Cell<Duration>,
+    _compaction: Option<AbortOnDropHandle<()>>,
 }
 
 impl Hibernator {
@@ -49,9 +55,6 @@ impl Hibernator {
         context: &Context,
     ) -> Result<Self, RuntimeError> {
         let registry = &context.registry;
-        if after <= FIRST_COMPACTION && !context.config.etcd.external.is_shared() {
-            tracing::warn!("{COMPACTION_WARNING}");
-        }
         let address = SocketAddr::new(server.ip(), context.config.instance.ports.wake);
         let (local, counter) = (local_address(server.ip(), server.port()), registry.clone());
         let gate = TcpListener::bind(address)
@@ -71,6 +74,9 @@ impl Hibernator {
             idleness: RefCell::new(Idleness::new(after)),
             last_unready: Cell::default(),
             version_is_recorded: Cell::new(false),
+            freeze_for: context.config.hibernation.freeze_for.map_or(Duration::ZERO, |it| it.0),
+            freeze: Cell::default(),
+            _compaction: compaction::start(etcd.clone(), context),
             cron_jobs: CronJobs::new(etcd, &context.child.extra_arguments),
             last_cron_jobs: RefCell::default(),
         })
@@ -89,22 +95,37 @@ impl Hibernator {
                 // A client of another replica may have created one since.
                 self.check_cron_jobs().await;
             }
-            // A client may have arrived meanwhile. Nothing awaits between this check and SIGTERM.
+            // A client may have arrived meanwhile. Nothing awaits between this check and the signal.
             self.report();
             if self.idleness.borrow_mut().may_sleep(self.began.elapsed(), all_are_idle) {
                 self.gate.close();
+                self.freeze
+                    .set(self.idleness.borrow_mut().fall_asleep(self.began.elapsed(), self.freeze_for));
                 return "there are no clients; the next connection wakes the control plane".to_owned();
             }
             base_wait::next_tick(HIBERNATION_POLL_INTERVAL).await;
         }
     }
 
-    /// Resolves with a reason once this replica has a client, or another one has woken.
+    /// Returns whether the sleep that has just begun is a freeze.
+    pub(crate) fn freezes(&self) -> bool {
+        !self.freeze.get().is_zero()
+    }
+
+    /// Resolves with a reason once this replica has a client, or another one has woken. Also resolves
+    /// at the end of a freeze. The replica then stays idle, and sleeps again after a few seconds.
     pub(crate) async fn until_wake(&self) -> String {
+        let is_still_frozen = async {
+            tokio::time::sleep(self.freeze.get()).await;
+            self.registry.document().signals.frozen
+        };
         let why = tokio::select! {
             () = self.gate.until_used() => self.last_client(),
             why = self.replicas.until_wake(|| false) => why,
+            true = is_still_frozen => return "the freeze has reached its time limit".to_owned(),
         };
+        self.last_unready.set(self.began.elapsed());
+        self.idleness.borrow_mut().busy(self.last_unready.get());
         self.registry.detail(HIBERNATION_DETAIL, &why);
         self.registry.signal(|it| it.idle = false);
         why
@@ -129,7 +150,9 @@ impl Hibernator {
         let (now, clients) = (self.began.elapsed(), self.gate.clients());
         // Sleep counts as ready, and would hide a failure.
         let status = self.registry.document();
-        if !status.is_serving() {
+        // The replacement of a frozen child does not start the delay again.
+        let is_replaced = status.state != State::Running && self.idleness.borrow().is_undisturbed();
+        if !status.is_serving() && !is_replaced {
             self.last_unready.set(now);
         }
         let last_unready = self.last_unready.get();

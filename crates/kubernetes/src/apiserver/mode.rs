@@ -89,6 +89,10 @@ impl Supervised for Mode<Apiserver, Adopted> {
         delegate!(self.until_sleep())
     }
 
+    fn freezes(&self) -> bool {
+        matches!(self, Self::Managed(hooks) if hooks.freezes())
+    }
+
     async fn until_wake(&self) -> String {
         delegate!(self.until_wake())
     }

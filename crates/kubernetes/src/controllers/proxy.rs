@@ -38,6 +38,8 @@ pub(crate) struct BackendProbe {
     in_doubt: Cell<bool>,
     /// Whether the previous probe's request is still pending.
     pending: Cell<bool>,
+    /// Whether the previous probe found the API server serving.
+    serving: Cell<bool>,
 }
 
 impl Backends for ApiServerBackends {
@@ -62,7 +64,12 @@ impl Backends for ApiServerBackends {
     ) -> (BackendState, Option<Self::Connection>) {
         let probe = cached.unwrap_or_else(|| {
             let readyz = HealthProbe::as_client(server.clone(), self.files.clone(), REQUEST_TIMEOUT);
-            Rc::new(BackendProbe { readyz, in_doubt: Cell::new(false), pending: Cell::new(false) })
+            Rc::new(BackendProbe {
+                readyz,
+                in_doubt: Cell::new(false),
+                pending: Cell::new(false),
+                serving: Cell::new(false),
+            })
         });
         let was_in_doubt = probe.in_doubt.get();
         let response = probe.readyz.poll(if was_in_doubt { WAIT_IN_DOUBT } else { QUEUED_AFTER }).await;
@@ -72,13 +79,17 @@ impl Backends for ApiServerBackends {
         probe.in_doubt.set(is_silent || response.is_denied());
         // After the first silent probe, the supervisor of a frozen API server may not know yet.
         let asks = response.is_denied() || (is_silent && was_in_doubt);
+        // Only the supervisor knows whether a new API server's admission policies work.
+        let asks = asks || (response == HealthResponse::Healthy && !probe.serving.get());
         let supervisor = if asks { self.supervisors.status(server).await } else { None };
-        (backend_state(&response, is_late, supervisor.as_ref()), Some(probe))
+        let state = backend_state(&response, is_late, supervisor.as_ref());
+        probe.serving.set(state == BackendState::Serving);
+        (state, Some(probe))
     }
 }
 
 /// `is_late` means that an earlier probe sent the request. `supervisor` is given if `response` says
-/// nothing about the API server's health.
+/// nothing about the API server's health, or if the API server was not serving before.
 fn backend_state(
     response: &HealthResponse,
     is_late: bool,
@@ -86,6 +97,9 @@ fn backend_state(
 ) -> BackendState {
     let why = response.to_string();
     match (response, supervisor) {
+        (HealthResponse::Healthy, Some(supervisor)) if supervisor.signals.awaits_admission => {
+            BackendState::NotServing("its admission policies are loading".to_owned())
+        }
         (HealthResponse::Healthy, _) => BackendState::Serving,
         (_, Some(supervisor)) if supervisor.is_responsive() => BackendState::Serving,
         // It is neither starting nor draining, so it is slow or has lost etcd.
@@ -118,6 +132,15 @@ mod tests {
         assert!(matches!(of(429, "", false), BackendState::NotServing(_)));
         assert!(matches!(of(500, "[-]shutdown failed: reason withheld", false), BackendState::NotServing(_)));
         assert_eq!(of(200, "ok", true), BackendState::Serving);
+    }
+
+    #[test]
+    fn a_new_api_server_is_avoided_only_while_it_awaits_admission() {
+        let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
+        let state = || backend_state(&HealthResponse::Healthy, false, Some(&registry.document()));
+        assert_eq!(state(), BackendState::Serving);
+        registry.signal(|it| it.awaits_admission = true);
+        assert!(matches!(state(), BackendState::NotServing(_)));
     }
 
     #[test]

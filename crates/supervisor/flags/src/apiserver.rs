@@ -13,6 +13,7 @@ use crate::etcd::TlsServerFiles;
 use crate::leader_elected::{ALLOWED_FRONT_PROXY_NAME, RequestHeader, TLS_CIPHER_SUITES};
 use crate::peer_proxy::peer_proxy_enabled;
 use crate::reserved::{EMULATION, FILE, Reservation, Reserved};
+use crate::watch_cache::low_power_sizes;
 
 /// The PEM files of the API server's etcd client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,6 +84,8 @@ pub struct ApiserverFlags {
     /// Fraction of requests (0 to 0.02) after which an HTTP/2 client must reconnect. `None` for a
     /// single replica.
     pub goaway_chance: Option<f64>,
+    /// Whether rarely used resources have no watch cache.
+    pub low_power: bool,
 }
 
 pub(crate) const RESERVED_SERVICE_SUBNET: Reservation =
@@ -214,6 +217,9 @@ pub fn kube_apiserver(
     }
     if let Some(chance) = flags.goaway_chance {
         arguments.set("goaway-chance", chance);
+    }
+    if flags.low_power {
+        arguments.set("watch-cache-sizes", low_power_sizes());
     }
     arguments.emulate(version).join(user, &RULES)
 }

@@ -20,6 +20,7 @@ mod reserved;
 mod scheduler;
 pub mod skew;
 mod version;
+mod watch_cache;
 
 pub use apiserver::{ApiserverFlags, EtcdClientFiles, ServiceAccountFiles, kube_apiserver};
 pub use argument::{ArgumentError, entries as flag_entries, flag_value, parse as parse_flags};

@@ -115,7 +115,9 @@ impl Hibernation {
                 self.wait_while_asleep(&responses, &has_work).await;
             }
             let serves = responses.iter().any(|(_, it)| it.as_ref().is_some_and(StatusDocument::is_serving));
-            if let (Activity::Busy(name), true) = (Activity::of(&responses), serves) {
+            // An API server that only renews its freeze stays idle.
+            let is_used = responses.iter().any(|(_, it)| it.as_ref().is_some_and(|it| !it.signals.idle));
+            if let (Activity::Busy(name), true) = (Activity::of(&responses), serves && is_used) {
                 return format!("{name} is awake");
             }
         }

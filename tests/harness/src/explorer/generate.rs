@@ -46,6 +46,7 @@ const NODES_THAT_DIE: [u8; 2] = [2, 3];
 /// On one machine, only this member gets a small disk, which takes 400 MiB of memory.
 const MEMBER_WITH_DISK: Target = Target::Replica(Etcd, 2);
 const HIBERNATION: &str = "hibernation.after";
+const FREEZE: &str = "hibernation.freezeFor";
 
 impl Plan {
     /// Generates a starting configuration and at least `steps` steps.
@@ -129,7 +130,8 @@ impl Generator {
             (0.4, one_of_each),
             (0.5, json!({"network.serviceSubnets": ["10.100.0.0/16"]})),
             (0.2, json!({"lowPower": true})),
-            (0.2, json!({HIBERNATION: "5s"})),
+            (0.1, json!({HIBERNATION: "5s"})),
+            (0.15, json!({HIBERNATION: "5s", FREEZE: "1h"})),
             (0.2, json!({"apiServer.encryption.resources": ["configmaps"]})),
         ];
         for (probability, option) in options {
@@ -231,7 +233,7 @@ impl Generator {
             if self.is_ephemeral() {
                 return;
             }
-            let set = values(json!({HIBERNATION: "5s"}));
+            let set = values(json!({HIBERNATION: "5s", FREEZE: self.choose(&["0s", "10s", "1h"])}));
             self.values.extend(set.clone());
             self.add(Change::Set(set));
         }

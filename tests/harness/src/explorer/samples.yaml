@@ -13,6 +13,7 @@ samples:
   - set: {allowUntestedKubernetes: true}
   - set: {allowUnknownFields: [newField]}
   - set: {hibernation.after: 5s}
+  - set: {hibernation.after: 5s, hibernation.freezeFor: 1h}
   - set: {etcd.defragmentation.enabled: false}
   - set: {etcd.defragmentation.minFreePercent: 10, etcd.defragmentation.minFreeBytes: 1Mi, etcd.defragmentation.settleTime: 6s}
   - set: {etcd.updateSettleTime: 9s}

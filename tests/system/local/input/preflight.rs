@@ -62,6 +62,7 @@ fn apiserver_flags() -> ApiserverFlags {
         watch_grace_period: Duration::from_secs(25),
         send_retry_after: true,
         goaway_chance: Some(0.001),
+        low_power: false,
     }
 }
 

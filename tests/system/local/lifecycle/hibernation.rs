@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use base_process::{ChildExit, Spawn, capture};
+use futures_util::future::join_all;
 use pki_certificates::RotationTarget;
 use tempfile::TempDir;
 use test_harness::{
     Backups, Change, Frozen, Instance, LocalPlane, Plane as _, SMALLEST, client, component, create_secret,
-    eventually, has_secret, median, rounds,
+    eventually, has_secret, kill_if_running, median, repository_root, rounds, with_slow_polling,
 };
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -18,6 +19,7 @@ use crate::scenarios::hibernation::{assert_checks_do_not_wake, change_while_asle
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const API_SERVER: &str = "kube-apiserver-0";
+const FREEZE: &str = "--set=hibernation.after=1s,hibernation.freezeFor=1h";
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const SLEEPERS: [&str; 4] =
     ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "cluster-bootstrap"];
@@ -27,7 +29,6 @@ async fn every_request_wakes_it_and_succeeds() {
     // The shutdown delay is the time in which a client can find the API server falling asleep.
     let delay = "--set=apiServer.shutdown.delay=2s";
     let (plane, user) = User::with_plane(&["--set=hibernation.after=1s", delay]).await;
-    assert!(plane.output().contains("compact etcd"), "{}", plane.output());
     let mut times = Vec::new();
     for round in 0..rounds(4, 50) {
         let is_early = round % 3 == 2;
@@ -82,7 +83,7 @@ async fn a_cron_job_keeps_it_awake_and_runs() {
         assert!(all.iter().all(|it| it.name != API_SERVER || it.state != "Asleep"), "{all:#?}");
         began.elapsed() > Duration::from_secs(75)
     };
-    test_harness::with_slow_polling(plane.until("the run is due", TIMEOUT, has_waited)).await;
+    with_slow_polling(plane.until("the run is due", TIMEOUT, has_waited)).await;
     let wait = ["wait", "--for=jsonpath={.status.lastScheduleTime}", "cronjob/report", "--timeout=0"];
     user.kubectl(ADMIN, &wait).await.unwrap();
 
@@ -159,6 +160,109 @@ async fn only_clients_and_rotations_keep_it_awake() {
     let changes = [Change::RevokeAdminKubeconfig, Change::Rotate(RotationTarget::CertificateAuthorities)];
     Box::pin(change_while_asleep(&plane, &changes)).await;
     assert!(has_secret(&client(&plane.kubeconfig()).await, "default", "last").await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frozen_api_server_is_thawed_unless_it_is_outdated_or_dead() {
+    let (mut plane, user) = User::with_plane(&[FREEZE]).await;
+    let first = until_frozen(&plane, None).await;
+    let began = Instant::now();
+    user.write(0).await.unwrap();
+    println!("thawed by a write in {:.2?}", began.elapsed());
+    assert_eq!(until_frozen(&plane, None).await, first);
+
+    // After a restart of etcd, the first write succeeds, and the controllers' watches see it.
+    let etcd = plane.instance("etcd-0").await.pid;
+    kill_if_running(etcd);
+    let is_back = |it: &Instance| it.name == "etcd-0" && it.ready && it.pid != etcd;
+    plane.until("etcd is back", TIMEOUT, |all| all.iter().any(is_back)).await;
+    user.kubectl(ADMIN, &["create", "namespace", "late"]).await.unwrap();
+    let wait = ["wait", "--for=create", "--namespace=late", "serviceaccount/default", "--timeout=60s"];
+    user.kubectl(ADMIN, &wait).await.unwrap();
+    assert_eq!(until_frozen(&plane, None).await, first);
+
+    // Like the OOM killer.
+    kill_if_running(first);
+    let is_gone = |it: &Instance| it.name == API_SERVER && it.state == "Asleep" && it.pid.is_none();
+    plane.until("it sleeps without a child", TIMEOUT, |all| all.iter().any(is_gone)).await;
+    user.read(0).await.unwrap();
+    let second = until_frozen(&plane, Some(first)).await;
+
+    // A new key replaces the child without a client.
+    plane.apply(&Change::Rotate(RotationTarget::Encryption)).await;
+    assert_eq!(plane.until_settled(test_harness::SETTLE_TIMEOUT).await, test_harness::Settled::Complete);
+    until_frozen(&plane, Some(second)).await;
+    assert_eq!(plane.stop().await, ChildExit::Exited(0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_freeze_ends_in_a_stop_and_etcd_is_compacted_without_an_api_server() {
+    let values = [
+        "--set=hibernation.after=1s,hibernation.freezeFor=5s,apiServer.shutdown.delay=1s",
+        "--set=apiServer.extraArgs={--etcd-compaction-interval=2s}",
+    ];
+    let plane = LocalPlane::ready(&[&SMALLEST[..], &values].concat()).await;
+    until_frozen(&plane, None).await;
+    let members = test_harness::EtcdMember::all(&plane).await.unwrap();
+    let has_stopped = |all: &[Instance]| {
+        let woke = |it: &Instance| it.component == "kube-controller-manager" && it.pid.is_some();
+        assert!(!all.iter().any(woke), "{all:#?}");
+        all.iter().any(|it| it.name == API_SERVER && it.state == "Asleep" && it.pid.is_none())
+    };
+    plane.until("the API server has stopped", TIMEOUT, has_stopped).await;
+
+    let mut etcd = members[0].client.clone();
+    let old = etcd.put("test", "old", None).await.unwrap().header().unwrap().revision();
+    etcd.put("test", "new", None).await.unwrap();
+    eventually("the old revision is compacted", TIMEOUT, async || {
+        match etcd.clone().get("test", Some(etcd_client::GetOptions::new().with_revision(old))).await {
+            Err(error) if error.to_string().contains("compacted") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+    assert_eq!(plane.instance(API_SERVER).await.pid, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: starts twenty control planes"]
+async fn twenty_frozen_control_planes_wake_at_once_and_no_write_fails() {
+    let preset = repository_root().join("charts/hosted-control-plane/values-small.yaml");
+    let preset = format!("--values={}", preset.display());
+    let mut planes = Vec::new();
+    for _ in 0..10 {
+        let pair = [(); 2].map(|()| LocalPlane::starting(&[&preset, FREEZE]));
+        for plane in pair {
+            with_slow_polling(plane.until_ready(TIMEOUT * 2)).await;
+            planes.push(plane);
+        }
+    }
+    let mut clients = Vec::new();
+    for plane in &planes {
+        with_slow_polling(until_frozen(plane, None)).await;
+        clients.push(client(&plane.kubeconfig()).await);
+    }
+    let began = Instant::now();
+    let writes = clients.iter().map(|admin| async move {
+        create_secret(admin, "default", "woken").await;
+        began.elapsed()
+    });
+    let times = tokio::time::timeout(TIMEOUT, join_all(writes)).await.expect("all writes return");
+    println!("20 wakes: median {:.2?}, longest {:.2?}", median(&times), times.iter().max().unwrap());
+}
+
+/// Waits until the control plane sleeps with a frozen API server other than `old`. Returns its PID.
+async fn until_frozen(plane: &LocalPlane, old: Option<u32>) -> u32 {
+    eventually("the API server is frozen", TIMEOUT, async || {
+        let status = plane.status().await;
+        status.check_asleep()?;
+        let row = status.row(API_SERVER).unwrap();
+        let pid =
+            row.pid.filter(|_| row.signals.frozen && row.pid != old).ok_or_else(|| format!("{row:?}"))?;
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+        if stat.contains(") T ") { Ok(pid) } else { Err(stat) }
+    })
+    .await
 }
 
 async fn wake_timeouts(plane: &LocalPlane) -> u32 {

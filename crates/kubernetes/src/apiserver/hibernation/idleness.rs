@@ -8,23 +8,41 @@ use std::time::Duration;
 /// and use the rest to exit and release their Leases.
 const NOTICE: Duration = Duration::from_secs(3);
 
+/// The longest uninterrupted freeze. kube-apiserver's identity Lease expires after an hour, and etcd
+/// closes an unresponsive connection after two.
+const MAX_FREEZE: Duration = Duration::from_mins(30);
+
 #[derive(Debug)]
 pub(super) struct Idleness {
     after: Duration,
     last_busy: Duration,
     all_idle_since: Option<Duration>,
+    /// When the API server first fell asleep after it was last needed.
+    asleep_since: Option<Duration>,
 }
 
 impl Idleness {
     pub(super) fn new(after: Duration) -> Self {
-        Self { after, last_busy: Duration::ZERO, all_idle_since: None }
+        Self { after, last_busy: Duration::ZERO, all_idle_since: None, asleep_since: None }
     }
 
     /// Records that this API server was needed at `at`, which may be in the past.
     pub(super) fn busy(&mut self, at: Duration) {
         if at > self.last_busy {
-            (self.last_busy, self.all_idle_since) = (at, None);
+            (self.last_busy, self.all_idle_since, self.asleep_since) = (at, None, None);
         }
+    }
+
+    /// Records that the API server falls asleep. Returns how long to freeze it, or zero to stop it.
+    pub(super) fn fall_asleep(&mut self, now: Duration, freeze_for: Duration) -> Duration {
+        self.all_idle_since = None;
+        let slept = now.saturating_sub(*self.asleep_since.get_or_insert(now));
+        freeze_for.saturating_sub(slept).min(MAX_FREEZE)
+    }
+
+    /// Returns whether nothing has needed the API server since it fell asleep.
+    pub(super) fn is_undisturbed(&self) -> bool {
+        self.asleep_since.is_some()
     }
 
     pub(super) fn is_idle(&self, now: Duration) -> bool {
@@ -46,6 +64,16 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn freezes_are_bounded_and_add_up_until_the_next_client() {
+        let minutes = Duration::from_mins;
+        let mut idleness = Idleness::new(minutes(1));
+        let freezes = [1, 31, 41].map(|now| idleness.fall_asleep(minutes(now), minutes(40)));
+        assert_eq!(freezes, [30, 10, 0].map(minutes));
+        idleness.busy(minutes(50));
+        assert_eq!(idleness.fall_asleep(minutes(51), minutes(40)), MAX_FREEZE);
+    }
 
     proptest! {
         #[test]

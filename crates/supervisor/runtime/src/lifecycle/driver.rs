@@ -259,12 +259,16 @@ impl<'a, S: Supervised> Driver<'a, S> {
             why = self.draining.result() => Observation::ShutdownFutile(why),
             () = self.cleanup.result() => Observation::CleanedUp,
             Some(RestartReason(why)) = restarts.recv() => Observation::RestartRequested(why),
-            why = self.until_sleep.result() => Observation::SleepRequested(why),
-            why = self.until_wake.result() => {
+            why = self.until_sleep.result() => {
                 // The next start is not a restart.
                 self.spawned_before = false;
-                Observation::WakeRequested(why)
+                if supervised.freezes() {
+                    Observation::FreezeRequested(why)
+                } else {
+                    Observation::SleepRequested(why)
+                }
             }
+            why = self.until_wake.result() => Observation::WakeRequested(why),
         }
     }
 
@@ -292,6 +296,11 @@ impl<'a, S: Supervised> Driver<'a, S> {
                     self.probing.cancel();
                     self.draining.cancel();
                     self.send(Signal::SIGKILL);
+                }
+                Action::Freeze => self.send(Signal::SIGSTOP),
+                Action::Thaw => {
+                    self.send(Signal::SIGCONT);
+                    (self.signaled, self.spawned_before) = (false, true);
                 }
                 Action::CleanUp { exit, stopping } => {
                     self.cleanup.begin(self.supervised.on_exit(exit, stopping));
@@ -356,6 +365,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
 
     async fn child_exited(&mut self, exit: ChildExit, was_delayed: bool) -> Observation {
         self.reporter.registry.child(None);
+        self.reporter.registry.signal(|it| it.frozen = false);
         self.last_exit = Some(exit);
         match kill_orphans() {
             Ok(0) => {}
@@ -391,6 +401,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
     fn send(&mut self, signal: Signal) {
         let Some(child) = &self.child else { return };
         self.signaled = true;
+        self.reporter.registry.signal(|it| it.frozen = signal == Signal::SIGSTOP);
         // A child that has already exited is not an error. The next observation reports its exit.
         if let Err(error) = child.signal(signal) {
             tracing::error!(pid = child.pid(), %signal, %error, "cannot signal the child");

@@ -20,6 +20,10 @@ use crate::lifecycle::{CleanExits, Health, Timings};
 /// During startup, the probe interval is the elapsed time divided by this. A slow start usually
 /// means a busy CPU, and frequent probes would make it worse.
 const STARTUP_PROBE_DIVISOR: u32 = 32;
+/// The same after a thaw, which needs far fewer probes.
+const THAW_PROBE_DIVISOR: u32 = 8;
+/// The shortest probe interval after a thaw. A client is waiting.
+const THAW_PROBE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An event that the driver observed. An event that does not fit the current phase is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +50,8 @@ pub(crate) enum Observation {
     RestartRequested(String),
     /// The child is not needed for this reason. Valid only while [`Machine::may_sleep`].
     SleepRequested(String),
+    /// Like [`Self::SleepRequested`], but a child that has been ready is kept.
+    FreezeRequested(String),
     /// The child is needed again for this reason.
     WakeRequested(String),
     /// The component no longer delays SIGTERM.
@@ -86,6 +92,10 @@ pub(crate) enum Action {
     SendTerminate,
     /// Send SIGKILL.
     SendKill,
+    /// Send SIGSTOP.
+    Freeze,
+    /// Send SIGCONT.
+    Thaw,
     /// Start the component's cleanup. `stopping` means that no child follows because of a stop.
     CleanUp { exit: ChildExit, stopping: bool },
     /// Cancel the cleanup after its timeout.
@@ -126,6 +136,10 @@ enum Phase {
     BackingOff { until: Duration },
     /// No child runs, and none is needed.
     Asleep,
+    /// SIGSTOP was sent, because the child is not needed.
+    Frozen { spawned: Duration },
+    /// SIGCONT was sent, and the child has not been ready since.
+    Thawing { spawned: Duration, since: Duration },
     /// The exit code was decided.
     Finished,
 }
@@ -167,6 +181,8 @@ pub(crate) struct Machine {
     /// The deadline of the shutdown delay, kept while a child that crashed during it is restarted.
     delay_deadline: Option<Duration>,
     replacement: Option<Replacement>,
+    /// Whether the child was killed while frozen or thawing. That counts as a clean stop.
+    discarded: bool,
     /// The error that the child logged before the exit that is observed next.
     child_error: Option<String>,
     crashes: Crashes,
@@ -183,6 +199,7 @@ impl Machine {
             stop_requested: false,
             delay_deadline: None,
             replacement: None,
+            discarded: false,
             child_error: None,
             crashes: Crashes::new(jitter_seed),
             actions: Vec::new(),
@@ -217,6 +234,7 @@ impl Machine {
             }
             Observation::RestartRequested(why) => self.restart(now, why),
             Observation::SleepRequested(why) => self.sleep(now, why),
+            Observation::FreezeRequested(why) => self.freeze(now, why),
             Observation::WakeRequested(why) => self.wake(now, why),
             Observation::DelayFinished => self.delay_finished(now),
             Observation::ShutdownFutile(why) => self.shutdown_futile(now, &why),
@@ -241,7 +259,13 @@ impl Machine {
             | Phase::BackingOff { until } => Some(*until),
             Phase::Killed { fail_liveness_at, .. } => *fail_liveness_at,
             Phase::Preparing => self.delay_deadline,
-            Phase::Fresh | Phase::Spawning | Phase::Running { .. } | Phase::Asleep | Phase::Finished => None,
+            Phase::Thawing { since, .. } => Some(*since + self.timings.liveness_timeout),
+            Phase::Fresh
+            | Phase::Spawning
+            | Phase::Running { .. }
+            | Phase::Frozen { .. }
+            | Phase::Asleep
+            | Phase::Finished => None,
         }
     }
 
@@ -263,6 +287,10 @@ impl Machine {
             Phase::Starting { spawned, .. } => {
                 let part = now.saturating_sub(spawned) / STARTUP_PROBE_DIVISOR;
                 Some(part.clamp(startup_probe_interval, probe_interval.max(startup_probe_interval)))
+            }
+            Phase::Thawing { since, .. } => {
+                let part = now.saturating_sub(since) / THAW_PROBE_DIVISOR;
+                Some(part.max(THAW_PROBE_INTERVAL).min(probe_interval))
             }
             Phase::Running { .. } | Phase::Delaying { .. } => Some(self.timings.probe_interval),
             _ => None,
@@ -301,6 +329,7 @@ impl Machine {
             Phase::Draining { .. } => {
                 self.enter(State::Draining, "stop requested; the child is already shutting down");
             }
+            Phase::Frozen { .. } | Phase::Thawing { .. } => self.discard(now, "stop requested"),
             Phase::Killed { .. } => self.enter(State::Draining, "stop requested; the child is being killed"),
             // The result of the spawn arrives next, and its handler checks `stop_requested`.
             Phase::Spawning | Phase::Finished => {}
@@ -372,6 +401,10 @@ impl Machine {
                     self.enter(State::Running, "ready");
                 }
             }
+            Phase::Thawing { spawned, .. } if health.ready.is_ok() => {
+                self.phase = Phase::Running { spawned: *spawned, failing: None };
+                self.enter(State::Running, "ready");
+            }
             // A stop proceeds at the end of its delay, whatever the child's health.
             Phase::Delaying { .. } if self.stop_requested => {}
             Phase::Running { spawned, failing }
@@ -406,7 +439,25 @@ impl Machine {
             self.enter(State::Restarting, format!("restart requested: {why}"));
             self.replacement = Some(Replacement::Requested(why));
             self.delay_shutdown(now);
+        } else if matches!(self.phase, Phase::Frozen { .. } | Phase::Thawing { .. }) {
+            let why = format!("replacing the frozen child: {why}");
+            self.replacement = Some(Replacement::Wake(why.clone()));
+            self.discard(now, &why);
         }
+    }
+
+    fn freeze(&mut self, now: Duration, why: String) {
+        let Phase::Running { spawned, .. } = self.phase else { return self.sleep(now, why) };
+        self.phase = Phase::Frozen { spawned };
+        self.act(Action::Freeze);
+        self.enter(State::Asleep, format!("frozen: {why}"));
+        self.replacement = Some(Replacement::Sleep(why));
+    }
+
+    /// The child has no clients to drain, and must not act on what it knew before the freeze.
+    fn discard(&mut self, now: Duration, why: &str) {
+        self.discarded = true;
+        self.kill(now, why);
     }
 
     /// SIGTERM is not delayed, because nothing depends on an idle child.
@@ -430,6 +481,12 @@ impl Machine {
     fn wake(&mut self, now: Duration, why: String) {
         if !self.may_wake() {
             return;
+        }
+        if let Phase::Frozen { spawned } = self.phase {
+            self.phase = Phase::Thawing { spawned, since: now };
+            self.replacement = None;
+            self.act(Action::Thaw);
+            return self.enter(State::Starting, format!("thawing: {why}"));
         }
         self.replacement = Some(Replacement::Wake(why));
         match self.phase {
@@ -511,6 +568,8 @@ impl Machine {
         let (spawned, terminate_sent) = match self.phase {
             Phase::Starting { spawned, .. }
             | Phase::Running { spawned, .. }
+            | Phase::Frozen { spawned }
+            | Phase::Thawing { spawned, .. }
             | Phase::Delaying { spawned, .. } => (spawned, false),
             Phase::Draining { .. } => (now, true),
             Phase::Killed { spawned, fail_liveness_at } => {
@@ -530,6 +589,10 @@ impl Machine {
                 State::Draining,
                 format!("the child exited ({how}) during the shutdown delay; restarting it"),
             );
+            Then::Start { not_before: now }
+        } else if matches!(self.phase, Phase::Frozen { .. }) {
+            // The usual cause is a lack of memory, so no child follows before the wake.
+            self.enter(State::Asleep, format!("the frozen child exited ({how}); a wake starts another"));
             Then::Start { not_before: now }
         } else if let Some(Replacement::Sleep(why) | Replacement::Wake(why)) = self.replacement.clone() {
             self.enter(State::Asleep, why);
@@ -552,11 +615,12 @@ impl Machine {
             _ => until,
         };
         self.phase = Phase::CleaningUp { until, then };
+        self.discarded = false;
         self.act(Action::CleanUp { exit, stopping });
     }
 
     fn after_stop(&mut self, exit: ChildExit, how: &str) -> Then {
-        let (code, reason) = if self.clean_exits.contain(exit) {
+        let (code, reason) = if self.discarded || self.clean_exits.contain(exit) {
             (0, format!("stopped as requested ({how})"))
         } else {
             (exit_code(exit), format!("the child did not stop cleanly: {how}"))
@@ -598,6 +662,11 @@ impl Machine {
             Phase::Starting { spawned, .. } => {
                 let spawned = *spawned;
                 let why = format!("liveness failed for {:?} during startup", self.timings.startup_timeout);
+                self.hung(now, spawned, why);
+            }
+            Phase::Thawing { spawned, .. } => {
+                let spawned = *spawned;
+                let why = format!("not ready {:?} after the thaw", self.timings.liveness_timeout);
                 self.hung(now, spawned, why);
             }
             Phase::Delaying { .. } => self.delay_expired(now),

@@ -91,10 +91,16 @@ pub trait Supervised {
         std::future::pending()
     }
 
-    /// Resolves with a reason once the child is not needed. The driver then sends SIGTERM before any
+    /// Resolves with a reason once the child is not needed. The driver then signals the child before any
     /// other task runs.
     fn until_sleep(&self) -> impl Future<Output = String> {
         std::future::pending()
+    }
+
+    /// Returns whether the sleep that begins now freezes the child instead of stopping it. A child that
+    /// holds a lock or a leader Lease must not be frozen.
+    fn freezes(&self) -> bool {
+        false
     }
 
     /// Resolves with a reason once the child is needed again.

@@ -7,7 +7,7 @@ use reqwest::Response;
 const MAX_BYTES: usize = 64 * 1024;
 
 /// Returns the first 64 KiB of the body.
-pub(crate) async fn beginning(mut response: Response) -> reqwest::Result<String> {
+pub async fn beginning(mut response: Response) -> reqwest::Result<String> {
     let mut body = Vec::new();
     while body.len() < MAX_BYTES
         && let Some(chunk) = response.chunk().await?

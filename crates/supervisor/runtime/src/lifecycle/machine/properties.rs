@@ -15,6 +15,14 @@ fn is_documented(from: State, to: State) -> bool {
     include_str!("../README.md").contains(&format!(" {from} --> {to}:"))
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Freeze {
+    No,
+    Frozen,
+    /// Thawed, and not ready since.
+    Thawing,
+}
+
 /// A machine, and a model of the child that follows its actions and observations.
 struct World {
     machine: Machine,
@@ -22,6 +30,7 @@ struct World {
     state: State,
     spawn_ordered: bool,
     child_lives: bool,
+    freeze: Freeze,
     delayed_since: Option<Duration>,
     terminates: u32,
     kills: u32,
@@ -47,6 +56,7 @@ impl World {
             state: State::Bootstrapping,
             spawn_ordered: false,
             child_lives: false,
+            freeze: Freeze::No,
             delayed_since: None,
             terminates: 0,
             kills: 0,
@@ -78,7 +88,8 @@ impl World {
                     self.restart_requested_at = self.stop_requested_at.map(|_| self.now);
                 }
                 (self.child_lives, self.delayed_since) = (false, None);
-                self.exit_after_stop = self.stop_requested_at.map(|_| *exit);
+                let must_be_clean = std::mem::replace(&mut self.freeze, Freeze::No) == Freeze::No;
+                self.exit_after_stop = self.stop_requested_at.filter(|_| must_be_clean).map(|_| *exit);
             }
             Observation::Spawned
             | Observation::SpawnFailed(_)
@@ -93,11 +104,40 @@ impl World {
         let actions = self.machine.observe(self.now, observation);
         self.check(actions, clean_exits);
         assert!(self.child_lives || self.fails_liveness_since.is_none(), "liveness fails without a child");
+        if self.freeze == Freeze::Frozen && self.kills == 0 {
+            assert!(self.state == State::Asleep && self.machine.may_wake(), "frozen without a way back");
+            assert_eq!((self.machine.probe_interval(self.now), self.machine.wakes_at()), (None, None));
+        }
+        if self.freeze == Freeze::Thawing && self.kills == 0 {
+            assert!(self.machine.wakes_at().is_some(), "a thaw without a deadline");
+        }
+    }
+
+    fn check_freeze(&mut self, action: &Action) {
+        match action {
+            Action::Freeze => {
+                assert!(self.child_lives && self.terminates + self.kills == 0, "froze a dying child");
+                assert_eq!((self.state, self.freeze), (State::Running, Freeze::No));
+                self.freeze = Freeze::Frozen;
+            }
+            Action::Thaw => {
+                assert!(matches!(self.observed, Some(Observation::WakeRequested(_))));
+                assert_eq!((self.freeze, self.kills, self.stop_requested_at), (Freeze::Frozen, 0, None));
+                self.freeze = Freeze::Thawing;
+            }
+            Action::EnterState(State::Running, _) if self.freeze == Freeze::Thawing => {
+                assert!(matches!(self.observed, Some(Observation::Probed(Health { ready: Ok(()), .. }))));
+                self.freeze = Freeze::No;
+            }
+            Action::SendTerminate | Action::BeginDelay => assert_eq!(self.freeze, Freeze::No),
+            _ => {}
+        }
     }
 
     fn check(&mut self, actions: Vec<Action>, clean_exits: CleanExits) {
         for action in actions {
             assert_eq!(self.exit, None, "{action:?} after the exit");
+            self.check_freeze(&action);
             match action {
                 Action::Spawn => {
                     let is_owed = self.restart_requested_at.take().is_some();
@@ -178,7 +218,7 @@ impl World {
                     assert!(!self.child_lives && self.fails_liveness_since.is_some());
                     self.fails_liveness_since = None;
                 }
-                Action::CancelPrepare | Action::CancelCleanup => {}
+                Action::CancelPrepare | Action::CancelCleanup | Action::Freeze | Action::Thaw => {}
             }
         }
     }
@@ -246,6 +286,7 @@ fn observation() -> impl Strategy<Value = Observation> {
         3 => exit().prop_map(Observation::CrashedDuringDelay),
         3 => Just(Observation::RestartRequested("renewed".into())),
         2 => Just(Observation::SleepRequested("idle".into())),
+        5 => Just(Observation::FreezeRequested("idle".into())),
         4 => Just(Observation::WakeRequested("a client".into())),
         4 => Just(Observation::DelayFinished),
         1 => Just(Observation::ShutdownFutile("no quorum".into())),

@@ -473,3 +473,37 @@ fn a_wake_does_not_wait_for_the_shutdown_of_the_old_child() {
     assert_eq!(states(&actions), [State::Asleep, State::Waiting]);
     assert_eq!(actions.last(), Some(&Action::Prepare));
 }
+
+fn frozen() -> Machine {
+    let mut machine = running();
+    assert_eq!(machine.observe(SECOND, Observation::FreezeRequested("idle".into()))[0], Action::Freeze);
+    machine
+}
+
+#[test]
+fn a_frozen_child_is_killed_for_a_stop_or_a_restart() {
+    let (mut stopped, mut restarted, killed) = (frozen(), frozen(), ChildExit::Signaled(9));
+    assert!(stopped.observe(SECOND, Observation::StopRequested).contains(&Action::SendKill));
+    assert_eq!(exit_code(&exit_child(&mut stopped, SECOND, killed)), Some(0));
+    let restart = Observation::RestartRequested("new keys".into());
+    assert!(restarted.observe(SECOND, restart).contains(&Action::SendKill));
+    assert!(exit_child(&mut restarted, SECOND, killed).contains(&Action::Prepare));
+}
+
+#[test]
+fn a_frozen_child_that_dies_is_replaced_at_the_wake() {
+    let mut machine = frozen();
+    assert_eq!(states(&exit_child(&mut machine, SECOND, ChildExit::Signaled(9))), [State::Asleep]);
+    assert!(
+        machine.observe(SECOND, Observation::WakeRequested("a client".into())).contains(&Action::Prepare)
+    );
+}
+
+#[test]
+fn a_thawed_child_that_stays_unready_is_killed() {
+    let (mut machine, wake) = (frozen(), SECOND * 1000);
+    assert_eq!(machine.observe(wake, Observation::WakeRequested("a client".into()))[0], Action::Thaw);
+    assert_eq!(machine.observe(wake, alive_but_unready()), []);
+    assert_eq!(machine.observe(wake + SECOND * 29, Observation::TimePassed), []);
+    assert!(machine.observe(wake + SECOND * 30, Observation::TimePassed).contains(&Action::SendKill));
+}

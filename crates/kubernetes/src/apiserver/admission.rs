@@ -1,0 +1,177 @@
+//! Keeps a new API server unready until its admission policies work, as long as another API server
+//! can take the clients (ADR 79).
+
+mod warm_up;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base_telemetry::error_chain;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use http::StatusCode;
+use http::header::ACCEPT;
+use net::health::{HealthClient, StatusRegistry};
+use net::tls::{TlsFiles, http_client};
+use supervisor_runtime::probes::body::beginning;
+use supervisor_runtime::probes::health::privileged;
+use supervisor_runtime::{Context, ReplicaService, Replicas};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use self::warm_up::{PARAMETERS, warm_up};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time a health poll waits for the list of policies, so that a cluster without any loses no poll.
+const LIST_WAIT: Duration = Duration::from_millis(100);
+/// The wait ends if all other API servers are slow for this long. One slow probe counts for 3 s.
+const MAX_SLOW_TIME: Duration = Duration::from_secs(6);
+
+/// The wait for admission policies after each start of the child.
+#[derive(Debug)]
+pub(crate) struct Admission {
+    observer: Rc<Observer>,
+    wait: RefCell<Option<(Milestones, AbortOnDropHandle<()>)>>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Milestones {
+    child_ready: CancellationToken,
+    finished: CancellationToken,
+}
+
+#[derive(Debug)]
+struct Observer {
+    base: String,
+    front_proxy: TlsFiles,
+    replicas: Replicas,
+    supervisors: HealthClient,
+    registry: StatusRegistry,
+}
+
+/// The state of the best other API server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Others {
+    NotServing,
+    Slow,
+    Responsive,
+}
+
+impl Admission {
+    /// Returns the wait for the API server at the URL `base`. `pods` names all supervisors. Unlike
+    /// the context's replicas, it includes the old Pod during the rollout of a single replica.
+    pub(crate) fn new(
+        base: &str,
+        front_proxy: TlsFiles,
+        pods: Option<ReplicaService>,
+        supervisors: HealthClient,
+        context: &Context,
+    ) -> Self {
+        let replicas = match pods {
+            Some(service) => Replicas::Service { service, own: context.config.instance.addresses.clone() },
+            None => context.replicas.clone(),
+        };
+        let registry = context.registry.clone();
+        let observer = Observer { base: base.to_owned(), front_proxy, replicas, supervisors, registry };
+        Self { observer: Rc::new(observer), wait: RefCell::default() }
+    }
+
+    /// Starts the wait for a new child. Must be called in a `LocalSet`.
+    pub(crate) fn child_starts(&self) {
+        let (observer, milestones) = (Rc::clone(&self.observer), Milestones::default());
+        let Milestones { child_ready, finished } = milestones.clone();
+        let task = tokio::task::spawn_local(async move {
+            // A waking instance is ready, and already has clients. An API server that is not
+            // serving yet will have the same gap as this one.
+            if !observer.registry.document().ready && observer.others().await != Others::NotServing {
+                observer.registry.signal(|it| it.awaits_admission = true);
+                child_ready.cancelled().await;
+                tokio::select! {
+                    () = observer.until_policies_work() => {}
+                    () = observer.until_needed() => {}
+                    () = sleep(PARAMETERS) => {}
+                }
+            }
+            observer.registry.signal(|it| it.awaits_admission = false);
+            finished.cancel();
+        });
+        self.wait.replace(Some((milestones, AbortOnDropHandle::new(task))));
+    }
+
+    /// Returns the readiness of the instance. Call this while the child is ready.
+    pub(crate) async fn readiness(&self) -> Result<(), String> {
+        let milestones = self.wait.borrow().as_ref().map(|(milestones, _)| milestones.clone());
+        let Some(Milestones { child_ready, finished }) = milestones else { return Ok(()) };
+        child_ready.cancel();
+        timeout(LIST_WAIT, finished.cancelled()).await.map_err(|_elapsed| {
+            format!("admission policies need up to {PARAMETERS:?} to load; another API server is serving")
+        })
+    }
+}
+
+impl Observer {
+    async fn others(&self) -> Others {
+        let urls = self.replicas.health_urls().await.unwrap_or_default();
+        let mut statuses: FuturesUnordered<_> = urls.iter().map(|url| self.supervisors.status(url)).collect();
+        let mut best = Others::NotServing;
+        while let Some(status) = statuses.next().await {
+            match status {
+                Ok(status) if status.is_responsive() => return Others::Responsive,
+                Ok(status) if status.is_serving() => best = Others::Slow,
+                _ => {}
+            }
+        }
+        best
+    }
+
+    async fn until_needed(&self) {
+        let mut last_responsive = Instant::now();
+        loop {
+            match self.others().await {
+                Others::Responsive => last_responsive = Instant::now(),
+                Others::Slow if last_responsive.elapsed() < MAX_SLOW_TIME => {}
+                Others::Slow | Others::NotServing => break,
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        tracing::info!("no other API server is responsive; not waiting for admission policies");
+    }
+
+    async fn until_policies_work(&self) {
+        let began = Instant::now();
+        for (resource, mutates) in
+            [("validatingadmissionpolicies", false), ("mutatingadmissionpolicies", true)]
+        {
+            let time = loop {
+                match self.warm_up_of(resource, mutates).await {
+                    Ok(time) => break time,
+                    Err(why) => tracing::debug!(resource, why, "cannot list the admission policies"),
+                }
+                sleep(POLL_INTERVAL).await;
+            };
+            sleep_until(began + time).await;
+        }
+    }
+
+    async fn warm_up_of(&self, resource: &str, mutates: bool) -> Result<Duration, String> {
+        let client = http_client(&self.front_proxy.authority, Some(&self.front_proxy), REQUEST_TIMEOUT)
+            .map_err(|error| error_chain(&error))?;
+        let failed = |error: reqwest::Error| error_chain(&error);
+        for version in ["v1", "v1beta1"] {
+            let path = format!("apis/admissionregistration.k8s.io/{version}/{resource}");
+            let request = client
+                .get(format!("{}/{path}?includeObject=None&limit=500", self.base))
+                .header(ACCEPT, "application/json;as=Table;g=meta.k8s.io;v=v1");
+            let response = privileged(request).send().await.map_err(failed)?;
+            if response.status() != StatusCode::NOT_FOUND {
+                let body = beginning(response.error_for_status().map_err(failed)?).await.map_err(failed)?;
+                let table: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
+                return Ok(warm_up(&table, mutates));
+            }
+        }
+        Ok(Duration::ZERO)
+    }
+}

@@ -1,0 +1,65 @@
+//! How long admission policies can fail after /readyz has passed. No I/O.
+//!
+//! The times follow from intervals in k8s.io/apiserver, which no flag changes.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+/// Admission caches discovery for 30 s (`pkg/server/options/admission.go`), and the first copy can
+/// be incomplete. It then looks up a `paramKind` within 1 s. The rest is for listing the parameters.
+pub(super) const PARAMETERS: Duration = Duration::from_secs(35);
+/// A mutation needs the object's schema. Admission lists the schemas every 5 s
+/// (`policy/mutating/patch/typeconverter.go`), from an index that is updated every second.
+const MUTATIONS: Duration = Duration::from_secs(8);
+
+/// Returns the time for the policies in a `Table`, which is what `kubectl get` prints. A table that
+/// is incomplete or has an unknown format gets the longest time.
+pub(super) fn warm_up(table: &Value, mutates: bool) -> Duration {
+    let is_complete = table["kind"] == "Table" && table["metadata"]["continue"].is_null();
+    let columns = table["columnDefinitions"].as_array();
+    let column = columns.and_then(|all| all.iter().position(|it| it["name"] == "ParamKind"));
+    let of_row = |row: &Value| {
+        // The cell is `<unset>`, `VERSION/KIND` or `GROUP/VERSION/KIND`. The core group is in
+        // discovery from the start.
+        let kind = column.and_then(|index| row["cells"][index].as_str());
+        if kind.is_none_or(|it| it.matches('/').count() > 1) {
+            PARAMETERS
+        } else if mutates {
+            MUTATIONS
+        } else {
+            Duration::ZERO
+        }
+    };
+    let longest = table["rows"].as_array().into_iter().flatten().map(of_row).max();
+    if is_complete { longest.unwrap_or_default() } else { PARAMETERS }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn table(kinds: &[&str]) -> Value {
+        let rows: Vec<Value> = kinds.iter().map(|kind| json!({"cells": ["a", kind]})).collect();
+        json!({"kind": "Table", "columnDefinitions": [{"name": "Name"}, {"name": "ParamKind"}], "rows": rows})
+    }
+
+    #[test]
+    fn only_mutations_and_parameters_outside_the_core_group_take_time() {
+        let times = |kinds: &[&str]| [false, true].map(|mutates| warm_up(&table(kinds), mutates));
+        assert_eq!(times(&[]), [Duration::ZERO; 2]);
+        assert_eq!(times(&["<unset>", "v1/ConfigMap"]), [Duration::ZERO, MUTATIONS]);
+        assert_eq!(times(&["<unset>", "example.com/v1/Limit"]), [PARAMETERS; 2]);
+    }
+
+    #[test]
+    fn unknown_policies_get_the_longest_time() {
+        for field in ["kind", "metadata", "columnDefinitions"] {
+            let mut changed = table(&["<unset>"]);
+            changed[field] = json!({"continue": "next"});
+            assert_eq!(warm_up(&changed, false), PARAMETERS, "{field}");
+        }
+    }
+}

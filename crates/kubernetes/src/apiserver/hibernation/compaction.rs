@@ -1,0 +1,138 @@
+//! Compacts etcd if no API server does. kube-apiserver first compacts two intervals after its start,
+//! and may always sleep sooner.
+//!
+//! The supervisor takes part in the API servers' own protocol (k8s.io/apiserver
+//! `pkg/storage/etcd3/compact.go`). It sends only requests that they send, and keeps as much history.
+
+use std::time::Duration;
+
+use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
+use net::health::{State, StatusDocument};
+use supervisor_runtime::config::Period;
+use supervisor_runtime::{Context, HIBERNATION_POLL_INTERVAL};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::apiserver::etcd_read::{EtcdError, EtcdQuorum};
+use crate::apiserver::flags::external_etcd_arguments;
+
+/// Holds the last compacted revision. Watch caches follow it.
+const KEY: &str = "compact_rev_key";
+/// The default of `--etcd-compaction-interval`.
+const DEFAULT_INTERVAL: Duration = Duration::from_mins(5);
+
+/// One read of [`KEY`].
+#[derive(Debug, Clone, Copy)]
+struct Reading {
+    cluster: u64,
+    revision: i64,
+    /// The key's version, which each compaction raises.
+    version: i64,
+    compacted: i64,
+}
+
+impl Reading {
+    /// Returns the revision to compact. `before` is one interval older.
+    fn due(self, before: Self) -> Option<i64> {
+        let is_same_history = self.cluster == before.cluster && self.revision >= before.revision;
+        // A compaction writes one revision itself, which must not cause the next one.
+        let has_history = before.revision - 1 > self.compacted;
+        (is_same_history && has_history && self.version == before.version).then_some(before.revision)
+    }
+}
+
+/// Returns `None` if an API server with these arguments does not compact.
+fn interval(arguments: &[String]) -> Option<Duration> {
+    let Some(given) = supervisor_flags::flag_value(arguments, "etcd-compaction-interval") else {
+        return Some(DEFAULT_INTERVAL);
+    };
+    Some(Period::try_from(serde_json::Value::String(given)).ok()?.0).filter(|it| !it.is_zero())
+}
+
+/// In other states, the control plane may be fenced, or etcd may hold another cluster's data. A frozen
+/// child needs the history to resume broken watches. Without it, its caches lag for seconds after a thaw.
+fn may_compact(status: &StatusDocument) -> bool {
+    matches!(status.state, State::Running | State::Asleep) && !status.signals.frozen
+}
+
+/// Compacts until the handle is dropped. Must be called in a `LocalSet`.
+pub(super) fn start(etcd: EtcdQuorum, context: &Context) -> Option<AbortOnDropHandle<()>> {
+    let arguments = external_etcd_arguments(&context.config.etcd.external, &context.child.extra_arguments);
+    let (interval, registry) = (interval(&arguments)?, context.registry.clone());
+    Some(AbortOnDropHandle::new(tokio::task::spawn_local(async move {
+        let mut before = None;
+        loop {
+            tokio::time::sleep(interval).await;
+            // Skipping the turn could skip every turn, if a client wakes the control plane as often.
+            while !may_compact(&registry.document()) {
+                registry.next_check(HIBERNATION_POLL_INTERVAL).await;
+            }
+            match Box::pin(compact_if_due(&etcd, before.take())).await {
+                Ok(reading) => before = Some(reading),
+                Err(error) => tracing::warn!(etcd = etcd.display_name, %error, "cannot compact; will retry"),
+            }
+        }
+    })))
+}
+
+/// Returns the reading from before its own write. The next call therefore skips its turn, in which
+/// a running API server takes over.
+async fn compact_if_due(etcd: &EtcdQuorum, before: Option<Reading>) -> Result<Reading, EtcdError> {
+    let mut client = etcd.client().await?;
+    let response = client.get(KEY, None).await?;
+    let (header, key) = (response.header().ok_or(EtcdError::NoHeader)?, response.kvs().first());
+    let now = Reading {
+        cluster: header.cluster_id(),
+        revision: header.revision(),
+        version: key.map_or(0, KeyValue::version),
+        compacted: key.and_then(|it| it.value_str().ok()?.parse().ok()).unwrap_or(0),
+    };
+    if let Some(revision) = before.and_then(|before| now.due(before)) {
+        // The put also leaves etcd-backup a revision by which it recognizes the history.
+        let claim = Txn::new()
+            .when([Compare::version(KEY, CompareOp::Equal, now.version)])
+            .and_then([TxnOp::put(KEY, revision.to_string(), None)])
+            .or_else([TxnOp::get(KEY, None)]);
+        if client.txn(claim).await?.succeeded() {
+            client.compact(revision, None).await?;
+            tracing::info!(revision, "compacted etcd");
+        }
+    }
+    Ok(now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_old_history_that_no_api_server_compacts_is_due() {
+        let before = Reading { cluster: 1, revision: 50, version: 2, compacted: 10 };
+        assert_eq!(Reading { revision: 90, ..before }.due(before), Some(50));
+        for now in [
+            Reading { version: 3, ..before },
+            Reading { cluster: 2, ..before },
+            Reading { revision: 40, ..before },
+            Reading { compacted: 49, ..before },
+        ] {
+            assert_eq!(now.due(before), None, "{now:?}");
+        }
+    }
+
+    #[test]
+    fn a_frozen_child_keeps_its_history() {
+        let registry = net::health::StatusRegistry::new("a", base_names::Component::KubeApiserver, "1");
+        assert!(!may_compact(&registry.document()));
+        registry.enter(State::Asleep, "no clients");
+        assert!(may_compact(&registry.document()));
+        registry.signal(|it| it.frozen = true);
+        assert!(!may_compact(&registry.document()));
+    }
+
+    #[test]
+    fn the_interval_is_that_of_the_api_server() {
+        let given = |value| interval(&[format!("--etcd-compaction-interval={value}")]);
+        assert_eq!(interval(&[]), Some(DEFAULT_INTERVAL));
+        assert_eq!(["0", "0s"].map(given), [None; 2]);
+        assert_eq!(["1m30s", "1.5m"].map(given), [Some(Duration::from_secs(90)); 2]);
+    }
+}
