@@ -6,6 +6,8 @@ images:
 serverSecret: etcd-server
 # Use a separate CA for this Secret. Every certificate from that CA can act as a member.
 peerSecret: etcd-peer
+# How long the members keep trusting a CA after a Secret has replaced it.
+caOverlap: 20m
 storage: 1Gi
 # Database size at which etcd rejects writes. Leave 20% of the volume, and at least 400Mi, free.
 quota: 512Mi

@@ -1,5 +1,7 @@
 //! The examples that use one supervisor alone, with Secrets in cert-manager's layout.
 
+mod cert_manager;
+
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 

@@ -3,14 +3,15 @@
 mod machine;
 
 use base_process::{ChildExit, Signal};
+use base_telemetry::error_chain;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use net::health::{State, StatusDocument};
 use net::tls::TlsFiles;
-use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
+use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 use supervisor_runtime::lifecycle::EXIT_CODE_CONFIG;
 use test_harness::{
-    Process, TestCa, TlsSecret, create_namespace, eventually, repository_root, send_signal, shell,
+    Process, TestCa, TlsSecret, create_namespace, eventually, node_tool, repository_root, send_signal, shell,
 };
 
 use self::machine::{Machine, POD_IP, TIMEOUT};
@@ -150,6 +151,71 @@ async fn etcd_replaces_its_cas_and_a_lost_volume() {
     assert_eq!(etcd_client(&machine).await.get("kept", None).await.unwrap().count(), 1);
 }
 
+/// The new Pod knows only the new CAs, and neither other member can restart without losing the quorum.
+#[tokio::test]
+async fn etcd_switches_to_renewed_cas_while_a_pod_is_replaced() {
+    let Some(machine) = Machine::new().await else { return };
+    let renew = || {
+        ["server", "peer"].map(|name| {
+            let secret = TestCa::new(name).issue("etcd", ETCD_NAMES);
+            machine.mount(name, &secret);
+            secret
+        })
+    };
+    renew();
+    let mut members = machine.etcd_with(3, "--set=credentials.caOverlap=80s");
+    for member in &members {
+        member.until_ready(TIMEOUT).await;
+    }
+    etcd_client(&machine).await.put("kept", "yes", None).await.unwrap();
+    eventually("the copies are protected", TIMEOUT, async || {
+        (0..3).try_for_each(|it| machine.path(&format!("db-{it}-run/was-ready")).metadata().map(drop))
+    })
+    .await;
+
+    members[0].kill();
+    std::fs::remove_dir_all(machine.path("db-0-run")).unwrap();
+    let secrets = renew();
+    members[0].start();
+    let trusts = |status: &StatusDocument, count: usize| {
+        status.ready && status.authorities.values().all(|ca| ca.trusted.len() == count)
+    };
+    for member in &members[1..] {
+        member.until("both CAs are trusted", TIMEOUT, |it| trusts(it, 2)).await;
+    }
+    for member in &members {
+        let is_done = |it: &StatusDocument| trusts(it, 1) && secrets.iter().all(|new| new.is_used_by(it));
+        member.until("only the new CAs are trusted", TIMEOUT, is_done).await;
+    }
+    let read = async || etcd_client(&machine).await.get("kept", None).await;
+    assert_eq!(eventually("a new client reads", TIMEOUT, read).await.count(), 1);
+}
+
+#[tokio::test]
+async fn every_client_explains_an_x509_v1_certificate() {
+    let Some(machine) = Machine::new().await else { return };
+    let (ca, expected) = (TestCa::new("etcd"), "X.509 v3");
+    let good = ca.issue("etcd", ETCD_NAMES);
+    machine.mount("server", &good);
+    let [authority, certificate, key] =
+        ["ca.crt", "tls.crt", "tls.key"].map(|it| machine.path("tls/server").join(it));
+    let request = format!("openssl req -new -key {} -subj /CN=old -config /dev/null", key.display());
+    // OpenSSL 3.0 lacks -x509v1, and needs no such flag.
+    let old = shell(&format!("{request} -x509v1 2>/dev/null || {request} -x509")).await;
+    machine.mount("server", &good.with("tls.crt", &old));
+    machine.mount("peer", &good);
+
+    let (files, url) = (TlsFiles { authority, certificate, key }, "https://etcd:2379");
+    for message in [
+        error_chain(&etcd_api::etcd_client(&[url.to_owned()], &files).await.map(drop).unwrap_err()),
+        error_chain(&net::tls::kubernetes_client(url, None, &files).map(drop).unwrap_err()),
+        error_chain(&net::tls::http_client(&files.authority, Some(&files), TIMEOUT).unwrap_err()),
+    ] {
+        assert!(message.contains(expected) && !message.contains("private key"), "{message}");
+    }
+    machine.etcd(1)[0].until("the file is rejected", TIMEOUT, |it| rejects(it, expected)).await;
+}
+
 #[tokio::test]
 async fn adopted_api_servers_restart_one_at_a_time() {
     let Some(machine) = Machine::new().await else { return };
@@ -220,13 +286,13 @@ async fn a_whole_control_plane_runs_on_files() {
         "signer",
         &ca.issue_with("signer", &[], |it| it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)),
     );
-    let start = |name: &str, set: &str, files: &str| {
+    let run = |program: &str, set: &str, files: &str, child: &str| {
         let files: Vec<_> =
             files.split(' ').map(|it| format!("credentials.files.{}", it.replace('=', "=/tls/"))).collect();
-        machine.start(
-            name,
-            &format!("{name}-supervisor run --set={set},{} -- /usr/local/bin/kube-{name}", files.join(",")),
-        )
+        machine.start(program, &format!("{program} run --set={set},{} -- {child}", files.join(",")))
+    };
+    let start = |name: &str, set: &str, files: &str| {
+        run(&format!("{name}-supervisor"), set, files, &format!("/usr/local/bin/kube-{name}"))
     };
     // Without a cluster record, the supervisor accepts a prefix that already has data.
     eventually("etcd has data", TIMEOUT, async || {
@@ -240,13 +306,34 @@ async fn a_whole_control_plane_runs_on_files() {
          apiserver-front-proxy-client=proxy service-account=keys encryption=keys",
     );
     api.until_ready(TIMEOUT).await;
+    let server = "peers.kube-apiserver.url=https://api.example.com:6443";
     for (name, keys) in
         [("scheduler", ""), ("controller-manager", " service-account=keys cluster-signing=signer")]
     {
         machine.mount(name, &ca.issue(&format!("system:kube-{name}"), &["127.0.0.1"]));
         let files = format!("{name}-client={name} {name}-serving={name} ca-front-proxy=proxy{keys}");
-        start(name, "peers.kube-apiserver.url=https://api.example.com:6443", &files)
-            .until_ready(TIMEOUT)
-            .await;
+        start(name, server, &files).until_ready(TIMEOUT).await;
+    }
+
+    let administrator = ca.issue_with("admin", &["127.0.0.1"], |it| {
+        it.distinguished_name.push(DnType::OrganizationName, "system:masters");
+    });
+    machine.mount("admin", &administrator);
+    machine.mount("tunnel", &TestCa::new("proxy").issue("tunnel", &["localhost"]));
+    let proxy_server = node_tool("proxy-server");
+    for (program, files, child) in [
+        ("cluster-bootstrap", "cluster-bootstrap-client=admin", ""),
+        (
+            "cloud-controller-manager-supervisor",
+            "cloud-controller-manager-client=admin cloud-controller-manager-serving=admin ca-front-proxy=proxy",
+            "/usr/local/bin/cloud-controller-manager --cloud-provider=fake",
+        ),
+        (
+            "konnectivity-supervisor",
+            "konnectivity-client=admin konnectivity-agent-serving=api konnectivity-tunnel-serving=tunnel",
+            proxy_server.to_str().unwrap(),
+        ),
+    ] {
+        run(program, server, files, child).until_ready(TIMEOUT).await;
     }
 }

@@ -29,7 +29,9 @@ spec:
   {{- end }}
   selector: {matchLabels: {{ $labels }}}
   template:
-    metadata: {labels: {{ $labels }}}
+    metadata:
+      labels: {{ $labels }}
+      annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: supervisor}
     spec:
       serviceAccountName: {{ $name }}
       enableServiceLinks: false
@@ -113,8 +115,17 @@ spec:
           projected:
             sources:
               - serviceAccountToken: {path: token}
-              - configMap: {name: kube-root-ca.crt}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
               - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+{{- if gt (int .replicas) 1 }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: {{ $name }}, labels: {{ $labels }}}
+spec:
+  maxUnavailable: 1
+  selector: {matchLabels: {{ $labels }}}
+{{- end }}
 {{- if .port }}
 ---
 apiVersion: v1

@@ -20,6 +20,7 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/instance: {{ $name }}}
+      annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: pilothouse}
     spec:
       serviceAccountName: {{ $name }}
       # etcd would read the variables of a Service named "etcd" as flags.
@@ -57,6 +58,7 @@ spec:
             - --set=credentials.files.etcd-server=/tls/server
             - --set=credentials.files.etcd-member-client=/tls/server
             - --set=credentials.files.etcd-peer=/tls/peer
+            - --set=credentials.caOverlap={{ .Values.caOverlap }}
             - --set=state.clusterRecord.object={{ $name }}-record
             - --set=etcd.quota={{ .Values.quota }}
             - '--set-json=peers.etcd.replicas={{ toJson $members }}'

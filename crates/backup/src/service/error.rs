@@ -57,7 +57,7 @@ impl From<EtcdError> for Error {
             EtcdError::Request { endpoint, action, cause } => {
                 let reason = match *cause {
                     etcd_client::Error::GRpcStatus(status) => status.message().to_owned(),
-                    other => other.to_string(),
+                    other => etcd_api::describe_error(&other),
                 };
                 Self::Etcd { action, endpoint, reason }
             }

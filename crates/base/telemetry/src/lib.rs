@@ -5,7 +5,7 @@ mod logs;
 mod standard_error;
 mod unquoted;
 
-pub use logs::{LogFormat, Logging, TelemetryError, error_chain, print_stderr};
+pub use logs::{LogFormat, Logging, TelemetryError, error_chain, print_stderr, root_cause};
 pub use unquoted::Unquoted;
 
 /// The version of all binaries in the workspace, which are released together.

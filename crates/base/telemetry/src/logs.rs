@@ -103,7 +103,28 @@ pub fn error_chain(error: &dyn Error) -> String {
         }
         cause = error.source();
     }
-    line
+    explain(line)
+}
+
+/// Formats only the innermost cause of an error.
+#[must_use]
+pub fn root_cause(mut error: &dyn Error) -> String {
+    while let Some(cause) = error.source() {
+        error = cause;
+    }
+    explain(error.to_string())
+}
+
+/// Rewords a misleading message of rustls. It blames the peer even for the client's own certificate, and
+/// kube blames the key. Each client library wraps the error in another type, so only the text is common.
+fn explain(line: String) -> String {
+    const VERSION: &str = "invalid peer certificate: Other(OtherError(UnsupportedCertVersion))";
+    let Some((before, after)) = line.split_once(VERSION) else { return line };
+    let (before, which) =
+        before.strip_suffix("invalid private key: ").map_or((before, "a"), |it| (it, "the client"));
+    format!(
+        "{before}{which} certificate is not X.509 v3; issue it again with an extension, such as extendedKeyUsage{after}"
+    )
 }
 
 /// Writes a line to standard error. For interactive commands, and before logging is set up.

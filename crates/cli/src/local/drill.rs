@@ -78,8 +78,8 @@ pub(crate) enum DrillError {
     Probes(#[from] net::health::HealthClientError),
     #[error(transparent)]
     Connect(#[from] etcd_api::ConnectError),
-    #[error("cannot read from the restored etcd")]
-    Read(#[source] Box<etcd_client::Error>),
+    #[error("cannot read from the restored etcd: {}", etcd_api::describe_error(.0))]
+    Read(Box<etcd_client::Error>),
     #[error("the restore failed in {instance}: {reason}")]
     Failed { instance: String, reason: String },
     #[error("the drill did not finish within {0:?}; check the messages above, or raise --timeout")]

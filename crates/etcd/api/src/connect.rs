@@ -6,7 +6,7 @@ use std::time::Duration;
 use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
 use net::tls::TlsFiles;
 
-use crate::error::ConnectError;
+use crate::error::{ConnectError, describe_error};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -54,7 +54,8 @@ async fn connect(
     if let Some(limit) = request_timeout {
         options = options.with_timeout(limit);
     }
-    Client::connect(endpoints, Some(options))
-        .await
-        .map_err(|source| ConnectError::Client { endpoints: endpoints.join(","), source })
+    Client::connect(endpoints, Some(options)).await.map_err(|error| ConnectError::Client {
+        endpoints: endpoints.join(","),
+        source: describe_error(&error).into(),
+    })
 }

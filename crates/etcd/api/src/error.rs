@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::time::Duration;
 
+use base_telemetry::root_cause;
 use net::tls::TlsError;
 
 /// A failure to create an etcd client.
@@ -16,8 +17,8 @@ pub enum ConnectError {
     Client {
         /// The endpoints, comma-separated.
         endpoints: String,
-        /// The client library's error.
-        source: etcd_client::Error,
+        /// The client library's error, as [`describe_error`] formats it.
+        source: Box<dyn Error + Send + Sync>,
     },
 }
 
@@ -78,14 +79,13 @@ impl EtcdError {
 /// Formats an error of the etcd client library as its gRPC code and root cause, without metadata.
 #[must_use]
 pub fn describe_error(error: &etcd_client::Error) -> String {
-    let etcd_client::Error::GRpcStatus(status) = error else { return root_cause(error) };
-    let cause = status.source().map_or_else(|| status.message().to_owned(), root_cause);
-    format!("{:?}: {cause}", status.code())
-}
-
-fn root_cause(mut error: &dyn Error) -> String {
-    while let Some(cause) = error.source() {
-        error = cause;
+    match error {
+        etcd_client::Error::GRpcStatus(status) => {
+            let cause = status.source().map_or_else(|| status.message().to_owned(), root_cause);
+            format!("{:?}: {cause}", status.code())
+        }
+        // The library's error has no `source`, and this one says only "transport error".
+        etcd_client::Error::TransportError(cause) => root_cause(cause),
+        other => other.to_string(),
     }
-    error.to_string()
 }

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use rcgen::{KeyPair, PublicKeyData as _};
 use time::OffsetDateTime;
 use x509_parser::pem::Pem;
-use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate};
+use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate, X509Version};
 
 use crate::names::SubjectAltName;
 use crate::profiles::Usage;
@@ -34,6 +34,8 @@ pub enum Defect {
     Name(SubjectAltName),
     #[error("has the wrong common name; issue the certificate for {0}")]
     CommonName(String),
+    #[error("is not an X.509 v3 certificate; issue it again with an extension, such as extendedKeyUsage")]
+    Version,
 }
 
 /// What a certificate must allow. It may allow more.
@@ -84,6 +86,18 @@ impl Requirements {
 pub fn validity(pem: &str) -> Result<(OffsetDateTime, OffsetDateTime), Defect> {
     let period = certificates(&blocks(pem)?)?[0].validity().clone();
     Ok((period.not_before.to_datetime(), period.not_after.to_datetime()))
+}
+
+/// Checks that the first certificate is X.509 v3, which rustls requires.
+pub fn check_version(pem: &str) -> Result<(), Defect> {
+    let version = certificates(&blocks(pem)?)?[0].version();
+    if version == X509Version::V3 { Ok(()) } else { Err(Defect::Version) }
+}
+
+/// Returns the subject of the first certificate, in DER.
+pub fn subject(pem: &str) -> Result<Vec<u8>, Defect> {
+    let name = certificates(&blocks(pem)?)?[0].subject().as_raw().to_vec();
+    Ok(name)
 }
 
 /// Returns the public key of the CA in `bundle` that `chain` leads to. Only valid CAs count.

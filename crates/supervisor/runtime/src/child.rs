@@ -1,11 +1,12 @@
 //! Adds common behavior to a component's lifecycle hooks: GOMEMLIMIT, `NO_PROXY`, tracking of loaded
 //! keys and CAs, and a readiness check of the serving certificates.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use base_wait::Progress;
-use net::health::StatusRegistry;
+use net::health::{State, StatusRegistry};
 use pki_certificates::Usage;
 
 use crate::Credentials;
@@ -19,6 +20,7 @@ pub(crate) struct ManagedChild<S> {
     pub(crate) component: S,
     pub(crate) in_use: Rc<Loaded>,
     pub(crate) memory: Rc<MemoryLimit>,
+    pub(crate) restart_is_overdue: Rc<Cell<bool>>,
     pub(crate) credentials: Credentials,
     pub(crate) registry: StatusRegistry,
 }
@@ -55,7 +57,15 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
     }
 
     async fn delay_shutdown(&self, progress: &dyn Progress) {
-        self.component.delay_shutdown(progress).await;
+        let overdue = async {
+            while !(self.restart_is_overdue.get() && self.registry.document().state == State::Restarting) {
+                base_wait::next_tick(Duration::from_secs(1)).await;
+            }
+        };
+        tokio::select! {
+            () = self.component.delay_shutdown(progress) => {}
+            () = overdue => tracing::warn!("restarting without further delay, because a CA was replaced"),
+        }
     }
 
     fn restart_after_crash(&self, exit: ChildExit) -> bool {
@@ -68,6 +78,10 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
 
     async fn until_sleep(&self) -> String {
         self.component.until_sleep().await
+    }
+
+    fn freezes(&self) -> bool {
+        self.component.freezes()
     }
 
     async fn until_wake(&self) -> String {

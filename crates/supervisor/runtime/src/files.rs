@@ -5,28 +5,32 @@
 
 mod acceptance;
 pub(crate) mod inputs;
+mod switch;
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::Duration;
 
-use base_fs::{FileError, read_limited, write_private, write_public};
+use base_fs::{FileError, read_limited, remove_file, write_private, write_public};
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition};
 use net::health::{CertificateStatus, ReloadBehavior, StatusRegistry};
 use pki_certificates::provided::validity;
-use pki_certificates::{
-    Authority, Change, Changed, Outbox, RuntimeDirectory, SharedKeys, bundle_fingerprints,
-};
+use pki_certificates::{Authority, Change, Changed, Outbox, RuntimeDirectory, SharedKeys};
 use time::OffsetDateTime;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use self::acceptance::{Current, Rejection, accept};
 use self::inputs::{FileInput, name};
+use self::switch::{Switch, only_in};
 use crate::context::{Credentials, Paths};
+use crate::loaded::bundle_on_disk;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Largest file, in bytes.
@@ -57,6 +61,12 @@ pub(crate) struct FileSource {
     registry: StatusRegistry,
     was_ready: PathBuf,
     last_ready: Option<Instant>,
+    /// `credentials.caOverlap`.
+    overlap: Duration,
+    /// The bundles that a switch of CAs has changed, and by when the child must load their copies.
+    load_by: BTreeMap<Authority, Instant>,
+    /// Set after such a deadline. A restart then no longer waits for the other replicas.
+    pub(crate) restart_is_overdue: Rc<Cell<bool>>,
 }
 
 struct Watched {
@@ -64,7 +74,7 @@ struct Watched {
     reload: ReloadBehavior,
     /// The content at the previous poll.
     seen: Option<Vec<String>>,
-    /// Whether the copies were made from that content.
+    /// Whether the copies were made from that content, and no switch of CAs will change them.
     is_copied: bool,
 }
 
@@ -73,6 +83,7 @@ impl FileSource {
         inputs: Vec<FileInput>,
         credentials: &Credentials,
         root: &Path,
+        overlap: Duration,
         registry: StatusRegistry,
     ) -> Self {
         let watched = |input: FileInput| {
@@ -90,6 +101,9 @@ impl FileSource {
             registry,
             was_ready,
             last_ready,
+            overlap,
+            load_by: BTreeMap::new(),
+            restart_is_overdue: Rc::default(),
         }
     }
 
@@ -129,22 +143,63 @@ impl FileSource {
             if watched.is_copied || (is_new && debounce) {
                 continue;
             }
-            let copied =
-                texts.map_err(CopyError::Read).and_then(|it| self.copy(&self.inputs[index].input, &it));
+            let copied = texts.map_err(CopyError::Read).and_then(|it| self.copy(index, &it));
             if let Ok(true) = copied {
                 tracing::info!(name = name(what), "credentials copied from files");
                 changes.push(Change { what, reload });
                 self.inputs.iter_mut().for_each(|it| it.is_copied = false);
             }
-            self.inputs[index].is_copied = copied.is_ok();
+            self.inputs[index].is_copied = copied.is_ok() && self.switch(what).is_none();
             self.report(what, reload, copied.err().map(|error| error_chain(&error)));
         }
+        self.load_by.retain(|authority, _| !is_loaded(*authority, &self.registry, &self.paths));
+        self.restart_is_overdue.set(self.load_by.values().any(|at| *at <= Instant::now()));
         changes
     }
 
+    fn switch_file(&self, authority: Authority) -> PathBuf {
+        self.paths.runtime_directory().join(format!("switch-{authority}.json"))
+    }
+
+    /// Returns the scheduled switch of an item's CA.
+    fn switch(&self, item: Changed) -> Option<Switch> {
+        serde_json::from_str(&read(&self.switch_file(authority_of(item)?)).ok()?).ok()
+    }
+
+    /// Starts, keeps or ends the switch to the bundle `new`.
+    fn schedule(&self, authority: Authority, new: &str) -> Result<(), FileError> {
+        let Current { in_use, certificates, switch: stored, now, .. } =
+            self.current(Changed::Bundle(authority));
+        let (old, file) = (in_use.concat(), self.switch_file(authority));
+        let running = stored.clone().filter(|it| it.leads_to(new) && !only_in(&old, new).is_empty());
+        let next = running.or_else(|| Switch::plan(&old, new, &certificates, self.overlap, now));
+        let steps = next.as_ref().map_or_else(String::new, |it| {
+            format!(
+                "trusts both CAs from {} to {}; changes certificates at {}",
+                it.start,
+                it.end,
+                it.midpoint()
+            )
+        });
+        self.registry.detail(&format!("switch of ca-{authority}"), &steps);
+        if next == stored {
+            return Ok(());
+        }
+        let Some(next) = next else { return remove_file(&file) };
+        tracing::warn!(%authority, steps, "the files have replaced a CA; give all clients the new CA and certificates");
+        write_private(&file, serde_json::json!(next).to_string().as_bytes())
+    }
+
     /// Returns whether the copies have changed.
-    fn copy(&self, input: &FileInput, texts: &[String]) -> Result<bool, CopyError> {
-        let new = accept(input, texts, &self.current(input.item))?;
+    fn copy(&mut self, index: usize, texts: &[String]) -> Result<bool, CopyError> {
+        let input = &self.inputs[index].input;
+        if let Changed::Bundle(authority) = input.item
+            && validity(&texts[0]).is_ok()
+        {
+            self.schedule(authority, &texts[0])?;
+        }
+        let current = self.current(input.item);
+        let new = accept(input, texts, &current)?;
         if new == self.copies(input.item) {
             return Ok(false);
         }
@@ -155,6 +210,11 @@ impl FileSource {
                     write_public(&self.store.cluster_chain(), new[0].as_bytes())?;
                 }
                 write_public(&self.store.trust(authority), new[0].as_bytes())?;
+                if let Some(switch) = &current.switch {
+                    // This leaves another quarter for the restarts, before the certificates change.
+                    let delay = switch.length() / 4;
+                    self.load_by.entry(authority).or_insert_with(|| Instant::now() + delay);
+                }
             }
             Changed::Keys(set) => {
                 let generation = self.store.key_generation(set).unwrap_or(0) + 1;
@@ -171,20 +231,20 @@ impl FileSource {
     }
 
     fn current(&self, item: Changed) -> Current {
-        let authority_of =
-            |item| if let Changed::Certificate(it) = item { Some(it.authority()) } else { None };
-        let authority = if let Changed::Bundle(it) = item { Some(it) } else { authority_of(item) };
+        let authority = authority_of(item);
         let bundle = authority.map(|it| self.copies(Changed::Bundle(it)).concat()).unwrap_or_default();
-        let signed = self.inputs.iter().map(|it| it.input.item).filter(|it| authority_of(*it) == authority);
-        let (status, on_disk) = (self.registry.document(), bundle_fingerprints(bundle.as_bytes()).ok());
+        let items = self.inputs.iter().map(|it| it.input.item);
+        let signed =
+            items.filter(|it| matches!(it, Changed::Certificate(_)) && authority_of(*it) == authority);
         // An outage of etcd also makes a child unready, and the copy of a key may be the last one.
         let is_key = matches!(item, Changed::Keys(_));
         let is_protected = self.last_ready.is_some_and(|at| is_key || at.elapsed() < PROTECTED_FOR);
         Current {
             in_use: if is_protected { self.copies(item) } else { Vec::new() },
             bundle,
-            bundle_is_loaded: status.ready
-                && authority.and_then(|it| status.trusted(it.name())) == on_disk.as_ref(),
+            bundle_is_loaded: self.registry.document().ready
+                && authority.is_some_and(|it| is_loaded(it, &self.registry, &self.paths)),
+            switch: self.switch(item),
             certificates: signed.filter_map(|it| self.copies(it).into_iter().next()).collect(),
             now: OffsetDateTime::now_utc(),
         }
@@ -233,6 +293,19 @@ impl Condition for FileSource {
             self.registry.document().rejected_files.remove(&name(missing.input.item)).unwrap_or_default(),
         )
     }
+}
+
+fn authority_of(item: Changed) -> Option<Authority> {
+    match item {
+        Changed::Certificate(profile) => Some(profile.authority()),
+        Changed::Bundle(authority) => Some(authority),
+        Changed::Keys(_) => None,
+    }
+}
+
+/// Returns whether the child has loaded the copy of a trust bundle.
+fn is_loaded(authority: Authority, registry: &StatusRegistry, paths: &Paths) -> bool {
+    registry.document().trusted(authority.name()) == bundle_on_disk(paths, authority).as_ref()
 }
 
 fn read_input(input: &FileInput) -> Result<Vec<String>, FileError> {

@@ -10,6 +10,7 @@ pub(crate) mod lock;
 pub(crate) mod peers;
 mod pending;
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -140,6 +141,8 @@ impl RestartTracker {
 pub(crate) struct Restarter<'a, S> {
     pub(crate) component: &'a S,
     pub(crate) memory: Rc<MemoryLimit>,
+    /// Whether the restart must no longer wait, because a switch of CAs needs it (ADR 77).
+    pub(crate) is_overdue: Rc<Cell<bool>>,
     pub(crate) lock: AnyRestartLock,
     pub(crate) replicas: Replicas,
     pub(crate) paths: Paths,
@@ -247,6 +250,9 @@ impl<S: Supervised> Restarter<'_, S> {
     }
 
     async fn allowed(&self, pending: &PendingRestart, monitor: &mut PeerMonitor) -> Result<(), String> {
+        if self.is_overdue.get() {
+            return Ok(());
+        }
         let document = self.registry.document();
         let defers_to_peers =
             document.signals.leader == Some(true) && pending.since.elapsed() < MAX_LEADER_WAIT;
@@ -323,6 +329,7 @@ mod tests {
         registry: &StatusRegistry,
     ) -> Restarter<'static, Restartable> {
         Restarter {
+            is_overdue: Rc::default(),
             component: &Restartable { check_duration: Duration::ZERO },
             memory: Rc::default(),
             lock: AnyRestartLock::File(FileRestartLock::new(lock_file)),

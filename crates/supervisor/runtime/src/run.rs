@@ -103,7 +103,8 @@ impl Process {
             None => {}
         }
         RuntimeDirectory::new(root).create()?;
-        let files = FileSource::new(files, &credentials, root, registry.clone());
+        let files =
+            FileSource::new(files, &credentials, root, config.credentials.ca_overlap.0, registry.clone());
         let renewer = authority.map(|(authority_url, _)| {
             let mut settings = RenewerConfig {
                 instance: instance.clone(),
@@ -229,6 +230,7 @@ async fn supervise<A: SupervisedComponent>(
         component: component.supervised(context.clone())?,
         in_use: Rc::clone(&in_use),
         memory: Rc::default(),
+        restart_is_overdue: Rc::clone(&process.files.restart_is_overdue),
         credentials,
         registry,
     };
@@ -238,6 +240,7 @@ async fn supervise<A: SupervisedComponent>(
     let restarter = Restarter {
         component: &supervised,
         memory: Rc::clone(&supervised.memory),
+        is_overdue: Rc::clone(&supervised.restart_is_overdue),
         lock: restart_lock(name, process)?,
         replicas: process.context.replicas.clone(),
         paths: process.context.paths.clone(),

@@ -63,6 +63,11 @@ impl Machine {
 
     /// Starts members as charts/examples/standalone-etcd does, with their own ports and a record file.
     pub(super) fn etcd(&self, size: u16) -> Vec<Process> {
+        self.etcd_with(size, "")
+    }
+
+    /// Like [`Self::etcd`], with more arguments for the supervisors.
+    pub(super) fn etcd_with(&self, size: u16, arguments: &str) -> Vec<Process> {
         let replica = |index: u16| {
             let at = |port: u16| format!("db-{index}.db.shop.svc:{}", port + 10 * index);
             let url = |port| format!("https://{}", at(port));
@@ -71,7 +76,7 @@ impl Machine {
         let (replicas, root) = (json!((0..size).map(replica).collect::<Vec<_>>()), self.0.path().display());
         let start = |index: u16| {
             let command = format!(
-                "etcd-supervisor run --set=credentials.files.etcd-server=/tls/server \
+                "etcd-supervisor run {arguments} --set=credentials.files.etcd-server=/tls/server \
                  --set=credentials.files.etcd-member-client=/tls/server --set=credentials.files.etcd-peer=/tls/peer \
                  --set=state.clusterRecord.path={root}/record --set-json=peers.etcd.replicas={replicas} \
                  --set=instance.dataDirectory={root}/data-{index},instance.ports.etcdHTTP={} -- /usr/local/bin/etcd",

@@ -218,7 +218,7 @@ pub(crate) fn describe(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => format!("{} {}", status.code, status.message),
         kube::Error::Service(cause) => base_telemetry::error_chain(cause.as_ref()),
-        other => other.to_string(),
+        other => base_telemetry::error_chain(other),
     }
 }
 

@@ -9,7 +9,7 @@ use base_names::ports;
 use pki_certificates::SubjectAltName;
 use serde::Deserialize;
 
-use crate::config::scalars::{HostPort, Text};
+use crate::config::scalars::{HostPort, Period, Text};
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -40,6 +40,7 @@ pub struct Ports {
 pub struct Credentials {
     pub token_file: PathBuf,
     pub files: BTreeMap<String, PathBuf>,
+    pub ca_overlap: Period,
 }
 
 /// The addresses of one component. Its replicas are either behind `service` or listed in `replicas`.

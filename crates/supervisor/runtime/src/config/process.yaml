@@ -37,6 +37,9 @@ credentials:
   # -- Directories with certificates or keys that do not come from the certificate authority, by
   # name. For example, `{apiserver-serving: /tls/serving}`.
   files: {}
+  # -- How long to keep trusting a CA after the files have replaced it in one step. All replicas must
+  # get their files and restart within half of this time.
+  caOverlap: 20m
 
 # -- Addresses of the components, by component name, such as `etcd` or `kube-apiserver`.
 peers: {}

@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use pki_certificates::provided::{Defect, public_keys, token_public_key, trust_anchor, validity};
-use pki_certificates::{Changed, SharedKeySet, Usage, pem_blocks};
+use pki_certificates::provided::{
+    Defect, check_version, public_keys, token_public_key, trust_anchor, validity,
+};
+use pki_certificates::{Authority, Changed, SharedKeySet, Usage, pem_blocks};
 use supervisor_flags::{EncryptionKeyError, encryption_keys};
 use time::OffsetDateTime;
 
 use super::inputs::FileInput;
+use super::switch::{Switch, keeps_all, only_in, shares_a_ca};
 
 /// A file that is not used.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +35,8 @@ enum Problem {
         "drops a CA that is in use; keep the old CA next to the new one until all certificates are replaced"
     )]
     DropsAuthority,
+    #[error("drops a CA that is in use for one with another name; if that is a mistake, undo it before {0}")]
+    UnrelatedAuthority(OffsetDateTime),
     #[error(
         "would invalidate all tokens; keep the previous public key in verify.pub or --service-account-key-file"
     )]
@@ -53,6 +58,8 @@ pub(super) struct Current {
     pub(super) bundle_is_loaded: bool,
     /// The certificates that belong to that bundle.
     pub(super) certificates: Vec<String>,
+    /// The switch of that bundle to another CA, if one is scheduled.
+    pub(super) switch: Option<Switch>,
     pub(super) now: OffsetDateTime,
 }
 
@@ -72,10 +79,17 @@ pub(super) fn accept(
     };
     let certificates = pem_blocks(&texts[0], "CERTIFICATE");
     let accepted = match input.item {
-        Changed::Bundle(_) => bundle(&texts[0], current).map(|()| vec![certificates.concat()]),
-        Changed::Certificate(_) => {
+        Changed::Bundle(_) => bundle(&texts[0], current).map(|kept| vec![certificates.concat() + &kept]),
+        Changed::Certificate(profile) => {
             check_pair()?;
-            issuer(input, &texts[0], current).map(|()| texts.to_vec())
+            // The supervisor's own clients use these. Go accepts any version.
+            if input.must_be_trusted
+                || profile.authority() == Authority::Etcd
+                || profile.is_apiserver_client()
+            {
+                check_version(&texts[0]).map_err(|it| reject(0, it.into()))?;
+            }
+            certificate(input, texts, current)
         }
         Changed::Keys(SharedKeySet::ClusterSigning) => {
             check_pair()?;
@@ -97,26 +111,44 @@ pub(super) fn accept(
     accepted.map_err(|problem| reject(0, problem))
 }
 
-fn bundle(new: &str, current: &Current) -> Result<(), Problem> {
+/// Returns the old CAs that stay trusted next to those in `new`.
+fn bundle(new: &str, current: &Current) -> Result<String, Problem> {
     validity(new)?;
-    let Some(old) = current.in_use.first() else { return Ok(()) };
-    let keys = public_keys(new)?;
-    let overlaps = public_keys(old).ok().is_none_or(|old| old.iter().any(|key| keys.contains(key)));
-    let verifies = |bundle: &str, chain: &str| trust_anchor(chain, bundle, current.now).is_some();
-    let keeps_all = current.certificates.iter().all(|chain| verifies(new, chain) || !verifies(old, chain));
-    require(overlaps && keeps_all, Problem::DropsAuthority)
+    public_keys(new)?;
+    let Some(old) = current.in_use.first().filter(|it| validity(it).is_ok()) else {
+        return Ok(String::new());
+    };
+    let is_unused = keeps_all(old, new, &current.certificates, current.now);
+    let Some(switch) = current.switch.as_ref().filter(|it| it.leads_to(new)) else {
+        return require(is_unused && shares_a_ca(old, new), Problem::DropsAuthority).map(|()| String::new());
+    };
+    require(current.now >= switch.start, Problem::UnrelatedAuthority(switch.start))?;
+    // Even after the end, the certificates can change only once the new CA is trusted.
+    if current.now < switch.end || !(is_unused || only_in(new, old).is_empty()) {
+        return Ok(only_in(old, new).concat());
+    }
+    require(is_unused, Problem::DropsAuthority).map(|()| String::new())
 }
 
-fn issuer(input: &FileInput, chain: &str, current: &Current) -> Result<(), Problem> {
+/// Returns the certificate and key to use now.
+fn certificate(input: &FileInput, texts: &[String], current: &Current) -> Result<Vec<String>, Problem> {
+    let chain = texts[0].as_str();
+    let in_use = current.in_use.first().filter(|it| validity(it).is_ok_and(|(_, end)| current.now < end));
     let anchor = |chain: &str| trust_anchor(chain, &current.bundle, current.now);
-    let (old, new) = (current.in_use.first().and_then(|it| anchor(it)), anchor(chain));
+    let (old, new) = (in_use.and_then(|it| anchor(it)), anchor(chain));
     require(new.is_some() || (old.is_none() && !input.must_be_trusted), Problem::Untrusted)?;
     if input.must_be_trusted && input.requirements.usages.contains(&Usage::Server) {
         // Otherwise the supervisor's probes would fail, and it would kill a working child.
         net::tls::verify_server(chain.as_bytes(), current.bundle.as_bytes(), current.now.into())
             .map_err(|error| Problem::Tls(base_telemetry::error_chain(&error)))?;
     }
-    require(old.is_none() || old == new || current.bundle_is_loaded, Problem::TooEarly)
+    if old.is_some() && old != new {
+        if current.switch.as_ref().is_some_and(|it| current.now < it.midpoint()) {
+            return Ok(current.in_use.clone());
+        }
+        require(current.bundle_is_loaded, Problem::TooEarly)?;
+    }
+    Ok(texts.to_vec())
 }
 
 fn encryption(new: &str, current: &Current) -> Result<(), Problem> {

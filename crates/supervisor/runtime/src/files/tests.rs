@@ -4,13 +4,14 @@ use base_names::Component;
 use net::health::AuthorityInUse;
 use net::health::ReloadBehavior::{NeedsRestart, Reloads};
 use pki_certificates::provided::{token_public_key, trust_anchor};
-use pki_certificates::{Profile, RequiredKeys, SharedKeySet};
+use pki_certificates::{Profile, RequiredKeys, SharedKeySet, bundle_fingerprints};
 use proptest::prelude::*;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
 use super::*;
 use crate::config::{Config, ConfigError, ValueArguments};
 
+const OVERLAP: Duration = Duration::from_mins(20);
 const PEER: Credentials = Credentials {
     certificates: &[(Profile::EtcdPeer, Reloads)],
     shared_keys: &[],
@@ -24,7 +25,12 @@ fn configured(set: &str, credentials: &Credentials) -> Result<Vec<FileInput>, Co
 
 /// Returns `ca.crt`, `tls.crt` and `tls.key` from a new CA.
 fn secret() -> [String; 3] {
+    secret_from("ca")
+}
+
+fn secret_from(issuer: &str) -> [String; 3] {
     let mut parameters = CertificateParams::default();
+    parameters.distinguished_name.push(DnType::CommonName, issuer);
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let ca = CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap();
     let key = KeyPair::generate().unwrap();
@@ -35,7 +41,7 @@ fn secret() -> [String; 3] {
 fn start(root: &Path) -> FileSource {
     RuntimeDirectory::new(root).create().unwrap();
     let inputs = configured(&format!("credentials.files.etcd-peer={}", root.display()), &PEER).unwrap();
-    FileSource::new(inputs, &PEER, root, StatusRegistry::new("a", Component::Etcd, "1"))
+    FileSource::new(inputs, &PEER, root, OVERLAP, StatusRegistry::new("a", Component::Etcd, "1"))
 }
 
 /// Replaces the files, and returns the copies.
@@ -56,9 +62,77 @@ fn become_ready(source: &FileSource) -> String {
     bundle
 }
 
+/// Moves the schedule into the past, because tokio cannot advance the wall clock.
+fn elapse(source: &FileSource, time: Duration) {
+    let mut switch = source.switch(Changed::Bundle(Authority::EtcdPeer)).unwrap();
+    switch.start -= time;
+    switch.end -= time;
+    write_private(&source.switch_file(Authority::EtcdPeer), &serde_json::to_vec(&switch).unwrap()).unwrap();
+}
+
 #[tokio::test(start_paused = true)]
-async fn an_unrelated_ca_is_accepted_only_while_no_child_works() {
-    let (root, first, second) = (tempfile::tempdir().unwrap(), secret(), secret());
+async fn a_replaced_ca_is_trusted_for_one_overlap() {
+    for issuer in ["ca", "other"] {
+        let (root, old, new) = (tempfile::tempdir().unwrap(), secret(), secret_from(issuer));
+        let with_both = |it: &[String; 3]| [new[0].clone() + &old[0], it[1].clone(), it[2].clone()];
+        let mut source = start(root.path());
+        offer(&mut source, &old);
+        become_ready(&source);
+        if issuer == "other" {
+            assert_eq!(offer(&mut source, &new), old);
+            elapse(&source, OVERLAP);
+        }
+        assert_eq!(offer(&mut source, &new), with_both(&old));
+        assert!(source.registry.document().rejected_files.is_empty() && !source.restart_is_overdue.get());
+        tokio::time::advance(OVERLAP / 4).await;
+        source.registry.readiness(Ok(()));
+        source.poll(false);
+        assert!(source.restart_is_overdue.get());
+        become_ready(&source);
+        assert_eq!(offer(&mut source, &new), with_both(&old), "the peers may not trust the new CA yet");
+        assert!(!source.restart_is_overdue.get());
+        elapse(&source, OVERLAP / 2);
+        assert_eq!(offer(&mut source, &new), with_both(&new));
+
+        let mut source = start(root.path());
+        assert!(matches!(source.check().await, CheckResult::Met(())));
+        assert_eq!(offer(&mut source, &new), with_both(&new));
+        elapse(&source, OVERLAP / 2);
+        assert_eq!(offer(&mut source, &new), new, "a new container keeps the schedule");
+        source.poll(false);
+        assert!(source.inputs.iter().all(|it| it.is_copied));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rotation_in_three_steps_never_forces_a_restart() {
+    let (root, old, new) = (tempfile::tempdir().unwrap(), secret(), secret());
+    let with_both = |it: &[String; 3]| [new[0].clone() + &old[0], it[1].clone(), it[2].clone()];
+    let mut source = start(root.path());
+    for files in [&old, &with_both(&old), &with_both(&new), &new] {
+        assert_eq!(&offer(&mut source, files), files);
+        tokio::time::advance(OVERLAP).await;
+        source.poll(false);
+        assert!(!source.restart_is_overdue.get());
+        become_ready(&source);
+    }
+}
+
+#[test]
+fn a_switch_ends_before_the_old_certificates_expire() {
+    let [old, leaf, _] = secret();
+    let (expires, leaves) = (validity(&leaf).unwrap().1, [leaf]);
+    for [new, ..] in [secret(), secret_from("other")] {
+        for now in [expires - OVERLAP / 10, expires + OVERLAP] {
+            let switch = Switch::plan(&old, &new, &leaves, OVERLAP, now).unwrap();
+            assert_eq!(switch.end, expires.max(now));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unrelated_ca_is_accepted_at_once_only_while_no_child_works() {
+    let (root, first, second) = (tempfile::tempdir().unwrap(), secret(), secret_from("other"));
     let mut source = start(root.path());
     assert_eq!(offer(&mut source, &first), first);
     assert_eq!(offer(&mut source, &second), second);
@@ -83,8 +157,13 @@ async fn an_unrelated_key_stays_rejected_during_a_long_outage() {
     RuntimeDirectory::new(root.path()).create().unwrap();
     let inputs =
         configured(&format!("credentials.files.service-account={}", root.path().display()), &KEYS).unwrap();
-    let mut source =
-        FileSource::new(inputs, &KEYS, root.path(), StatusRegistry::new("a", Component::KubeApiserver, "1"));
+    let mut source = FileSource::new(
+        inputs,
+        &KEYS,
+        root.path(),
+        OVERLAP,
+        StatusRegistry::new("a", Component::KubeApiserver, "1"),
+    );
     source.registry.readiness(Ok(()));
     assert!(offer(&mut source, &first).contains(&first[2]));
     source.registry.readiness(Err("etcd is down".to_owned()));
@@ -96,8 +175,14 @@ async fn an_unrelated_key_stays_rejected_during_a_long_outage() {
 fn new_shared_keys_must_keep_old_data_readable() {
     let accepts = |set, in_use: &str, texts: &[String]| {
         let (in_use, now) = (vec![in_use.to_owned()], OffsetDateTime::now_utc());
-        let current =
-            Current { in_use, bundle: String::new(), bundle_is_loaded: true, certificates: Vec::new(), now };
+        let current = Current {
+            in_use,
+            bundle: String::new(),
+            bundle_is_loaded: true,
+            certificates: Vec::new(),
+            switch: None,
+            now,
+        };
         accept(&FileInput::new(Changed::Keys(set), Vec::new()), texts, &current).is_ok()
     };
     let ([_, certificate, old], [_, other, new]) = (secret(), secret());

@@ -173,11 +173,7 @@ pub fn describe_request_error(error: &reqwest::Error) -> String {
     if error.is_timeout() {
         return "request timed out".to_owned();
     }
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
-    }
-    let cause = cause.to_string();
+    let cause = base_telemetry::root_cause(error);
     // rustls describes an abrupt close with a link that does not help in a status message.
     if cause.contains("close_notify") {
         "connection closed".to_owned()

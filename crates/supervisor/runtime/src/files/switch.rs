@@ -1,0 +1,75 @@
+//! Schedules the switch to a CA that has replaced another in one step (ADR 77). No I/O.
+
+use std::time::Duration;
+
+use pki_certificates::provided::{public_keys, subject, trust_anchor, validity};
+use pki_certificates::{bundle_fingerprints, pem_blocks};
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+
+/// The period in which the child trusts both the old and the new CAs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Switch {
+    /// The fingerprints of the new bundle.
+    target: Vec<String>,
+    pub(super) start: OffsetDateTime,
+    pub(super) end: OffsetDateTime,
+}
+
+impl Switch {
+    /// Returns `None` if `new` can replace `old` at once, or has no CA to switch to. `certificates` are
+    /// those in use. The switch ends before they or the old CAs expire.
+    pub(super) fn plan(
+        old: &str,
+        new: &str,
+        certificates: &[String],
+        overlap: Duration,
+        now: OffsetDateTime,
+    ) -> Option<Self> {
+        let (dropped, added) = (only_in(old, new), only_in(new, old));
+        if added.is_empty() || (shares_a_ca(old, new) && keeps_all(old, new, certificates, now)) {
+            return None;
+        }
+        let expiry = |pem: &String| validity(pem).ok().map(|(_, end)| end);
+        let last_ca = dropped.iter().filter_map(expiry).max()?;
+        let expires = certificates.iter().filter_map(expiry).fold(last_ca, Ord::min);
+        // Whole seconds are easier to read in messages.
+        let now = now.replace_nanosecond(0).ok()?;
+        let remaining = Duration::try_from(expires - now).unwrap_or_default();
+        // A renewed CA keeps its name. Any other may be a mistake, so the operator gets time to undo it.
+        let is_renewal = added.iter().all(|ca| dropped.iter().any(|it| subject(it) == subject(ca)));
+        let delay = if is_renewal { Duration::ZERO } else { overlap.min(remaining / 2) };
+        let start = now + delay;
+        let end = start + overlap.min(remaining.saturating_sub(delay));
+        Some(Self { target: bundle_fingerprints(new.as_bytes()).ok()?, start, end })
+    }
+
+    pub(super) fn leads_to(&self, bundle: &str) -> bool {
+        bundle_fingerprints(bundle.as_bytes()).is_ok_and(|it| it == self.target)
+    }
+
+    pub(super) fn length(&self) -> Duration {
+        (self.end - self.start).unsigned_abs()
+    }
+
+    /// When the child gets certificates from the new CA. Peers can be early or late by the same time.
+    pub(super) fn midpoint(&self) -> OffsetDateTime {
+        self.start + self.length() / 2
+    }
+}
+
+/// Returns the CAs of `bundle` whose keys are not in `other`.
+pub(super) fn only_in(bundle: &str, other: &str) -> Vec<String> {
+    pem_blocks(bundle, "CERTIFICATE").into_iter().filter(|ca| !shares_a_ca(ca, other)).collect()
+}
+
+pub(super) fn shares_a_ca(bundle: &str, other: &str) -> bool {
+    let keys = public_keys(other).unwrap_or_default();
+    public_keys(bundle).unwrap_or_default().iter().any(|key| keys.contains(key))
+}
+
+/// Returns whether `new` verifies every certificate that `old` verifies.
+pub(super) fn keeps_all(old: &str, new: &str, certificates: &[String], now: OffsetDateTime) -> bool {
+    let verifies = |bundle: &str, chain: &str| trust_anchor(chain, bundle, now).is_some();
+    certificates.iter().all(|chain| verifies(new, chain) || !verifies(old, chain))
+}
