@@ -3,6 +3,7 @@
 //! Run them with `cargo xtask test --suite hosted`. `--long` adds the ignored tests. Each test
 //! creates and removes its own management cluster.
 
+mod autoscaling;
 mod backup;
 mod cgroup_v2;
 mod changes;
@@ -11,6 +12,7 @@ mod commands;
 mod compatibility;
 mod etcd;
 mod explorer;
+mod flux;
 mod hibernation;
 mod http_proxy;
 mod isolation;
@@ -21,6 +23,7 @@ mod monitoring;
 mod network_policies;
 mod node_failure;
 mod older_nodes;
+mod oldest_cluster;
 mod pause;
 mod platform;
 mod readme;
@@ -35,4 +38,5 @@ mod takeover;
 mod tenants;
 mod test_nodes;
 mod upgrade;
+mod user_access;
 mod workers;

@@ -33,3 +33,9 @@ from this list.
   {{- end }}
   {{- toYaml $names }}
 {{- end }}
+
+{{/* "true" if there are several API servers, or nothing. Without a count, an autoscaler keeps at least two.
+     Argument: context. */}}
+{{- define "pilothouse.hasSeveralApiServers" }}
+  {{- if gt (int (.Values.apiServer.replicas | default 2)) 1 }}true{{ end }}
+{{- end }}

@@ -44,7 +44,9 @@ app.kubernetes.io/version: {{ .root.Chart.AppVersion | quote }}
 {{/* Labels of all other objects. Argument: component. */}}
 {{- define "pilothouse.labels" -}}
 {{ include "pilothouse.podLabels" . }}
-helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version | replace "+" "_" }}
+{{- /* Flux appends "+DIGEST" to the version, which can exceed the length of a label. */}}
+{{- $chart := printf "%s-%s" .root.Chart.Name .root.Chart.Version }}
+helm.sh/chart: {{ $chart | replace "+" "_" | trunc 63 | trimAll "-_." }}
 {{- end }}
 
 {{/* An object's metadata. Argument: component, optionally with these keys:

@@ -29,6 +29,16 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
   {{- end }}
   {{- $metadata := dict "labels" $labels "annotations" (.annotations | default dict | deepCopy) }}
   {{- $pod := include "pilothouse.podValues" . | fromYaml }}
+  {{- /* cluster-autoscaler keeps a node that has an emptyDir on disk, unless the Pod lists that volume. It can
+         be configured to ignore emptyDirs, so a Pod with etcd's data in one also objects explicitly. */}}
+  {{- $given := $pod.annotations | default dict }}
+  {{- if and .stateful .root.Values.etcd.storage.emptyDir }}
+    {{- $key := "cluster-autoscaler.kubernetes.io/safe-to-evict" }}
+    {{- $_ := set $metadata.annotations $key (get $given $key | default "false") }}
+  {{- else if and (not .service) (eq .root.Values.images.supervisorDelivery "InitContainer") }}
+    {{- $key := "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" }}
+    {{- $_ := set $metadata.annotations $key (list "supervisor" (get $given $key) | compact | join ",") }}
+  {{- end }}
   {{- include "pilothouse.withPodValues" (dict "metadata" $metadata "pod" $pod) }}
 {{- end }}
 

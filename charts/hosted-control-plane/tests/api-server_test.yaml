@@ -108,7 +108,9 @@ tests:
         - issuer: {url: https://login.example.com, audiences: [any]}
           claimMappings: {username: {claim: sub, prefix: ""}}
     asserts:
-      - notExists: {path: spec.template.metadata.annotations}
+      - equal:
+          path: spec.template.metadata.annotations
+          value: {cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: supervisor}
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
           pattern: '"jwtAuthenticatorsFile":"/etc/pilothouse/authentication/jwt.json"'

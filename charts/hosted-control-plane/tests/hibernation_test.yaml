@@ -28,11 +28,13 @@ tests:
     asserts:
       - notMatchRegex: {path: "spec.podMetricsEndpoints[2].relabelings[0].regex", pattern: kube-apiserver}
       - equal: {path: "spec.podMetricsEndpoints[3].port", value: direct}
-  - it: warns about a delay that prevents compaction
-    template: NOTES.txt
-    set: {hibernation.after: 10m}
+  - it: passes the time of the freeze to the API server's supervisor
+    template: apiserver/deployment.yaml
+    set: {hibernation.freezeFor: 7d}
     asserts:
-      - matchRegexRaw: {pattern: compact etcd}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=hibernation=/)]
+          pattern: '"freezeFor":"7d"'
   - it: rejects a Service port that bypasses the port that wakes the API server
     template: validation/validate.yaml
     set: {apiServer.service.additionalPorts: [{name: web, port: 443, targetPort: 6443}]}

@@ -132,6 +132,31 @@ async fn install_upgrade_uninstall(management: &Management, helm: &str, release:
     assert!(kept.len() >= 3 && kept.iter().all(|object| object.starts_with(&claims)), "{kept:?}");
 }
 
+/// Like an autoscaler, `kubectl scale` becomes the owner of the replica count.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_autoscaled_release_upgrades_pauses_and_resumes() {
+    let management = Management::ready().await;
+    let values = [chart().join("tests/scenarios/autoscaled.yaml")];
+    for (helm, release) in [(HELM, "demo"), (HELM_3, "other")] {
+        let deployment = format!("--namespace=tenants deployment/{release}-kube-apiserver");
+        let replicas_after = |paused: bool| {
+            management.helm(
+                helm,
+                &format!("upgrade {release} --set=paused={paused}"),
+                Some(&chart()),
+                &values,
+            );
+            management.kubectl(&format!("get {deployment} --ignore-not-found -o=jsonpath={{.spec.replicas}}"))
+        };
+        management.helm(helm, &format!("install {release}"), Some(&chart()), &[]);
+        management.kubectl(&format!("scale {deployment} --replicas=3"));
+        // Helm 3 removes the field whoever owns it.
+        assert_eq!(replicas_after(false), if helm == HELM { "3" } else { "1" }, "{helm}");
+        management.kubectl(&format!("scale {deployment} --replicas=4"));
+        assert_eq!([false, true, false].map(replicas_after), ["4", "", "1"], "{helm}");
+    }
+}
+
 /// Argo CD renders the chart without a cluster, and applies the result again and again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_syncs_keep_what_the_processes_wrote() {

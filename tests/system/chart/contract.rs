@@ -239,7 +239,7 @@ fn roles_grant_exactly_the_permissions_that_the_binaries_use() -> Result<()> {
 /// The certificate-authority needs all its permissions. The other components may have a subset.
 #[test]
 fn example_chart_grants_matching_permissions() -> Result<()> {
-    // The example has no disruption budgets, so it must not evict Pods.
+    // The example does not evict Pods from dead nodes.
     let chart = Rendered::of(CHART, &[], &["podDisruptionBudgets=false"])?;
     let example = Rendered::of(EXAMPLE, &[], &[])?;
     let without_names = |rendered: &Rendered, component: Component| -> Result<BTreeSet<_>> {

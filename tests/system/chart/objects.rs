@@ -65,6 +65,36 @@ fn every_pod_is_restricted() -> Result<()> {
 }
 
 #[test]
+fn no_volume_keeps_cluster_autoscaler_from_removing_a_node() -> Result<()> {
+    for chart in [CHART, EXAMPLE, "charts/examples/standalone-etcd"] {
+        let rendered = Rendered::of(chart, &[], &[])?;
+        for (name, pod) in rendered.pods().filter(|(name, _)| !name.ends_with("-test")) {
+            let listed = &pod["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes"];
+            for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
+                let is_on_disk = volume["emptyDir"].is_object() && volume["emptyDir"]["medium"] != "Memory";
+                assert_eq!(is_on_disk, volume["name"] == *listed, "{chart}: {name}: {volume}");
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn autoscaled_api_servers_differ_from_two_only_in_the_count() -> Result<()> {
+    let with = |replicas: &str| {
+        Rendered::of(CHART, &["values-small.yaml"], &[replicas, "podDisruptionBudgets=true"])
+    };
+    let (two, autoscaled) = (with("apiServer.replicas=2")?, with("apiServer.replicas=null")?);
+    for (mut expected, found) in two.objects().cloned().zip(autoscaled.objects()) {
+        if expected["kind"] == "Deployment" && expected["metadata"]["name"] == "demo-kube-apiserver" {
+            expected["spec"].as_object_mut().context("no spec")?.remove("replicas");
+        }
+        assert_eq!(*found, expected);
+    }
+    Ok(())
+}
+
+#[test]
 fn no_secrets_are_mounted_unless_the_user_adds_them() -> Result<()> {
     for (scenario, rendered) in charts()? {
         for (name, pod) in rendered.pods().filter(|(name, _)| !name.ends_with("-test")) {

@@ -4,7 +4,7 @@
 mod audit;
 mod custom_chart;
 mod gitops;
-mod identity_provider;
+pub(crate) mod identity_provider;
 mod missing_dependencies;
 mod reinstall;
 mod status;

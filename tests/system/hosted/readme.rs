@@ -1,7 +1,7 @@
 //! Releases to a real registry and installs from it with the README's commands, and joins workers.
 //! CI always runs these tests.
 
-mod registry;
+pub(crate) mod registry;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};

@@ -18,12 +18,16 @@
       "root" $ "name" "kube-apiserver" "values" $api
       "image" $image "binary" "apiserver-supervisor" "uid" 10003
       "annotations" $annotations "capability" "NET_BIND_SERVICE" }}
+{{- /* A pause removes an autoscaled Deployment, because the autoscaler owns its replica count (ADR 78). */}}
+{{- if or $api.replicas (not (include "pilothouse.paused" .)) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
 spec:
+  {{- if $api.replicas }}
   replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $api.replicas) }}
+  {{- end }}
   {{- include "pilothouse.rollout" (dict "maxSurge" 1) | nindent 2 }}
   selector:
     matchLabels:
@@ -107,6 +111,7 @@ spec:
           downwardAPI:
             items: [{path: policy.json, fieldRef: {fieldPath: "metadata.annotations['pilothouse.io/audit-policy']"}}]
         {{- end }}
+{{- end }}
 
 {{- /* The settings that come from outside the component's own values, as YAML. Argument: context. */}}
 {{- define "pilothouse.settings.kube-apiserver" }}
@@ -141,7 +146,7 @@ peers:
   kube-apiserver:
     service: {{ $release }}-kube-apiserver-addresses.{{ .Release.Namespace }}.svc
     readyService: {{ $release }}-kube-apiserver-replicas.{{ .Release.Namespace }}.svc
-    single: {{ le (int .Values.apiServer.replicas) 1 }}
+    single: {{ not (include "pilothouse.hasSeveralApiServers" .) }}
   {{- if .Values.konnectivity.enabled }}
   konnectivity:
     service: {{ $release }}-konnectivity-addresses.{{ .Release.Namespace }}.svc

@@ -57,7 +57,7 @@ rules:
     resources: [pods]
     verbs: [get, list]
   {{- $konnectivityReplicas := .Values.konnectivity.enabled | ternary .Values.konnectivity.replicas 0 }}
-  {{- $hasReplicas := gt (max .Values.apiServer.replicas $konnectivityReplicas) 1 }}
+  {{- $hasReplicas := or (include "pilothouse.hasSeveralApiServers" .) (gt (int $konnectivityReplicas) 1) }}
   {{- if and .Values.certificateAuthority.evictUnreachablePods .Values.podDisruptionBudgets $hasReplicas }}
   # Pods on a dead node are evicted. Their names are not known in advance.
   - apiGroups: [""]

@@ -33,7 +33,7 @@ spec:
             {{- /* A kubelet needs 45 s to leave an API server whose node died, and its last heartbeat
                    can be 10 s older. That exceeds upstream's grace period of 50 s (ADR 56). */}}
             {{- $flag := dict "args" $values.extraArgs "flag" "node-monitor-grace-period" }}
-            {{- if and (gt (int .Values.apiServer.replicas) 1) (not (include "pilothouse.flagValue" $flag)) }}
+            {{- if and (include "pilothouse.hasSeveralApiServers" .) (not (include "pilothouse.flagValue" $flag)) }}
             - "--node-monitor-grace-period=60s"
             {{- end }}
             {{- range $values.extraArgs }}

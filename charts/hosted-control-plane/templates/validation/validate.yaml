@@ -10,6 +10,8 @@ a new line, may continue on the next lines, and says what to set. Indentation do
 {{- $report := print
       (include "pilothouse.validate.names" .)
       (include "pilothouse.validate.versions" .)
+      (include "pilothouse.validate.managementCluster" .)
+      (include "pilothouse.validate.replicas" .)
       (include "pilothouse.validate.upstreamFields" .)
       (include "pilothouse.validate.extraSettings" .)
       (include "pilothouse.validate.subnets" .)

@@ -69,6 +69,7 @@ apiServer:
     loadBalancerSourceRanges: [192.0.2.0/24]
     nodePort: 30443
     externalTrafficPolicy: Local
+    allowK3sAPIPort: true
     port: 443
     labels: {team: harbor}
     ipFamilies: [IPv4]
@@ -160,7 +161,7 @@ nodes:
   servingCertificates: {approve: false, allowedCIDRs: [192.0.2.0/24], allowedDNSSuffixes: [example.org]}
   delayCARotation: false
   outageGuard: 1h
-manifests: [{configMap: flannel}, {secret: cloud}]
+manifests: [{configMap: flannel}, {secret: cloud}, {secret: cloud, namespace: kube-system}]
 addons:
   imagePullSecrets: [registry]
   coreDNS:
@@ -202,6 +203,6 @@ networkPolicies:
   egress: {enabled: true, dnsPorts: [5353], to: [{to: [{ipBlock: {cidr: 198.51.100.0/24}}]}]}
 test: {image: *image, timeout: 10m, stepTimeout: 30s, resources: *resources}
 grafanaDashboard: {enabled: true, labels: {grafana_dashboard: "2"}}
-hibernation: {after: 30m}
+hibernation: {after: 30m, freezeFor: 7d}
 kubeconfigs: {ci: [{clusterRole: view}, {clusterRole: edit, namespace: shop}]}
 clusterAPI: {bootstrapServiceAccount: providers/kubeadm}

@@ -76,6 +76,14 @@ impl TestNodes {
         Self { cluster: created(options).await, _directory: Some(directory) }
     }
 
+    /// Starts a management cluster of the oldest version that the chart accepts.
+    pub async fn oldest(name: &str) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let mut options = options(&directory.path().join("state"), name);
+        options.binaries.unsupervised = Some(variable("PILOTHOUSE_OLDEST_KUBERNETES"));
+        Self { cluster: created(options).await, _directory: Some(directory) }
+    }
+
     /// Like [`Self::up`], with the images of older minor versions. Returns all versions, oldest
     /// first.
     pub async fn for_upgrade(name: &str) -> (Self, Vec<ComponentVersions>) {
@@ -165,6 +173,7 @@ fn binaries() -> Binaries {
         components: variable("PILOTHOUSE_COMPONENTS"),
         node_tools: variable("PILOTHOUSE_NODE_TOOLS"),
         policy_tools: None,
+        unsupervised: None,
     }
 }
 

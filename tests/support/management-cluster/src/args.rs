@@ -179,6 +179,7 @@ impl UpArguments {
             components: absolute(self.components),
             node_tools: absolute(self.node_tools),
             policy_tools: self.policy_tools.filter(|_| self.enforce_policies).map(absolute),
+            unsupervised: None,
         };
         let image_cache = self.image_cache.unwrap_or_else(default_image_cache);
         let monitor = self.node_grace_period.zip(self.toleration);

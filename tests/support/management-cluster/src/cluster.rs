@@ -20,7 +20,7 @@ use crate::options::Options;
 use crate::pods::{self, ContainerProcess};
 use crate::record::Record;
 use crate::worker::{self, Worker, WorkerOptions};
-use crate::{denials, hub, images, leftovers, objects};
+use crate::{denials, hub, images, leftovers, objects, unsupervised};
 
 /// Timeout for each wait during `up`, on two busy cores.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
@@ -90,7 +90,6 @@ impl ManagementCluster {
         let hub = self.hub();
         options.progress("starting the control plane");
         hub::boot(&hub, &self.layout, options, &self.record).await?;
-        hub.send_command(&format!("start {}", hub::CONTROL_PLANE)).await?;
         let components = &options.binaries.components;
         let versions = ComponentVersions::of(components).await?;
         let mut stand_ins = images::of_nodes(&options.binaries).to_vec();
@@ -133,6 +132,9 @@ impl ManagementCluster {
     }
 
     async fn apply_own_objects(&self) -> Result<()> {
+        if self.record.binaries.unsupervised.is_some() {
+            self.kubectl(unsupervised::GRANT_KUBELET_ACCESS).await?;
+        }
         let enforced = self.record.binaries.policy_tools.is_some();
         let list = objects::all(&self.record.numbers(), self.record.volumes_per_node, enforced);
         let file = self.layout.manifests().join("own.json");

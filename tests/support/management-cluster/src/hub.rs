@@ -11,13 +11,14 @@ use crate::network;
 use crate::options::{Options, SYSTEM_PATH};
 use crate::record::Record;
 use crate::specification::{MachineSpecification, PortForward, ServiceSpecification};
+use crate::unsupervised;
 
 /// The service that runs `pilothouse up`.
 pub(crate) const CONTROL_PLANE: &str = "control-plane";
 /// The service that recycles released volumes.
 pub(crate) const VOLUME_RECYCLER: &str = "volumes";
 
-/// Starts the machine and its bridge, but none of its services.
+/// Starts the machine, its bridge and the control plane.
 pub(crate) async fn boot(
     machine: &Machine,
     layout: &Layout,
@@ -27,8 +28,19 @@ pub(crate) async fn boot(
     if options.audit_denials {
         denials::prepare(layout)?;
     }
-    machine.start(&record.init(), &specification(machine, layout, options, record)).await?;
-    network::prepare_hub(machine, &record.numbers()).await
+    let servers = match &record.binaries.unsupervised {
+        Some(kubernetes) => {
+            Box::pin(unsupervised::create_credentials(kubernetes, layout, record.port)).await?;
+            unsupervised::services(kubernetes, layout, record)
+        }
+        None => vec![control_plane(layout, options, record)],
+    };
+    machine.start(&record.init(), &specification(machine, layout, &servers, record)).await?;
+    network::prepare_hub(machine, &record.numbers()).await?;
+    for server in servers {
+        machine.send_command(&format!("start {}", server.name)).await?;
+    }
+    Ok(())
 }
 
 pub(crate) fn machine(layout: &Layout) -> Machine {
@@ -38,7 +50,7 @@ pub(crate) fn machine(layout: &Layout) -> Machine {
 fn specification(
     machine: &Machine,
     layout: &Layout,
-    options: &Options,
+    servers: &[ServiceSpecification],
     record: &Record,
 ) -> MachineSpecification {
     let here = |address: Ipv4Addr| SocketAddr::new(address.into(), record.port);
@@ -48,7 +60,7 @@ fn specification(
             listen: here(Ipv4Addr::LOCALHOST),
             forward: here(Ipv4Addr::LOCALHOST),
         }),
-        services: vec![control_plane(layout, options, record), volume_recycler(layout, record)],
+        services: [servers, &[volume_recycler(layout, record)]].concat(),
         ..MachineSpecification::of(machine)
     }
 }

@@ -29,6 +29,7 @@ mod policies;
 mod record;
 mod router;
 mod specification;
+mod unsupervised;
 mod volume_disk;
 mod volumes;
 mod worker;

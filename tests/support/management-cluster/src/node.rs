@@ -13,7 +13,7 @@ use crate::options::{Binaries, SYSTEM_PATH};
 use crate::policies;
 use crate::record::Record;
 use crate::specification::{MachineSpecification, ServiceSpecification};
-use crate::volume_disk;
+use crate::{unsupervised, volume_disk};
 
 const KUBELET: &str = "kubelet";
 const KUBE_PROXY: &str = "kube-proxy";
@@ -91,6 +91,9 @@ impl Node {
 
     /// Creates the node's keys and gets certificates for them from the control plane.
     pub(crate) async fn enrol(&self, record: &Record, layout: &Layout, hub: &Machine) -> Result<()> {
+        if record.binaries.unsupervised.is_some() {
+            return unsupervised::write_node_credentials(layout, &self.machine.layout.credentials());
+        }
         hub.inside(record.binaries.pilothouse.join("pilothouse"))?
             .arguments([
                 "node-credentials",
@@ -153,7 +156,7 @@ impl Node {
     fn services(&self, binaries: &Binaries) -> Vec<ServiceSpecification> {
         let layout = &self.machine.layout;
         let configuration = layout.configuration();
-        let tool = |name: &str| binaries.node_tools.join(name);
+        let tool = |name: &str| binaries.unsupervised.as_ref().unwrap_or(&binaries.node_tools).join(name);
         let path = format!("{}:{SYSTEM_PATH}", binaries.node_tools.display());
         let service = |name: &str, arguments: Vec<String>| {
             ServiceSpecification::new(name, tool(name), arguments).environment("PATH", &path)

@@ -102,11 +102,11 @@ fn cluster_dns() -> [Value; 6] {
 }
 
 fn corefile() -> String {
-    // A port above 1024 needs no capability. There is no cache: kubeadm does not cache cluster
-    // names either, and no other names exist here.
+    // A port above 1024 needs no capability. The cache keeps answers and missing names for the TTL of
+    // 5 s, as in clusters with CoreDNS's defaults.
     format!(
         ".:1053 {{\n  errors\n  health :8080\n  ready :8181\n  kubernetes {CLUSTER_DOMAIN} in-addr.arpa ip6.arpa {{\n    \
-         pods insecure\n    ttl 5\n  }}\n  loadbalance\n}}\n"
+         pods insecure\n    ttl 5\n  }}\n  cache 30\n  loadbalance\n}}\n"
     )
 }
 

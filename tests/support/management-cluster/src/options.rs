@@ -18,6 +18,9 @@ pub struct Binaries {
     /// Cilium, from `cargo xtask components --tools policies`. Without it, policies are not
     /// enforced.
     pub policy_tools: Option<PathBuf>,
+    /// The servers, kubelet, kube-proxy and kubeadm of a Kubernetes that `pilothouse up` does not support.
+    /// The cluster runs them without supervisors. Its control plane then has no options, and cannot be stopped.
+    pub unsupervised: Option<PathBuf>,
 }
 
 /// How soon a dead node is detected and its Pods are replaced, in whole seconds. State these values

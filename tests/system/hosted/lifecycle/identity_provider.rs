@@ -133,6 +133,11 @@ impl IdentityProvider {
         Ok(())
     }
 
+    /// Returns the token that a login for `audience` would give.
+    pub(crate) fn log_in(&self, audience: &str) -> String {
+        self.token(&self.key, audience)
+    }
+
     /// Signs a token for the user `jane` in the group `sailors`.
     fn token(&self, key: &EcdsaKeyPair, audience: &str) -> String {
         let now = OffsetDateTime::now_utc().unix_timestamp();

@@ -20,7 +20,7 @@ const CREDENTIALS: &str = "tester:test-password";
 const HTPASSWD: &str = "tester:$2b$04$eREQfCAg5rUmDzte.y93Vu.fmpd43ufvlIEqPQhNa/CUxswWhIYBC\n";
 
 /// A registry that is killed when it is dropped.
-pub(super) struct Registry {
+pub(crate) struct Registry {
     address: SocketAddr,
     forwarders: JoinSet<()>,
     _process: Child,
@@ -29,7 +29,7 @@ pub(super) struct Registry {
 
 impl Registry {
     /// Returns when the registry rejects an anonymous request.
-    pub(super) async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let tls = rcgen::generate_simple_self_signed([address.ip().to_string()]).unwrap();
@@ -87,12 +87,12 @@ impl Registry {
     }
 
     /// The file that `docker login` would write.
-    pub(super) fn login_file(&self) -> PathBuf {
+    pub(crate) fn login_file(&self) -> PathBuf {
         self.directory.path().join("config.json")
     }
 
     /// The environment of a user who trusts the registry, is logged in, and has set `REGISTRY`.
-    pub(super) fn environment(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn environment(&self) -> Vec<(&'static str, String)> {
         let path = |name: &str| self.directory.path().join(name).display().to_string();
         vec![
             ("REGISTRY", format!("{}/team", self.address)),

@@ -1,0 +1,2 @@
+apiServer:
+  replicas: null

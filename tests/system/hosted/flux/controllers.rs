@@ -1,0 +1,56 @@
+//! Runs Flux's source-controller and helm-controller as processes.
+
+use std::path::Path;
+
+use base_process::{Child, Output, Signal, Spawn};
+use management_cluster::ManagementCluster;
+use test_harness::{SETTLE_TIMEOUT, eventually, free_port};
+
+const LOG: &str = "flux.log";
+
+/// Dropping this kills the controllers. If the test has failed, it prints the end of their log.
+pub(super) struct Controllers {
+    _processes: [Child; 2],
+    directory: tempfile::TempDir,
+}
+
+impl Controllers {
+    /// The controllers are cluster administrators, but run Helm as the ServiceAccount of each release.
+    pub(super) async fn start(cluster: &ManagementCluster, environment: &[(&str, String)]) -> Self {
+        let variable = |name: &str| std::env::var_os(name).expect("`cargo xtask test` provides Flux");
+        for source in std::env::split_paths(&variable("PILOTHOUSE_FLUX_SOURCES")) {
+            let crds = format!("--filename={}", source.join("config/crd/bases").display());
+            cluster.kubectl(["apply", "--server-side", &crds]).await.unwrap();
+        }
+        let served = async || cluster.kubectl(["get", "ocirepositories,helmreleases"]).await;
+        eventually("the CRDs are served", SETTLE_TIMEOUT, served).await;
+        let directory = tempfile::tempdir().unwrap();
+        let start = |name: &str, arguments: &[&str]| {
+            let spawn = Spawn::new(Path::new(&variable("PILOTHOUSE_FLUX")).join(name))
+                .arguments(["--health-addr=0", "--metrics-addr=0", "--log-encoding=console"])
+                .arguments(arguments)
+                .environment("KUBECONFIG", cluster.kubeconfig())
+                .environment("TMPDIR", directory.path())
+                .output(Output::Append(directory.path().join(LOG)));
+            let spawn = environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
+            spawn.death_signal(Some(Signal::SIGKILL)).allow_any_thread().start().unwrap()
+        };
+        let path = format!("--storage-path={}", directory.path().display());
+        let address = format!("--storage-addr=127.0.0.1:{}", free_port());
+        let processes = [
+            start("source-controller", &[&path, &address]),
+            start("helm-controller", &["--default-service-account=default"]),
+        ];
+        Self { _processes: processes, directory }
+    }
+}
+
+impl Drop for Controllers {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let log = std::fs::read_to_string(self.directory.path().join(LOG)).unwrap_or_default();
+            let lines: Vec<_> = log.lines().collect();
+            println!("--- Flux\n{}", lines[lines.len().saturating_sub(60)..].join("\n"));
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Follows the guides for the kubectl plugin, OIDC and a public certificate, on one control plane.
+
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+use serde_json::{Value, json};
+use test_harness::hosted::gateway::SmallCluster;
+use test_harness::hosted::{HostedPlane, Release, Tenant, TestNodes, chart};
+use test_harness::{Plane as _, SETTLE_TIMEOUT, binary, eventually};
+
+use crate::hosted::lifecycle::identity_provider::IdentityProvider;
+use crate::hosted::shell::{Shell, guide_blocks};
+
+const PUBLIC_NAME: &str = "public.example.com";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_guides_for_the_plugin_oidc_and_a_public_certificate_work() {
+    let nodes = TestNodes::with_nodes("access", 1).await;
+    let provider = IdentityProvider::start(&nodes.cluster, 1).await;
+    let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
+    let cluster = SmallCluster::install(&nodes.cluster, tenant, &[]).await;
+    let release = cluster.release();
+    release.wait().await.unwrap();
+    let pods = release.pods().await.len();
+    let plane = HostedPlane { cluster: &nodes.cluster, release: &release, hosted: &cluster.api, pods };
+    let endpoint = plane.api_address().await.unwrap().reach().unwrap();
+
+    // The variable makes the test's certificate a publicly trusted one for kubectl.
+    let shell = Shell::new(&cluster.tenant).with_environment(vec![("SSL_CERT_FILE", "tls.crt".to_owned())]);
+    let path = |name: &str| shell.directory().join(name);
+    let write = |name: &str, text: &str| std::fs::write(path(name), text).unwrap();
+    let public = rcgen::generate_simple_self_signed([PUBLIC_NAME.to_owned()]).unwrap();
+    write("tls.crt", &public.cert.pem());
+    write("tls.key", &public.signing_key.serialize_pem());
+    symlink(std::path::absolute(binary("pilothouse")).unwrap(), path("pilothouse")).unwrap();
+    write("kubectl-oidc_login", &fake_kubelogin(&provider.log_in("kubernetes")));
+    std::fs::set_permissions(path("kubectl-oidc_login"), std::fs::Permissions::from_mode(0o700)).unwrap();
+    let server = |name: &str| format!("https://{} --tls-server-name={name}", endpoint.socket);
+    let small_chart = format!("{} {}", chart().display(), Release::values_file("values-small.yaml"));
+    let run = async |block: &str| {
+        let commands = block
+            .replace("CHART", &small_chart)
+            .replace("oidc:developers", "oidc:sailors")
+            .replace("https://api.example.com:6443", &server(cluster.api.server_name()))
+            .replace("https://public.example.com:6443", &server(PUBLIC_NAME));
+        Box::pin(shell.run(&["sh", "-e"], &commands)).await
+    };
+    // An API server discovers the provider in the background.
+    let until_logged_in = async |block: &str| {
+        eventually("the user lists the namespaces", SETTLE_TIMEOUT, async || {
+            let output = run(&format!("set +e\n(set -e\n{block})\ntrue")).await;
+            if output.contains("kube-system") { Ok(output) } else { Err(output) }
+        })
+        .await
+    };
+
+    let [link, commands] = guide_blocks("use-the-kubectl-plugin.md", "sh");
+    run(&link).await;
+    let output = run(&commands).await;
+    assert!(output.contains("demo-etcd-0"), "{output}");
+
+    let [bind, upgrade, kubeconfig, log_in] = guide_blocks("log-in-with-oidc.md", "sh");
+    let [values] = guide_blocks("log-in-with-oidc.md", "yaml");
+    let mut values: Value = serde_saphyr::from_str(&values).unwrap();
+    let authenticator = provider.authenticator("kubernetes");
+    for key in ["url", "certificateAuthority"] {
+        values["apiServer"]["jwtAuthenticators"][0]["issuer"][key] = authenticator["issuer"][key].clone();
+    }
+    write("demo.yaml", &values.to_string());
+    run(&[bind, upgrade, kubeconfig].concat()).await;
+    let output = until_logged_in(&log_in).await;
+    assert!(output.contains("oidc:jane"), "{output}");
+
+    let [store, upgrade, switch] = guide_blocks("serve-a-public-certificate.md", "sh");
+    let [added] = guide_blocks("serve-a-public-certificate.md", "yaml");
+    let added: Value = serde_saphyr::from_str(&added).unwrap();
+    values["apiServer"].as_object_mut().unwrap().extend(added["apiServer"].as_object().unwrap().clone());
+    write("demo.yaml", &values.to_string());
+    run(&[store, upgrade].concat()).await;
+    until_logged_in(&switch).await;
+    // The other host names still have a certificate of the cluster's CA.
+    cluster.until("get namespaces").await;
+}
+
+/// Returns a script that prints `token` in the format of a credential plugin.
+fn fake_kubelogin(token: &str) -> String {
+    let credential = json!({
+        "apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": token},
+    });
+    format!("#!/bin/sh\necho '{credential}'\n")
+}
