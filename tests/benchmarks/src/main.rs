@@ -14,6 +14,7 @@ mod files;
 mod gateway;
 mod hosted;
 mod idle;
+mod kwok;
 mod large_tenant;
 mod machine;
 mod memory;
@@ -56,6 +57,8 @@ enum Command {
     Move(moving::Arguments),
     /// Measure many hibernating control planes on three nodes
     Density(density::Arguments),
+    /// Compare the wakes of a frozen and a stopped control plane in Pods
+    Wake,
     /// Measure the effect of changes and failures on clients
     Disruption(disruption::Arguments),
     /// Measure the effect of rollouts on webhooks, logs and aggregated APIs
@@ -100,6 +103,7 @@ async fn main() -> Result<()> {
         Command::Hosted(options) => hosted::run(options).await,
         Command::Move(options) => moving::run(options).await,
         Command::Density(options) => density::run(options).await,
+        Command::Wake => density::run_wake().await,
         Command::Disruption(options) => disruption::run(options).await,
         Command::Restore(options) => Box::pin(restore::run(options)).await,
         Command::RestoreInPlace(options) => restore_in_place::run(options).await,
@@ -134,6 +138,7 @@ fn saved_pages() -> Result<Vec<Page>> {
         "soak",
         "start",
         "tunnel",
+        "wake",
     ] {
         pages.push(Page::saved(name)?);
     }

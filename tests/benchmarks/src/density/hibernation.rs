@@ -19,7 +19,7 @@ use crate::sample::Sample;
 
 /// The number of control planes that are installed at once.
 const BATCH: usize = 5;
-const HIBERNATE: &str = "--set=hibernation.after=2s";
+pub(super) const HIBERNATE: &str = "--set=hibernation.after=2s";
 /// With the preset's requests, the six CPUs of the nodes do not hold 30 control planes.
 const LOWER_REQUEST: &str = "--set=etcd.resources.requests.cpu=50m";
 /// A new control plane stays awake until it has recorded its version.
@@ -83,12 +83,12 @@ pub(super) async fn measure(control_planes: u32) -> Result<Results> {
     Ok(Results { control_planes, reserved, asleep, wakes, failures, restarts })
 }
 
-/// Returns the memory of the children that hibernation stops.
+/// Returns the memory of the children that hibernation has yet to freeze or stop.
 fn awake_mebibytes() -> Result<f64> {
-    Ok(Usage::now()?.sum(|group| matches!(group, Group::ApiServer | Group::Controllers)).mebibytes)
+    Ok(Usage::unfrozen()?.sum(|group| matches!(group, Group::ApiServer | Group::Controllers)).mebibytes)
 }
 
-async fn until_asleep() {
+pub(super) async fn until_asleep() {
     with_slow_polling(eventually("all control planes are asleep", SLEEP_TIMEOUT, async || {
         let awake = awake_mebibytes()?;
         ensure!(awake <= 0.0, "API servers and controllers still use {awake:.0} MiB");

@@ -7,6 +7,7 @@ mod metrics;
 mod planes;
 mod tables;
 mod usage;
+mod wake;
 
 use std::time::Duration;
 
@@ -32,4 +33,10 @@ pub(crate) async fn run(&Arguments { control_planes }: &Arguments) -> Result<()>
     tables::of(&results).publish()?;
     ensure!(results.failures.is_empty(), "some control planes did not wake: {:#?}", results.failures);
     Ok(())
+}
+
+/// Compares a frozen control plane with a stopped one, and publishes the results.
+pub(crate) async fn run_wake() -> Result<()> {
+    let typical = Duration::from_mins(5);
+    with_timeout(typical, typical * 3, Box::pin(wake::measure())).await?.publish()
 }

@@ -49,6 +49,12 @@ impl Plane {
         Release::new(&self.tenant, &self.helm, RELEASE, &[&[small.as_str()], values].concat())
     }
 
+    /// Returns the UIDs of the control plane's Pods.
+    pub(super) async fn pod_uids(&self) -> Result<Vec<String>> {
+        let pods = self.tenant.objects::<Pod>().list(&ListParams::default()).await?;
+        Ok(pods.into_iter().filter_map(|pod| pod.metadata.uid).collect())
+    }
+
     /// Returns access to the API of the installed control plane.
     pub(super) async fn api<'a>(&self, cluster: &'a ManagementCluster) -> HostedApi<'a> {
         HostedApi::new(cluster, &self.tenant, &self.release(&[]), TIMEOUT).await

@@ -54,6 +54,20 @@ pub(super) struct Usage(pub(super) BTreeMap<Group, Use>);
 impl Usage {
     /// Reads /proc.
     pub(super) fn now() -> Result<Self> {
+        Self::read(|_, _| true)
+    }
+
+    /// Like [`Self::now`], without the processes that are frozen.
+    pub(super) fn unfrozen() -> Result<Self> {
+        Self::read(|stat, _| !stat.is_frozen)
+    }
+
+    /// Like [`Self::now`], for the processes in the Pods with these UIDs.
+    pub(super) fn of_pods(uids: &[String]) -> Result<Self> {
+        Self::read(|_, cgroups| uids.iter().any(|uid| cgroups.contains(uid.as_str())))
+    }
+
+    fn read(is_wanted: impl Fn(&Stat, &str) -> bool) -> Result<Self> {
         let pids =
             std::fs::read_dir("/proc")?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
         // A process may exit at any time.
@@ -67,7 +81,11 @@ impl Usage {
             if !lineage.any(|pid| pid == own) {
                 continue;
             }
-            let in_pod = read(pid, "cgroup").is_some_and(|groups| groups.contains("/kubepods/"));
+            let cgroups = read(pid, "cgroup").unwrap_or_default();
+            if !is_wanted(stat, &cgroups) {
+                continue;
+            }
+            let in_pod = cgroups.contains("/kubepods/");
             let group = if pid == own { Group::Clients } else { Group::of(&stat.command, in_pod) };
             let row = usage.0.entry(group).or_default();
             row.cpu_seconds += stat.own_seconds;
@@ -105,6 +123,7 @@ impl Usage {
 struct Stat {
     command: String,
     parent: u32,
+    is_frozen: bool,
     own_seconds: f64,
     reaped_seconds: f64,
 }
@@ -120,6 +139,7 @@ impl Stat {
         Some(Self {
             command: command.to_owned(),
             parent: fields.get(1)?.parse().ok()?,
+            is_frozen: *fields.first()? == "T",
             own_seconds: seconds(11)?,
             reaped_seconds: seconds(13)?,
         })
@@ -134,7 +154,10 @@ mod tests {
     fn separates_own_time_from_that_of_reaped_children() {
         let stat = Stat::parse("7 (a) b) S 3 7 7 0 -1 4194560 9 9 0 0 100 50 200 25 20 0 1");
         let command = "a) b".to_owned();
-        assert_eq!(stat, Some(Stat { command, parent: 3, own_seconds: 1.5, reaped_seconds: 2.25 }));
+        assert_eq!(
+            stat,
+            Some(Stat { command, parent: 3, is_frozen: false, own_seconds: 1.5, reaped_seconds: 2.25 })
+        );
     }
 
     #[test]

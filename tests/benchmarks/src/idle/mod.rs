@@ -1,6 +1,7 @@
 //! Compares the CPU and memory use of idle control planes on one machine with and without
 //! supervisors, and measures hibernation.
 
+mod preset;
 mod results;
 mod sides;
 mod tables;
@@ -29,7 +30,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Time between the last start and the first measurement
-    #[arg(long, default_value = "90s", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = humantime::parse_duration)]
     settle_time: Duration,
     /// Duration of one measurement. The default rounds add up to the 2 minutes between forced
     /// garbage collections in Go
@@ -39,7 +40,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum Part {
-    /// One replica of each component, also with the small preset and asleep
+    /// One replica of each component, also asleep and with variants of the small preset
     Single,
     /// Highly available
     Ha,
@@ -51,8 +52,9 @@ impl Part {
     /// The duration with the default options on two cores.
     fn typical_duration(self) -> Duration {
         Duration::from_secs(match self {
-            Self::Single | Self::Ha => 270,
-            Self::Wake => 100,
+            Self::Single => 750,
+            Self::Ha => 480,
+            Self::Wake => 270,
         })
     }
 }
@@ -77,7 +79,10 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
 
 async fn measure_part(part: Part, arguments: &Arguments, results: &mut Results) -> Result<()> {
     match part {
-        Part::Single => results.single = Some(describe(arguments, sides::single(arguments).await?)),
+        Part::Single => {
+            let (sides, variants) = Box::pin(sides::single(arguments)).await?;
+            (results.single, results.variants) = (Some(describe(arguments, sides)), variants);
+        }
         Part::Ha => results.highly_available = Some(describe(arguments, sides::ha(arguments).await?)),
         Part::Wake => results.wake = Some(describe(arguments, wake::measure(arguments.rounds).await?)),
     }

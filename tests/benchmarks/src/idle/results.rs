@@ -12,6 +12,9 @@ pub(super) struct Results {
     pub(super) single: Option<Run<Vec<Idle>>>,
     /// The first side is bare.
     pub(super) highly_available: Option<Run<Vec<Idle>>>,
+    /// From the same run as `single`. The first variant is the baseline.
+    #[serde(default)]
+    pub(super) variants: Vec<Variant>,
     pub(super) wake: Option<Run<Wake>>,
 }
 
@@ -29,7 +32,7 @@ pub(super) struct Run<T> {
 }
 
 /// What an idle control plane used.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Idle {
     pub(super) name: String,
@@ -39,10 +42,27 @@ pub(super) struct Idle {
 }
 
 /// A sum over all processes, and the share of the Pilothouse binaries. One value per round.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Split {
     pub(super) all: Sample,
     pub(super) ours: Sample,
+}
+
+/// What a variant of the small preset used.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Variant {
+    pub(super) idle: Idle,
+    /// With nodes and ready Pods.
+    pub(super) steady: Idle,
+    pub(super) workload: Workload,
+}
+
+/// The cost of starting and listing the Pods.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Workload {
+    pub(super) start_cpu_seconds: f64,
+    pub(super) list_seconds: Sample,
 }
 
 /// Times in seconds.
@@ -51,7 +71,13 @@ pub(super) struct Split {
 pub(super) struct Wake {
     /// From the start of a bare kube-apiserver until it is ready.
     pub(super) bare: Sample,
-    /// From a request to a sleeping control plane until the response. Only successful requests.
+    /// From a request to a stopped control plane until the response. Only successful requests.
     pub(super) pilothouse: Sample,
+    /// The same with the earlier preset.
+    #[serde(default)]
+    pub(super) earlier: Sample,
+    /// The same for a frozen control plane.
+    #[serde(default)]
+    pub(super) frozen: Sample,
     pub(super) failed_requests: u32,
 }

@@ -1,6 +1,6 @@
 //! The tables of idle.md. No I/O.
 
-use super::results::{Idle, Results, Run, Split, Wake};
+use super::results::{Idle, Results, Run, Split, Variant, Wake};
 use crate::page::{Page, describe_run, range, ratio};
 use crate::sample::Sample;
 
@@ -9,6 +9,7 @@ pub(super) fn of(results: &Results) -> Page {
     if let Some(run) = &results.single {
         idle(&mut page, "single", run);
     }
+    variants(&mut page, &results.variants);
     if let Some(run) = &results.highly_available {
         idle(&mut page, "ha", run);
     }
@@ -47,16 +48,38 @@ fn idle(page: &mut Page, part: &str, run: &Run<Vec<Idle>>) {
     page.text(&format!("{part}-run"), describe_run(&schedule, &run.day, &run.machine));
 }
 
-fn wake(page: &mut Page, run: &Run<Wake>) {
-    let Wake { bare, pilothouse, failed_requests } = &run.measured;
-    let row = [
-        range(bare, 2, "s"),
-        range(pilothouse, 2, "s"),
-        ratio(pilothouse, bare),
-        failed_requests.to_string(),
-    ];
+fn variants(page: &mut Page, variants: &[Variant]) {
+    let usage = |side: &Idle, baseline: &Idle| {
+        vec![
+            side.name.clone(),
+            range(&side.millicores.all, 0, "millicores"),
+            ratio(&side.millicores.all, &baseline.millicores.all),
+            format!("{:.0} MiB", side.memory.all.median()),
+        ]
+    };
+    let idle = variants.iter().map(|it| usage(&it.idle, &variants[0].idle));
+    page.table("variants-idle", &["Idle", "CPU", "Ratio", "Memory"], idle);
+    let loaded = variants.iter().map(|Variant { steady, workload, .. }| {
+        let mut row = usage(steady, &variants[0].steady);
+        row.extend([format!("{:.1} s", workload.start_cpu_seconds), range(&workload.list_seconds, 2, "s")]);
+        row
+    });
     let header =
-        ["Start of a bare kube-apiserver", "First response after a wake", "Ratio", "Failed requests"];
-    page.table("wake", &header, [row]);
-    page.text("wake-run", describe_run(&format!("{} rounds.", run.rounds), &run.day, &run.machine));
+        ["10 nodes and 300 Pods", "CPU", "Ratio", "Memory", "CPU time to start the Pods", "20 lists"];
+    page.table("variants-loaded", &header, loaded);
+}
+
+fn wake(page: &mut Page, run: &Run<Wake>) {
+    let Wake { bare, pilothouse, earlier, frozen, failed_requests } = &run.measured;
+    let sides = [
+        ("Start of a bare kube-apiserver", bare),
+        ("Wake, stopped, earlier preset", earlier),
+        ("Wake, stopped", pilothouse),
+        ("Wake, frozen", frozen),
+    ];
+    let rows =
+        sides.into_iter().map(|(name, times)| [name.to_owned(), range(times, 2, "s"), ratio(times, earlier)]);
+    page.table("wake", &["Event", "Time", "Ratio"], rows);
+    let conditions = format!("{} rounds. Failed requests: {failed_requests}.", run.rounds);
+    page.text("wake-run", describe_run(&conditions, &run.day, &run.machine));
 }

@@ -1,18 +1,22 @@
-//! Compares the first response of a sleeping control plane with the start of a bare kube-apiserver.
+//! Compares a write that wakes a frozen or a stopped control plane with the start of a bare
+//! kube-apiserver.
 
 use anyhow::Result;
 use base_names::Component;
-use k8s_openapi::api::core::v1::Namespace;
-use kube::Api;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::{Api, PostParams};
 use test_harness::{LocalPlane, Plane as _, SMALLEST, client, with_slow_polling};
 use tokio::time::Instant;
 
 use super::TIMEOUT;
+use super::preset::EARLIER;
 use super::results::Wake;
 use crate::bare::Bare;
 
 /// The delay lets the controllers finish their start after each wake.
 pub(super) const HIBERNATE: &str = "--set=hibernation.after=5s";
+/// Adds a freeze to [`HIBERNATE`].
+pub(super) const FREEZE: &str = "--set=hibernation.freezeFor=1d";
 
 /// Starts a control plane with the small preset.
 pub(super) async fn start_small(flags: &[&str]) -> LocalPlane {
@@ -29,33 +33,46 @@ pub(super) async fn until_asleep(plane: &LocalPlane) {
 }
 
 pub(super) async fn measure(rounds: u32) -> Result<Wake> {
-    let sleeper = start_small(&[HIBERNATE]).await;
+    let earlier = start_small(&[&[HIBERNATE], EARLIER].concat()).await;
+    let stopped = start_small(&[HIBERNATE]).await;
+    let frozen = start_small(&[HIBERNATE, FREEZE]).await;
     // As after a sleep, etcd is running and has the data of an earlier start.
     let mut bare = Bare::from_template(LocalPlane::ready(&SMALLEST).await).await?;
     bare.spawn(&[Component::Etcd])?;
     start_and_kill(&mut bare).await?;
     let mut wake = Wake::default();
     for round in 1..=rounds {
-        // The sleeper's controllers must not compete with the bare start.
-        until_asleep(&sleeper).await;
+        until_asleep(&earlier).await;
+        until_asleep(&stopped).await;
+        until_asleep(&frozen).await;
         let seconds = start_and_kill(&mut bare).await?;
         println!("round {round}: the bare kube-apiserver is ready after {seconds:.2} s");
         wake.bare.0.push(seconds);
 
-        // A new client for each round, because an open connection prevents the sleep.
-        let namespaces = Api::<Namespace>::all(client(&sleeper.kubeconfig()).await);
-        let began = Instant::now();
-        let response = namespaces.get("default").await;
-        let seconds = began.elapsed().as_secs_f64();
-        if let Err(error) = response {
-            println!("round {round}: the first request failed after {seconds:.2} s: {error}");
-            wake.failed_requests += 1;
-        } else {
-            println!("round {round}: Pilothouse responds after {seconds:.2} s");
-            wake.pilothouse.0.push(seconds);
+        for (name, plane, sample) in [
+            ("earlier", &earlier, &mut wake.earlier),
+            ("stopped", &stopped, &mut wake.pilothouse),
+            ("frozen", &frozen, &mut wake.frozen),
+        ] {
+            let result = write(plane, round).await;
+            println!("round {round}: seconds for a write to the {name} control plane: {result:.3?}");
+            wake.failed_requests += u32::from(result.is_err());
+            sample.0.extend(result.ok());
+            // Its controllers must not compete with the next measurement.
+            until_asleep(plane).await;
         }
     }
     Ok(wake)
+}
+
+/// Returns the seconds of one write. The client is new, because an open connection prevents sleep.
+async fn write(plane: &LocalPlane, round: u32) -> Result<f64> {
+    let maps = Api::<ConfigMap>::namespaced(client(&plane.kubeconfig()).await, "default");
+    let mut map = ConfigMap::default();
+    map.metadata.name = Some(format!("wake-{round}"));
+    let began = Instant::now();
+    maps.create(&PostParams::default(), &map).await?;
+    Ok(began.elapsed().as_secs_f64())
 }
 
 /// Returns the seconds that kube-apiserver needs to become ready.

@@ -1,20 +1,18 @@
 //! Compares a highly available control plane with and without supervisors while KWOK simulates a
 //! large cluster.
 
-mod cluster;
 mod health;
 mod tables;
 
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use net::tls::TlsFiles;
 use test_harness::LocalPlane;
 
-use self::cluster::Cluster;
 use self::health::Incidents;
 use crate::bare::{self, Bare};
+use crate::kwok::Cluster;
 use crate::timeout::with_timeout;
 use crate::usage::{self, Process, Usage};
 
@@ -119,9 +117,7 @@ async fn measure(
     files: &TlsFiles,
     processes: &[Process],
 ) -> Result<Measurement> {
-    let kwok =
-        std::env::var("PILOTHOUSE_KWOK").context("PILOTHOUSE_KWOK is not set: use `cargo xtask bench`")?;
-    let cluster = Cluster::start(Path::new(&kwok), server, files).await?;
+    let cluster = Cluster::start(server, files).await?;
     cluster.add_nodes(arguments.nodes).await?;
     cluster.warm_up().await?;
     let began = tokio::time::Instant::now();

@@ -29,15 +29,18 @@ const STAGES: [&str; 3] = [
 ];
 
 /// A hosted cluster with a running KWOK. Dropping it kills KWOK.
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     client: kube::Client,
     _kwok: Child,
     directory: TempDir,
 }
 
 impl Cluster {
-    /// Starts KWOK from the directory `tools`.
-    pub(super) async fn start(tools: &Path, server: &str, files: &TlsFiles) -> Result<Self> {
+    /// Starts KWOK.
+    pub(crate) async fn start(server: &str, files: &TlsFiles) -> Result<Self> {
+        let tools = std::env::var("PILOTHOUSE_KWOK")
+            .context("PILOTHOUSE_KWOK is not set: use `cargo xtask bench`")?;
+        let tools = Path::new(&tools);
         let directory = TempDir::with_prefix("pilothouse-kwok-")?;
         let kubeconfig = directory.path().join("kubeconfig");
         let document = json!({
@@ -64,7 +67,7 @@ impl Cluster {
     }
 
     /// Creates the nodes and waits until all of them accept Pods.
-    pub(super) async fn add_nodes(&self, count: usize) -> Result<()> {
+    pub(crate) async fn add_nodes(&self, count: usize) -> Result<()> {
         let nodes = Api::<Node>::all(self.client.clone());
         let create = async |first: usize| {
             for number in (first..count).step_by(CONCURRENCY) {
@@ -82,14 +85,14 @@ impl Cluster {
     }
 
     /// Runs one Pod in another namespace, so that the controllers have finished their start.
-    pub(super) async fn warm_up(&self) -> Result<()> {
+    pub(crate) async fn warm_up(&self) -> Result<()> {
         let deployments = Api::namespaced(self.client.clone(), "kube-public");
         deployments.create(&PostParams::default(), &deployment(0, 1)?).await?;
         self.until_ready(&deployments, 1).await
     }
 
     /// Creates Deployments with `count` Pods in total, and waits until every Pod has a node.
-    pub(super) async fn schedule(&self, count: usize) -> Result<()> {
+    pub(crate) async fn schedule(&self, count: usize) -> Result<()> {
         for first in (0..count).step_by(PODS_PER_DEPLOYMENT) {
             let deployment = deployment(first, PODS_PER_DEPLOYMENT.min(count - first))?;
             let created = self.deployments().create(&PostParams::default(), &deployment).await;
@@ -111,15 +114,29 @@ impl Cluster {
         .await
     }
 
+    /// Returns the seconds in which `clients` clients list all Pods `lists` times each.
+    pub(crate) async fn time_lists(&self, clients: usize, lists: usize) -> Result<f64> {
+        let list = async |_| {
+            for _ in 0..lists {
+                let request = kube::core::Request::new("/api/v1/pods").list(&ListParams::default())?;
+                self.client.request_text(request).await.context("cannot list the Pods")?;
+            }
+            anyhow::Ok(())
+        };
+        let began = Instant::now();
+        try_join_all((0..clients).map(list)).await?;
+        Ok(began.elapsed().as_secs_f64())
+    }
+
     /// Counts the Pods that KWOK has started.
-    pub(super) async fn running_pods(&self) -> Result<usize> {
+    pub(crate) async fn running_pods(&self) -> Result<usize> {
         let pods = Api::<Pod>::namespaced(self.client.clone(), "default");
         let running = pods.list_metadata(&ListParams::default().fields("status.phase=Running")).await;
         Ok(running.context("cannot list the running Pods")?.items.len())
     }
 
     /// Waits until the Deployments report `count` ready Pods.
-    pub(super) async fn until_pods_are_ready(&self, count: usize) -> Result<()> {
+    pub(crate) async fn until_pods_are_ready(&self, count: usize) -> Result<()> {
         self.until_ready(&self.deployments(), count).await
     }
 
