@@ -86,8 +86,8 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
         last_read.catalog.replace(catalog);
         let problems = result.unwrap_or_else(|problem| vec![problem]);
         let message = match problems.split_at_checked(MAX_REPORTED) {
-            Some((first, others)) => first_of(&[first.join("; ")], others.len() + 1),
-            None => problems.join("; "),
+            Some((first, others)) => first_of(&[first.join(" | ")], others.len() + 1),
+            None => problems.join(" | "),
         };
         checks::MANIFESTS.report(&support.registry, &message);
         let until = Instant::now() + if problems.is_empty() { RESYNC_INTERVAL } else { backoff.next_delay() };

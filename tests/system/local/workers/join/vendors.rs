@@ -32,7 +32,7 @@ items:
         restartPolicy: Never
         volumes: [{name: a, secret: {secretName: a, defaultMode: 0440}}]
         containers:
-        - &first {name: first, image: "setup:1", args: [2001-01-01, 1.2.3, --a=b, '1', "\N\t\\é"]}
+        - &first {name: first, image: "setup:1", args: [2001-01-01, 1.2.3, --a=b, '1', "\L\t\\é"]}
         - <<: *first
           name: second
 "#;

@@ -139,9 +139,13 @@ pub(super) fn combine(definitions: &[&Definition]) -> Result<String, String> {
         }
         if let Some(field) = combined.merge(node) {
             let Definition { kind, name, origin, line, .. } = in_file[0];
+            let earlier = definitions.iter().take_while(|it| it.origin != *origin);
+            let mut earlier: Vec<&str> = earlier.map(|it| it.origin.file.as_str()).collect();
+            earlier.dedup();
             return Err(format!(
-                "{kind} {name} has another value for {field} in {}, line {line}; make the files agree",
-                origin.file
+                "{kind} {name} has another value for {field} in {}, line {line}, than in {}; make the files agree",
+                origin.file,
+                earlier.join(" or ")
             ));
         }
     }

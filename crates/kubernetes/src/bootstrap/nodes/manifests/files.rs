@@ -122,7 +122,12 @@ fn decode(file: impl Read) -> io::Result<String> {
     let (mut file, mut content) = (BufReader::new(file), Vec::new());
     let is_compressed = file.fill_buf()?.starts_with(&GZIP_MAGIC);
     let reader: &mut dyn Read = if is_compressed { &mut MultiGzDecoder::new(file) } else { &mut file };
-    reader.take((MAX_FILE_MIB << 20) as u64).read_to_end(&mut content)?;
+    reader.take((MAX_FILE_MIB << 20) as u64).read_to_end(&mut content).map_err(|error| {
+        if error.raw_os_error().is_some() {
+            return error;
+        }
+        io::Error::other(format!("the gzip data is damaged ({error}); compress the file again"))
+    })?;
     if reader.read(&mut [0])? > 0 {
         return Err(io::Error::other(format!("the file has more than {MAX_FILE_MIB} MiB of text; split it")));
     }
@@ -134,7 +139,10 @@ fn decode(file: impl Read) -> io::Result<String> {
         Some([0xfe, 0xff]) => utf16(u16::from_be_bytes),
         _ => String::from_utf8(content).ok(),
     };
-    text.ok_or_else(|| io::Error::other("the file is not text; provide YAML or JSON, plain or with gzip"))
+    // A tar archive of text files is valid UTF-8.
+    text.filter(|it: &String| !it.contains('\0')).ok_or_else(|| {
+        io::Error::other("the file is not text; provide YAML or JSON, plain or with gzip, and without tar")
+    })
 }
 
 #[cfg(test)]
@@ -154,6 +162,6 @@ mod tests {
     fn a_truncated_archive_is_not_taken_for_a_shorter_file() {
         let archive = || GzEncoder::new(&b"\xff\xfea\0"[..], Compression::none());
         assert_eq!(decode(archive()).unwrap(), "\u{feff}a");
-        assert!(decode(archive().take(19)).is_err());
+        assert!(decode(archive().take(19)).unwrap_err().to_string().contains("compress the file again"));
     }
 }
