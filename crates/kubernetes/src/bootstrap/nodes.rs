@@ -14,6 +14,7 @@ mod objects;
 mod outage_guard;
 mod pending;
 mod recorder;
+mod selector;
 mod serving_policy;
 mod signing_request;
 pub(crate) mod support;

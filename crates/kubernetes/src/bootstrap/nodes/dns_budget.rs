@@ -1,13 +1,10 @@
 //! Finds out whether the disruption budget of CoreDNS would block a drain forever (ADR 80).
 
-use std::collections::BTreeMap;
-
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::Client;
 use kube::api::ListParams;
-use kube::core::{Selector, SelectorExt as _};
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::selector::selects;
 use crate::bootstrap::addons::core_dns::{BUDGET, KUBE_DNS};
 use crate::bootstrap::bounded::{Projected, Projection, Query};
 
@@ -33,15 +30,11 @@ pub(super) async fn would_block(client: &Client) -> kube::Result<bool> {
 }
 
 fn selects_core_dns(selector: &Value) -> bool {
-    let labels = BTreeMap::from([("k8s-app".to_owned(), KUBE_DNS.to_owned())]);
-    let selector = serde_json::from_value::<LabelSelector>(selector.clone()).ok();
-    selector.and_then(|it| Selector::try_from(it).ok()).is_some_and(|it| it.matches(&labels))
+    !selector.is_null() && selects(selector, Some(&json!({ "k8s-app": KUBE_DNS })))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -85,7 +85,7 @@ async fn calico_and_a_bundle_apply_as_shipped_within_the_memory_limit() {
 
     write(&bundle, &BUNDLE.replace("setup:1", "setup:2"));
     shell(&format!("head -c 100M /dev/zero | gzip -1 > '{}'", labeled.display())).await;
-    for part in ["spec.template is immutable", "split it", "Namespace shop may have fields"] {
+    for part in ["spec.template.spec is immutable", "split it", "Namespace shop may have fields"] {
         let is_reported = |it: &test_harness::Verdict| it.find(Reason::ManifestFailed, part).is_some();
         plane.until_verdict(part, TIMEOUT, is_reported).await;
     }

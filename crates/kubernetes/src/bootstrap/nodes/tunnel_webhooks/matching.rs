@@ -1,12 +1,9 @@
 //! Decides whether a webhook can block a request that a new konnectivity agent needs. No I/O.
 
-use std::collections::BTreeMap;
-
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use kube::core::{Selector, SelectorExt as _};
 use pki_certificates::identities::KONNECTIVITY_USER;
-use serde::Deserialize as _;
 use serde_json::{Value, json};
+
+use crate::bootstrap::nodes::selector::selects;
 
 /// From this minor version on, webhooks get no token reviews (`ExcludeAdmissionWebhookVirtualResources`).
 const REVIEWS_EXEMPT_SINCE: u32 = 37;
@@ -91,12 +88,6 @@ fn split(resource: &str) -> (&str, &str) {
 
 fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
-}
-
-fn selects(selector: &Value, labels: Option<&Value>) -> bool {
-    let labels = labels.and_then(|it| BTreeMap::<String, String>::deserialize(it).ok()).unwrap_or_default();
-    Selector::try_from(LabelSelector::deserialize(selector).unwrap_or_default())
-        .is_ok_and(|it| it.matches(&labels))
 }
 
 #[cfg(test)]
