@@ -13,7 +13,6 @@ pub(super) struct Results {
     /// The first side is bare.
     pub(super) highly_available: Option<Run<Vec<Idle>>>,
     /// From the same run as `single`. The first variant is the baseline.
-    #[serde(default)]
     pub(super) variants: Vec<Variant>,
     pub(super) wake: Option<Run<Wake>>,
 }
@@ -74,10 +73,8 @@ pub(super) struct Wake {
     /// From a request to a stopped control plane until the response. Only successful requests.
     pub(super) pilothouse: Sample,
     /// The same with the earlier preset.
-    #[serde(default)]
     pub(super) earlier: Sample,
     /// The same for a frozen control plane.
-    #[serde(default)]
     pub(super) frozen: Sample,
     pub(super) failed_requests: u32,
 }

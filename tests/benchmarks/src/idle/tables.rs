@@ -23,13 +23,12 @@ fn idle(page: &mut Page, part: &str, run: &Run<Vec<Idle>>) {
     let mut quantity = |title: &str, unit: &str, of: fn(&Idle) -> &Split| {
         let row = |side: &Idle| {
             let Split { all, ours } = of(side);
-            let upstream = all.0.iter().zip(&ours.0).map(|(all, ours)| all - ours).collect();
             [
                 side.name.clone(),
-                range(all, 0, unit),
-                format!("{:.1}", ours.median()),
-                format!("{:.1}", Sample(upstream).median()),
-                ratio(all, &of(&run.measured[0]).all),
+                mean_and_range(all, unit),
+                format!("{:.1}", ours.mean()),
+                format!("{:.1}", all.mean() - ours.mean()),
+                ratio_of_means(all, &of(&run.measured[0]).all),
             ]
         };
         let name = format!("{part}-{}", title.to_lowercase());
@@ -52,9 +51,9 @@ fn variants(page: &mut Page, variants: &[Variant]) {
     let usage = |side: &Idle, baseline: &Idle| {
         vec![
             side.name.clone(),
-            range(&side.millicores.all, 0, "millicores"),
-            ratio(&side.millicores.all, &baseline.millicores.all),
-            format!("{:.0} MiB", side.memory.all.median()),
+            mean_and_range(&side.millicores.all, "millicores"),
+            ratio_of_means(&side.millicores.all, &baseline.millicores.all),
+            format!("{:.0} MiB", side.memory.all.mean()),
         ]
     };
     let idle = variants.iter().map(|it| usage(&it.idle, &variants[0].idle));
@@ -67,6 +66,15 @@ fn variants(page: &mut Page, variants: &[Variant]) {
     let header =
         ["10 nodes and 300 Pods", "CPU", "Ratio", "Memory", "CPU time to start the Pods", "20 lists"];
     page.table("variants-loaded", &header, loaded);
+}
+
+/// A median would leave out the rounds in which Go collects garbage.
+fn mean_and_range(sample: &Sample, unit: &str) -> String {
+    format!("{:.0} {unit} ({:.0} to {:.0})", sample.mean(), sample.min(), sample.max())
+}
+
+fn ratio_of_means(sample: &Sample, baseline: &Sample) -> String {
+    format!("{:.2}", sample.mean() / baseline.mean())
 }
 
 fn wake(page: &mut Page, run: &Run<Wake>) {
