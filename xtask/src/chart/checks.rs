@@ -14,9 +14,9 @@ use super::{openapi, unused};
 use crate::stopwatch::Stopwatch;
 use crate::{checkout, components, program};
 
-/// The oldest and the newest version of the management cluster. A stable API never loses a field, so
+/// The pins of the oldest and the newest management cluster. A stable API never loses a field, so
 /// the versions between them accept the same objects.
-const MANAGEMENT_CLUSTERS: [&str; 2] = ["1.33", "1.37"];
+const MANAGEMENT_CLUSTERS: [&str; 2] = ["kubernetes-api-1.33", "kubernetes-1.37"];
 
 /// Checks the main chart and the example charts.
 pub(crate) fn check() -> Result<()> {
@@ -31,16 +31,16 @@ pub(crate) fn check() -> Result<()> {
     let tools = Tools::ensure()?;
     let work = checkout::root().join("target/chart");
     let schemas = work.join("schemas");
-    for minor in MANAGEMENT_CLUSTERS {
-        write_schemas(minor, &schemas.join(minor))?;
+    for pin in MANAGEMENT_CLUSTERS {
+        write_schemas(pin, &schemas.join(pin))?;
     }
     program::run(program::program(&tools.unittest).arg(folder()))?;
     for scenario in scenarios()? {
         let rendered = render(&tools, &scenario)?;
         let file = work.join(format!("{}.yaml", scenario.name));
         write(&file, rendered.as_bytes())?;
-        for minor in MANAGEMENT_CLUSTERS {
-            let location = schemas.join(minor).join("{{.ResourceKind}}{{.KindSuffix}}.json");
+        for pin in MANAGEMENT_CLUSTERS {
+            let location = schemas.join(pin).join("{{.ResourceKind}}{{.KindSuffix}}.json");
             let mut kubeconform = program::program(&tools.kubeconform);
             // The Kubernetes OpenAPI document has no schema for custom resources.
             kubeconform
@@ -48,7 +48,7 @@ pub(crate) fn check() -> Result<()> {
                 .arg(location)
                 .arg(&file);
             program::run(&mut kubeconform)
-                .with_context(|| format!("{} on Kubernetes {minor}", scenario.name))?;
+                .with_context(|| format!("{} with the schemas of {pin}", scenario.name))?;
         }
     }
     Ok(())
@@ -144,12 +144,12 @@ fn of<'a>(scenario: &Scenario, command: &'a mut Command) -> &'a mut Command {
 }
 
 /// Writes one schema file per kind, from the OpenAPI document in the release's Go module.
-fn write_schemas(minor: &str, directory: &Path) -> Result<()> {
+fn write_schemas(pin: &str, directory: &Path) -> Result<()> {
     let done = directory.join(".complete");
     if done.exists() {
         return Ok(());
     }
-    let pin = components::pins().join(format!("kubernetes-{minor}"));
+    let pin = components::pins().join(pin);
     let module = components::module_directory(&pin, "k8s.io/kubernetes")?;
     let document = module.join("api/openapi-spec/swagger.json");
     let file = File::open(&document).with_context(|| format!("cannot read {}", document.display()))?;

@@ -1,5 +1,5 @@
 // Pins the OpenAPI document of the oldest management cluster. Nothing is built, so do not tidy this module.
-module pilothouse.test/components/kubernetes-1.33
+module pilothouse.test/components/kubernetes-api-1.33
 
 go 1.24.0
 
