@@ -134,7 +134,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
         member.volume.blocking(move |volume| volume.reclaim_space(copy)).await?;
     }
     if needs_disk_space(&step, observation.volume.data, observation.crashes.count > 0)
-        && let Some(detail) = member.volume.blocking(VolumeFiles::space_shortage).await?
+        && let Some(detail) = member.volume.blocking(VolumeFiles::shortage_after_reclaiming).await?
     {
         if observation.rejoin_lock.is_some() {
             // Other members may be waiting for the lock. If the release fails, the lock expires.

@@ -17,6 +17,8 @@ pub(crate) const RECOVERED: &str = "recovered";
 pub(crate) const ABANDONED: &str = "abandoned";
 /// Each restore in place leaves a copy, and an operator may need many attempts to find the right time.
 const MAX_RECOVERY_COPIES: usize = 3;
+/// The space that etcd needs besides its database. It allocates the current and the next segment of its log.
+const WORKING_BYTES: u64 = MIN_FREE_BYTES + 2 * LOG_SEGMENT_BYTES;
 
 impl VolumeFiles {
     /// Renames the data directory and deletes older quarantined data that a quorum has replaced.
@@ -42,11 +44,29 @@ impl VolumeFiles {
     /// Deletes quarantined data until a database of `copy` bytes fits. Data from recoveries goes
     /// last, and stays if it is the most recent entry.
     pub(crate) fn reclaim_space(&self, copy: u64) -> Result<(), VolumeError> {
-        let needed = copy.saturating_add(MIN_FREE_BYTES + LOG_SEGMENT_BYTES);
         let mut entries = self.quarantined()?;
         if entries.last().is_some_and(|last| is_from_recovery(last)) {
             entries.pop();
         }
+        self.delete_until_free(entries, copy.saturating_add(WORKING_BYTES))
+    }
+
+    /// Like [`Self::space_shortage`], but first deletes older quarantined data if that is needed.
+    pub(crate) fn shortage_after_reclaiming(&self) -> Result<Option<String>, VolumeError> {
+        if self.space_shortage()?.is_some() {
+            self.delete_older_until_free(WORKING_BYTES)?;
+        }
+        self.space_shortage()
+    }
+
+    /// The most recent entry always stays, because there may be no quorum that can replace it.
+    fn delete_older_until_free(&self, needed: u64) -> Result<(), VolumeError> {
+        let mut entries = self.quarantined()?;
+        entries.pop();
+        self.delete_until_free(entries, needed)
+    }
+
+    fn delete_until_free(&self, mut entries: Vec<PathBuf>, needed: u64) -> Result<(), VolumeError> {
         entries.sort_by_key(|entry| is_from_recovery(entry));
         for entry in entries {
             if self.free_bytes().is_none_or(|free| free >= needed) {
@@ -140,6 +160,15 @@ mod tests {
         let (_directory, files) = volume(&[ABANDONED, "corrupt"]);
         files.clear_quarantine().unwrap();
         assert_eq!(kept(&files), ["abandoned-0"]);
+    }
+
+    #[test]
+    fn a_full_disk_never_costs_the_most_recent_entry() {
+        let (_directory, files) = volume(&[RECOVERED, ABANDONED, "corrupt"]);
+        assert_eq!(files.shortage_after_reclaiming().unwrap(), None);
+        assert_eq!(kept(&files).len(), 3, "there is enough space");
+        files.delete_older_until_free(HUGE).unwrap();
+        assert_eq!(kept(&files), ["corrupt-2"]);
     }
 
     #[test]
