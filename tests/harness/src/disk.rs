@@ -1,4 +1,4 @@
-//! Fills or throttles a dedicated test disk until a guard is dropped.
+//! Fills or throttles a dedicated test disk until a guard is dropped. Also deletes directories in use.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -90,5 +90,17 @@ impl Drop for SlowDisk {
     fn drop(&mut self) {
         // The cgroup may already be gone.
         let _gone = self.set(0);
+    }
+}
+
+/// Deletes a directory, also while a process still creates files in it. For example, etcd's supervisor
+/// stores the member's identity just after it becomes ready.
+///
+/// # Panics
+/// If the directory is missing or cannot be deleted.
+pub fn delete_directory(path: impl AsRef<Path>) {
+    let path = path.as_ref();
+    while let Err(error) = std::fs::remove_dir_all(path) {
+        assert_eq!(error.kind(), io::ErrorKind::DirectoryNotEmpty, "{}: {error}", path.display());
     }
 }

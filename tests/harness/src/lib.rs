@@ -62,7 +62,7 @@ pub use archive::unpack;
 pub use backups::Backups;
 pub use change::{Change, Values, values};
 pub use child::{ChildPort, open_process};
-pub use disk::{Disk, FullDisk, SlowDisk};
+pub use disk::{Disk, FullDisk, SlowDisk, delete_directory};
 pub use environment::{
     binary, binary_for, component, components, fake_clock, kine, node_tool, older_components, older_etcd,
     postgresql_tool, supervisor_of, worker_tool,

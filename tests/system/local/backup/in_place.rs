@@ -9,7 +9,8 @@ use base_process::Signal;
 use net::health::Reason;
 use test_harness::{
     Backups, Frozen, LocalPlane, Plane as _, SMALLEST, Writer, binary, client, create_namespace,
-    create_secret, eventually, has_secret, in_own_namespaces, kill_if_running, send_signal, shell,
+    create_secret, delete_directory, eventually, has_secret, in_own_namespaces, kill_if_running, send_signal,
+    shell,
 };
 
 use crate::local::backup::{TIMEOUT, start};
@@ -175,7 +176,7 @@ async fn the_only_member_is_rebuilt_after_its_files_were_deleted_while_it_ran() 
     let backups = Backups::in_directory();
     let plane = start(&backups, &SMALLEST).await;
     two_states(&plane, &backups).await;
-    std::fs::remove_dir_all(plane.state_directory().join("instances/etcd-0/data")).unwrap();
+    delete_directory(plane.state_directory().join("instances/etcd-0/data"));
     plane
         .until_verdict("the loss is reported", TIMEOUT, |it| it.find(Reason::EtcdDataDeleted, "").is_some())
         .await;
@@ -186,8 +187,7 @@ async fn the_only_member_is_rebuilt_after_its_files_were_deleted_while_it_ran() 
 async fn lose_volumes(plane: &mut LocalPlane, members: usize) {
     plane.stop().await;
     for member in 0..members {
-        std::fs::remove_dir_all(plane.state_directory().join(format!("instances/etcd-{member}/data")))
-            .unwrap();
+        delete_directory(plane.state_directory().join(format!("instances/etcd-{member}/data")));
     }
     plane.start();
 }

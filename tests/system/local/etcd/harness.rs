@@ -14,7 +14,9 @@ use net::health::StatusDocument;
 use net::tls::TlsFiles;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_harness::{Process, binary, component, free_port, kill_if_running, output_of, send_signal};
+use test_harness::{
+    Process, binary, component, delete_directory, free_port, kill_if_running, output_of, send_signal,
+};
 use tokio::time::Instant;
 
 use crate::local::etcd::pki::Pki;
@@ -199,7 +201,7 @@ impl Cluster {
     /// Kills the supervisor and deletes its volume.
     pub(crate) fn lose_volume(&mut self, member: usize) {
         self.kill_supervisor(member);
-        std::fs::remove_dir_all(self.volume(member)).unwrap();
+        delete_directory(self.volume(member));
     }
 
     /// Kills the supervisor and inverts the beginning of its write-ahead log.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use test_harness::delete_directory;
 
 use crate::local::etcd::harness::{Cluster, SOON, Writer, leads, reports, seconds};
 
@@ -41,7 +42,7 @@ async fn member_with_a_deleted_data_directory_is_replaced_automatically() {
     let writer = Writer::start(&cluster).await;
     let before = cluster.member_id(1).await;
     println!("deleting the whole volume while etcd runs");
-    std::fs::remove_dir_all(cluster.volume(1)).unwrap();
+    delete_directory(cluster.volume(1));
     cluster
         .until("a new member ID", SOON, |all| {
             all.iter().any(|it| {
@@ -51,7 +52,7 @@ async fn member_with_a_deleted_data_directory_is_replaced_automatically() {
         .await;
     println!("three voters again after {:?}", cluster.until_healthy(SOON).await);
     println!("deleting only the data directory and killing etcd");
-    std::fs::remove_dir_all(cluster.volume(2).join("member-data")).unwrap();
+    delete_directory(cluster.volume(2).join("member-data"));
     cluster.signal_child(2, Signal::SIGKILL).await;
     cluster
         .until("etcd-2 to be unready", seconds(5), |all| {
@@ -88,7 +89,7 @@ async fn members_are_replaced_one_at_a_time_when_all_data_directories_are_delete
         before.push(cluster.member_id(member).await);
     }
     for member in 0..3 {
-        std::fs::remove_dir_all(cluster.volume(member).join("member-data")).unwrap();
+        delete_directory(cluster.volume(member).join("member-data"));
     }
     let replaced = |it: &net::health::StatusDocument| {
         it.ready && it.details.get("memberId").is_some_and(|id| !before.contains(id))
@@ -236,7 +237,7 @@ async fn single_member_restarts_and_never_bootstraps_twice() {
     println!("{} writes", writer.check(&cluster).await);
     cluster.terminate_all();
     cluster.until_stopped(0, seconds(25)).await;
-    std::fs::remove_dir_all(cluster.volume(0)).unwrap();
+    delete_directory(cluster.volume(0));
     cluster.start(0);
     cluster
         .until("the member to report the lost majority", seconds(20), |all| {
@@ -397,7 +398,7 @@ async fn random_faults_on_one_member_at_a_time_lose_no_writes() {
                 cluster.kill_supervisor(victim);
                 let data = cluster.volume(victim).join("member-data");
                 if data.exists() {
-                    std::fs::remove_dir_all(data).unwrap();
+                    delete_directory(data);
                 }
             }
             3 => cluster.kill_child_if_any(victim).await,

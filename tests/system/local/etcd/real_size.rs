@@ -7,7 +7,7 @@ use std::time::Duration;
 use etcd_client::GetOptions;
 use net::health::StatusDocument;
 use nix::sys::signal::Signal;
-use test_harness::{eventually, fill_etcd, memory_mib, send_signal};
+use test_harness::{delete_directory, fill_etcd, memory_mib, send_signal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -47,8 +47,7 @@ async fn a_large_snapshot_is_loaded_and_recovered() {
     let mut arguments = vec!["--yes".to_owned()];
     for lost in (0..3).filter(|member| *member != follower) {
         cluster.kill_supervisor(lost);
-        eventually("the volume is deleted", TIMEOUT, async || std::fs::remove_dir_all(cluster.volume(lost)))
-            .await;
+        delete_directory(cluster.volume(lost));
         arguments.push(format!("--lost=etcd-{lost}"));
     }
     let began = Instant::now();

@@ -12,8 +12,8 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, PostParams};
 use test_harness::{
-    Instance, LocalPlane, SMALLEST, binary, client, component, create_namespace, eventually, kill_if_running,
-    output_of,
+    Instance, LocalPlane, SMALLEST, binary, client, component, create_namespace, delete_directory,
+    eventually, kill_if_running, output_of,
 };
 
 use crate::local::etcd::harness::promised;
@@ -37,8 +37,8 @@ fn destroy(member: &Instance) {
     // The child dies with its supervisor, possibly before this signal.
     kill_if_running(member.pid);
     // A dying process may still write. It is gone long before its replacement starts.
-    while data.exists() {
-        let _not_empty = std::fs::remove_dir_all(&data);
+    if data.exists() {
+        delete_directory(data);
     }
 }
 
