@@ -150,7 +150,7 @@ async fn an_autoscaled_release_upgrades_pauses_and_resumes() {
         };
         management.helm(helm, &format!("install {release}"), Some(&chart()), &[]);
         management.kubectl(&format!("scale {deployment} --replicas=3"));
-        // Helm 3 removes the field whoever owns it.
+        // Helm 3 removes the field regardless of its field manager.
         assert_eq!(replicas_after(false), if helm == HELM { "3" } else { "1" }, "{helm}");
         management.kubectl(&format!("scale {deployment} --replicas=4"));
         assert_eq!([false, true, false].map(replicas_after), ["4", "", "1"], "{helm}");
