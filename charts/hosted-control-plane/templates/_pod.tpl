@@ -274,7 +274,8 @@ readinessProbe:
 {{- if not .service }}
 - name: supervisor
   {{- if eq .root.Values.images.supervisorDelivery "InitContainer" }}
-  emptyDir: {sizeLimit: 32Mi}
+  {{- /* The kubelet evicts a Pod above this limit, so it must also fit an unoptimized build. */}}
+  emptyDir: {sizeLimit: 256Mi}
   {{- else }}
   {{- $image := dict "root" .root "image" .values.supervisorImage "name" .binary }}
   image:

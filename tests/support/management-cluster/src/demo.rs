@@ -35,8 +35,6 @@ impl Demo {
         let install = Command::new(&self.helm)
             .arguments(["install".as_ref(), DEMO_RELEASE.as_ref(), self.chart.as_os_str()])
             .arguments(["--kubeconfig", &management, "--wait", "--timeout=8m"])
-            // The demo's debug binaries exceed the size limit of the init container's volume.
-            .arguments(["--set", "images.supervisorDelivery=ImageVolume"])
             .arguments(values_for_workers().iter().flat_map(|value| ["--set", value]))
             .timeout(Duration::from_secs(540));
         let port = free_port(None)?;
