@@ -37,6 +37,11 @@ pub enum Change {
     RollBack,
     /// Changes a flag of the API servers, and rolls back as soon as a new Pod exists.
     AbortRollout,
+    /// Sets valid values with which a Pod cannot run, and rolls back once the status has reported that.
+    /// The API must keep serving.
+    TryUnworkable(Values),
+    /// Pauses the control plane, and resumes it with a rollback.
+    Pause,
     /// Rotates a key or the CAs.
     Rotate(RotationTarget),
     /// Revokes all admin kubeconfigs.
@@ -87,6 +92,12 @@ impl Change {
         }
     }
 
+    /// Returns whether the change ends with its own rollback.
+    #[must_use]
+    pub fn undoes_itself(&self) -> bool {
+        matches!(self, Self::AbortRollout | Self::TryUnworkable(_) | Self::Pause)
+    }
+
     /// Returns the only place in which tests can make this change, if there is just one.
     #[must_use]
     pub fn only_in(&self) -> Option<Place> {
@@ -94,6 +105,8 @@ impl Change {
             Self::DownAndUp | Self::Snapshot(_) => Some(Place::Local),
             Self::SyncForbidden(_)
             | Self::AbortRollout
+            | Self::TryUnworkable(_)
+            | Self::Pause
             | Self::ScaleEtcd { .. }
             | Self::UpgradeKubernetes
             | Self::UpgradeEtcd

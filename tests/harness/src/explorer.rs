@@ -5,6 +5,7 @@
 //! deleting lines, and replayed.
 
 mod checks;
+mod fake_nodes;
 mod generate;
 mod health;
 mod launch;

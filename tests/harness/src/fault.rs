@@ -121,6 +121,8 @@ pub enum Fault {
         #[serde(with = "milliseconds", rename = "milliseconds")]
         lasts: Duration,
     },
+    /// A tenant writes until etcd reaches its quota, and then deletes those objects.
+    FillDatabase,
     /// A member's disk allows only this many writes per second.
     SlowVolume {
         member: Target,

@@ -3,6 +3,7 @@
 
 mod changes;
 mod faults;
+mod full_database;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -11,7 +11,7 @@ use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServiceAccount};
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, Resource};
-use net::health::Reason;
+use net::health::{Effect, Problem, Reason};
 use pki_certificates::RotationTarget;
 use serde_json::{Value, json};
 
@@ -191,10 +191,16 @@ pub(super) async fn service_address(plane: &impl Plane) -> Result<(), String> {
     Ok(())
 }
 
-/// The verdict of a working cluster is Ready, unless a change is rejected.
-pub(super) fn verdict(status: &Status, rejection: Rejection) -> Result<(), String> {
+/// The verdict of a working cluster is Ready, unless a change is rejected or a problem is `expected`.
+pub(super) fn verdict(status: &Status, rejection: Rejection, expected: &[Reason]) -> Result<(), String> {
     let verdict = &status.verdict;
-    let is_ready = ["Ready", "Asleep"].contains(&verdict.health.as_str()) && status.code == 0;
+    let is_harmless =
+        |problem: &Problem| problem.effect == Effect::Notice || expected.contains(&problem.reason);
+    let is_ready = match verdict.health.as_str() {
+        "Ready" | "Asleep" => status.code == 0,
+        "Degraded" | "Progressing" => !expected.is_empty() && verdict.problems.iter().all(is_harmless),
+        _ => false,
+    };
     let is_rejected = [Reason::ChangeRejected, Reason::UpdateBlocked]
         .iter()
         .any(|reason| verdict.is_degraded_by(*reason, ""));

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::health::LONG_OUTAGE;
 use super::plan::{Event, Plan, TimedEvent};
-use super::samples::{Class, Forbidden, Sample};
+use super::samples::{self, Class, Forbidden, Sample};
 use crate::{Change, Fault, Place, Role, Target, Values, values};
 
 const WITH_CHILD: [Component; 4] = [Etcd, KubeApiserver, KubeControllerManager, KubeScheduler];
@@ -47,6 +47,9 @@ const NODES_THAT_DIE: [u8; 2] = [2, 3];
 const MEMBER_WITH_DISK: Target = Target::Replica(Etcd, 2);
 const HIBERNATION: &str = "hibernation.after";
 const FREEZE: &str = "hibernation.freezeFor";
+const QUOTA: &str = "etcd.quota";
+/// A tenant fills this quota in seconds, and the explorer's own clients do not reach it.
+const SMALL_QUOTA: &str = "100Mi";
 
 impl Plan {
     /// Generates a starting configuration and at least `steps` steps.
@@ -66,8 +69,8 @@ impl Plan {
     pub fn every_change(seed: u64) -> Self {
         let mut generator = Generator::new(seed, Place::Hosted);
         generator.plan.older_versions = true;
-        let preset = include_str!("../../../../charts/hosted-control-plane/values-ha.yaml");
-        generator.plan.values = flattened("", &serde_saphyr::from_str(preset).expect("the preset is valid"));
+        generator.plan.values =
+            preset(include_str!("../../../../charts/hosted-control-plane/values-ha.yaml"));
         let mut changes =
             vec![Change::UpgradeEtcd, Change::UpgradeKubernetes, Change::AbortRollout, Change::Drain];
         changes.extend(WITH_CHILD.map(Change::Restart));
@@ -123,11 +126,15 @@ impl Generator {
     }
 
     fn choose_configuration(&mut self) {
+        if self.place == Place::Hosted && self.random.random_bool(0.3) {
+            self.values = preset(include_str!("../../../../charts/hosted-control-plane/values-small.yaml"));
+        }
         let one_of_each =
             json!({"apiServer.replicas": 1, "controllerManager.replicas": 1, "scheduler.replicas": 1});
         let options = [
             (0.4, json!({"etcd.replicas": 1})),
             (0.4, one_of_each),
+            (0.6, json!({QUOTA: SMALL_QUOTA})),
             (0.5, json!({"network.serviceSubnets": ["10.100.0.0/16"]})),
             (0.2, json!({"lowPower": true})),
             (0.1, json!({HIBERNATION: "5s"})),
@@ -139,8 +146,22 @@ impl Generator {
                 self.values.extend(values(option));
             }
         }
-        if self.place == Place::Hosted && !self.has_three_members() && self.random.random_bool(0.4) {
+        if self.place == Place::Hosted && !self.has_three_members() && self.random.random_bool(0.2) {
             self.values.extend(values(json!({"etcd.storage.emptyDir": true, "keepStateOnUninstall": false})));
+        }
+        self.plan.nodes = self.random.random();
+        if self.plan.nodes {
+            // A CA rotation must not wait for the fake nodes, which cannot run its script.
+            self.values.extend(values(
+                json!({"apiServer.externalAddresses": ["192.0.2.1:30443"], "nodes.delayCARotation": false}),
+            ));
+            if self.place == Place::Hosted {
+                self.values.extend(values(json!({
+                    "apiServer.service.type": "NodePort",
+                    "apiServer.service.nodePort": 30443,
+                    "konnectivity.service.nodePort": 30132,
+                })));
+            }
         }
         self.plan.values = self.values.clone();
         self.plan.backup = self.random.random_bool(0.75);
@@ -158,7 +179,7 @@ impl Generator {
 
     /// Adds one step, or several that belong together.
     fn add_steps(&mut self) {
-        match self.random.random_range(0..18_u32) {
+        match self.random.random_range(0..25_u32) {
             0..6 => self.add_change_of_values(),
             6..9 => {
                 let target = self.choose(&RotationTarget::ALL);
@@ -186,6 +207,18 @@ impl Generator {
                     .steps
                     .push(vec![at_once(Event::Fault(Fault::Stall { instances, lasts: LONG_OUTAGE }))]);
             }
+            17..21 if self.place == Place::Hosted => {
+                let values = samples::unworkable().choose(&mut self.random).expect("there is a sample");
+                self.add(Change::TryUnworkable(values.clone()));
+            }
+            21 if self.place == Place::Hosted && !self.values.contains_key("keepStateOnUninstall") => {
+                self.add(Change::Pause);
+            }
+            22 | 23 if self.values.get(QUOTA).is_some_and(|quota| quota == SMALL_QUOTA) => {
+                self.plan.steps.push(vec![at_once(Event::Fault(Fault::FillDatabase))]);
+            }
+            // The events above do not fit this plan, so the caller draws again.
+            17..24 => {}
             _ => self.add_burst(),
         }
     }
@@ -195,7 +228,7 @@ impl Generator {
         let class = self.choose(&[Class::Safe, Class::Safe, Class::Conditional, Class::OneWay, Class::Fixed]);
         let Some(sample) = self.sample(class) else { return };
         let mut set = sample.set.clone();
-        if let Some(forbidden) = sample.forbidden {
+        if let Some(forbidden) = sample.forbidden(self.plan.nodes) {
             let syncs = forbidden == Forbidden::Always && self.place == Place::Hosted && self.random.random();
             self.add(if syncs { Change::SyncForbidden(set) } else { Change::SetForbidden(set) });
             return self.add(Change::RollBack);
@@ -408,6 +441,10 @@ impl Generator {
     }
 }
 
+fn preset(file: &str) -> Values {
+    flattened("", &serde_saphyr::from_str(file).expect("the preset is valid"))
+}
+
 /// Converts a section of a values file, whose keys begin with `prefix`, to dotted keys.
 fn flattened(prefix: &str, section: &Values) -> Values {
     let mut all = Values::new();
@@ -440,11 +477,17 @@ mod tests {
     use super::*;
 
     fn is_severe(event: &Event) -> bool {
-        use Fault::{ClockAhead, ClockJump, Freeze, Kill, Stall, Stop};
+        use Fault::{ClockAhead, ClockJump, FillDatabase, Freeze, Kill, Stall, Stop};
         let is_light = |fault: &Fault| {
             matches!(
                 fault,
-                Kill(_) | Freeze { .. } | Stall { .. } | Stop(_) | ClockAhead { .. } | ClockJump { .. }
+                Kill(_)
+                    | FillDatabase
+                    | Freeze { .. }
+                    | Stall { .. }
+                    | Stop(_)
+                    | ClockAhead { .. }
+                    | ClockJump { .. }
             )
         };
         matches!(event, Event::Fault(fault) if !is_light(fault))
@@ -505,11 +548,14 @@ mod tests {
 
     #[test]
     fn the_seeds_reach_every_kind_of_event() {
-        let both = "defragment fillVolume freeze isolate kill loseVolume loss restart restore restoreInPlace \
-                    revokeAdminKubeconfig rollBack rotate set setForbidden sleep slowVolume stall stop";
+        let both = "defragment fillDatabase fillVolume freeze isolate kill loseVolume loss restart restore \
+                    restoreInPlace revokeAdminKubeconfig rollBack rotate set setForbidden sleep slowVolume stall stop";
         for (place, specific) in [
             (Place::Local, "clockAhead cutOff delay downAndUp snapshot"),
-            (Place::Hosted, "abortRollout clockJump drain killNode scaleEtcd syncForbidden"),
+            (
+                Place::Hosted,
+                "abortRollout clockJump drain killNode pause scaleEtcd syncForbidden tryUnworkable",
+            ),
         ] {
             let reached: BTreeSet<String> =
                 (0..40).flat_map(|seed| kinds(&Plan::generate(seed, place, 20))).collect();

@@ -26,7 +26,7 @@ impl HealthMonitor {
             return;
         }
         let is_served = client.is_ok();
-        let is_called_available = health != "Unavailable";
+        let is_called_available = !["Unavailable", "Paused"].contains(&health);
         if is_called_available == is_served {
             self.agreed_outages += u32::from(!is_called_available);
             self.disagreement = None;
@@ -66,6 +66,7 @@ mod tests {
         }
         assert!(!violation(&[("Ready", false), ("Ready", false), ("Unavailable", true)]));
         assert!(!violation(&[("Unavailable", false); 5]));
+        assert!(!violation(&[("Paused", false); 5]));
         assert!(!violation(&[("", false); 5]));
     }
 }

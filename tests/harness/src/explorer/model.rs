@@ -20,7 +20,7 @@ pub(super) enum Credential {
 pub(super) struct Undo {
     pub(super) kind: UndoKind,
     /// The step before the change. A rollback returns to its configuration.
-    pub(super) step: usize,
+    step: usize,
     values: Values,
 }
 
@@ -69,6 +69,14 @@ impl Model {
         self.history.len()
     }
 
+    /// Returns the step to whose configuration `change` has to return, if it is a rollback.
+    pub(super) fn step_restored_by(&self, change: &Change) -> Option<usize> {
+        match change {
+            Change::RollBack => self.undo.as_ref().map(|undo| undo.step),
+            _ => change.undoes_itself().then(|| self.step() - 1),
+        }
+    }
+
     /// Records a change that the control plane accepted.
     pub(super) fn apply(&mut self, change: &Change) {
         match change {
@@ -87,6 +95,7 @@ impl Model {
             Change::Restore { step } | Change::RestoreInPlace { step } => {
                 self.secrets = self.history[*step].clone();
             }
+            _ if change.undoes_itself() => self.undo = None,
             _ => {}
         }
     }

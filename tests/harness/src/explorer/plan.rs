@@ -40,6 +40,8 @@ pub struct Plan {
     pub values: Values,
     /// Whether the control plane has a backup.
     pub backup: bool,
+    /// Whether the cluster has Node objects. The values must then give it a join address.
+    pub nodes: bool,
     /// Whether it starts with the previous minor versions of Kubernetes and etcd. Only for Pods.
     pub older_versions: bool,
     /// The steps. The cluster is checked at the start and after each of them.
@@ -73,6 +75,7 @@ impl Plan {
             ("place", json!(self.place)),
             ("values", json!(self.values)),
             ("backup", json!(self.backup)),
+            ("nodes", json!(self.nodes)),
             ("olderVersions", json!(self.older_versions)),
         ];
         let is_default = |value: &Value| [json!(null), json!(false), json!({})].contains(value);

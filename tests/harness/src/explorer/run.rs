@@ -10,13 +10,14 @@ use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::checks::{self, Evidence};
+use super::fake_nodes;
 use super::health::{HealthMonitor, LONG_OUTAGE};
 use super::model::{Model, Rejection, UndoKind};
 use super::plan::{Event, Plan, TimedEvent};
 use crate::etcd::check_members_agree;
 use crate::{
-    Backups, CHANGE_TIMEOUT, Change, Fault, Load, LocalPlane, Place, Plane, SMALLEST, Settled, Values,
-    eventually, values,
+    Backups, CHANGE_TIMEOUT, Change, Fault, Load, LocalPlane, Place, Plane, SETTLE_TIMEOUT, SMALLEST,
+    Settled, Values, eventually, values,
 };
 
 /// How long a check may fail before that is a violation, because an API server may be restarting. On one
@@ -51,6 +52,7 @@ pub(super) struct Backup {
 struct Run<'a, P> {
     plane: &'a P,
     backup: Option<&'a Backup>,
+    has_nodes: bool,
     model: RefCell<Model>,
     /// One entry for each finished step.
     evidence: Vec<Evidence>,
@@ -65,7 +67,17 @@ pub(super) async fn run(
     deadline: Option<Instant>,
 ) -> Outcome {
     let model = RefCell::new(Model::new(plan.values.clone()));
-    let mut run = Run { plane, backup, model, evidence: Vec::new(), violations: RefCell::default() };
+    let mut run = Run {
+        plane,
+        backup,
+        has_nodes: plan.nodes,
+        model,
+        evidence: Vec::new(),
+        violations: RefCell::default(),
+    };
+    if plan.nodes {
+        eventually("the Nodes register", SETTLE_TIMEOUT, async || fake_nodes::register(plane).await).await;
+    }
     let mut outcome = Outcome::default();
     let start: &[TimedEvent] = &[];
     for (number, events) in [start].into_iter().chain(plan.steps.iter().map(Vec::as_slice)).enumerate() {
@@ -96,7 +108,7 @@ impl<P: Plane> Run<'_, P> {
                 Event::Change(change) => changes.push(change),
             }
         }
-        let undo = self.model.borrow().undo.clone().filter(|_| changes.contains(&&Change::RollBack));
+        let returns_to = changes.iter().find_map(|change| self.model.borrow().step_restored_by(change));
         // Clients prevent sleep, and a restore takes back their writes.
         let sleeps = changes.contains(&&Change::Sleep);
         let has_clients = !sleeps && !changes.iter().any(|change| change.restored_step().is_some());
@@ -126,8 +138,8 @@ impl<P: Plane> Run<'_, P> {
         }
 
         Box::pin(self.check_cluster(load.as_ref())).await;
-        if let Some(undo) = undo {
-            let before = &self.evidence[undo.step].configuration;
+        if let Some(step) = returns_to {
+            let before = &self.evidence[step].configuration;
             self.check("the rollback restores the cluster", async || {
                 checks::rolled_back(self.plane, before).await
             })
@@ -252,9 +264,13 @@ impl<P: Plane> Run<'_, P> {
             self.check("the API and all members agree", async || check_members_agree(plane, namespace).await),
             self.check("the verdict is right", async || checks::verdict(
                 &plane.status().await,
-                model.rejection()
+                model.rejection(),
+                if self.has_nodes { &fake_nodes::EXPECTED_PROBLEMS } else { &[] },
             )),
         );
+        if self.has_nodes {
+            self.check("the nodes keep their address", async || fake_nodes::check(plane).await).await;
+        }
         if model.step() > 0 {
             self.check("Secrets are encrypted", async || checks::encryption(plane).await).await;
         }

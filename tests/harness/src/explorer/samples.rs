@@ -17,6 +17,7 @@ static CLASSES: LazyLock<BTreeMap<String, Class>> = LazyLock::new(|| classes(CHA
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct Table {
     samples: Vec<Sample>,
+    unworkable: Vec<Values>,
     #[cfg_attr(not(test), expect(dead_code, reason = "a unit test compares it with the chart"))]
     not_explored: BTreeMap<String, Vec<String>>,
 }
@@ -42,14 +43,25 @@ pub(super) enum Forbidden {
 
 /// One change of values.
 #[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(super) struct Sample {
     pub(super) set: Values,
     place: Option<Place>,
-    pub(super) forbidden: Option<Forbidden>,
+    forbidden: Option<Forbidden>,
+    forbidden_with_nodes: Option<Forbidden>,
+}
+
+/// Returns values that the chart accepts, but with which a Pod cannot run.
+pub(super) fn unworkable() -> &'static [Values] {
+    &TABLE.unworkable
 }
 
 impl Sample {
+    /// Returns what rejects the sample, or `None` if it must be applied.
+    pub(super) fn forbidden(&self, has_nodes: bool) -> Option<Forbidden> {
+        self.forbidden.or(self.forbidden_with_nodes.filter(|_| has_nodes))
+    }
+
     /// Returns the samples that work in `place`.
     pub(super) fn all(place: Place) -> impl Iterator<Item = &'static Self> {
         TABLE.samples.iter().filter(move |sample| sample.place.is_none_or(|only| only == place))
@@ -123,7 +135,7 @@ mod tests {
     fn safe_samples_are_allowed_and_fixed_ones_are_forbidden() {
         for sample in &TABLE.samples {
             match sample.class() {
-                Class::Safe => assert_eq!(sample.forbidden, None, "{sample:?}"),
+                Class::Safe => assert_eq!(sample.forbidden(true), None, "{sample:?}"),
                 Class::Fixed => assert_ne!(sample.forbidden, None, "{sample:?}"),
                 Class::Conditional | Class::OneWay => {}
             }

@@ -4,6 +4,7 @@
 #   set:        the values
 #   place:      the only place in which the sample works
 #   forbidden:  `always` if the processes reject it too, `byHelm` if only `helm upgrade` or `up` does
+#   forbiddenWithNodes:  the same, but only while the cluster has Nodes
 samples:
   # Safe
   - set: {logging.level: debug}
@@ -81,17 +82,18 @@ samples:
   - {place: hosted, set: {networkPolicies.enabled: false}}
   - {place: hosted, set: {grafanaDashboard.enabled: true}}
 
-  # Conditional. The explorer's cluster has no nodes.
+  # Conditional
   - set: {clusterName: renamed}
-  - set: {network.podSubnets: [10.32.0.0/16]}
-  - set: {network.dnsDomain: shop.local}
+  - {forbiddenWithNodes: always, set: {network.podSubnets: [10.32.0.0/16]}}
+  - {forbiddenWithNodes: always, set: {network.dnsDomain: shop.local}}
   - set: {etcd.quota: 600Mi}
   - set: {apiServer.certSANs: [api.example]}
-  - set: {apiServer.externalAddresses: ["api.example:443"]}
+  - {forbiddenWithNodes: byHelm, set: {apiServer.externalAddresses: ["api.example:443"]}}
   - set: {nodes.joinAddress: "join.example:443", apiServer.certSANs: [join.example]}
   - set: {apiServer.serviceAccountIssuers: [https://kubernetes.default.svc, https://issuer.example]}
   - set: {apiServer.extraArgs: [--v=1]}
   - {place: hosted, set: {apiServer.service.type: NodePort, apiServer.externalAddresses: ["192.0.2.1:30443"], apiServer.service.nodePort: 30443, konnectivity.service.nodePort: 30132}}
+  - {forbiddenWithNodes: byHelm, place: hosted, set: {apiServer.service.type: ClusterIP, apiServer.service.nodePort: 0, konnectivity.service.nodePort: 0}}
   - {forbidden: always, set: {apiServer.serviceAccountIssuers: [https://other.example]}}
   - {forbidden: always, set: {apiServer.extraArgs: [--etcd-prefix=/other]}}
   - {forbidden: byHelm, place: local, set: {etcd.replicas: 5}}
@@ -115,6 +117,18 @@ samples:
   - {forbidden: byHelm, place: hosted, set: {etcd.storage.className: other}}
   - {forbidden: byHelm, place: hosted, set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false}}
 
+# Valid values with which a Pod cannot run. The explorer sets them in Pods, and then rolls back.
+unworkable:
+  - {pods.nodeSelector: {pool: mistyped}}
+  - {pods.priorityClassName: mistyped}
+  - {images.pilothouse: localhost/mistyped}
+  - {etcd.image.repository: localhost/mistyped}
+  - {etcd.resources: {requests: {cpu: "900"}}}
+  - {etcd.extraArgs: [--mistyped=1]}
+  - {etcd.extraEnv: [{name: TZ, valueFrom: {configMapKeyRef: {name: mistyped, key: zone}}}]}
+  - {apiServer.extraArgs: [--mistyped=1]}
+  - {certificateAuthority.resources: {requests: {cpu: "900"}}}
+
 # Keys without a sample, by reason. An entry also covers the keys below it, and `*` is any section.
 notExplored:
   Another change of the explorer sets it:
@@ -123,7 +137,6 @@ notExplored:
     - backup.recipients
     - backup.credentialsSecret
     - restore
-  The explorer cannot check a cluster that is stopped on purpose:
     - paused
     - etcd.paused
   It needs an image or a registry that the test nodes lack:

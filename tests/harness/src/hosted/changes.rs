@@ -2,16 +2,23 @@
 //!
 //! It repairs a fault only if that is known to need an operator and the status asks for it.
 
+use std::time::Duration;
+
 use base_names::Component;
 use management_cluster::ComponentVersions;
+use net::health::Reason;
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::{HostedPlane, PodView, Upgrade, node_of};
 use crate::plane::{CHANGE_TIMEOUT, SETTLE_TIMEOUT};
-use crate::{Change, Plane as _, components, eventually, values};
+use crate::{Change, Plane as _, Settled, Values, components, eventually, values};
 
 /// The number of etcd members before and after [`Change::ScaleEtcd`].
 const MEMBERS: usize = 3;
+/// How long unworkable values stay. This is several times the explorer's `etcd.updateSettleTime`, so
+/// that etcd's rollout has acted on them.
+const MIN_UNWORKABLE_TIME: Duration = Duration::from_secs(30);
 
 pub(super) async fn apply(plane: &HostedPlane<'_>, change: &Change) {
     match *change {
@@ -32,9 +39,33 @@ pub(super) async fn apply(plane: &HostedPlane<'_>, change: &Change) {
             .await;
             plane.release.roll_back().await;
         }
+        Change::TryUnworkable(ref values) => try_unworkable(plane, values).await,
+        Change::Pause => {
+            set(plane, json!({"paused": true})).await;
+            assert_eq!(plane.until_settled(CHANGE_TIMEOUT).await, Settled::Complete);
+            assert_eq!(plane.status().await.verdict.health, "Paused");
+            assert_eq!(plane.release.pods().await, []);
+            plane.release.roll_back().await;
+        }
         Change::Drain => drop(plane.drain(node_to_drain(plane).await).await),
         _ => unreachable!("{change:?} is not specific to a release"),
     }
+}
+
+async fn try_unworkable(plane: &HostedPlane<'_>, values: &Values) {
+    plane.set_values(values).await.expect("the values are valid");
+    let applied = Instant::now();
+    // The explorer compares the verdict with its own writes, so Degraded also proves that the API serves.
+    eventually("the status reports the values, and the API serves", SETTLE_TIMEOUT, async || {
+        let verdict = plane.status().await.verdict;
+        let is_degraded = |reason| verdict.is_degraded_by(reason, "");
+        let is_reported = [Reason::ChangeRejected, Reason::UpdateBlocked, Reason::InstanceNotReady]
+            .into_iter()
+            .any(is_degraded);
+        if is_reported && applied.elapsed() >= MIN_UNWORKABLE_TIME { Ok(()) } else { Err(verdict) }
+    })
+    .await;
+    plane.release.roll_back().await;
 }
 
 async fn upgrade(plane: &HostedPlane<'_>, change: &Change) {

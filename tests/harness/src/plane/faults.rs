@@ -26,6 +26,7 @@ pub(super) async fn inject(plane: &impl Plane, fault: &Fault) {
             let both = |target: &Target| [(*target, Role::Supervisor), (*target, Role::Child)];
             freeze(plane, &instances.iter().flat_map(both).collect::<Vec<_>>(), *lasts).await;
         }
+        Fault::FillDatabase => super::full_database::fill_and_empty(plane).await,
         _ => plane.inject_specific(fault).await,
     }
 }
