@@ -205,3 +205,9 @@ tests:
       nodes.kubeletConfiguration.kubeReserved.memory: 1GB
     asserts:
       - failedTemplate: {errorPattern: kubeReserved.memory is not a quantity}
+  - it: rejects konnectivity's admin port on the port for agents
+    set: {konnectivity.extraArgs: [--admin-port=8132]}
+    asserts: [{failedTemplate: {errorPattern: "Port 8132 .*Set --admin-port in konnectivity.extraArgs"}}]
+  - it: rejects a flag that moves the metrics port of the PodMonitor
+    set: {podMonitor.enabled: true, etcd.extraArgs: ["--listen-metrics-urls=http://0.0.0.0:9000"]}
+    asserts: [{failedTemplate: {errorPattern: "would override etcd.metricsPort"}}]

@@ -9,6 +9,7 @@ valid:
   - {clusterName: Shop_1, cloudControllerManager.serviceAccounts: [cloud-provider, a.b]}
   - {kubernetesVersion: 1.38.0, allowUntestedKubernetes: true, konnectivity.enabled: false}
   - {emulatedVersion: 1.36.3}
+  - {etcd.extraArgs: ["--listen-metrics-urls=http://[fd00::2381]:12381"], konnectivity.extraArgs: [--admin-port=8093]}
   - allowUnknownFields: [newField]
     nodes.kubeletConfiguration: {newField: 1}
     apiServer.audit: {enabled: true, rules: [{level: None, newField: [a]}]}
@@ -131,7 +132,13 @@ invalid:
   scheduler: [1]
   featureGates.One: ["true"]
   nodes.delayCARotation: [1]
-  etcd.extraArgs: [--log-level=info, [log-level], [--data-dir=/data]]
+  etcd.extraArgs:
+    - --log-level=info
+    - [log-level]
+    - [--data-dir=/data]
+    - ["--listen-metrics-urls=http://0.0.0.0:2381"]
+    - ["--listen-metrics-urls=http://[::1]:8686,http://127.0.0.1:2382"]
+  cloudControllerManager.extraArgs: [[--webhook-secure-port=10258]]
 
   kubernetesVersion: [1.34.9, 1.38.0, {kubernetesVersion: 1.34.9, allowUntestedKubernetes: true}]
   logging.level: [verbose]
@@ -173,7 +180,9 @@ invalid:
   etcd.defragmentation.minFreePercent: [0, 100]
   etcd.defragmentation.settleTime: [5s]
   etcd.supervision.maxCrashes: [0]
-  etcd.extraEnv: [[{name: PILOTHOUSE_MAX_CRASHES, value: "1"}]]
+  etcd.extraEnv:
+    - [{name: PILOTHOUSE_MAX_CRASHES, value: "1"}]
+    - [{name: ETCD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:2379"}]
 
   apiServer.replicas: [0, 17]
   apiServer.service.port: [0]
@@ -291,6 +300,7 @@ invalidForAProcess:
     - [peers.bogus, --set=peers.bogus.single=true]
     - [etcd.storage, --set=etcd.storage.size=1Gi]
     - [etcd.extraArgs, "--set=etcd.extraArgs={--data-dir=/data}"]
+    - [etcd.extraArgs, --set=instance.ports.etcdHTTP=2382]
     - [peers.etcd, --set=peers.etcd.readyService=etcd]
     - [peers.etcd, --set=peers.etcd.hibernates=true]
     - [peers.etcd, '--set-json=peers.etcd.replicas=[{"name": "a"}]']
@@ -313,6 +323,7 @@ invalidForAProcess:
   cloud-controller-manager:
     - [state.trust, --set=state.trust=null]
   konnectivity:
+    - [konnectivity.extraArgs, "--set=konnectivity.extraArgs={--admin-port=8132}"]
     - [peers.kube-apiserver, --set=peers.kube-apiserver.hibernates=true]
   cluster-bootstrap:
     - [advertise.endpoints, --set=advertise.endpoints.service=api]

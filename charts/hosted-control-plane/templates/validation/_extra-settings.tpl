@@ -2,6 +2,7 @@
      chart generate` writes reserved-flags.json from the supervisors' own tables. Argument: context. */}}
 {{- define "pilothouse.validate.extraSettings" }}
   {{- $reservedFlags := .Files.Get "reserved-flags.json" | fromJson }}
+  {{- $metricsPort := include "pilothouse.etcdMetricsPort" . | int }}
   {{- range $section, $values := .Values }}
     {{- if and (kindIs "map" $values) (ne $section "global") }}
       {{- $reserved := get $reservedFlags $section | default dict }}
@@ -28,8 +29,9 @@
           {{- if has $flag $givenFlags }}
             - etcd.extraEnv: {{ $name }} is not allowed: etcd.extraArgs has --{{ $flag }}, and etcd rejects both
               together. Remove one of them.
-          {{- else if and $values.metricsPort (eq $flag "listen-metrics-urls") }}
-            - etcd.extraEnv: {{ $name }} is not allowed: etcd.metricsPort sets that flag. Remove one of them.
+          {{- else if and $metricsPort (eq $flag "listen-metrics-urls") }}
+            - etcd.extraEnv: {{ $name }} is not allowed: etcd.metricsPort sets that flag. Remove the variable, or set
+              etcd.metricsPort to 0.
           {{- else if $reason }}
             - etcd.extraEnv: {{ $name }} is not allowed: {{ $reason }}.
           {{- end }}
@@ -50,8 +52,9 @@
     - apiServer.extraArgs: --egress-selector-config-file would override konnectivity.enabled. Remove one of them.
   {{- end }}
   {{- $metricsURLs := include "pilothouse.flagValue" (dict "args" $etcd.extraArgs "flag" "listen-metrics-urls") }}
-  {{- if and $metricsURLs $etcd.metricsPort }}
-    - etcd.extraArgs: --listen-metrics-urls would override etcd.metricsPort. Remove one of them.
+  {{- if and $metricsURLs $metricsPort }}
+    - etcd.extraArgs: --listen-metrics-urls would override etcd.metricsPort. Remove the flag, or set
+      etcd.metricsPort to 0.
   {{- end }}
 {{- end }}
 

@@ -17,10 +17,4 @@
         {{ join ", " $alerts }}.
     {{- end }}
   {{- end }}
-
-  {{- $port := int .Values.etcd.metricsPort }}
-  {{- if has $port (list 2379 2380 2381 8686) }}
-    - Port {{ $port }} is already used in etcd's Pod (2379 client, 2380 peer, 2381 HTTP, 8686 health). Set
-      etcd.metricsPort to another port, such as 2382.
-  {{- end }}
 {{- end }}

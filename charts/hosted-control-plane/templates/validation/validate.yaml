@@ -14,6 +14,7 @@ a new line, may continue on the next lines, and says what to set. Indentation do
       (include "pilothouse.validate.replicas" .)
       (include "pilothouse.validate.upstreamFields" .)
       (include "pilothouse.validate.extraSettings" .)
+      (include "pilothouse.validate.ports" .)
       (include "pilothouse.validate.subnets" .)
       (include "pilothouse.validate.addresses" .)
       (include "pilothouse.validate.exposure" .)

@@ -11,7 +11,7 @@ pub const ETCD_HTTP: u16 = 2381;
 /// kube-controller-manager's secure port.
 pub const KUBE_CONTROLLER_MANAGER: u16 = 10257;
 /// cloud-controller-manager's secure port.
-pub(crate) const CLOUD_CONTROLLER_MANAGER: u16 = 10258;
+pub const CLOUD_CONTROLLER_MANAGER: u16 = 10258;
 /// kube-scheduler's secure port.
 pub const KUBE_SCHEDULER: u16 = 10259;
 /// The konnectivity server's port for API servers. It requires a front-proxy client certificate.

@@ -254,7 +254,8 @@ async fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Resu
             .map_err(|error| ConfigError::new(EMULATED, error))?;
     }
     let own = values.environment.get(&Component::Etcd).into_iter().flatten().cloned();
-    let variables = base_process::environment_variables().chain(own);
+    let variables: Vec<_> = base_process::environment_variables().chain(own).collect();
+    values.config.validate_etcd_environment(variables.clone())?;
     supervisor_flags::with_etcd_environment(Vec::new(), &values.config.etcd.extra_args, variables)
         .map_err(|error| ConfigError::new("etcd.extraEnv or the environment", error))?;
     if let Some(earlier) = earlier {

@@ -142,6 +142,9 @@ pub fn load_config(
         ));
     }
     config.validate_for(component, &arguments)?;
+    if component == Component::Etcd {
+        config.validate_etcd_environment(base_process::environment_variables())?;
+    }
     config.check_upstream_fields(&document)?;
     Ok(Arc::new(config))
 }

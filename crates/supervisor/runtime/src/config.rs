@@ -9,6 +9,7 @@ mod document;
 mod error;
 mod external_etcd;
 mod field_types;
+mod listeners;
 pub mod nodes;
 pub mod process;
 mod scalars;

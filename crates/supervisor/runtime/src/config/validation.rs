@@ -30,7 +30,9 @@ impl Config {
         sections(self)?;
         subnets::pod_subnets(&self.network, &self.controller_manager.extra_args)?;
         for component in Component::ALL {
-            self.validate_arguments(component, &self.child_arguments(component))?;
+            let arguments = self.child_arguments(component);
+            self.validate_arguments(component, &arguments)?;
+            self.validate_listeners(component, &arguments)?;
         }
         let has_policy = flag_value(&self.api_server.extra_args, "audit-policy-file").is_some();
         let problem = "--audit-policy-file would override apiServer.audit.enabled; remove one of them";
@@ -58,6 +60,7 @@ impl Config {
     /// `arguments` are all extra arguments of its child.
     pub fn validate_for(&self, component: Component, arguments: &[String]) -> Checked {
         sections(self)?;
+        self.validate_listeners(component, arguments)?;
         if component == Component::KubeControllerManager {
             subnets::pod_subnets(&self.network, arguments)?;
         }
