@@ -58,6 +58,13 @@ allowUntestedKubernetes: false
 # @change safe
 allowUnknownFields: []
 
+# -- Changes that lose something and that you want anyway, such as `[end-backup/1798737068]`. Copy
+# each entry from the message that rejected the change. An entry allows only that one change. See
+# docs/how-to/change-values.md.
+# @schema {items: {type: string, pattern: '^(remove-access|end-backup|drop-timeline|use-older-keys|import)/.+$'}}
+# @change safe
+acceptedChanges: []
+
 # -- Keep the cluster's state on uninstall, so that a reinstall under the same name reuses it.
 # The state is etcd's volumes, the CA and key Secrets, and the ConfigMaps `<release>-*-record`.
 # Reinstall with at least as many `etcd.replicas` as before, or etcd has no quorum.
@@ -1248,14 +1255,6 @@ restore:
   # to the same location.
   # @change one-way. Once the release has data, you can only remove this value.
   cluster: ""
-  # -- ID of the newest timeline. Required to restore an earlier timeline, which drops all later
-  # changes. The message of the rejected restore names the ID.
-  # @change safe
-  ignoreTimeline: ""
-  # -- ID of the restored timeline. Required if the identity does not open its newest keys. The restore
-  # then undoes the rotations since `backup.recipients` changed. The rejected restore names the ID.
-  # @change safe
-  acceptOlderKeys: ""
   # -- Secret with the credentials of the store, in the format of `backup.credentialsSecret`.
   # @schema {pattern: '^([a-z0-9]([-.a-z0-9]*[a-z0-9])?)?$'}
   # @change safe
@@ -1285,11 +1284,6 @@ import:
   # Secret must then have `sa.key`.
   # @change one-way. Once the release has data, you can only remove this value.
   awaitSnapshot: false
-  # -- Names of the old cluster's settings that the import may change, such as `network.podSubnets`.
-  # Any other change rejects the snapshot. `pilothouse import-values` prints values that keep them.
-  # @schema {items: {type: string}}
-  # @change safe
-  acceptedChanges: []
 
 # -- Create PodDisruptionBudgets that let a node drain evict one Pod per component at a time. A
 # single etcd member with a volume gets no budget. With `etcd.storage.emptyDir`, etcd always gets one.

@@ -119,6 +119,18 @@ url: {{ include "pilothouse.apiServerURL" . }}
   {{- toJson $clients }}
 {{- end }}
 
+{{/* The entries of `acceptedChanges` that a process reads, as JSON. Other entries must not roll its Pods.
+     Argument: dict with root and kinds. */}}
+{{- define "pilothouse.acceptedChanges" }}
+  {{- $entries := list }}
+  {{- range $entry := .root.Values.acceptedChanges }}
+    {{- if has (splitList "/" $entry | first) $.kinds }}
+      {{- $entries = append $entries $entry }}
+    {{- end }}
+  {{- end }}
+  {{- toJson $entries }}
+{{- end }}
+
 {{/* The name of a flag, as the upstream binaries read it. Argument: `--flag` or `--flag=value`. */}}
 {{- define "pilothouse.flagName" }}
   {{- regexFind "^[^=]*" . | trimPrefix "--" | replace "_" "-" }}

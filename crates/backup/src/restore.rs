@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use base_fs::FileError;
 use pki_age::{AgeError, Identity, KeyBundle};
-use supervisor_runtime::config::{Config, ConfigError, parse, required};
+use supervisor_runtime::config::{AcceptedChanges, Config, ConfigError, Loss, parse, required};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -38,8 +38,6 @@ pub struct Source {
     pub cluster: Option<String>,
     /// The state to restore.
     pub target: Target,
-    /// The ID of the newest timeline, if the restore may drop its work.
-    pub ignored_timeline: Option<String>,
 }
 
 impl Source {
@@ -59,7 +57,6 @@ impl Source {
             )?,
             cluster: restore.cluster.clone(),
             target: target(restore.parsed_time()?, Some(restore.revision).filter(|it| *it != 0)),
-            ignored_timeline: restore.ignore_timeline.clone(),
         }))
     }
 }
@@ -117,7 +114,7 @@ pub enum RestoreError {
     #[error(
         "the key bundles since {since} are encrypted to another age identity, and older ones would bring back \
          any CA or ServiceAccount key that was retired since then; add that identity to the identity file, or \
-         set restore.acceptOlderKeys={timeline} and repeat those rotations"
+         add {} to acceptedChanges and repeat those rotations", Loss::NewestKeys.entry(.timeline)
     )]
     OlderKeys {
         /// The ID of the timeline.
@@ -224,14 +221,15 @@ impl Restore {
 
     /// Checks that this restore drops no later work of its source or of the control plane `name`, and
     /// keeps their revocations and rotations. `backup` is the store to which that control plane backs up.
-    /// `accept_older_keys` is the value `restore.acceptOlderKeys`.
     pub async fn check_destination(
         &mut self,
         name: &str,
         backup: Option<&StoreConfig>,
-        accept_older_keys: Option<&str>,
+        accepted: &AcceptedChanges,
     ) -> Result<(), RestoreError> {
-        if let Some(since) = self.unopened_since.filter(|_| accept_older_keys != Some(self.timeline())) {
+        if let Some(since) =
+            self.unopened_since.filter(|_| !accepted.allows(Loss::NewestKeys, self.timeline()))
+        {
             return Err(RestoreError::OlderKeys {
                 timeline: self.timeline().to_owned(),
                 since: rfc3339(since),
@@ -245,11 +243,7 @@ impl Restore {
         let (selected, source) = (&self.plan.timeline, &self.source);
         let current =
             [self.catalog.newest(&selected.info.cluster), self.catalog.newest(name), other.newest(name)];
-        selected.check_replaces(
-            current.into_iter().flatten(),
-            source.cluster.as_deref(),
-            source.ignored_timeline.as_deref(),
-        )?;
+        selected.check_replaces(current.into_iter().flatten(), source.cluster.as_deref(), accepted)?;
         let mut related = Vec::new();
         for (store, catalog) in [(Some(&self.store), &self.catalog), (other_store.as_ref(), &other)] {
             let is_related =

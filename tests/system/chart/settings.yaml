@@ -9,6 +9,7 @@ valid:
   - {clusterName: Shop_1, cloudControllerManager.serviceAccounts: [cloud-provider, a.b]}
   - {kubernetesVersion: 1.38.0, allowUntestedKubernetes: true, konnectivity.enabled: false}
   - {emulatedVersion: 1.36.3}
+  - {acceptedChanges: [remove-access/a, end-backup/1, drop-timeline/a, use-older-keys/a, import/a.b]}
   - {etcd.extraArgs: ["--listen-metrics-urls=http://[fd00::2381]:12381"], konnectivity.extraArgs: [--admin-port=8093]}
   - allowUnknownFields: [newField]
     nodes.kubeletConfiguration: {newField: 1}
@@ -132,6 +133,7 @@ invalid:
   scheduler: [1]
   featureGates.One: ["true"]
   nodes.delayCARotation: [1]
+  acceptedChanges: [[end-backup], [end-backup/], [everything/1]]
   etcd.extraArgs:
     - --log-level=info
     - [log-level]

@@ -52,6 +52,8 @@ volumeMounts:
 {{- $restore := .root.Values.restore }}
 {{- $passedOn := omit $restore "identitySecret" "credentialsSecret" "caBundle" "serviceAccountAnnotations" "extraEnv" }}
 logging: {{ toJson .root.Values.logging }}
+{{- $kinds := list "drop-timeline" "use-older-keys" }}
+acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" .root "kinds" $kinds) }}
 management:
   release: {{ include "pilothouse.release" .root | quote }}
 restore:
@@ -79,7 +81,7 @@ backup:
   {{- end }}
   {{- $values := dict
         "clusterName" (include "pilothouse.clusterName" .)
-        "import" (dict "acceptedChanges" .Values.import.acceptedChanges)
+        "acceptedChanges" (include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "import")) | fromJsonArray)
         "network" (set (deepCopy .Values.network) "podSubnets" (.Values.network.podSubnets | default list))
         "nodes" (dict
           "joinAddress" (.Values.nodes.joinAddress | default (first $externalAddresses))

@@ -58,8 +58,8 @@
     - restore.identitySecret is not the name of a Secret. Store the age identity in a Secret under the key
       `identity`, and set restore.identitySecret to that Secret's name.
   {{- end }}
-  {{- $hasDetails := or $restore.time $restore.revision $restore.cluster $restore.ignoreTimeline }}
-  {{- if and (not $restore.url) (or $hasDetails $restore.acceptOlderKeys $restore.identitySecret) }}
+  {{- $hasDetails := or $restore.time $restore.revision $restore.cluster }}
+  {{- if and (not $restore.url) (or $hasDetails $restore.identitySecret) }}
     - A restore needs the location of the backups. Set restore.url, or remove the other restore values.
   {{- end }}
   {{- $etcdMounts := or (.Values.etcd.pod).volumeMounts .Values.pods.volumeMounts }}

@@ -4,6 +4,7 @@ kubernetesVersion: 1.36.3
 emulatedVersion: 1.35.4
 allowUntestedKubernetes: true
 allowUnknownFields: [newField]
+acceptedChanges: [end-backup/1]
 keepStateOnUninstall: false
 images:
   pilothouse: example.com/pilothouse

@@ -15,7 +15,7 @@ use etcd_api::staging::Staging;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
 use net::management_api::{ManagementAccess, ManagementApi, ManagementError, find, replace};
-use supervisor_runtime::config::{Config, required};
+use supervisor_runtime::config::{AcceptedChanges, Config, required};
 use supervisor_runtime::{RuntimeError, instance_name, management_access};
 
 use crate::restore::{Restore, RestoreError, Source};
@@ -32,7 +32,7 @@ pub struct RestoreCommand {
     source: Source,
     /// This release's own store, which is checked for a later timeline.
     backup: Option<StoreConfig>,
-    accept_older_keys: Option<String>,
+    accepted: AcceptedChanges,
     management: ManagementAccess,
 }
 
@@ -62,7 +62,7 @@ impl RestoreCommand {
             request,
             source,
             backup: StoreConfig::for_backup(config)?,
-            accept_older_keys: config.restore.accept_older_keys.clone(),
+            accepted: config.accepted_changes.clone(),
             management: management_access(config),
         })
     }
@@ -107,7 +107,7 @@ impl RestoreCommand {
             .check_destination(
                 &format!("{}.{}", api.namespace(), self.release),
                 self.backup.as_ref(),
-                self.accept_older_keys.as_deref(),
+                &self.accepted,
             )
             .await?;
         tracing::info!(state = %planned, "downloading the backup");

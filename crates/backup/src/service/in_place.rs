@@ -104,7 +104,6 @@ async fn respond(service: &Service, channel: &mut Channel) -> Result<(), Session
                     identity_file: PathBuf::new(),
                     cluster: timeline.or_else(|| Some(service.settings.cluster.clone())),
                     target,
-                    ignored_timeline: None,
                 };
                 let identity = String::from_utf8_lossy(&identity).parse()?;
                 let restore = Box::pin(Restore::plan_in(service.store()?, identity, &source)).await?;

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use supervisor_runtime::config::{AcceptedChanges, Loss};
 use time::OffsetDateTime;
 
 use crate::store::catalog::{Base, Catalog, Gap, Point, Segment, Timeline};
@@ -102,7 +103,7 @@ pub enum PlanError {
     #[error(
         "this restore reads timeline {selected}, and would drop all work in timeline {other}. To get the latest \
          state, give no time, revision or timeline, and restore from the current backup. To drop that \
-         work, set restore.ignoreTimeline={other}"
+         work, add {} to acceptedChanges", Loss::Timeline.entry(.other)
     )]
     DropsWork { selected: String, other: String },
     /// The timeline has no base that can be restored.
@@ -188,13 +189,13 @@ impl Timeline {
     /// Rejects a restore of this timeline that would drop the work in one of the `current` timelines.
     /// `source` is the cluster name or timeline ID that the operator gave.
     ///
-    /// `ignored` must name the newest of them. The restore begins a newer one, so a setting that
+    /// `accepted` must name the newest of them. The restore begins a newer one, so an entry that
     /// stays in the values does not apply to the next restore.
     pub(crate) fn check_replaces<'a>(
         &self,
         current: impl IntoIterator<Item = &'a Self>,
         source: Option<&str>,
-        ignored: Option<&str>,
+        accepted: &AcceptedChanges,
     ) -> Result<(), PlanError> {
         // Settings that name this timeline were written after it began, as for a move back.
         let has_ended = |it: &Self| {
@@ -205,7 +206,7 @@ impl Timeline {
             .filter(|it| it.id != self.id && !has_ended(it))
             .max_by_key(|it| it.info.created)
         {
-            Some(other) if Some(other.id.as_str()) != ignored => Err(PlanError::DropsWork {
+            Some(other) if !accepted.allows(Loss::Timeline, &other.id) => Err(PlanError::DropsWork {
                 selected: self.id.clone(),
                 other: other.id.escape_debug().to_string(),
             }),

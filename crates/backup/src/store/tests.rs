@@ -7,6 +7,7 @@ use bytes::Bytes;
 use pki_age::Identity;
 use proptest::prelude::*;
 use sha2::{Digest as _, Sha256};
+use supervisor_runtime::config::{AcceptedChanges, Loss};
 use time::{Duration, OffsetDateTime};
 
 use crate::store::layout::ObjectName;
@@ -261,7 +262,10 @@ fn a_later_timeline_must_be_ignored_by_name_each_time() {
     let timelines = [named("demo", 1, 10), named("demo", 30, 40), named("moved", 60, 70)];
     let allows = |selected: usize, current: &[usize], source: Option<usize>, ignored: Option<usize>| {
         let [source, ignored] = [source, ignored].map(|it| it.map(|it| timelines[it].id.as_str()));
-        timelines[selected].check_replaces(current.iter().map(|it| &timelines[*it]), source, ignored).is_ok()
+        let accepted = AcceptedChanges(ignored.iter().map(|id| Loss::Timeline.entry(id)).collect());
+        timelines[selected]
+            .check_replaces(current.iter().map(|it| &timelines[*it]), source, &accepted)
+            .is_ok()
     };
     assert!(allows(1, &[1], None, None) && allows(0, &[1], None, Some(1)));
     assert!(

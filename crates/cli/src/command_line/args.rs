@@ -464,7 +464,6 @@ impl DrillArguments {
                 identity_file: self.identity,
                 cluster: self.cluster,
                 target: self.point.target(),
-                ignored_timeline: None,
             },
             kms_name: self.kms_name,
             components,

@@ -218,7 +218,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let config = written(
             "{apiServer: {jwtAuthenticators: [{issuer: {url: a}}], externalAddresses: [api.example.com], service: {port: 7443}},
-              backup: {caBundle: PEM}, import: {directory: /pki, snapshotFile: /db, acceptedChanges: [b]}}",
+              backup: {caBundle: PEM}, import: {directory: /pki, snapshotFile: /db}, acceptedChanges: [import/b]}",
             &directory,
         );
         let read = |path: Option<PathBuf>| std::fs::read_to_string(path.unwrap()).unwrap();
@@ -227,7 +227,7 @@ mod tests {
         assert_eq!(config.advertise.join.address.unwrap().to_string(), "api.example.com:7443");
         let compared = config.restore.expect.values.unwrap();
         assert_eq!(compared["apiServer"]["certSANs"], json!(["api.example.com"]));
-        assert_eq!(compared["import"]["acceptedChanges"], json!(["b"]));
+        assert_eq!(compared["acceptedChanges"], json!(["import/b"]));
         assert!(config.restore.required);
     }
 }

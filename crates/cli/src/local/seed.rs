@@ -88,13 +88,7 @@ pub(crate) async fn write(
     let _backup_bundle =
         backup.as_mut().map(|it| stores::trust(it, config.backup.ca_bundle.as_deref())).transpose()?;
     let mut restore = Restore::plan(&source).await?;
-    restore
-        .check_destination(
-            manifest.name.as_str(),
-            backup.as_ref(),
-            config.restore.accept_older_keys.as_deref(),
-        )
-        .await?;
+    restore.check_destination(manifest.name.as_str(), backup.as_ref(), &config.accepted_changes).await?;
     let bundles = RestoreBundles {
         newest: &restore.newest_keys,
         later: &restore.later_keys,

@@ -33,8 +33,7 @@ pub fn values_file(list: &str) -> Result<String, InputError> {
     let changes: Vec<_> = settings.iter().filter_map(|it| it.change(&values)).collect();
     let mut lines = vec![format!("# {SERVING_CERTIFICATES}")];
     if !changes.is_empty() {
-        lines
-            .push("# Keep these settings yourself, or add their names to import.acceptedChanges:".to_owned());
+        lines.push("# Keep these settings yourself, or add import/NAME to acceptedChanges:".to_owned());
         lines.extend(changes.iter().map(|change| format!("# - {change}")));
     }
     values["import"] = json!({"secretName": "kubeadm-pki", "awaitSnapshot": true});

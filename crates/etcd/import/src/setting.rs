@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 /// A setting that an import would change unless a value keeps it.
 #[derive(Debug)]
 pub(crate) struct Setting {
-    /// The name in messages and in `import.acceptedChanges`.
+    /// The name in messages and in `acceptedChanges`.
     pub(crate) name: String,
     /// The location in the chart's values.
     pub(crate) path: Vec<String>,

@@ -45,7 +45,7 @@ pub enum Rejection {
     #[error(
         "the import would change settings of the old cluster: {changes}. To keep them, add these values and \
          delete etcd's Pods: {values}. On one machine, purge and import again with them. To accept a change, \
-         add its name to import.acceptedChanges"
+         add import/NAME to acceptedChanges"
     )]
     Changes {
         /// Each change, starting with its name.
@@ -96,7 +96,8 @@ pub fn check_snapshot(
     }
     let (mut accepted, mut others) = (vec![SERVING_CERTIFICATES.to_owned()], Vec::new());
     for setting in &settings {
-        let is_accepted = items(&values["import"]["acceptedChanges"]).iter().any(|it| *it == setting.name);
+        let is_accepted =
+            items(&values["acceptedChanges"]).contains(&format!("import/{}", setting.name).into());
         if is_accepted { &mut accepted } else { &mut others }.extend(setting.change(values));
     }
     if others.is_empty() {

@@ -117,7 +117,7 @@ proptest! {
             let (mut values, name) = (old.values(), format!("nodes.kubeletConfiguration.{field}"));
             values["nodes"]["kubeletConfiguration"][field].take();
             prop_assert!(old.check(&values).unwrap_err().to_string().contains(&name));
-            values["import"]["acceptedChanges"] = json!([name]);
+            values["acceptedChanges"] = json!([format!("import/{name}")]);
             prop_assert!(old.check(&values).unwrap()[1].starts_with(&name));
         }
     }

@@ -5,6 +5,7 @@
 //! this module's `process.yaml` hold the default and the description of each key.
 
 mod arguments;
+mod consent;
 mod document;
 mod error;
 mod external_etcd;
@@ -23,6 +24,7 @@ mod validation;
 pub mod values;
 
 pub use arguments::{ContainerArguments, ValueArguments};
+pub use consent::{AcceptedChanges, Loss};
 pub use document::Document;
 pub use error::{ConfigError, ensure, parse, required};
 pub use scalars::{Bytes, CertificateName, HostPort, InvalidScalar, Period, Text};

@@ -230,7 +230,7 @@ impl<P: Plane> Run<'_, P> {
         });
         restore.extend(values(json!({
             "restore.revision": self.evidence[step].revision,
-            "restore.ignoreTimeline": timeline.await,
+            "acceptedChanges": [format!("drop-timeline/{}", timeline.await)],
         })));
         self.plane.recreate(&restore).await;
     }

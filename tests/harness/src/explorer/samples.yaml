@@ -13,6 +13,7 @@ samples:
   - set: {lowPower: true}
   - set: {allowUntestedKubernetes: true}
   - set: {allowUnknownFields: [newField]}
+  - set: {acceptedChanges: [end-backup/1, remove-access/0123abcd]}
   - set: {hibernation.after: 5s}
   - set: {hibernation.after: 5s, hibernation.freezeFor: 1h}
   - set: {etcd.defragmentation.enabled: false}

@@ -138,7 +138,7 @@ async fn changed_settings_are_named_and_the_printed_values_keep_them() {
         // Without a join address, cluster-bootstrap would leave the ConfigMaps alone.
         "--set=nodes.joinAddress=localhost:6443",
         // The suite also runs with other versions than that of kubeadm.
-        "--set=kubernetesVersion=null,import.acceptedChanges={kubeadm.imageRepository}",
+        "--set=kubernetesVersion=null,acceptedChanges={import/kubeadm.imageRepository}",
         &format!("--values={}", old.file("values.yaml").display()),
     ];
     let mut plane = importing(&old, &snapshot, &flags);

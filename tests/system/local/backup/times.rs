@@ -42,7 +42,7 @@ async fn a_restore_time_that_stays_in_the_settings_drops_no_work_and_no_revocati
 
     let later = backups.catalog().await.timelines.pop().unwrap().id;
     restoring(&backups, time, &[]).assert_start_fails(&["would drop all work", &later]).await;
-    let ignore = ["--set", &format!("restore.ignoreTimeline={later}")];
+    let ignore = ["--set", &format!("acceptedChanges={{drop-timeline/{later}}}")];
     let mut plane = restoring(&backups, time, &ignore);
     plane.start();
     plane.until_ready(TIMEOUT).await;

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use etcd_api::staging::{Change, Staging};
 use pki_age::Identity;
 use rand::RngExt as _;
+use supervisor_runtime::config::{AcceptedChanges, Loss};
 use time::{Duration, OffsetDateTime};
 
 use super::fake_cluster::{Data, Entry, Keys, identity_text};
@@ -58,15 +59,18 @@ pub(super) fn source(cluster: Option<&str>, target: Target) -> Source {
         identity_file: PathBuf::new(),
         cluster: cluster.map(str::to_owned),
         target,
-        ignored_timeline: None,
     }
 }
 
-async fn download(store: &Store, source: &Source) -> Result<Restored, RestoreError> {
+/// `accepted` is `None` in a drill, which replaces no control plane.
+async fn download(
+    store: &Store,
+    source: &Source,
+    accepted: Option<&AcceptedChanges>,
+) -> Result<Restored, RestoreError> {
     let mut restore = Restore::plan_in(store.clone(), OPERATOR.clone(), source).await?;
-    // The other restores are drills.
-    if source.ignored_timeline.is_some() {
-        restore.check_destination(CLUSTER, None, None).await?;
+    if let Some(accepted) = accepted {
+        restore.check_destination(CLUSTER, None, accepted).await?;
     }
     // A memory file system spares thousands of disk flushes.
     let volume = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
@@ -108,8 +112,10 @@ async fn restore(
     findings: &mut Findings,
     store: &Store,
     source: &Source,
+    accepted: Option<&AcceptedChanges>,
 ) -> Result<Restored, RestoreError> {
-    let restored = Box::pin(download(store, source)).await.inspect_err(|_| findings.rejected += 1)?;
+    let restored =
+        Box::pin(download(store, source, accepted)).await.inspect_err(|_| findings.rejected += 1)?;
     findings.restored += 1;
     let periods = periods(world, &restored);
     let example =
@@ -140,7 +146,7 @@ pub(super) async fn backup(world: &mut World, findings: &mut Findings) {
     }
     for span in [Duration::seconds(30), Duration::seconds(200), world.now() - TrueClock::START].repeat(2) {
         let target = Target::Time(world.now() - span * world.random.random_range(0.0..1.0));
-        let _may_fail = restore(world, findings, &store, &source(None, target)).await;
+        let _may_fail = restore(world, findings, &store, &source(None, target), None).await;
     }
     if !world.has_hidden_harm {
         rpo(world, findings).await;
@@ -157,7 +163,7 @@ async fn ranges(world: &mut World, findings: &mut Findings, store: &Store, timel
         let (from, to) = (range.from.revision, range.to.revision);
         for revision in [from, world.random.random_range(from..=to), to] {
             let source = source(Some(&timeline.id), Target::Revision(revision));
-            match restore(world, findings, store, &source).await {
+            match restore(world, findings, store, &source, None).await {
                 Ok(restored) => {
                     let time = periods(world, &restored).first().map(|period| period.0);
                     world.promised.extend(time.map(|time| (restored.timeline, revision, time)));
@@ -186,7 +192,7 @@ async fn rpo(world: &World, findings: &mut Findings) {
         let Some(revision) = status.latest_revision else { continue };
         let store = world.cluster.store.copy();
         let result =
-            restore(world, findings, &store, &source(status.timeline.as_deref(), Target::Latest)).await;
+            restore(world, findings, &store, &source(status.timeline.as_deref(), Target::Latest), None).await;
         let since = world.now() - Duration::seconds_f64(status.rpo_seconds) - PRECISION;
         let holds = match &result {
             Ok(it) => {
@@ -203,7 +209,8 @@ async fn rpo(world: &World, findings: &mut Findings) {
 /// Without faults, the service must store the current state, and report that.
 pub(super) async fn is_complete(world: &World, findings: &mut Findings) {
     let (status, store) = (world.writers[0].registry.document().backup.unwrap(), world.cluster.store.copy());
-    let result = restore(world, findings, &store, &source(status.timeline.as_deref(), Target::Latest)).await;
+    let result =
+        restore(world, findings, &store, &source(status.timeline.as_deref(), Target::Latest), None).await;
     let holds = result.as_ref().is_ok_and(|it| it.is(world.state().last())) && status.rpo_seconds < 1.0;
     let example = (world.now(), world.state().revision(), &status, result.map(|it| it.revision));
     findings.require(holds, "the backup does not recover", example);
@@ -228,8 +235,8 @@ pub(super) async fn replacement(
     if is_deliberate {
         world.kept_timeline.clone_from(&newest);
     }
-    let source = Source { ignored_timeline: Some(world.kept_timeline.clone()), ..source(None, target) };
-    let restored = restore(world, findings, &store, &source).await.ok()?;
+    let accepted = AcceptedChanges(vec![Loss::Timeline.entry(&world.kept_timeline)]);
+    let restored = restore(world, findings, &store, &source(None, target), Some(&accepted)).await.ok()?;
     findings.require(
         world.kept_timeline == newest || restored.timeline == newest,
         "a restore drops later work",

@@ -1,6 +1,7 @@
 //! Fixed histories for what the random ones cannot show: that the service reports and cleans up.
 
 use net::health::BackupStatus;
+use supervisor_runtime::config::{AcceptedChanges, Loss};
 
 use super::check::source;
 use super::fake_cluster::identity_text;
@@ -124,12 +125,13 @@ fn the_states_before_a_wrong_recipient_restore_once_older_keys_are_accepted() {
         };
         let mut restore = plan(Target::Revision(last_revision)).await.unwrap();
         assert!(restore.to_string().contains("lacks the rotations"), "{restore}");
-        for accepted in [None, Some("another timeline")] {
-            let checked = restore.check_destination(CLUSTER, None, accepted).await;
+        let timeline = restore.timeline().to_owned();
+        for entries in [vec![], vec![Loss::NewestKeys.entry("another"), Loss::Timeline.entry(&timeline)]] {
+            let checked = restore.check_destination(CLUSTER, None, &AcceptedChanges(entries)).await;
             assert!(matches!(checked, Err(RestoreError::OlderKeys { .. })), "{checked:?}");
         }
-        let timeline = restore.timeline().to_owned();
-        restore.check_destination(CLUSTER, None, Some(&timeline)).await.unwrap();
+        let accepted = AcceptedChanges(vec![Loss::NewestKeys.entry(&timeline)]);
+        restore.check_destination(CLUSTER, None, &accepted).await.unwrap();
         assert_eq!(restore.admin_kubeconfig, 2);
     });
 }

@@ -10,6 +10,7 @@ use base_telemetry::Logging;
 use serde::Deserialize;
 use supervisor_flags::KubernetesVersion;
 
+use crate::config::consent::AcceptedChanges;
 use crate::config::document::Document;
 use crate::config::error::{ConfigError, required};
 use crate::config::nodes::{Addons, ManifestSource, Nodes};
@@ -36,6 +37,7 @@ pub struct Config {
     pub emulated_version: Option<Text<KubernetesVersion>>,
     pub allow_untested_kubernetes: bool,
     pub allow_unknown_fields: Vec<String>,
+    pub accepted_changes: AcceptedChanges,
     pub keep_state_on_uninstall: bool,
     pub low_power: bool,
     pub network: Network,

@@ -123,6 +123,8 @@ impl Config {
 /// The rules that hold for any subset of the keys, because the defaults satisfy them.
 fn sections(config: &Config) -> Checked {
     config.logging.check().map_err(|error| ConfigError::new("logging.level", error))?;
+    let problem = "copy each entry from the message of the rejected change, such as end-backup/1798737068";
+    ensure(config.accepted_changes.are_valid(), "acceptedChanges", problem)?;
     subnets::service_subnets(&config.network)?;
     domain(&config.network.dns_domain, "network.dnsDomain")?;
     ensure([1, 3, 5].contains(&config.etcd.replicas), "etcd.replicas", "use 1, 3 or 5")?;
@@ -274,10 +276,7 @@ fn data_sources(Config { backup, restore, import, .. }: &Config) -> Checked {
         problem,
     )?;
     let has_identity = restore.identity_secret.is_some() || restore.identity_file.is_some();
-    let has_target = restore.revision != 0
-        || [&restore.time, &restore.cluster, &restore.ignore_timeline, &restore.accept_older_keys]
-            .iter()
-            .any(|it| it.is_some());
+    let has_target = restore.revision != 0 || restore.time.is_some() || restore.cluster.is_some();
     ensure(restore.url.is_some() || !(has_identity || has_target), "restore.url", problem)?;
     let problem =
         "a restore needs the age identity; set restore.identityFile, or restore.identitySecret in the chart";

@@ -219,8 +219,6 @@ pub struct Restore {
     pub time: Option<String>,
     pub revision: i64,
     pub cluster: Option<String>,
-    pub ignore_timeline: Option<String>,
-    pub accept_older_keys: Option<String>,
     pub credentials_secret: Option<String>,
     pub credentials_directory: Option<PathBuf>,
     pub ca_bundle: Option<String>,
@@ -244,7 +242,6 @@ pub struct Import {
     pub directory: Option<PathBuf>,
     pub await_snapshot: bool,
     pub snapshot_file: Option<PathBuf>,
-    pub accepted_changes: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]

@@ -1,0 +1,59 @@
+//! The value `acceptedChanges`, with which an operator agrees to a loss (ADR 88). No I/O.
+//!
+//! An entry has the form `KIND/ID`. The ID names one loss, so an entry that stays in a values file
+//! allows no other loss.
+
+use serde::Deserialize;
+
+/// A kind of change that needs consent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Loss {
+    /// A Service, port or route of the nodes is removed. Only the chart checks this.
+    Access,
+    /// The backup ends. The ID is in the settings record.
+    Backup,
+    /// A restore drops the work in a later timeline. The ID is that timeline's.
+    Timeline,
+    /// A restore undoes rotations, because it cannot open the newest keys. The ID is the restored timeline's.
+    NewestKeys,
+    /// An import changes a setting of the old cluster. The ID is the setting's name.
+    ImportedSetting,
+}
+
+impl Loss {
+    const ALL: [Self; 5] =
+        [Self::Access, Self::Backup, Self::Timeline, Self::NewestKeys, Self::ImportedSetting];
+
+    /// Returns the entry of `acceptedChanges` that allows the loss `id`.
+    #[must_use]
+    pub fn entry(self, id: &str) -> String {
+        let kind = match self {
+            Self::Access => "remove-access",
+            Self::Backup => "end-backup",
+            Self::Timeline => "drop-timeline",
+            Self::NewestKeys => "use-older-keys",
+            Self::ImportedSetting => "import",
+        };
+        format!("{kind}/{id}")
+    }
+}
+
+/// The entries of `acceptedChanges`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+pub struct AcceptedChanges(pub Vec<String>);
+
+impl AcceptedChanges {
+    /// Returns whether the operator has agreed to the loss `id`.
+    #[must_use]
+    pub fn allows(&self, loss: Loss, id: &str) -> bool {
+        self.0.contains(&loss.entry(id))
+    }
+
+    /// Returns whether each entry has a known kind and an ID.
+    pub(super) fn are_valid(&self) -> bool {
+        self.0.iter().all(|entry| {
+            let id = entry.split_once('/').map_or("", |(_, id)| id);
+            !id.is_empty() && Loss::ALL.iter().any(|loss| loss.entry(id) == *entry)
+        })
+    }
+}
