@@ -398,11 +398,11 @@ apiServer:
   service:
     # -- Type of the Service that exposes the API servers: ClusterIP, NodePort or LoadBalancer.
     # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
-    # @change conditional. Rejected if a node would lose the API address that it uses.
+    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
     type: ClusterIP
     # -- Port of the Service and of its load balancer.
     # @schema {minimum: 1, maximum: 65535}
-    # @change conditional. Rejected if a node would lose the API address that it uses.
+    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
     port: 6443
     # -- Allow a LoadBalancer Service with port 6443 on k3s, whose own API has that port. Set this only
     # if another load balancer, such as MetalLB, has replaced ServiceLB.
@@ -436,7 +436,7 @@ apiServer:
     # -- Node port of the Service. Required for type NodePort. For type LoadBalancer, 0 lets
     # Kubernetes choose a port.
     # @schema {minimum: 0, maximum: 65535}
-    # @change conditional. Rejected if a node would lose the API address that it uses.
+    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
     nodePort: 0
     # -- External traffic policy of the Service: Cluster or Local. Local preserves client IPs.
     # Defaults to the Kubernetes default.
@@ -466,11 +466,11 @@ apiServer:
   # Expose the host names in `externalAddresses` through a Gateway. See docs/how-to/expose-the-api.md.
   tlsRoute:
     # -- Create Gateway API TLSRoutes for the API servers and for konnectivity.
-    # @change conditional. Rejected if a node would lose the API address that it uses.
+    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
     enabled: false
     # -- Gateways with a TLS listener in Passthrough mode, in the format of a route's `parentRefs`.
     # @schema {items: {type: object, required: [name]}}
-    # @change safe
+    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
     parentRefs: []
     # -- Additional labels for the TLSRoutes.
     # @schema {open: string}
@@ -483,10 +483,10 @@ apiServer:
   # Expose the host names in `externalAddresses` through an Ingress controller that passes TLS through.
   ingress:
     # -- Create Ingresses for the API servers and for konnectivity.
-    # @change conditional. Rejected if a node would lose the API address that it uses.
+    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
     enabled: false
     # -- Ingress class. Defaults to the management cluster's default class.
-    # @change safe
+    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
     className: ""
     # -- Additional labels for the Ingresses.
     # @schema {open: string}
@@ -758,7 +758,7 @@ konnectivity:
   # -- Send the API servers' outgoing connections through the hosted cluster's nodes. If false, the API
   # servers need a route to the nodes and Pods, and the hosted cluster's administrators can make the
   # API servers connect to any address in the management network.
-  # @change safe
+  # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
   enabled: true
   # -- Number of konnectivity servers. Each agent connects to all of them.
   # @schema {minimum: 1, maximum: 8}
@@ -782,24 +782,24 @@ konnectivity:
   # balancer or cluster IP.
   # @schema {maxLength: 259,
   #   pattern: '^((\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?)?$'}
-  # @change safe
+  # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
   externalAddress: ""
   service:
     # -- Type of the Service for agents. Defaults to ClusterIP with a TLSRoute or Ingress, and
     # otherwise to `apiServer.service.type`. If it is empty, agents share the API's load balancer
     # where that is possible. See docs/how-to/expose-the-api.md.
     # @schema {enum: ["", ClusterIP, NodePort, LoadBalancer]}
-    # @change safe
+    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
     type: ""
     # -- Port of the Service and of its load balancer.
     # @schema {minimum: 1, maximum: 65535}
-    # @change safe
+    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
     port: 8132
     # -- Node port of the Service. For type NodePort, 0 selects the port after
     # `apiServer.service.nodePort`, such as 30444 after 30443. For type LoadBalancer, 0 lets
     # Kubernetes choose a port.
     # @schema {minimum: 0, maximum: 65535}
-    # @change safe
+    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
     nodePort: 0
     # -- Additional labels for the Service.
     # @schema {open: string}
@@ -1083,7 +1083,7 @@ addons:
     # -- A third host name that leads to the router, with an optional `:port` that defaults to the
     # API's. Enables the proxy.
     # @schema {like: konnectivity.externalAddress}
-    # @change safe
+    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
     externalAddress: ""
     # -- IP at which the proxy listens on every node, on port 6443. Nothing else in the nodes'
     # network may use it. Defaults to 240.0.0.1, or to fd70:696c:6f74::1 if the first Service subnet
@@ -1175,7 +1175,7 @@ backup:
   # -- Location of the backups. Setting it turns the backup on. Use `s3://BUCKET/PREFIX`,
   # `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX?account_name=NAME`, or a directory that you mount
   # with `backup.pod`. An S3 URL takes `?region=NAME&endpoint=URL`.
-  # @change safe
+  # @change conditional. Ending the backup needs an entry in `acceptedChanges`.
   url: ""
   # -- age public keys, from `age-keygen`. Any one of the matching private keys (identities) can
   # restore the cluster. Keep the identities outside the management cluster.

@@ -67,7 +67,7 @@ async fn check_and_serve(
     let Some(record) = SettingsOwner::new(config, registry)? else {
         return Ok(serve(settings, registry.clone(), stop.clone()).await?);
     };
-    if stop.run_until_cancelled(record.until_accepted(config, registry)).await.is_none() {
+    if stop.run_until_cancelled(record.until_accepted()).await.is_none() {
         return Ok(());
     }
     settings.node_hosts = record.node_hosts();

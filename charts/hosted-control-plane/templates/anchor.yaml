@@ -7,3 +7,8 @@ metadata:
   annotations:
     {{- /* It may own the keys, so it must stay as long as etcd's StatefulSet does. */}}
     argocd.argoproj.io/sync-options: Prune=false
+    {{- if .Values.apiServer.tlsRoute.enabled }}
+    {{- /* validation/_losses.tpl reads TLSRoutes only if the release has some. The role `admin` cannot
+           read them, and a forbidden lookup would fail every upgrade. */}}
+    pilothouse.io/has-tls-routes: "true"
+    {{- end }}

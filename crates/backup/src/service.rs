@@ -27,6 +27,7 @@ mod report;
 mod revocation;
 mod schedule;
 mod session;
+mod settings_record;
 #[cfg(test)]
 mod simulation;
 mod state;

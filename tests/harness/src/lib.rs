@@ -17,6 +17,7 @@
 pub mod chart;
 pub mod explorer;
 pub mod hosted;
+pub mod remedy;
 
 mod archive;
 mod backups;

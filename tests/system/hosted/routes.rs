@@ -83,7 +83,8 @@ async fn run(cluster: &ManagementCluster) {
     until("wait deployment/coredns --for=jsonpath={.status.readyReplicas} --timeout=8s").await;
     assert!(until("logs deployment/coredns").await.contains("CoreDNS"));
 
-    release.change(&["--set=apiServer.tlsRoute.enabled=false,apiServer.ingress.enabled=true,apiServer.ingress.className=nginx"]).await;
+    let ingress = "--set=apiServer.tlsRoute.enabled=false,apiServer.ingress.enabled=true,apiServer.ingress.className=nginx";
+    release.change(&[ingress, "--set", &release.consent_to(&[ingress]).await]).await;
     assert_eq!(tenant.kubectl(&["get", "tlsroutes", "--output=name"]).await.unwrap(), "");
     // A new agent needs new connections to the API servers and to konnectivity.
     let before = until("get pods --selector=k8s-app=konnectivity-agent --output=name").await;

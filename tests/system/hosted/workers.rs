@@ -147,7 +147,8 @@ async fn without_tunnel(workers: &Workers<'_>) {
     let registrations =
         ["mutatingwebhookconfiguration/samples", "apiservice/v1beta1.external.metrics.k8s.io"];
     workers.until(&[&["delete"], registrations.as_slice()].concat()).await;
-    workers.set("konnectivity.enabled=false").await;
+    let consent = workers.plane.release.consent_to(&["--set=konnectivity.enabled=false"]).await;
+    workers.set(&format!("konnectivity.enabled=false,{consent}")).await;
     let failure = workers.kubectl(&["--namespace=samples", "logs", "deployment/web"]).await.unwrap_err();
     assert!(failure.contains("dial tcp") && failure.contains(&format!(":{KUBELET_PORT}")), "{failure}");
     let pages = ManagementPages::serve(workers).await;

@@ -81,4 +81,5 @@ peers:
     service: {{ $release }}-etcd-peers.{{ .Release.Namespace }}.svc
 state:
   clusterRecord: {object: {{ $release }}-etcd-record}
+  settingsRecord: {object: {{ $release }}-settings-record}
 {{- end }}

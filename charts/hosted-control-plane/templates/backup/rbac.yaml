@@ -24,4 +24,8 @@ rules:
     resources: [configmaps]
     resourceNames: [{{ $release }}-etcd-record]
     verbs: [get]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-settings-record]
+    verbs: [get, update]
 {{- end }}

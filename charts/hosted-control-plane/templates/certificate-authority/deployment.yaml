@@ -56,6 +56,7 @@ management:
   release: {{ $release | quote }}
 state:
   settingsRecord: {object: {{ $release }}-settings-record}
+acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "end-backup")) }}
 keepStateOnUninstall: {{ toJson .Values.keepStateOnUninstall }}
 network: {{ pick .Values.network "serviceSubnets" "dnsDomain" | toJson }}
 nodes: {{ pick .Values.nodes "delayCARotation" | toJson }}

@@ -21,7 +21,9 @@
     {{- include "pilothouse.validate.pause" . }}
     {{- include "pilothouse.validate.versionChanges" . }}
     {{- include "pilothouse.validate.storedDataChanges" $cluster }}
+    {{- include "pilothouse.validate.accessRemoval" $cluster }}
     {{- include "pilothouse.validate.nodeChanges" $cluster }}
+    {{- include "pilothouse.validate.backupEnd" $cluster }}
   {{- end }}
 {{- end }}
 

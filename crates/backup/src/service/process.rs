@@ -22,7 +22,9 @@ use sha2::{Digest as _, Sha256};
 use supervisor_runtime::channel::{self, RESTORE_SOCKET};
 use supervisor_runtime::config::process::Location;
 use supervisor_runtime::config::{Config, ensure, required};
-use supervisor_runtime::{Context, Credentials, Fence, PauseOrder, ReplicaService, RuntimeError};
+use supervisor_runtime::{
+    Context, Credentials, Fence, PauseOrder, ReplicaService, RuntimeError, SettingsCheck,
+};
 use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
 
@@ -30,7 +32,7 @@ use crate::service::environment::{Environment, Member};
 use crate::service::error::Error;
 use crate::service::etcd::Connection;
 use crate::service::state::{Service, Settings};
-use crate::service::{control, in_place, tasks};
+use crate::service::{control, in_place, settings_record, tasks};
 use crate::store::{Store, StoreConfig, StoreError};
 
 /// The file in the runtime directory that holds the owner and the data identity.
@@ -93,6 +95,8 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
     let source = wait_for(&mut source, pace, &waiting);
     let Some((identity, owner)) = stop.run_until_cancelled(source).await else { return Ok(()) };
     let registry = context.registry.clone();
+    let record = SettingsCheck::new(&context)?.map(|check| check.record);
+    let recording = Box::pin(settings_record::maintain(record, registry.clone(), &stop));
     let process = Process {
         settings: settings.clone(),
         context,
@@ -103,6 +107,7 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
     let service = Service::new(settings, Box::new(process), registry, identity, owner);
     tokio::select! {
         () = Box::pin(tasks::run(&service, &stop)) => Ok(()),
+        never = recording => match never {},
         never = Box::pin(in_place::serve(&service, &restores)) => match never {},
         never = Box::pin(control::serve(&service, &listener)) => match never {},
     }

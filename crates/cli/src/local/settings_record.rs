@@ -37,6 +37,7 @@ pub(crate) async fn read(
 pub(crate) fn check(recorded: &RecordedSettings, values: &Values, name: &str) -> Result<(), RejectedChange> {
     let mut config = values.config.as_ref().clone();
     config.cluster_name.get_or_insert_with(|| name.to_owned());
+    recorded.check_backup(&config)?;
     let mut running = Component::ALL.into_iter().filter(|component| values.replicas(*component) > 0);
     running.try_for_each(|component| {
         recorded.check(component, &config, &config.child_arguments(component), OffsetDateTime::now_utc())

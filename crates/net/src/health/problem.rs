@@ -96,6 +96,8 @@ pub enum Reason {
     ReencryptionFailed,
     /// A revoked scoped kubeconfig may still have its roles.
     RevocationBlocked,
+    /// The cluster had a backup, and a change of values has ended it without consent.
+    BackupEnded,
     /// The backup has failed its verification.
     BackupDamaged,
     /// A task of the backup keeps failing.
@@ -166,7 +168,9 @@ impl Reason {
             Self::EtcdRejectsWrites | Self::EtcdUnavailable | Self::APIServerUnavailable => {
                 (Effect::Unavailable, OnWait::Wait)
             }
-            Self::ChangeRejected | Self::UpdateBlocked => (Effect::Degraded, OnWait::Fail),
+            Self::ChangeRejected | Self::UpdateBlocked | Self::BackupEnded => {
+                (Effect::Degraded, OnWait::Fail)
+            }
             Self::EtcdDataDeleted
             | Self::EtcdVolumeLost
             | Self::EtcdDataLost

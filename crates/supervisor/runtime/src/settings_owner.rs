@@ -1,5 +1,5 @@
 //! The certificate authority's part in the settings record: it creates a missing record from the
-//! arguments of the Pods that are ready (ADR 70).
+//! arguments of the Pods that are ready (ADR 70), and reports a backup that has ended (ADR 88).
 //!
 //! A new release has no ready Pods, so its record starts empty. A release of an earlier version of
 //! Pilothouse gets the values that it runs, and not those of the upgrade.
@@ -12,7 +12,7 @@ use base_names::{Component, ReleaseObjects};
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, jitter, wait_for};
 use k8s_openapi::api::core::v1::Pod;
-use net::health::{State, StatusRegistry};
+use net::health::{Problem, Reason, State, StatusRegistry};
 use net::management_api::{ManagementApi, list};
 use pki_certificates::SubjectAltName;
 use tokio::sync::watch;
@@ -38,6 +38,8 @@ const SOURCES: [Component; 3] =
 #[derive(Debug)]
 pub struct SettingsOwner {
     record: SettingsWriter,
+    config: Box<Config>,
+    registry: StatusRegistry,
     /// `None` on one machine, where `pilothouse up` creates the record.
     release: Option<(ManagementApi, ReleaseObjects)>,
     node_hosts: watch::Sender<Vec<SubjectAltName>>,
@@ -54,7 +56,8 @@ impl SettingsOwner {
             Some(name) => Some((management.api()?, ReleaseObjects::of(name))),
             None => None,
         };
-        Ok(Some(Self { record, release, node_hosts: watch::Sender::default() }))
+        let (config, registry) = (Box::new(config.clone()), registry.clone());
+        Ok(Some(Self { record, config, registry, release, node_hosts: watch::Sender::default() }))
     }
 
     /// Returns the hosts at which nodes reach the API servers. [`Self::maintain`] keeps them current.
@@ -63,8 +66,9 @@ impl SettingsOwner {
         self.node_hosts.subscribe()
     }
 
-    /// Waits until the record exists and accepts `config`.
-    pub async fn until_accepted(&self, config: &Config, registry: &StatusRegistry) {
+    /// Waits until the record exists and accepts the values.
+    pub async fn until_accepted(&self) {
+        let Self { config, registry, .. } = self;
         let component = Component::CertificateAuthority;
         let progress = StatusProgress { registry, state: State::Waiting };
         wait_for(&mut &*self, PACE, &progress).await;
@@ -77,6 +81,19 @@ impl SettingsOwner {
         let addresses = recorded.nodes.iter().flat_map(|nodes| &nodes.addresses);
         let hosts = addresses.filter_map(|text| Some(text.parse::<HostPort>().ok()?.host));
         self.node_hosts.send_replace(hosts.collect());
+    }
+
+    /// Reports a backup that has ended without consent. With consent, the backup leaves the record, so
+    /// that the entry in `acceptedChanges` is no longer needed.
+    async fn check_backup(&self, recorded: &RecordedSettings) {
+        let ended = recorded.check_backup(&self.config).err();
+        let problem = ended.map(|it| Problem::new(Reason::BackupEnded, it.message, it.remedy));
+        self.registry.problem("backupEnded", problem);
+        let accepted = &self.config.accepted_changes;
+        if recorded.without_backup(accepted).is_some() {
+            // The writer reports a failure, and the next poll tries again.
+            let _reported = self.record.try_update(|stored| stored?.without_backup(accepted)).await;
+        }
     }
 
     /// Follows the record, and creates it again if it is deleted.
@@ -94,6 +111,7 @@ impl SettingsOwner {
         if let Some(recorded) = self.record.read().await.map_err(|error| error_chain(&error))? {
             self.record.clear_problem();
             self.publish_hosts(&recorded);
+            self.check_backup(&recorded).await;
             return Ok(());
         }
         let Some((api, objects)) = &self.release else { return Ok(()) };

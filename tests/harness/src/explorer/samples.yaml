@@ -72,7 +72,6 @@ samples:
   - {place: hosted, set: {apiServer.terminationGracePeriodSeconds: 200}}
   - {place: hosted, set: {apiServer.resources: {limits: {memory: 1536Mi}}}}
   - {place: hosted, set: {controllerManager.resources: {limits: {memory: 1Gi}}, scheduler.resources: {limits: {memory: 400Mi}}}}
-  - {place: hosted, set: {konnectivity.enabled: false}}
   - {place: hosted, set: {konnectivity.replicas: 2}}
   - {place: hosted, set: {konnectivity.extraArgs: [--v=1], konnectivity.service.labels: {team: a}}}
   - {place: hosted, set: {addons.konnectivityAgent.enabled: false}}
@@ -93,6 +92,7 @@ samples:
   - set: {nodes.joinAddress: "join.example:443", apiServer.certSANs: [join.example]}
   - set: {apiServer.serviceAccountIssuers: [https://kubernetes.default.svc, https://issuer.example]}
   - set: {apiServer.extraArgs: [--v=1]}
+  - {place: hosted, set: {konnectivity.enabled: false}}
   - {place: hosted, set: {apiServer.service.type: NodePort, apiServer.externalAddresses: ["192.0.2.1:30443"], apiServer.service.nodePort: 30443, konnectivity.service.nodePort: 30132}}
   - {forbiddenWithNodes: byHelm, place: hosted, set: {apiServer.service.type: ClusterIP, apiServer.service.nodePort: 0, konnectivity.service.nodePort: 0}}
   - {forbidden: always, set: {apiServer.serviceAccountIssuers: [https://other.example]}}

@@ -138,6 +138,15 @@ impl<'a> Release<'a> {
         self.helm.run(&self.line_with("upgrade", current.path(), values), HELM_TIMEOUT).await.into_result()
     }
 
+    /// Asserts that the chart rejects the original values plus `values`. Returns the setting with the
+    /// consent that it offers, for `--set`.
+    pub async fn consent_to(&self, values: &[&str]) -> String {
+        let rejection = self.upgrade_rejected(values).await;
+        let entries = crate::remedy::offered_consent(&rejection);
+        assert!(!entries.is_empty(), "{rejection}");
+        format!("acceptedChanges={{{}}}", entries.join(","))
+    }
+
     /// Runs `helm rollback` to the previous revision. The error is Helm's.
     pub(crate) async fn try_roll_back(&self) -> Result<(), String> {
         let line = ["rollback", &self.name, "--namespace", self.namespace()];

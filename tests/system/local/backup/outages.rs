@@ -188,7 +188,10 @@ async fn volumes_that_were_set_back_begin_a_new_timeline() {
 
     // Without a backup, etcd passes the stored revision with other content.
     test_harness::shell(&format!("rm -r {data} && mv {data}.old {data}")).await;
-    plane.set_arguments(&["--set=backup=null,hibernation=null"]);
+    let components = format!("--components={}", test_harness::components().display());
+    let (_, _, rejection) = plane.command(&["up", "--dry-run", &components, "--set=backup=null"]).await;
+    let [entry] = test_harness::remedy::offered_consent(&rejection)[..] else { panic!("{rejection}") };
+    plane.set_arguments(&[&format!("--set=backup=null,hibernation=null,acceptedChanges={{{entry}}}")]);
     plane.start();
     plane.until_ready(TIMEOUT).await;
     let mut etcd = plane.etcd().await;

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use supervisor_flags::{flag_entries, flag_value};
 use time::OffsetDateTime;
 
-use crate::config::Config;
 use crate::config::values::KmsMode;
+use crate::config::{AcceptedChanges, Config, Loss};
 
 /// kube-apiserver's default for `--etcd-prefix`.
 const DEFAULT_ETCD_PREFIX: &str = "/registry";
@@ -35,6 +35,10 @@ pub struct RecordedSettings {
     /// The name by which a cloud provider finds its resources. Written by cluster-bootstrap.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cloud_cluster_name: Option<String>,
+    /// Identifies the backup in `acceptedChanges`. etcd-backup writes it once a state can be restored,
+    /// and the certificate authority removes it once the operator has agreed to end that backup.
+    #[serde(rename = "backupID", skip_serializing_if = "Option::is_none")]
+    pub backup_id: Option<String>,
 }
 
 /// The settings that stored objects and issued tokens depend on.
@@ -145,6 +149,19 @@ impl RecordedSettings {
                 .retain(|issuer, until| *issuer != settings.token_issuer && *until > now.unix_timestamp());
         }
         self.api_server = Some(settings);
+    }
+
+    /// Returns the record with a backup, or `None` if it already has one. The ID is the time, so the
+    /// consent to end an earlier backup does not match it.
+    #[must_use]
+    pub fn with_backup(self, now: OffsetDateTime) -> Option<Self> {
+        self.backup_id.is_none().then(|| Self { backup_id: Some(now.unix_timestamp().to_string()), ..self })
+    }
+
+    /// Returns the record without its backup, or `None` unless `accepted` allows that backup to end.
+    pub(crate) fn without_backup(&self, accepted: &AcceptedChanges) -> Option<Self> {
+        let may_end = accepted.allows(Loss::Backup, self.backup_id.as_ref()?);
+        may_end.then(|| Self { backup_id: None, ..self.clone() })
     }
 
     /// Adds the settings with which an API server has run.

@@ -7,8 +7,8 @@ use ipnet::IpNet;
 use time::OffsetDateTime;
 
 use super::format::{ApiServerSettings, NodeSettings, RecordedSettings, cloud_cluster_name};
-use crate::config::Config;
 use crate::config::process::Location;
+use crate::config::{Config, Loss};
 
 /// A change of a value that would damage the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -53,6 +53,23 @@ impl RecordedSettings {
                 let cloud = &config.cloud_controller_manager;
                 if cloud.enabled { self.check_cloud_cluster_name(config, &cloud.extra_args) } else { Ok(()) }
             }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the values do not end the backup without consent. No process waits for this check:
+    /// after a rollback, etcd-backup is already gone, and an unready Pod would not bring it back.
+    pub fn check_backup(&self, config: &Config) -> Checked {
+        // The certificate authority does not receive `backup.url`. Valid values have both keys or neither.
+        let is_off = config.backup.recipients.is_empty();
+        match &self.backup_id {
+            Some(id) if is_off && !config.accepted_changes.allows(Loss::Backup, id) => Err(RejectedChange {
+                message: "the values end the backup of this cluster, because backup.url is empty".to_owned(),
+                remedy: format!(
+                    "revert the section backup. To run without a backup, add {} to acceptedChanges",
+                    Loss::Backup.entry(id)
+                ),
+            }),
             _ => Ok(()),
         }
     }

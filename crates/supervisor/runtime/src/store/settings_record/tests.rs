@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 
 use super::*;
-use crate::config::{Config, Document};
+use crate::config::{AcceptedChanges, Config, Document, Loss};
 
 const NOW: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
 const IN_PODS: &str = "state: {settingsRecord: {object: demo-settings-record}}";
@@ -56,7 +56,7 @@ fn format_1_is_stable_and_a_newer_format_is_rejected() {
             "dnsDomain": "cluster.local", "podSubnets": ["10.244.0.0/23"], "addresses": ["a.example:443"],
             "joinAddress": "b.example:443",
         },
-        "cloudClusterName": "demo",
+        "cloudClusterName": "demo", "backupID": "1800000000",
     });
     for sample in [sample, json!({})] {
         let record = RecordedSettings::parse(sample.to_string().as_bytes()).unwrap();
@@ -184,6 +184,28 @@ fn any_values() -> impl Strategy<Value = Config> {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
+
+    /// Each step turns the backup on or off, and may accept the end of the recorded backup. No entry
+    /// ever leaves `acceptedChanges`.
+    #[test]
+    fn each_end_of_a_backup_needs_its_own_consent(steps in prop::collection::vec(any::<(bool, bool)>(), 1..12)) {
+        let (mut on, mut off) = (config("backup: {recipients: [age1]}"), config("{}"));
+        let (mut record, mut accepted) = (RecordedSettings::default(), AcceptedChanges::default());
+        let mut expects_backup = false;
+        for (minute, (has_backup, consents)) in (0..).zip(steps) {
+            if consents {
+                accepted.0.extend(record.backup_id.iter().map(|id| Loss::Backup.entry(id)));
+            }
+            expects_backup = has_backup || (expects_backup && !consents);
+            let values = if has_backup { &mut on } else { &mut off };
+            values.accepted_changes = accepted.clone();
+            prop_assert_eq!(record.check_backup(values).is_err(), expects_backup && !has_backup);
+            record = record.without_backup(&accepted).unwrap_or(record);
+            if has_backup {
+                record = record.clone().with_backup(NOW + Duration::from_mins(minute)).unwrap_or(record);
+            }
+        }
+    }
 
     /// A replacement of a running Pod must always start, and so must the first Pod of a new cluster.
     #[test]
