@@ -71,8 +71,13 @@
   {{- else if and $cloud.enabled .record.cloudClusterName }}
     {{- $name := $flag | default (include "pilothouse.clusterName" $root) }}
     {{- if ne $name .record.cloudClusterName }}
+      {{- $key := empty $flag | ternary "clusterName" "--cluster-name in cloudControllerManager.extraArgs" }}
+      {{- if and $flag $values.clusterName }}
+        {{- include "pilothouse.changeError" (dict
+              "key" "clusterName" "from" .record.cloudClusterName "to" $name "reason" "it must equal --cluster-name") }}
+      {{- end }}
       {{- include "pilothouse.changeError" (dict
-            "key" "clusterName" "from" .record.cloudClusterName "to" $name
+            "key" $key "from" .record.cloudClusterName "to" $name
             "reason" "the cloud provider finds its load balancers by that name") }}
     {{- end }}
   {{- else if and $cloud.enabled $hasOldData (not (or $flag $values.clusterName)) }}
@@ -99,9 +104,9 @@
   {{- end }}
   {{- $wantsExternal := (.Values.etcd.external).endpoints }}
   {{- if and (eq $mode "own") $wantsExternal }}
-    - This release has its own etcd, and its data would not move. Remove etcd.external, or install a new release.
+    - This release has its own etcd, and its data would not move. Revert etcd.external, or install a new release.
   {{- else if and (eq $mode "external") (not $wantsExternal) }}
-    - This release has its data in an external etcd. Set etcd.external again, or install a new release.
+    - This release has its data in an external etcd. Revert etcd.external, or install a new release.
   {{- else if and $record $statefulSet }}
     {{- $hasAssignedIDs := not (dig "spec" "template" "spec" "securityContext" "runAsUser" 0 $statefulSet) }}
     {{- $wantsAssignedIDs := not (empty .Values.platformAssignedIDs) }}
@@ -156,7 +161,7 @@
     {{- $default := get $defaults $key }}
     {{- if and $version (lt (semver $version).Minor (semver $default).Minor) }}
       - {{ $key }} is not set, and its default {{ $default }} would upgrade this cluster from {{ $version }}, which
-        cannot be undone. Set {{ $key }} to the version that you want.
+        cannot be undone. Set {{ $key }} to {{ $version }}, or to {{ $default }} if you want that upgrade.
     {{- end }}
   {{- end }}
 {{- end }}
@@ -175,9 +180,9 @@
         (ne (toJson $resources) (toJson ($runningEncryption.resources | default list)))
         (ne $api.encryption.kms.mode $runningEncryption.kms.mode) }}
   {{- if and $changesEncryption (gt $key (int $runningKey)) }}
-    - The old API servers could rewrite objects with their old settings during this rotation. Change
-      apiServer.encryption first, run `pilothouse wait`, and then increase
-      certificateAuthority.rotation.encryptionKey.
+    - The old API servers could rewrite objects with their old settings during this rotation. Set
+      certificateAuthority.rotation.encryptionKey to {{ int $runningKey }}. Increase it after `pilothouse wait` has
+      succeeded with the new apiServer.encryption.
   {{- end }}
 
   {{- with $recorded := .record.apiServer }}
@@ -204,8 +209,8 @@
 
     {{- if not (has $recorded.tokenIssuer $api.serviceAccountIssuers) }}
       - apiServer.serviceAccountIssuers cannot drop {{ $recorded.tokenIssuer }}, because the tokens of all Pods name
-        that issuer. Keep it in the list. To replace it, put the new issuer first, and remove the old one a day
-        later.
+        that issuer. Revert apiServer.serviceAccountIssuers. To replace the issuer, put the new one first, and
+        remove the old one 25 hours later.
     {{- end }}
 
     {{- $kms := $recorded.kms | default dict }}
@@ -215,9 +220,9 @@
         {{- $canDecrypt = and $canDecrypt (has $resource $resources) }}
       {{- end }}
       {{- if not $canDecrypt }}
-        - apiServer.encryption could not decrypt the objects that the KMS plugin {{ $kms.name }} encrypted. Set
-          kms.name to {{ $kms.name }}, resources to {{ toJson $kms.resources }} and kms.mode to DecryptOnly. Then
-          rotate the encryption key before you change them.
+        - apiServer.encryption could not decrypt the objects that the KMS plugin {{ $kms.name }} encrypted. Revert
+          apiServer.encryption. To change or remove the plugin, use the mode DecryptOnly and rotate the
+          encryption key first.
       {{- end }}
     {{- end }}
   {{- end }}
@@ -242,22 +247,23 @@
       {{- end }}
       {{- if not $containsAll }}
         - network.podSubnets cannot change to {{ toJson $subnets }}, because the nodes have Pod CIDRs
-          in {{ toJson $usedSubnets }}. Set it to ranges that contain those, in that order.
+          in {{ toJson $usedSubnets }}. Revert network.podSubnets, or use ranges that contain those, in that order.
       {{- end }}
     {{- end }}
 
     {{- range $address := $recorded.addresses }}
       {{- if not (include "pilothouse.servesAddress" (dict "root" $.root "running" $.running "address" $address)) }}
-        - Nodes reach the API at {{ $address }}, which these values do not serve. Append that address to
-          apiServer.externalAddresses, or keep its load balancer, until the nodes have moved. See "Change the
-          address" in docs/how-to/expose-the-api.md.
+        - Nodes reach the API at {{ $address }}, which these values do not serve. Revert
+          apiServer.externalAddresses, apiServer.certSANs, apiServer.service, nodes.joinAddress. To move the nodes,
+          keep the address in apiServer.externalAddresses, and see
+          "Change the address" in docs/how-to/expose-the-api.md.
       {{- end }}
     {{- end }}
   {{- end }}
 {{- end }}
 
-{{/* "true" if the values still lead a HOST:PORT to the API servers, or nothing.
-     Argument: dict with root, running and address. */}}
+{{/* "true" if the values still name a HOST:PORT, or nothing. _losses.tpl checks the way to the API
+     servers. Argument: dict with root, running and address. */}}
 {{- define "pilothouse.servesAddress" }}
   {{- $api := .root.Values.apiServer }}
   {{- $port := int $api.service.port }}

@@ -8,8 +8,8 @@
   {{- if and $statefulSet $record (or $pauses $pausedReplicas) }}
     {{- $whenDeleted := dig "spec" "persistentVolumeClaimRetentionPolicy" "whenDeleted" "" $statefulSet }}
     {{- if and $pauses .Values.keepStateOnUninstall (eq $whenDeleted "Delete") }}
-      - keepStateOnUninstall protects the volumes and keys only once the Pods have run with it. Apply it without
-        paused, run `pilothouse wait`, and then set paused.
+      - keepStateOnUninstall protects the volumes and keys only once the Pods have run with it. Set paused to
+        false. Pause after `pilothouse wait` has succeeded.
     {{- end }}
 
     {{- /* A resume may raise both values, which repairs a change that Helm did not check. */}}

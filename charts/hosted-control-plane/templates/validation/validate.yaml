@@ -7,6 +7,7 @@ topic. tests/system/chart/settings.yaml checks that the binaries have the same r
 Each "pilothouse.validate.*" template prints its errors as plain text. An error begins with "- " on
 a new line, may continue on the next lines, and says what to set. Indentation does not matter.
 */}}
+{{- $changes := include "pilothouse.validate.changes" . }}
 {{- $report := print
       (include "pilothouse.validate.names" .)
       (include "pilothouse.validate.versions" .)
@@ -25,11 +26,16 @@ a new line, may continue on the next lines, and says what to set. Indentation do
       (include "pilothouse.validate.monitoring" .)
       (include "pilothouse.validate.backup" .)
       (include "pilothouse.validate.integrations" .)
-      (include "pilothouse.validate.changes" .) }}
+      $changes }}
 {{- if $report }}
   {{- $errors := list }}
   {{- range regexSplit `\n *- ` $report -1 | compact }}
     {{- $errors = append $errors (regexReplaceAll `\n *` . " ") }}
   {{- end }}
-  {{- fail (printf "\n\n  %s\n" (join "\n  " $errors)) }}
+  {{- $hint := "" }}
+  {{- if and $changes .Release.IsUpgrade }}
+    {{- $command := printf "helm --namespace %s get values %s" .Release.Namespace .Release.Name }}
+    {{- $hint = printf "Check first that you passed all values files. `%s` prints the values in use.\n" $command }}
+  {{- end }}
+  {{- fail (printf "\n\n%s  %s\n" $hint (join "\n  " $errors)) }}
 {{- end }}

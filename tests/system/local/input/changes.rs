@@ -53,7 +53,7 @@ async fn what_data_and_nodes_depend_on_cannot_change() {
         (OTHER_SUBNET, "set network.serviceSubnets to [10.100.0.0/16]"),
         ("--set=network.podSubnets={10.32.0.0/16}", "ranges that contain [10.244.0.0/24]"),
         ("--set=network.dnsDomain=shop.local", "set network.dnsDomain to cluster.local"),
-        ("--set=apiServer.serviceAccountIssuers={other}", "keep https://kubernetes.default.svc"),
+        ("--set=apiServer.serviceAccountIssuers={other}", "cannot drop https://kubernetes.default.svc"),
         ("--set=apiServer.extraArgs={--etcd-prefix=/other}", "to /registry"),
     ] {
         let (code, _, error) = plane.command(&["up", "--dry-run", &components, change]).await;

@@ -117,8 +117,9 @@ fn address_is_used(address: &str, nodes: &[Node]) -> Problem {
             names(nodes.iter().filter(uses_it))
         ),
         format!(
-            "append {address} to apiServer.externalAddresses. Or move each node with `pilothouse join-command \
-             --refresh`, and then remove its annotation {NODE_API_ADDRESS}"
+            "revert the values that removed the address, with those of its Service or route. If {address} still \
+             leads to the API servers, append it to apiServer.externalAddresses. Or move each node with \
+             `pilothouse join-command --refresh`, and then remove its annotation {NODE_API_ADDRESS}"
         ),
     )
 }

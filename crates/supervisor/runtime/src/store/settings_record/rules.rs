@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use base_names::Component;
 use ipnet::IpNet;
+use supervisor_flags::flag_value;
 use time::OffsetDateTime;
 
 use super::format::{ApiServerSettings, NodeSettings, RecordedSettings, cloud_cluster_name};
@@ -108,19 +109,23 @@ impl RecordedSettings {
                 list(given),
                 list(used)
             ),
-            remedy: format!("set network.podSubnets to ranges that contain {}, in that order", list(used)),
+            remedy: format!(
+                "revert network.podSubnets, or use ranges that contain {}, in that order",
+                list(used)
+            ),
         })
     }
 
     fn check_cloud_cluster_name(&self, config: &Config, arguments: &[String]) -> Checked {
         let given = cloud_cluster_name(config, arguments).unwrap_or_default();
+        let key = match flag_value(arguments, "cluster-name") {
+            Some(_) => "--cluster-name in cloudControllerManager.extraArgs",
+            None => "clusterName",
+        };
         match &self.cloud_cluster_name {
-            Some(recorded) if *recorded != given => Err(changed(
-                "clusterName",
-                recorded,
-                given,
-                "the cloud provider finds its load balancers by that name",
-            )),
+            Some(recorded) if *recorded != given => {
+                Err(changed(key, recorded, given, "the cloud provider finds its load balancers by that name"))
+            }
             _ => Ok(()),
         }
     }
@@ -151,12 +156,14 @@ fn check_storage(recorded: &ApiServerSettings, given: &ApiServerSettings) -> Che
         return Err(changed(key, &recorded.etcd_prefix, &given.etcd_prefix, "all objects are stored there"));
     }
     if given.resources_in_other_etcd != recorded.resources_in_other_etcd {
-        return Err(changed(
-            "the resources of --etcd-servers-overrides in apiServer.extraArgs",
-            list(&recorded.resources_in_other_etcd),
-            list(&given.resources_in_other_etcd),
-            "their objects would not move",
-        ));
+        let key = "--etcd-servers-overrides in apiServer.extraArgs";
+        let (from, to) = (list(&recorded.resources_in_other_etcd), list(&given.resources_in_other_etcd));
+        return Err(RejectedChange {
+            message: format!(
+                "the resources of {key} cannot change from {from} to {to}, because their objects would not move"
+            ),
+            remedy: format!("revert {key}"),
+        });
     }
     Ok(())
 }
@@ -168,9 +175,10 @@ fn check_tokens(recorded: &ApiServerSettings, given: &ApiServerSettings, issuers
             message: format!(
                 "apiServer.serviceAccountIssuers cannot drop {issuer}, because the tokens of all Pods name that issuer"
             ),
-            remedy: format!(
-                "keep {issuer} in the list. To replace it, put the new issuer first, and remove the old one a day later"
-            ),
+            remedy:
+                "revert apiServer.serviceAccountIssuers. To replace the issuer, put the new one first, and \
+                     remove the old one 25 hours later"
+                    .to_owned(),
         });
     }
     if !given.token_audiences.iter().any(|audience| recorded.token_audiences.contains(audience)) {
@@ -180,7 +188,7 @@ fn check_tokens(recorded: &ApiServerSettings, given: &ApiServerSettings, issuers
                 "--api-audiences in apiServer.extraArgs cannot drop all of {audiences}, because the tokens of all \
                  Pods have these audiences"
             ),
-            remedy: format!("include one of {audiences} in --api-audiences"),
+            remedy: format!("revert --api-audiences in apiServer.extraArgs, or include one of {audiences}"),
         });
     }
     Ok(())
@@ -194,7 +202,7 @@ fn check_retiring_issuers(recorded: &ApiServerSettings, issuers: &[String], now:
                 message: format!(
                     "apiServer.serviceAccountIssuers cannot drop {issuer} yet, because Pods still have its tokens"
                 ),
-                remedy: format!("keep {issuer} in the list for another {hours} h"),
+                remedy: format!("append {issuer} to apiServer.serviceAccountIssuers. Remove it in {hours} h"),
             });
         }
     }
@@ -212,7 +220,10 @@ fn check_kms(recorded: &ApiServerSettings, given: &ApiServerSettings, old_replic
                 "apiServer.encryption cannot start to encrypt with this KMS plugin and these resources, \
                       because the running API servers could not read the objects"
                     .to_owned(),
-            remedy: "apply the values with kms.mode DecryptOnly first, and then set Encrypt".to_owned(),
+            remedy:
+                "set apiServer.encryption.kms.mode to DecryptOnly. Use Encrypt after `pilothouse wait` has \
+                     succeeded"
+                    .to_owned(),
         });
     }
     Ok(())
@@ -223,15 +234,14 @@ impl ApiServerSettings {
     #[must_use]
     pub fn kms_is_needed(&self, objects: &str) -> RejectedChange {
         let name = self.kms.as_ref().map_or("", |kms| &kms.name);
-        let resources = list(self.kms.iter().flat_map(|kms| &kms.resources));
         RejectedChange {
             message: format!(
                 "apiServer.encryption could not decrypt {objects}, which the KMS plugin {name} encrypted"
             ),
-            remedy: format!(
-                "set kms.name to {name}, resources to {resources} and kms.mode to DecryptOnly. Then rotate the \
-                 encryption key before you change them"
-            ),
+            remedy:
+                "revert apiServer.encryption. To change or remove the plugin, use the mode DecryptOnly and \
+                     rotate the encryption key first"
+                    .to_owned(),
         }
     }
 }

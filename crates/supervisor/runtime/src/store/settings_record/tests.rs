@@ -1,4 +1,4 @@
-//! Tests of the format and of the rules.
+//! Tests of the format and of the rules. `tests/system/chart/changes.yaml` has a case for each rejection.
 
 use std::time::Duration;
 
@@ -30,17 +30,8 @@ fn record_of(config: &Config) -> RecordedSettings {
     record
 }
 
-/// Returns the components that reject `config`, and the last rejection.
-fn rejections(record: &RecordedSettings, config: &Config) -> (Vec<&'static str>, String) {
-    let (mut components, mut text) = (Vec::new(), String::new());
-    for component in Component::ALL {
-        if let Err(rejection) = record.check(component, config, &config.child_arguments(component), NOW) {
-            components.push(component.name());
-            text = rejection.to_string();
-        }
-    }
-    components.sort_unstable();
-    (components, text)
+fn check_all(record: &RecordedSettings, config: &Config) -> Result<(), RejectedChange> {
+    Component::ALL.into_iter().try_for_each(|it| record.check(it, config, &config.child_arguments(it), NOW))
 }
 
 #[test]
@@ -66,76 +57,6 @@ fn format_1_is_stable_and_a_newer_format_is_rejected() {
 }
 
 #[test]
-fn every_component_that_receives_a_harmful_change_rejects_it_and_names_the_way_back() {
-    const API: &str = "kube-apiserver";
-    const AUTHORITY: &str = "certificate-authority";
-    const BOOTSTRAP: &str = "cluster-bootstrap";
-    const MANAGER: &str = "kube-controller-manager";
-    let cloud = "cloudControllerManager: {enabled: true}";
-    let kms = |kms: &str| format!("apiServer: {{encryption: {{resources: [pods], kms: {kms}}}}}");
-    for (before, after, components, remedy) in [
-        (
-            "network: {serviceSubnets: [10.100.0.0/16]}",
-            "{}",
-            &[AUTHORITY, BOOTSTRAP, API, MANAGER][..],
-            "set network.serviceSubnets to [10.100.0.0/16]",
-        ),
-        (
-            "network: {serviceSubnets: [10.96.0.0/16, 'fd00::/112']}",
-            "{}",
-            &[AUTHORITY, BOOTSTRAP, API, MANAGER],
-            "set network.serviceSubnets to [10.96.0.0/16, fd00::/112]",
-        ),
-        (
-            "network: {dnsDomain: shop.local}",
-            "{}",
-            &[AUTHORITY, BOOTSTRAP],
-            "set network.dnsDomain to shop.local",
-        ),
-        ("{}", "network: {podSubnets: [10.244.0.0/17]}", &[BOOTSTRAP, MANAGER], "contain [10.244.0.0/16]"),
-        ("{}", "network: {podSubnets: ['fd00::/56', 10.244.0.0/16]}", &[BOOTSTRAP, MANAGER], "in that order"),
-        (
-            &format!("{{clusterName: one, {cloud}}}"),
-            &format!("{{clusterName: two, {cloud}}}"),
-            &["cloud-controller-manager", BOOTSTRAP],
-            "set clusterName to one",
-        ),
-        ("apiServer: {extraArgs: [--etcd-prefix=/a]}", "{}", &[API], "extraArgs to /a"),
-        (
-            "{}",
-            "apiServer: {extraArgs: ['--etcd-servers-overrides=/pods#https://a']}",
-            &[API],
-            "extraArgs to []",
-        ),
-        (
-            "apiServer: {serviceAccountIssuers: [new, old]}",
-            "apiServer: {serviceAccountIssuers: [old]}",
-            &[API],
-            "keep new",
-        ),
-        (
-            "{}",
-            "apiServer: {extraArgs: [--api-audiences=a]}",
-            &[API],
-            "one of [https://kubernetes.default.svc]",
-        ),
-        (&kms("{mode: Encrypt}"), "{}", &[API], "set kms.name to kms, resources to [pods]"),
-        (&kms("{mode: Encrypt}"), &kms("{mode: DecryptOnly, name: other}"), &[API], "set kms.name to kms"),
-        (
-            &kms("{mode: Encrypt}"),
-            "apiServer: {encryption: {kms: {mode: Encrypt}}}",
-            &[API],
-            "resources to [pods]",
-        ),
-        ("{}", &kms("{mode: Encrypt}"), &[API], "DecryptOnly first"),
-    ] {
-        let (rejecting, text) = rejections(&record_of(&config(before)), &config(after));
-        assert_eq!(rejecting, components, "from {before} to {after}");
-        assert!(text.contains(remedy), "from {before} to {after}: {text}");
-    }
-}
-
-#[test]
 fn the_documented_steps_are_accepted() {
     let kms = |mode: &str| format!("apiServer: {{encryption: {{kms: {{mode: {mode}}}}}}}");
     let steps = [
@@ -150,7 +71,7 @@ fn the_documented_steps_are_accepted() {
         "network: {serviceSubnets: [10.96.0.0/16, 'fd00::/112'], podSubnets: []}",
     ];
     for pair in steps.windows(2) {
-        assert_eq!(rejections(&record_of(&config(pair[0])), &config(pair[1])).1, "", "{pair:?}");
+        assert_eq!(check_all(&record_of(&config(pair[0])), &config(pair[1])), Ok(()), "{pair:?}");
     }
 }
 
@@ -164,7 +85,10 @@ fn a_replaced_issuer_stays_until_its_tokens_are_renewed() {
         record.record_api_server(ApiServerSettings::of(&with("[new, old]"), &[]), after(hours));
     }
     let check = |hours| record.check(Component::KubeApiserver, &with("[new]"), &[], after(hours));
-    assert_eq!(check(2).unwrap_err().remedy, "keep old in the list for another 23 h");
+    assert_eq!(
+        check(2).unwrap_err().remedy,
+        "append old to apiServer.serviceAccountIssuers. Remove it in 23 h"
+    );
     check(25).unwrap();
 }
 
@@ -210,8 +134,8 @@ proptest! {
     /// A replacement of a running Pod must always start, and so must the first Pod of a new cluster.
     #[test]
     fn the_running_values_and_the_first_values_are_accepted(values in any_values()) {
-        prop_assert_eq!(rejections(&record_of(&values), &values).1, "");
-        prop_assert_eq!(rejections(&RecordedSettings::default(), &values).1, "");
+        prop_assert_eq!(check_all(&record_of(&values), &values), Ok(()));
+        prop_assert_eq!(check_all(&RecordedSettings::default(), &values), Ok(()));
     }
 
     #[test]
