@@ -271,10 +271,11 @@ etcd:
     # -- Image repository. Defaults to the component's image in the registry set under `images`.
     # @change safe
     repository: ""
-    # -- Image tag. Defaults to the component's version.
+    # -- Image tag. Defaults to the component's version, and must not name another version.
     # @change safe
     tag: ""
-    # -- Image digest (`sha256:...`). Takes precedence over the tag.
+    # -- Image digest (`sha256:...`). Takes precedence over the tag. Also set `etcd.version` or
+    # `kubernetesVersion` to the version in the image.
     # @schema {pattern: '^(sha256:[0-9a-f]{64})?$'}
     # @change safe
     digest: ""

@@ -211,3 +211,12 @@ tests:
   - it: rejects a flag that moves the metrics port of the PodMonitor
     set: {podMonitor.enabled: true, etcd.extraArgs: ["--listen-metrics-urls=http://0.0.0.0:9000"]}
     asserts: [{failedTemplate: {errorPattern: "would override etcd.metricsPort"}}]
+  - it: rejects a tag that replaces the Kubernetes version
+    set: {apiServer.image.tag: v1.38.0}
+    asserts: [{failedTemplate: {errorPattern: "has the version 1.38.0, but kubernetesVersion is"}}]
+  - it: rejects a tag that replaces konnectivity's version
+    set: {konnectivity.image.tag: v0.30.0-vendor}
+    asserts: [{failedTemplate: {errorPattern: "has the version 0.30.0, but konnectivity.version is"}}]
+  - it: rejects an etcd image of an unknown version
+    set: {etcd.image.digest: "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}
+    asserts: [{failedTemplate: {errorPattern: "Set etcd.version to the version in that image"}}]

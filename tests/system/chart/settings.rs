@@ -42,6 +42,9 @@ fn values(component: Component) -> Value {
         fields.insert("url".to_owned(), json!("s3://backups/demo"));
         fields.insert("recipients".to_owned(), json!([format!("age1{}", "q".repeat(58))]));
     }
+    if component == Component::Etcd {
+        values["version"] = json!("3.7.3");
+    }
     if component == Component::CloudControllerManager {
         values["enabled"] = json!(true);
         values["command"] = json!("/cloud");

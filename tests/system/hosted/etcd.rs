@@ -182,7 +182,9 @@ impl EtcdTest<'_> {
         let tracker = self.tracker(3);
         let load = self.load().await;
         load.mark("an image that does not exist");
-        self.release.upgrade(&chart(), &[CHANGED_ANNOTATION, "--set=etcd.image.tag=does-not-exist"]).await;
+        self.release
+            .upgrade(&chart(), &[CHANGED_ANNOTATION, "--set=etcd.image.tag=3.7.3-does-not-exist"])
+            .await;
         let stuck = eventually("one member waits for its image", TIMEOUT, async || {
             let members = self.members().await;
             let waits = |pod: &&PodView| pod.waiting.iter().any(|why| why.contains("Image"));

@@ -125,6 +125,7 @@ apiServer:
 instance: {ports: {nodeProxy: 6445}}
 {{- end }}
 allowUnknownFields: {{ toJson .Values.allowUnknownFields }}
+kubernetesVersion: {{ include "pilothouse.kubernetesVersion" . | quote }}
 emulatedVersion: {{ toJson .Values.emulatedVersion }}
 featureGates: {{ toJson .Values.featureGates }}
 network: {{ pick .Values.network "serviceSubnets" | toJson }}

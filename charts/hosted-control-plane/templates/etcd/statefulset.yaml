@@ -27,6 +27,8 @@ metadata:
   annotations:
     {{- /* Pruning this object could delete the volumes. Deleting the Application still works. */}}
     argocd.argoproj.io/sync-options: Prune=false
+    {{- /* The checks of a change read this, because an image with a digest does not show its version. */}}
+    pilothouse.io/etcd-version: {{ include "pilothouse.etcdVersion" . | quote }}
     {{- if include "pilothouse.paused" . }}
     {{- /* validation/_pause.tpl compares a resume with this count. */}}
     pilothouse.io/paused-replicas: {{ int $etcd.replicas | quote }}

@@ -136,7 +136,8 @@
   {{- end }}
 {{- end }}
 
-{{/* Errors for default versions that would start a minor upgrade, which cannot be undone. Argument: context. */}}
+{{/* Errors for default versions that would start a minor upgrade, which cannot be undone, and for a
+     version that a digest overrides. Argument: context. */}}
 {{- define "pilothouse.validate.versionChanges" }}
   {{- $namespace := .Release.Namespace }}
   {{- $release := include "pilothouse.release" . }}
@@ -146,11 +147,15 @@
     {{- $version := dig "data" "kubernetes" "" $record | regexFind `^[0-9]+\.[0-9]+\.[0-9]+` }}
     {{- $_ := set $running "kubernetesVersion" $version }}
   {{- end }}
+  {{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace (printf "%s-etcd" $release) }}
+  {{- $etcdVersion := include "pilothouse.deployedEtcdVersion" $statefulSet }}
+  {{- $digest := (.Values.etcd.image).digest }}
   {{- if not .Values.etcd.version }}
-    {{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace (printf "%s-etcd" $release) }}
-    {{- range dig "spec" "template" "spec" "containers" list $statefulSet }}
-      {{- $version := regexFind `:v?3\.[0-9]+\.[0-9]+` .image | trimAll ":v" }}
-      {{- $_ := set $running "etcd.version" $version }}
+    {{- $_ := set $running "etcd.version" $etcdVersion }}
+  {{- else if and $digest $etcdVersion (ne $etcdVersion .Values.etcd.version) }}
+    {{- if hasSuffix $digest (first $statefulSet.spec.template.spec.containers).image }}
+      - The new etcd.version would have no effect, because etcd.image.digest is unchanged. Set etcd.version to
+        {{ $etcdVersion }}, or use the digest of {{ .Values.etcd.version }}.
     {{- end }}
   {{- end }}
 

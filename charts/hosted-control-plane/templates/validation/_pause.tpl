@@ -21,9 +21,8 @@
             "reason" "a paused etcd cannot change its members") }}
     {{- end }}
 
-    {{- $image := (first $statefulSet.spec.template.spec.containers).image }}
-    {{- $version := regexFind `:v?3\.[0-9]+\.[0-9]+` $image | trimAll ":v" }}
-    {{- if and $version (not (.Values.etcd.image).tag) }}
+    {{- $version := include "pilothouse.deployedEtcdVersion" $statefulSet }}
+    {{- if $version }}
       {{- $wanted := include "pilothouse.etcdVersion" . }}
       {{- $step := sub (semver $wanted).Minor (semver $version).Minor }}
       {{- if and $step (or $pauses (lt $step 0)) }}

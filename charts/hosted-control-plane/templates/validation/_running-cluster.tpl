@@ -68,6 +68,11 @@
   {{- toJson $record }}
 {{- end }}
 
+{{/* The etcd version of the release, or nothing. Argument: etcd's StatefulSet, or an empty dict. */}}
+{{- define "pilothouse.deployedEtcdVersion" }}
+  {{- dig "metadata" "annotations" "pilothouse.io/etcd-version" "" . }}
+{{- end }}
+
 {{/* The value of --etcd-prefix, as the settings record holds it. Argument: list of arguments. */}}
 {{- define "pilothouse.etcdPrefix" }}
   {{- $prefix := include "pilothouse.flagValue" (dict "args" . "flag" "etcd-prefix") | default "registry" }}

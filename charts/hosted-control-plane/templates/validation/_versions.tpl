@@ -27,6 +27,27 @@
     - Older konnectivity servers lack flags that Pilothouse needs. Set konnectivity.version to 0.37.2 or newer.
   {{- end }}
 
+  {{- /* All checks read the version values, so an image must not replace them. The API server's supervisor
+         also compares its binary with kubernetesVersion. */}}
+  {{- $declared := dict
+        "etcd" (list "etcd.version" $etcd)
+        "apiServer" (list "kubernetesVersion" $kubernetes)
+        "controllerManager" (list "kubernetesVersion" $kubernetes)
+        "scheduler" (list "kubernetesVersion" $kubernetes)
+        "konnectivity" (list "konnectivity.version" .Values.konnectivity.version) }}
+  {{- range $section, $keyAndVersion := $declared }}
+    {{- $version := last $keyAndVersion }}
+    {{- $image := (get $.Values $section).image | default dict }}
+    {{- $pattern := printf `^v?%d\.[0-9]+\.[0-9]+` (semver $version).Major }}
+    {{- $tagged := regexFind $pattern ($image.tag | default "") | trimPrefix "v" }}
+    {{- if and $tagged (ne $tagged $version) }}
+      - {{ $section }}.image.tag has the version {{ $tagged }}, but {{ first $keyAndVersion }} is {{ $version }}. Set
+        both to the same version.
+    {{- else if and (eq $section "etcd") (or $image.tag $image.digest) (not (or $tagged $.Values.etcd.version)) }}
+      - etcd.image does not show which version it has. Set etcd.version to the version in that image.
+    {{- end }}
+  {{- end }}
+
   {{- /* The schema would print the value, which may hold credentials. */}}
   {{- $registry := (.Values.global).imageRegistry | default "" }}
   {{- if not (regexMatch "^([^/:]+(:[0-9]+)?(/[^:@]*)?)?$" $registry) }}

@@ -14,7 +14,7 @@ use base_wait::{Pace, Progress, Silent, wait_for};
 use net::health::HealthClient;
 use net::proxy::Proxy;
 use pki_certificates::{Authority, Profile};
-use supervisor_flags::kube_apiserver;
+use supervisor_flags::{Release, kube_apiserver};
 use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use supervisor_runtime::probes::health::HealthProbe;
 use supervisor_runtime::probes::preflight::{
@@ -107,7 +107,10 @@ impl Apiserver {
             local_address(configuration.listen_address.ip(), configuration.listen_address.port())
         );
         let record = context.config.state.version_record.as_ref();
+        let declared = context.config.kubernetes_version.as_deref();
         let upgrades = Upgrades {
+            // `pilothouse up` also takes a version without a patch number, and checks its binaries itself.
+            declared: declared.and_then(|it| Release::parse(it).ok()),
             record: context.management.store(record)?,
             serving: configuration.serving_api_servers.clone(),
             supervisors: configuration.api_server_supervisors.clone(),

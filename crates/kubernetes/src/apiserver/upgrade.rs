@@ -33,6 +33,8 @@ const RECORD_DETAIL: &str = "versionRecord";
 /// The inputs of the version check.
 #[derive(Debug, Clone)]
 pub(crate) struct Upgrades {
+    /// The value `kubernetesVersion`, if it is set.
+    pub(crate) declared: Option<Release>,
     pub(crate) record: Option<VersionRecord>,
     pub(crate) serving: ServingApiServers,
     /// The supervisors of all API servers, ready or not.
@@ -120,6 +122,10 @@ impl Upgrades {
     }
 
     async fn check_version(&self, own: KubernetesVersion) -> Result<(), String> {
+        let declared = supervisor_flags::skew::declared_version(own, self.declared);
+        if declared != supervisor_flags::skew::SkewCheck::Allowed {
+            return report_skew(declared, &self.registry, &self.events);
+        }
         let known = self.was_allowed(own);
         let max_wait = if known { RESTART_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
         let (record, serving) = tokio::join!(self.record(max_wait), self.serving(max_wait));
@@ -239,6 +245,7 @@ mod tests {
         net::tls::install_provider();
         let file = |name: &str| directory.path().join(name);
         Upgrades {
+            declared: None,
             record: Some(VersionRecord::file(file("record"))),
             serving: ServingApiServers::Listed(Vec::new()),
             supervisors: None,
@@ -252,6 +259,15 @@ mod tests {
 
     fn release(text: &str) -> Release {
         Release::parse(text).unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_image_cannot_start_an_upgrade_that_the_values_do_not_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let upgrades = Upgrades { declared: Some(release("1.37.2")), ..upgrades(&directory) };
+        let why = upgrades.check_version("1.38.0".parse().unwrap()).await.unwrap_err();
+        assert!(why.contains("kubernetesVersion is 1.37.2"), "{why}");
+        assert_eq!(upgrades.check_version("1.37.3".parse().unwrap()).await, Ok(()));
     }
 
     #[tokio::test]

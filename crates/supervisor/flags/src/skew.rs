@@ -7,7 +7,7 @@ mod etcd;
 #[cfg(test)]
 mod property_tests;
 
-pub use api_server::{api_server, version_to_record};
+pub use api_server::{api_server, declared_version, version_to_record};
 pub use controller::controller;
 pub use etcd::etcd_member;
 

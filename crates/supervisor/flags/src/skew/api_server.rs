@@ -6,6 +6,19 @@ use crate::{KubernetesVersion, Release};
 /// Largest difference in minor version between API servers (Kubernetes version skew policy).
 const MAX_MINOR_SKEW: u32 = 1;
 
+/// Checks that a kube-apiserver binary has the minor version of the value `kubernetesVersion`. An image
+/// digest could otherwise start an upgrade that no check has seen, and that cannot be undone.
+#[must_use]
+pub fn declared_version(binary: KubernetesVersion, declared: Option<Release>) -> SkewCheck {
+    match declared {
+        Some(declared) if declared.minor() != binary.minor() => SkewCheck::Rejected(format!(
+            "the image has Kubernetes {binary}, but kubernetesVersion is {declared}; use an apiServer.image \
+             with {declared}, or correct kubernetesVersion"
+        )),
+        _ => SkewCheck::Allowed,
+    }
+}
+
 /// Checks whether a kube-apiserver binary may start. The other versions are effective ones.
 ///
 /// `record` is the highest version that all API servers have run together. Without a record, the
