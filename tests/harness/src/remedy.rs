@@ -74,7 +74,11 @@ fn set(values: &mut Document, key: &str, value: Option<Value>) {
             arguments.extend(value.as_ref().and_then(Value::as_str).map(|it| format!("{flag}={it}")));
             values.set(key, arguments);
         }
-        (None, Some(value)) => values.set(key, value),
-        (None, None) => drop(values.remove(key)),
+        (None, value) => {
+            values.remove(key);
+            if let Some(value) = value {
+                values.set(key, value);
+            }
+        }
     }
 }

@@ -3,6 +3,7 @@
 //! role. There are no nodes: the `hosted` suite tests that Pods become ready.
 
 mod changes;
+mod rules;
 
 use std::fs::File;
 use std::io::Write as _;

@@ -72,10 +72,6 @@
     {{- $name := $flag | default (include "pilothouse.clusterName" $root) }}
     {{- if ne $name .record.cloudClusterName }}
       {{- $key := empty $flag | ternary "clusterName" "--cluster-name in cloudControllerManager.extraArgs" }}
-      {{- if and $flag $values.clusterName }}
-        {{- include "pilothouse.changeError" (dict
-              "key" "clusterName" "from" .record.cloudClusterName "to" $name "reason" "it must equal --cluster-name") }}
-      {{- end }}
       {{- include "pilothouse.changeError" (dict
             "key" $key "from" .record.cloudClusterName "to" $name
             "reason" "the cloud provider finds its load balancers by that name") }}

@@ -38,17 +38,8 @@
     {{- end }}
 
     {{- $losses := list }}
-    {{- $keys := list }}
-    {{- /* The values that shape each backend's Service and routes, besides those of the API. */}}
-    {{- $backends := dict
-          "kube-apiserver" list
-          "konnectivity" (list "konnectivity.enabled" "konnectivity.service" "konnectivity.externalAddress")
-          "kube-apiserver-proxy" (list "addons.apiServerProxy") }}
-    {{- $apiKeys := dict
-          "Service" (list "apiServer.service" "apiServer.externalAddresses" "apiServer.endpointAddresses")
-          "Ingress" (list "apiServer.ingress")
-          "TLSRoute" (list "apiServer.tlsRoute") }}
-    {{- range $backend, $ownKeys := $backends }}
+    {{- $hasRoutes := include "pilothouse.isRouted" $root }}
+    {{- range $backend := list "kube-apiserver" "konnectivity" "kube-apiserver-proxy" }}
       {{- range $kind, $apiVersion := $apiVersions }}
         {{- $name := printf "%s-%s" $release $backend }}
         {{- $live := lookup $apiVersion $kind $namespace $name }}
@@ -62,17 +53,19 @@
           {{- $compare := eq $kind "Service" | ternary "pilothouse.lostPorts" "pilothouse.lostHosts" }}
           {{- with include $compare $change | fromJsonArray }}
             {{- $losses = append $losses (printf "%s (%s)" $object (join ", " .)) }}
-            {{- $keys = concat $keys $apiKeys.Service (get $apiKeys $kind) $ownKeys }}
+            {{- $hasRoutes = or $hasRoutes (ne $kind "Service") }}
           {{- end }}
         {{- end }}
       {{- end }}
     {{- end }}
 
-    {{- /* A new route makes konnectivity's Service internal, so it can be the cause too. */}}
-    {{- range $route := list "ingress" "tlsRoute" }}
-      {{- if (get $root.Values.apiServer $route).enabled }}
-        {{- $keys = concat $keys (list (printf "apiServer.%s" $route) "addons.apiServerProxy") }}
-      {{- end }}
+    {{- /* The remedy names whole sections. A load balancer without its annotations can become public, or
+           get another address. */}}
+    {{- $keys := list
+          "apiServer.service" "apiServer.externalAddresses" "apiServer.endpointAddresses"
+          "konnectivity.enabled" "konnectivity.service" "konnectivity.externalAddress" }}
+    {{- if $hasRoutes }}
+      {{- $keys = concat $keys (list "apiServer.ingress" "apiServer.tlsRoute" "addons.apiServerProxy") }}
     {{- end }}
 
     {{- /* The entry is valid for these losses in this revision of this release, and never again. */}}
@@ -80,7 +73,7 @@
     {{- $entry := printf "remove-access/%s" $id }}
     {{- if and $losses (not (has $entry ($root.Values.acceptedChanges | default list))) }}
       - Nodes may reach the control plane through what these values remove: {{ join ", " $losses }}. Revert
-        {{ uniq $keys | sortAlpha | join ", " }}. If the nodes no longer need it, add {{ $entry }} to acceptedChanges.
+        {{ join ", " $keys }}. If the nodes no longer need it, add {{ $entry }} to acceptedChanges.
     {{- end }}
   {{- end }}
 {{- end }}

@@ -26,9 +26,11 @@
       {{- $wanted := include "pilothouse.etcdVersion" . }}
       {{- $step := sub (semver $wanted).Minor (semver $version).Minor }}
       {{- if and $step (or $pauses (lt $step 0)) }}
-        {{- include "pilothouse.changeError" (dict
-              "key" "etcd.version" "from" $version "to" $wanted
-              "reason" "a paused etcd cannot convert its data") }}
+        - etcd.version cannot change from {{ $version }} to {{ $wanted }}, because a paused etcd cannot convert its
+          data. Set etcd.version to {{ $version }}.
+        {{- if or (.Values.etcd.image).tag (.Values.etcd.image).digest }}
+          - etcd.image must keep that version too. Revert etcd.image.
+        {{- end }}
       {{- end }}
     {{- end }}
   {{- end }}

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use crate::skew::{Serving, SkewCheck, api_server, controller, version_to_record};
+use crate::skew::{Serving, SkewCheck, api_server, controller, etcd_member, version_to_record};
 use crate::{KubernetesVersion, Release};
 
 const FIRST: u32 = 36;
@@ -105,6 +105,31 @@ proptest! {
                     prop_assert!(minors().all(|peer| peer == minor || peer == minor + 1), "{minor}: {plane:?}");
                 }
             }
+        }
+    }
+}
+
+/// Returns the version in a remedy such as "set 1.36 first", with a patch number.
+fn suggested(check: SkewCheck) -> Option<String> {
+    let SkewCheck::Rejected(why) = check else { return None };
+    let (_, remedy) = why.split_once("; set ").expect("the remedy names a version");
+    remedy.split(' ').next().map(|series| format!("{series}.0"))
+}
+
+proptest! {
+    #[test]
+    fn the_version_in_a_remedy_is_allowed_and_is_no_unwanted_upgrade(ran in FIRST..42, wanted in FIRST..42) {
+        let record = Some(release(ran).effective());
+        if let Some(next) = suggested(api_server(release(wanted), record, &[])) {
+            let next: KubernetesVersion = next.parse().unwrap();
+            prop_assert_eq!(api_server(next, record, &[]), SkewCheck::Allowed);
+            prop_assert!(next.minor() <= ran.max(wanted));
+        }
+        let etcd = |minor| Release::parse(&format!("3.{minor}.0")).unwrap();
+        if let Some(next) = suggested(etcd_member(etcd(wanted), Some(etcd(ran)))) {
+            let next = Release::parse(&next).unwrap();
+            prop_assert_eq!(etcd_member(next, Some(etcd(ran))), SkewCheck::Allowed);
+            prop_assert!(next.minor() <= ran.max(wanted));
         }
     }
 }

@@ -1,0 +1,217 @@
+# Changes of a running release. chart/admission/rules.rs runs each case against the chart, with a real
+# API server, and against the rules of the processes. Then it follows each side's remedy word for word.
+#
+# A release has:
+#   values    Its values, by full key.
+#   record    Changes to the settings record, which otherwise follows from the values and has nodes.
+#             `deleted` means that there is no record.
+#   ready     The components whose Pods are ready.
+#   kubectl   Commands to run after the install.
+#
+# A case has:
+#   set       The change. `null` stands for a forgotten value.
+#   by        Who rejects it: `chart`, and the components. Without it, everyone accepts the change.
+#   says      A part of each side's message.
+#   oneSide   Why only the chart, or only the processes, can check it.
+#   leaves    What differs from the release's values after the remedy. By default, nothing does.
+
+recorded:
+  values:
+    kubernetesVersion: 1.36.3
+    etcd.version: 3.6.16
+    clusterName: shop
+    network: {serviceSubnets: [10.100.0.0/16], podSubnets: [10.32.0.0/16], dnsDomain: shop.local}
+    apiServer.serviceAccountIssuers: [new, old]
+    apiServer.encryption: {resources: [configmaps], kms: {mode: Encrypt, name: vault}}
+    apiServer.extraArgs: [--etcd-prefix=/shop]
+    cloudControllerManager: {enabled: true, command: /ccm, image: {repository: ccm, tag: v1}}
+    backup: &backup
+      url: s3://backups
+      recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]
+      credentialsSecret: store
+  record: {nodes.podSubnets: [10.32.0.0/23], apiServer.retiringIssuers: {old: 99999999999}, backupID: "2"}
+  kubectl: [create configmap recorded-version-record --from-literal=kubernetes=1.36.3]
+  cases:
+    - set: {kubernetesVersion: 1.37.2, etcd.version: 3.7.3, backup.url: "s3://other"}
+    - set: {network.serviceSubnets: [10.100.0.0/16, "fd00::/112"], network.podSubnets: [10.32.0.0/20]}
+    - set: {network.podSubnets: [], apiServer.extraArgs: [--etcd_prefix=shop/], apiServer.encryption.kms.mode: DecryptOnly}
+    - set: {network.serviceSubnets: null}
+      by: &subnet-readers [chart, certificate-authority, cluster-bootstrap, kube-apiserver, kube-controller-manager]
+      says: Services have addresses in these ranges
+    - set: {network.podSubnets: [10.32.0.0/24]}
+      by: [chart, cluster-bootstrap, kube-controller-manager]
+      says: the nodes have Pod CIDRs
+    - set: {network.podSubnets: ["fd00::/56", 10.32.0.0/16]}
+      by: [chart, cluster-bootstrap, kube-controller-manager]
+      says: in that order
+    - set: {network.dnsDomain: null}
+      by: [chart, certificate-authority, cluster-bootstrap]
+      says: the nodes give that domain
+    - set: {clusterName: null}
+      by: &name-readers [chart, cloud-controller-manager, cluster-bootstrap]
+      says: clusterName cannot change from shop
+    - set: {clusterName: null, cloudControllerManager.extraArgs: [--cluster-name=other]}
+      by: *name-readers
+      says: cannot change from shop to other
+      leaves: {clusterName: null, cloudControllerManager.extraArgs: [--cluster-name=shop]}
+    - {set: {apiServer.extraArgs: null}, by: &api [chart, kube-apiserver], says: all objects are stored there}
+    - {set: {apiServer.serviceAccountIssuers: null}, by: *api, says: cannot drop new}
+    - {set: {apiServer.encryption: null}, by: *api, says: the KMS plugin vault}
+    - {set: {apiServer.encryption.kms: {mode: DecryptOnly, name: other}}, by: *api, says: the KMS plugin vault}
+    - {set: {apiServer.encryption.resources: [pods]}, by: *api, says: the KMS plugin vault}
+    - {set: {backup: null}, by: [chart, certificate-authority], says: add end-backup/2 to acceptedChanges}
+    - set: {backup: null, acceptedChanges: [end-backup/1]}
+      by: [chart, certificate-authority]
+      says: add end-backup/2 to acceptedChanges
+      leaves: {acceptedChanges: [end-backup/1]}
+    - set: {apiServer.serviceAccountIssuers: [new]}
+      by: [kube-apiserver]
+      says: cannot drop old yet
+      oneSide: The result depends on the time.
+    - set: {apiServer.extraArgs: [--etcd-prefix=/shop, --api-audiences=other]}
+      by: [kube-apiserver]
+      says: cannot drop all of
+      oneSide: &lists The chart does not parse flags that are lists.
+    - set: {apiServer.extraArgs: [--etcd-prefix=/shop, "--etcd-servers-overrides=/pods#https://a"]}
+      by: [kube-apiserver]
+      says: their objects would not move
+      oneSide: *lists
+    - set: {kubernetesVersion: null, etcd.version: null}
+      by: [chart]
+      says: would upgrade this cluster from 1.36.3
+      oneSide: &default A process cannot tell a default from a choice.
+    - set: {nameOverride: other}
+      by: [chart]
+      says: a new, empty control plane
+      oneSide: &objects The value changes objects in the management cluster.
+    - {set: {platformAssignedIDs: true}, by: [chart], says: another user ID, oneSide: *objects}
+    - {set: {etcd.replicas: 1}, by: [chart], says: "not ready: recorded-etcd-0", oneSide: *objects}
+    - {set: {etcd.storage: {size: 20Gi, className: fast}}, by: [chart], says: from 10Gi to 20Gi, oneSide: *objects}
+    - {set: {paused: true, etcd.replicas: 5}, by: [chart], says: its members, oneSide: *objects, leaves: {paused: true}}
+
+unrecorded:
+  values:
+    network.serviceSubnets: [10.100.0.0/16]
+    apiServer.externalAddresses: [api.example]
+    keepStateOnUninstall: false
+  record: deleted
+  ready: [etcd, kube-apiserver, cluster-bootstrap, certificate-authority]
+  cases:
+    - set: {etcd.replicas: 1, certificateAuthority.rotation.encryptionKey: 2}
+    - {set: {network.serviceSubnets: null}, by: *subnet-readers, says: Services have addresses in these ranges}
+    - set: {apiServer.externalAddresses: [new.example]}
+      by: [chart]
+      says: Nodes reach the API at api.example:6443
+      oneSide: &address The certificate authority keeps the name instead, and cluster-bootstrap reports that.
+    - {set: {apiServer.service.port: 443}, by: [chart], says: (port 6443), oneSide: *objects}
+    - set: {apiServer.encryption.resources: [pods], certificateAuthority.rotation.encryptionKey: 2}
+      by: [chart]
+      says: during this rotation
+      oneSide: No process receives both values.
+      leaves: {apiServer.encryption.resources: [pods]}
+    - set: {apiServer.encryption.kms.mode: Encrypt}
+      by: [kube-apiserver]
+      says: the running API servers could not read
+      oneSide: The chart does not repeat this rule. The old Pods keep serving.
+      leaves: {apiServer.encryption.kms.mode: DecryptOnly}
+    - {set: {etcd.storage.emptyDir: true}, by: [chart], says: from false to true, oneSide: *objects}
+    - set: {paused: true, keepStateOnUninstall: true}
+      by: [chart]
+      says: only once the Pods have run
+      oneSide: *objects
+      leaves: {keepStateOnUninstall: true}
+
+balanced:
+  values:
+    network.serviceSubnets: [10.96.0.0/16, "fd00::/112"]
+    apiServer.service: {type: LoadBalancer, annotations: {example.com/internal: "true"}}
+    apiServer.externalAddresses: ["api.example:6443"]
+  # The load balancer has no address now, as after a reinstall.
+  record: {nodes.addresses: ["203.0.113.9:6443", "api.example:6443"]}
+  ready: [cluster-bootstrap]
+  cases:
+    - set: {apiServer.externalAddresses: [new.example], apiServer.certSANs: [api.example]}
+    - {set: {network.serviceSubnets: null}, by: *subnet-readers, says: Services have addresses in these ranges}
+    - {set: {apiServer.externalAddresses: [new.example]}, by: [chart], says: "at api.example:6443", oneSide: *address}
+    - {set: {apiServer: null}, by: [chart], says: "at 203.0.113.9:6443", oneSide: *address}
+    - {set: {apiServer.service: null}, by: [chart], says: (load balancer, oneSide: *objects}
+    - {set: {apiServer.service.port: 443}, by: [chart], says: (port 6443), oneSide: *objects}
+    - {set: {konnectivity.service.port: 9000}, by: [chart], says: (port 8132), oneSide: *objects}
+    - set: {etcd.external: &external {endpoints: ["https://etcd.example:2379"], secretName: client}}
+      by: [chart]
+      says: has its own etcd
+      oneSide: *objects
+
+node-port:
+  values:
+    apiServer: {service: {type: NodePort, nodePort: 30043}, externalAddresses: ["api.example:443"]}
+    backup: *backup
+  cases:
+    - set: {apiServer.service.port: 443}
+    - set: {apiServer.service: {type: LoadBalancer}, konnectivity.service.type: LoadBalancer}
+    - {set: {apiServer.service: null}, by: [chart], says: (node port 30043), oneSide: *objects}
+    - {set: {apiServer.service.nodePort: 30050}, by: [chart], says: (node port 30043), oneSide: *objects}
+    - {set: {konnectivity.enabled: false}, by: [chart], says: (node port 30044), oneSide: *objects}
+    - {set: {backup: null}, by: [chart], says: end the backup, oneSide: The backup has stored nothing yet.}
+
+routed:
+  values:
+    apiServer.externalAddresses: ["api.example:443", "unused.example:443"]
+    apiServer.ingress: {enabled: true, className: nginx}
+    apiServer.tlsRoute: {enabled: true, parentRefs: [{name: shared}]}
+    konnectivity.externalAddress: tunnel.example
+    addons.apiServerProxy.externalAddress: pods.example
+  cases:
+    - set: {apiServer.externalAddresses: ["api.example:443"]}
+    - set: {apiServer.tlsRoute.parentRefs: [{name: second}, {name: shared, namespace: tenants}]}
+    - {set: {apiServer.ingress: null}, by: [chart], says: api.example at class nginx, oneSide: *objects}
+    - {set: {apiServer.ingress.className: null}, by: [chart], says: api.example at class nginx, oneSide: *objects}
+    - {set: {apiServer.tlsRoute: null}, by: [chart], says: at Gateway tenants/shared, oneSide: *objects}
+    - {set: {konnectivity.externalAddress: new.example}, by: [chart], says: tunnel.example at, oneSide: *objects}
+    - {set: {apiServer: null, konnectivity: null, addons: null}, by: [chart], says: pods.example at, oneSide: *objects}
+
+default-class:
+  values:
+    apiServer: {externalAddresses: ["api.example:443"], endpointAddresses: [192.0.2.1], ingress: {enabled: true}}
+    konnectivity.enabled: false
+  cases:
+    - set: {logging.level: debug}
+    - {set: {apiServer.ingress.className: other}, by: [chart], says: at the default class, oneSide: *objects}
+
+without-nodes:
+  values: {etcd.external: *external, apiServer.service.type: LoadBalancer}
+  record: {nodes: null}
+  kubectl: [delete configmap without-nodes-etcd-record]
+  cases:
+    - set: {apiServer.service: null, network.dnsDomain: shop.local}
+    - {set: {etcd.external: null}, by: [chart], says: in an external etcd, oneSide: *objects}
+
+pinned:
+  values:
+    etcd.version: 3.6.16
+    etcd.image.digest: &digest sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
+  cases:
+    - set: {etcd.version: 3.7.3, etcd.image.digest: &other-digest "sha256:fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210"}
+    - {set: {etcd: null}, by: [chart], says: from 3.6.16, oneSide: *default, leaves: {etcd.image: null}}
+    - {set: {etcd.version: 3.6.15}, by: [chart], says: digest is unchanged, oneSide: *objects}
+
+paused:
+  values: {paused: true, etcd.version: 3.7.3, etcd.image.digest: *digest}
+  cases:
+    - set: {paused: false, etcd.replicas: 5}
+    - {set: {etcd.replicas: 5}, by: [chart], says: its members, oneSide: &paused No process runs.}
+    - {set: {paused: false, etcd.replicas: 1}, by: [chart], says: its members, oneSide: *paused, leaves: {paused: false}}
+    - {set: {etcd.version: 3.6.16, etcd.image.digest: *other-digest}, by: [chart], says: convert, oneSide: *paused}
+    - {set: {etcd.version: 3.6.16, etcd.image: {tag: own}}, by: [chart], says: convert, oneSide: *paused}
+
+claims:
+  values: {keepStateOnUninstall: true}
+  ready: [etcd]
+  kubectl: [delete statefulset claims-etcd --cascade=foreground]
+  cases:
+    - {set: {etcd.storage.size: 20Gi}, by: [chart], says: has only 10Gi, oneSide: *objects}
+    - set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false}
+      by: [chart]
+      says: has data in the claim
+      oneSide: *objects
+      leaves: {keepStateOnUninstall: false}
