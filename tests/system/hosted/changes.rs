@@ -1,18 +1,23 @@
 //! A change that would damage a cluster is rejected while the cluster keeps serving (ADR 70).
 
 use base_names::Component::{CertificateAuthority, ClusterBootstrap, KubeApiserver, KubeControllerManager};
-use test_harness::eventually;
-use test_harness::hosted::{TestNodes, WORKER_TIMEOUT, with_workers};
+use serde_json::json;
+use supervisor_runtime::config::Document;
+use test_harness::hosted::{Helm, TestNodes, WORKER_TIMEOUT, Workers, chart, helm_binary, with_workers};
+use test_harness::remedy::{chart_errors, follow, offered_consent};
+use test_harness::{Backups, eventually};
 
 const OTHER_SUBNET: &str = "--set=network.serviceSubnets={10.101.0.0/16}";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_service_subnet_is_rejected_and_dns_keeps_working() {
+async fn harmful_changes_are_rejected_and_dns_keeps_working() {
     let nodes = TestNodes::with_nodes("subnet", 1).await;
     with_workers(&nodes, &["apiServer.replicas=1", "konnectivity.replicas=1"], async |workers| {
         let (plane, release) = (&workers.plane, workers.plane.release);
         workers.join_all().await;
         workers.until_add_ons_ready().await;
+        Box::pin(forgotten_values_remove_neither_the_node_port_nor_the_backup(workers)).await;
+        Box::pin(a_rollback_that_ends_the_backup_is_reported(workers)).await;
         let error = release.upgrade_rejected(&[OTHER_SUBNET]).await;
         assert!(error.contains("network.serviceSubnets cannot change"), "{error}");
         let other_address = "--set=apiServer.externalAddresses={other.example}";
@@ -43,4 +48,79 @@ async fn another_service_subnet_is_rejected_and_dns_keeps_working() {
         }
     })
     .await;
+}
+
+/// Turns on a backup. Then it upgrades without the values of the Service and of the backup, and follows
+/// the remedies (ADR 88).
+async fn forgotten_values_remove_neither_the_node_port_nor_the_backup(workers: &Workers<'_>) {
+    let release = workers.plane.release;
+    let backup = json!({"url": "/backups", "recipients": [Backups::in_directory().recipient()], "pod": {
+        "volumes": [{"name": "store", "emptyDir": {"sizeLimit": "64Mi"}}],
+        "volumeMounts": [{"name": "store", "mountPath": "/backups"}],
+    }});
+    release.change(&[&format!("--set-json=backup={backup}")]).await;
+    eventually("the backup is recorded", WORKER_TIMEOUT, async || {
+        let record = settings_record(workers).await;
+        if record.contains("backupID") { Ok(()) } else { Err(record) }
+    })
+    .await;
+    release.wait().await.unwrap();
+
+    let helm = Helm::new(helm_binary(), workers.tenant.kubeconfig());
+    let upgrade = async |values: &Document| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        serde_json::to_writer(&file, values).unwrap();
+        let (chart, file) = (chart().display().to_string(), file.path().display().to_string());
+        helm.run(&["upgrade", "demo", &chart, "--namespace=tenant", "--values", &file], WORKER_TIMEOUT).await
+    };
+    let current =
+        helm.succeeds(&["get", "values", "demo", "--namespace=tenant", "-ojson"], WORKER_TIMEOUT).await;
+    let current: Document = serde_json::from_str(&current.output).unwrap();
+    let mut values = current.clone();
+    for key in ["apiServer.service", "apiServer.externalAddresses", "backup"] {
+        values.remove(key);
+    }
+    let rejection = upgrade(&values).await.errors;
+    println!("{rejection}");
+    assert_eq!(offered_consent(&rejection).len(), 2, "{rejection}");
+
+    // An address in the values does not prove that anything serves it.
+    let (mut claimed, address) = (current.clone(), management_cluster::HOSTED_API);
+    claimed.remove("apiServer.service");
+    claimed.set("apiServer.externalAddresses", vec![address.to_string()]);
+    let errors = upgrade(&claimed).await.errors;
+    assert!(errors.contains(&format!("node port {}", address.port())), "{errors}");
+
+    for error in chart_errors(&rejection) {
+        follow(error, &current, &mut values).unwrap();
+    }
+    let result = upgrade(&values).await;
+    assert!(result.succeeded, "{}", result.errors);
+    workers.tenant.kubectl(&["get", "deployment/demo-etcd-backup"]).await.unwrap();
+    // A new agent needs new connections through both node ports.
+    workers
+        .until(&["--namespace=kube-system", "delete", "pods", "--selector=k8s-app=konnectivity-agent"])
+        .await;
+    workers.until_add_ons_ready().await;
+}
+
+/// `helm rollback` runs no check of the chart.
+async fn a_rollback_that_ends_the_backup_is_reported(workers: &Workers<'_>) {
+    let release = workers.plane.release;
+    let helm = Helm::new(helm_binary(), workers.tenant.kubeconfig());
+    helm.succeeds(&["rollback", "demo", "1", "--namespace=tenant"], WORKER_TIMEOUT).await;
+    let problem = release.wait().await.unwrap_err();
+    println!("{problem}");
+    let [entry, ..] = offered_consent(&problem)[..] else { panic!("{problem}") };
+    release.change(&[&format!("--set=acceptedChanges={{{entry}}}")]).await;
+    release.wait().await.unwrap();
+    assert!(!settings_record(workers).await.contains("backupID"));
+
+    // The entry is no longer needed.
+    release.upgrade(&chart(), &[]).await;
+    release.wait().await.unwrap();
+}
+
+async fn settings_record(workers: &Workers<'_>) -> String {
+    workers.tenant.kubectl(&["get", "configmap/demo-settings-record", "-ojsonpath={.data}"]).await.unwrap()
 }
