@@ -765,10 +765,11 @@ konnectivity:
   # @schema {minimum: 1, maximum: 8}
   # @change safe
   replicas: 2
-  # -- Version of the konnectivity server. Must be 0.37.2 or newer.
+  # -- Version of the konnectivity server. Must be 0.36.0 or newer.
+  # Kubernetes 1.37.2 names the default image in `cluster/gce/manifests/konnectivity-server.yaml`.
   # @schema {pattern: '^[0-9]+\.[0-9]+\.[0-9]+$'}
   # @change safe
-  version: 0.37.2
+  version: 0.36.0
   # -- Override the konnectivity server image.
   # @schema {like: etcd.image}
   # @change safe
@@ -1111,7 +1112,7 @@ addons:
     # @schema {like: addons.coreDNS.pod}
     # @change safe
     pod: {nodeSelector: {}, tolerations: [], affinity: {}}
-    # -- Override the agent image. The default tag is v0.37.2.
+    # -- Override the agent image. The default tag is v0.36.0.
     # @schema {like: etcd.image}
     # @change safe
     image: {repository: "", tag: "", digest: ""}

@@ -2,12 +2,14 @@
      and digest. */}}
 
 {{/* The Kubernetes version to run. The default is not in values.yaml, so that the chart can tell a
-     version that you chose from a missing one. Argument: context. */}}
+     version that you chose from a missing one. Argument: context.
+     CHANGELOG-1.37.md of Kubernetes 1.37.3 lists the images of 1.37.2, with kubectl and kube-proxy. */}}
 {{- define "pilothouse.kubernetesVersion" }}
   {{- .Values.kubernetesVersion | default "1.37.2" }}
 {{- end }}
 
-{{/* The etcd version to run. Its default is here for the same reason. Argument: context. */}}
+{{/* The etcd version to run. Its default is here for the same reason. Argument: context.
+     kubeadm 1.38.0-rc.0 installs etcd:3.7.3-0 (cmd/kubeadm/app/constants/constants.go). */}}
 {{- define "pilothouse.etcdVersion" }}
   {{- .Values.etcd.version | default "3.7.3" }}
 {{- end }}

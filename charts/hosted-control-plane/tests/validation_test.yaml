@@ -172,7 +172,7 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "restore.url is a directory, but no volume is mounted"}}]
   - it: rejects an old konnectivity server
     set: {konnectivity.version: 0.30.0}
-    asserts: [{failedTemplate: {errorPattern: "Set konnectivity.version to 0.37.2 or newer"}}]
+    asserts: [{failedTemplate: {errorPattern: "Set konnectivity.version to 0.36.0 or newer"}}]
   - it: protects the add-ons of an imported cluster
     set: {import: {secretName: pki, awaitSnapshot: true}}
     asserts: [{failedTemplate: {errorPattern: "The add-ons would overwrite those of the imported cluster"}}]

@@ -23,8 +23,9 @@
     - etcd {{ $etcd }} is not supported. Set etcd.version to 3.6.x or 3.7.x.
   {{- end }}
 
-  {{- if and .Values.konnectivity.enabled (semverCompare "<0.37.2" .Values.konnectivity.version) }}
-    - Older konnectivity servers lack flags that Pilothouse needs. Set konnectivity.version to 0.37.2 or newer.
+  {{- if and .Values.konnectivity.enabled (semverCompare "<0.36.0" .Values.konnectivity.version) }}
+    - konnectivity {{ .Values.konnectivity.version }} is not supported.
+      Set konnectivity.version to 0.36.0 or newer.
   {{- end }}
 
   {{- /* All checks read the version values, so an image must not replace them. The API server's supervisor

@@ -6,6 +6,7 @@ pub mod component;
 mod dns_label;
 pub mod environment;
 pub mod files;
+pub mod images;
 pub mod labels;
 pub mod objects;
 pub mod ports;

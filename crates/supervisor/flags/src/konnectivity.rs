@@ -93,9 +93,9 @@ pub fn konnectivity_server(flags: &KonnectivityFlags, user: &[String]) -> Result
         .set("enable-lease-controller", true)
         // A kubelet is reached through the agent on its own node, and anything else through any agent.
         .set("proxy-strategies", "destHost,default")
-        // By default, the agent of a dead node would be chosen for an hour.
+        // By default, the agent of a dead node would be chosen for an hour. gRPC waits another 20 s
+        // for the answer to a ping, and 0.36 has no flag for that.
         .set("keepalive-time", "10s")
-        .set("keepalive-timeout", "5s")
         .set("backend-dial-timeout", "10s")
         // The default of 4 logs several lines for each connection.
         .set("v", 1);

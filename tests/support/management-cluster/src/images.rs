@@ -29,7 +29,7 @@ pub(crate) const SANDBOX_IMAGE: &str = "pilothouse.test/pause:1";
 /// Cluster DNS.
 pub(crate) const DNS_IMAGE: &str = "registry.k8s.io/coredns/coredns:v1.15.0";
 /// The tag of konnectivity's images, as pinned in tests/support/upstream/konnectivity.
-pub const KONNECTIVITY_TAG: &str = "v0.37.2";
+pub const KONNECTIVITY_TAG: &str = "v0.36.0";
 
 /// The repository of the cloud controller manager's image. The tag is `v` and the Kubernetes
 /// version. The image contains `/bin/cloud-controller-manager`, with the cloud provider `fake`.

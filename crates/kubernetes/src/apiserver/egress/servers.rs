@@ -76,7 +76,8 @@ impl Servers {
         while let Some((server, stream)) = self.balancer.connect(sequence, &mut tried).await {
             match request(&connector, stream, target).await {
                 Ok((status, tunnel)) if status.starts_with("200") => return Ok((server, tunnel)),
-                Ok((status, _)) if status.starts_with("503") => why = NO_AGENT,
+                // A server without agents answers 500 in 0.36.0, and 503 in 0.37.2.
+                Ok((status, _)) if status.starts_with("500") || status.starts_with("503") => why = NO_AGENT,
                 // The destination is at fault, so another server would only double the delay.
                 Ok((status, _)) => {
                     return Err(format!("a konnectivity agent cannot connect to it ({status})"));

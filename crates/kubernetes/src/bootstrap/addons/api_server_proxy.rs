@@ -5,6 +5,7 @@
 
 use std::net::Ipv4Addr;
 
+use base_names::images::HAPROXY;
 use base_names::ports::KUBE_APISERVER;
 use serde_json::{Value, json};
 use supervisor_runtime::config::HostPort;
@@ -69,7 +70,7 @@ listen kubernetes
 /// The host network lets the proxy start before the network plugin, which needs the API.
 fn daemon_set(objects: &NodeObjects<'_>, addresses: &ProxyAddresses, configuration: &str) -> Desired {
     let settings = &objects.settings.addons.api_server_proxy;
-    let image = settings.image.reference("docker.io/library/haproxy", "3.2-alpine");
+    let image = settings.image.reference(HAPROXY.repository, HAPROXY.tag);
     let resources: Value = settings.resources.clone().unwrap_or_default().into();
     let security = |user: u32, capabilities: Value| {
         json!({

@@ -1,5 +1,6 @@
 //! CoreDNS, as kubeadm installs it.
 
+use base_names::images::CORE_DNS;
 use serde_json::json;
 
 use super::workload::{Workload, existing_if, service_account};
@@ -12,8 +13,6 @@ const NAME: &str = "coredns";
 pub(crate) const KUBE_DNS: &str = "kube-dns";
 /// The name of the disruption budget. A tenant's own is likely to be named `coredns`.
 pub(crate) const BUDGET: &str = "pilothouse-coredns";
-/// The version that kubeadm 1.37 installs.
-const TAG: &str = "v1.14.6";
 
 pub(super) fn desired(objects: &NodeObjects<'_>) -> Vec<Desired> {
     let settings = &objects.settings.addons.core_dns;
@@ -85,7 +84,7 @@ fn deployment(objects: &NodeObjects<'_>) -> Desired {
             "volumes": [{ "name": "config-volume", "configMap": { "name": NAME } }],
         }),
         container: json!({
-            "image": settings.image.reference("registry.k8s.io/coredns/coredns", TAG),
+            "image": settings.image.reference(CORE_DNS.repository, CORE_DNS.tag),
             "args": ["-conf", "/etc/coredns/Corefile"],
             "ports": [port("dns", 53, "UDP"), port("dns-tcp", 53, "TCP"), port("metrics", 9153, "TCP")],
             "livenessProbe": {

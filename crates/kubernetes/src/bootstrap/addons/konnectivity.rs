@@ -1,5 +1,6 @@
 //! The konnectivity agents, and the permissions of agents and servers.
 
+use base_names::images::KONNECTIVITY_AGENT;
 use ipnet::IpNet;
 use pki_certificates::identities::KONNECTIVITY_USER;
 use serde_json::json;
@@ -11,7 +12,6 @@ use crate::bootstrap::rbac::{grant, rule, subject};
 use crate::bootstrap::reconcile::desired::{Desired, KUBE_SYSTEM, Resource};
 
 pub(crate) const AGENT: &str = "konnectivity-agent";
-const TAG: &str = "v0.37.2";
 const TOKEN_DIRECTORY: &str = "/var/run/secrets/konnectivity";
 /// The agent's default health port.
 const HEALTH_PORT: u16 = 8093;
@@ -80,7 +80,7 @@ fn daemon_set(objects: &NodeObjects<'_>, api_server: &HostPort, server: &HostPor
             "volumes": [{ "name": "token", "projected": { "sources": [{ "serviceAccountToken": token }] } }],
         }),
         container: json!({
-            "image": settings.image.reference("registry.k8s.io/kas-network-proxy/proxy-agent", TAG),
+            "image": settings.image.reference(KONNECTIVITY_AGENT.repository, KONNECTIVITY_AGENT.tag),
             "command": ["/proxy-agent"],
             "args": [
                 format!("--proxy-server-host={}", server.host),
