@@ -96,6 +96,7 @@ async fn the_kubeconfig_follows_the_load_balancer(tenancy: &Tenancy, authority: 
     let text = kubeconfig_of(&secret);
     assert!(text.contains("https://demo-kube-apiserver.tenants.svc:6443"), "{text}");
     let parsed = kube::config::Kubeconfig::from_yaml(&text).unwrap();
+    assert_eq!(parsed.auth_infos[0].name, "pilothouse-administrator@tenants.demo");
     let data = |text: &Option<String>| tenancy::decode(text.as_ref().unwrap());
     let cluster = parsed.clusters[0].cluster.as_ref().unwrap();
     let user = parsed.auth_infos[0].auth_info.as_ref().unwrap();

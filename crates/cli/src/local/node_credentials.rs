@@ -9,7 +9,7 @@ use std::time::Duration;
 use base_fs::{FileError, replace_directory};
 use base_names::Component;
 use pki_authority::authn::{Caller, RegistryError};
-use pki_certificates::kubeconfig::CredentialPaths;
+use pki_certificates::kubeconfig::{CredentialPaths, portable_key};
 use pki_certificates::{Authority, AuthorityClient, Profile, RequestError, SubjectAltName, identities};
 use time::OffsetDateTime;
 
@@ -235,7 +235,7 @@ async fn certificates(client: &AuthorityClient, node: &str) -> Result<Vec<(Strin
             source,
         })?;
         contents.push((certificate.to_owned(), leaf.certificate_pem.into_bytes()));
-        contents.push((key.to_owned(), leaf.key_pem.into_bytes()));
+        contents.push((key.to_owned(), portable_key(leaf.key_pem.as_bytes())));
     }
     Ok(contents)
 }

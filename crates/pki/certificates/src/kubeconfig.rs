@@ -5,6 +5,8 @@
 
 use std::path::Path;
 
+use aws_lc_rs::encoding::{AsDer as _, EcPrivateKeyRfc5915Der};
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -77,13 +79,29 @@ pub fn render_embedded(
     let cluster = json!({ "server": server, "certificate-authority-data": STANDARD.encode(authority_pem) });
     let credentials = json!({
         "client-certificate-data": STANDARD.encode(certificate_pem),
-        "client-key-data": STANDARD.encode(key_pem),
+        "client-key-data": STANDARD.encode(portable_key(key_pem)),
     });
     // Keep each value on one line, as kubectl does. `embedded_certificates` depends on that.
     let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
     // Serializing strings, lists and maps cannot fail.
     serde_saphyr::to_string_with_options(&document(cluster_name, &cluster, user, &credentials), options)
         .unwrap_or_default()
+}
+
+/// Converts a P-256 key from PKCS #8 to an `EC PRIVATE KEY` (RFC 5915). Returns other input unchanged.
+///
+/// Use it for each key file that a user's kubeconfig refers to. The Java client fabric8 chooses the
+/// algorithm by the PEM label, and takes `PRIVATE KEY` for RSA.
+#[must_use]
+pub fn portable_key(key_pem: &[u8]) -> Vec<u8> {
+    let convert = || {
+        let pkcs8 = pem::parse(key_pem).ok()?;
+        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, pkcs8.contents()).ok()?;
+        let der: EcPrivateKeyRfc5915Der<'_> = pair.private_key().as_der().ok()?;
+        let block = pem::Pem::new("EC PRIVATE KEY", der.as_ref());
+        Some(pem::encode_config(&block, pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF)))
+    };
+    convert().map_or_else(|| key_pem.to_vec(), String::into_bytes)
 }
 
 /// Extracts the certificates from a kubeconfig written by [`render_embedded`], kubectl or kubeadm.
@@ -103,14 +121,15 @@ pub fn embedded_certificates(kubeconfig: &str) -> EmbeddedCertificates {
     found
 }
 
+/// kubectl merges the entries of several files by name, so each name includes the cluster's.
 fn document(cluster_name: &str, cluster: &Value, user: &str, credentials: &Value) -> Value {
     let context = format!("{user}@{cluster_name}");
     json!({
         "apiVersion": "v1",
         "kind": "Config",
         "clusters": [{ "name": cluster_name, "cluster": cluster }],
-        "users": [{ "name": user, "user": credentials }],
-        "contexts": [{ "name": context, "context": { "cluster": cluster_name, "user": user } }],
+        "users": [{ "name": context, "user": credentials }],
+        "contexts": [{ "name": context, "context": { "cluster": cluster_name, "user": context } }],
         "current-context": context,
     })
 }
@@ -180,7 +199,27 @@ mod tests {
         assert_eq!(embedded_certificates("client-certificate-data: ???\n"), EmbeddedCertificates::default());
     }
 
+    #[test]
+    fn an_embedded_key_names_its_algorithm() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let text = render_embedded("one", "https://one", "me", b"", b"", key.serialize_pem().as_bytes());
+        let parsed: Value = serde_saphyr::from_str(&text).unwrap();
+        let data = STANDARD.decode(parsed["users"][0]["user"]["client-key-data"].as_str().unwrap()).unwrap();
+        assert_eq!(pem::parse(&data).unwrap().tag(), "EC PRIVATE KEY");
+        let read = rcgen::KeyPair::from_pem(str::from_utf8(&data).unwrap()).unwrap();
+        assert_eq!(read.public_key_raw(), key.public_key_raw());
+        assert_eq!(portable_key(&data), data);
+    }
+
     proptest! {
+        #[test]
+        fn two_clusters_share_no_name(one in "[a-z.]{1,8}", other in "[a-z.]{1,8}") {
+            let [first, second] = [&one, &other].map(|name| document(name, &json!({}), "me", &json!({})));
+            for list in ["clusters", "users", "contexts"] {
+                prop_assert_eq!(first[list][0]["name"] == second[list][0]["name"], one == other);
+            }
+        }
+
         #[test]
         fn any_name_round_trips(name: String) {
             let text = render_embedded(&name, "https://one", "me", b"", b"", b"");

@@ -12,7 +12,9 @@ use kube::api::ObjectMeta;
 use net::health::{AuthorityInUse, StatusRegistry};
 use net::management_api::{create_only, find, replace};
 use pki_certificates::identities::client_user;
-use pki_certificates::kubeconfig::{CredentialPaths, Server, render_embedded, render_with_files};
+use pki_certificates::kubeconfig::{
+    CredentialPaths, Server, portable_key, render_embedded, render_with_files,
+};
 use pki_certificates::{
     Authority, CertificateContents, CertificateInfo, Expected, Observed, Profile, RenewalDecision, evaluate,
     with_parents,
@@ -107,9 +109,9 @@ impl Release {
             let contents = CertificateContents { common_name, organization, usages, names: Vec::new() };
             let pair = KeyPair::generate().map_err(ReconcileError::Key)?;
             certificate = ca.issue(PROFILE, &contents, &pair, now)?.certificate.into_bytes();
-            key = pair.serialize_pem().into_bytes();
+            key = portable_key(pair.serialize_pem().as_bytes());
         }
-        let (cluster, url) = (self.objects.release(), format!("https://{}", self.addresses.service()));
+        let (cluster, url) = (&self.cluster_name(), format!("https://{}", self.addresses.service()));
         // client-go resolves these against the kubeconfig's directory, so any mount path works.
         let paths = CredentialPaths {
             certificate_authority: Path::new(BUNDLE),

@@ -81,7 +81,7 @@ impl Release {
         let incomplete = self.complete(&mut secret.metadata, anchor.as_ref());
         let reason = rewrite_reason(
             &secret,
-            self.objects.release(),
+            &self.cluster_name(),
             &server,
             bundle,
             signer,
@@ -119,6 +119,11 @@ impl Release {
         Ok(number.min(desired))
     }
 
+    /// The cluster's name in kubeconfigs. Tenants in different namespaces often have the same release name.
+    pub(super) fn cluster_name(&self) -> String {
+        format!("{}.{}", self.api.namespace(), self.objects.release())
+    }
+
     /// Renders a kubeconfig with a new key and certificate.
     fn fresh(
         &self,
@@ -135,7 +140,7 @@ impl Release {
         let issued = ca.issue(Profile::Administrator, &preview.contents, &key, OffsetDateTime::now_utc())?;
         let certificate = issued.certificate.as_bytes();
         let key = key.serialize_pem();
-        let rendered = render(self.objects.release(), server, bundle.as_bytes(), certificate, key.as_bytes());
+        let rendered = render(&self.cluster_name(), server, bundle.as_bytes(), certificate, key.as_bytes());
         let secret = self.objects.kubeconfig();
         tracing::info!(secret, reason, server, not_after = %issued.not_after, "issued admin kubeconfig");
         Ok(BTreeMap::from([(KUBECONFIG_KEY.to_owned(), ByteString(rendered.into_bytes()))]))
@@ -182,9 +187,9 @@ impl Release {
     }
 }
 
-fn render(release: &str, server: &str, bundle: &[u8], certificate: &[u8], key: &[u8]) -> String {
+fn render(cluster: &str, server: &str, bundle: &[u8], certificate: &[u8], key: &[u8]) -> String {
     pki_certificates::kubeconfig::render_embedded(
-        release,
+        cluster,
         server,
         ADMINISTRATOR_USER,
         bundle,
@@ -196,7 +201,7 @@ fn render(release: &str, server: &str, bundle: &[u8], certificate: &[u8], key: &
 /// Returns why the kubeconfig must be rewritten, or `None` if it is up to date.
 fn rewrite_reason(
     secret: &Secret,
-    release: &str,
+    cluster: &str,
     server: &str,
     bundle: &str,
     signer: &str,
@@ -207,7 +212,7 @@ fn rewrite_reason(
     let wrong = |reason: &str| Some(reason.to_owned());
     let inside = pki_certificates::kubeconfig::embedded_certificates(&text);
     let Some(certificate) = inside.clients.first() else { return wrong("the client certificate is missing") };
-    let expected_text = render(release, server, bundle.as_bytes(), certificate, b"");
+    let expected_text = render(cluster, server, bundle.as_bytes(), certificate, b"");
     if without_key(&text) != without_key(&expected_text) {
         return wrong("the address, the CA or another field is out of date");
     }
