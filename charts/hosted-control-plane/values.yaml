@@ -232,8 +232,8 @@ readinessProbePeriodSeconds: 1
 # @change safe
 ipFamilyPolicy: ""
 
-# -- Address that the components listen on. Use `::` if the management cluster is IPv6 or
-# dual-stack.
+# -- Address that the components listen on. Both values accept IPv4 and IPv6, but `::` needs IPv6
+# in the Pods.
 # @schema {enum: ["0.0.0.0", "::"]}
 # @change safe
 listenAddress: 0.0.0.0

@@ -15,6 +15,7 @@ mod explorer;
 mod flux;
 mod hibernation;
 mod http_proxy;
+mod ipv6;
 mod isolation;
 mod keys;
 mod lifecycle;

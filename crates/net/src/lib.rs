@@ -8,6 +8,9 @@
 
 pub mod health;
 pub mod http;
+mod listener;
 pub mod management_api;
 pub mod proxy;
 pub mod tls;
+
+pub use listener::listen;

@@ -9,7 +9,7 @@ mod cron_jobs;
 mod idleness;
 
 use std::cell::{Cell, RefCell};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use net::health::{HIBERNATION_DETAIL, State, StatusRegistry};
@@ -57,8 +57,8 @@ impl Hibernator {
         let registry = &context.registry;
         let address = SocketAddr::new(server.ip(), context.config.instance.ports.wake);
         let (local, counter) = (local_address(server.ip(), server.port()), registry.clone());
-        let gate = TcpListener::bind(address)
-            .and_then(|listener| Gate::start(listener, local, move || counter.wake_timed_out()))
+        let gate = net::listen(address)
+            .and_then(|listener| Gate::start(listener.into_std()?, local, move || counter.wake_timed_out()))
             .map_err(|error| {
                 RuntimeError::setting(
                     format!("cannot listen on {address}: {error}"),

@@ -33,8 +33,8 @@ pub(crate) fn start(server: SocketAddr, context: &Context) -> Result<Option<Drop
     // Pods are clients like any other, so they must keep the API server awake.
     let target = if context.config.hibernates() { ports.wake } else { server.port() };
     let files = context.paths.tls_files(Profile::ApiserverServing, Authority::Cluster);
-    std::net::TcpListener::bind(address)
-        .and_then(|listener| spawn(listener, files, local_address(server.ip(), target)))
+    net::listen(address)
+        .and_then(|listener| spawn(listener.into_std()?, files, local_address(server.ip(), target)))
         .map(Some)
         .map_err(|error| {
             let remedy = "set instance.ports.nodeProxy to a free port";

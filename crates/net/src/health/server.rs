@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::health::StatusRegistry;
 use crate::health::routes::route;
 use crate::http::{Limits, Request, serve};
+use crate::listener::listen;
 
 /// The query that delays a response while the instance is asleep.
 pub(crate) const WAIT_QUERY: &str = "wait=awake";
@@ -44,7 +45,7 @@ impl HealthServer {
     /// Binds `address`.
     pub async fn bind(address: SocketAddr) -> Result<Self, BindError> {
         let bound = async {
-            let listener = TcpListener::bind(address).await?;
+            let listener = listen(address)?;
             let address = listener.local_addr()?;
             Ok(Self { listener, address })
         };

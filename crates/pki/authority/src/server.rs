@@ -28,8 +28,7 @@ pub async fn serve(
     stop: CancellationToken,
 ) -> Result<(), ServeError> {
     let address = settings.listen_address;
-    let listener =
-        TcpListener::bind(address).await.map_err(|source| ServeError::Listen { address, source })?;
+    let listener = net::listen(address).map_err(|source| ServeError::Listen { address, source })?;
     // Report the actual port if port 0 was requested.
     let listen_address = listener.local_addr().unwrap_or(address);
     serve_on(listener, ServerSettings { listen_address, ..settings }, registry, stop).await

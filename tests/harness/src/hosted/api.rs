@@ -52,7 +52,8 @@ impl<'a> HostedApi<'a> {
         let service_name = objects.component(Component::KubeApiserver);
         let service = tenant.objects::<Service>().get(&service_name).await.unwrap();
         let address = service.spec.and_then(|spec| spec.cluster_ip).expect("the Service has an address");
-        Self::at(cluster, &format!("https://{address}:6443"), &service_name, &kubeconfig)
+        let address = std::net::SocketAddr::new(address.parse().unwrap(), 6443);
+        Self::at(cluster, &format!("https://{address}"), &service_name, &kubeconfig)
     }
 
     /// Describes the API server at the URL `server`, whose certificate has the name `server_name`.

@@ -93,9 +93,17 @@ impl TestNodes {
     /// Starts nodes with a volume disk each, which faults can fill or throttle. `adjust` can change the
     /// other options.
     pub async fn with_disks(name: &str, adjust: impl FnOnce(&mut Options)) -> Self {
+        Self::with_options(name, |options| {
+            options.volume_disk = Some(DISK);
+            adjust(options);
+        })
+        .await
+    }
+
+    /// Starts nodes after `adjust` has changed the default options.
+    pub async fn with_options(name: &str, adjust: impl FnOnce(&mut Options)) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let mut options =
-            Options { volume_disk: Some(DISK), ..options(&directory.path().join("state"), name) };
+        let mut options = options(&directory.path().join("state"), name);
         adjust(&mut options);
         Self { cluster: created(options).await, _directory: Some(directory) }
     }

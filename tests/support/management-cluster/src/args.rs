@@ -62,7 +62,7 @@ pub(crate) enum Action {
     Volumes { state_directory: PathBuf },
     /// Check that cluster DNS resolves the kubernetes Service
     #[command(hide = true)]
-    AskDns,
+    AskDns { server: std::net::IpAddr },
 }
 
 /// Selects a cluster.

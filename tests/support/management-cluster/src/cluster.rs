@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::command::{CommandOutput, kubectl};
 use crate::error::{ClusterError, Result};
 use crate::images::ComponentVersions;
-use crate::layout::{Layout, NodeNumber};
+use crate::layout::{DNS_ADDRESS, Layout, NodeNumber};
 use crate::machine::Machine;
 use crate::node::Node;
 use crate::options::Options;
@@ -136,7 +136,8 @@ impl ManagementCluster {
             self.kubectl(unsupervised::GRANT_KUBELET_ACCESS).await?;
         }
         let enforced = self.record.binaries.policy_tools.is_some();
-        let list = objects::all(&self.record.numbers(), self.record.volumes_per_node, enforced);
+        let list =
+            objects::all(&self.record.numbers(), self.record.family, self.record.volumes_per_node, enforced);
         let file = self.layout.manifests().join("own.json");
         base_fs::write_private(&file, list.to_string().as_bytes())?;
         self.kubectl([OsStr::new("apply"), OsStr::new("--server-side"), OsStr::new("-f"), file.as_os_str()])
@@ -154,7 +155,7 @@ impl ManagementCluster {
     #[must_use]
     pub fn node_states(&self) -> Vec<NodeState> {
         let state = |node: Node| NodeState {
-            address: node.number.address().to_string(),
+            address: self.record.family.address(node.number.address()).to_string(),
             running: node.machine.is_alive(),
             logs: node.machine.layout.logs(),
             name: node.machine.name,
@@ -319,8 +320,10 @@ impl ManagementCluster {
 
     async fn wait_for_dns(&self) -> Result<()> {
         let Some(node) = self.nodes().next() else { return Ok(()) };
+        let server = self.record.family.address(DNS_ADDRESS).to_string();
         self.wait_for("cluster DNS to answer", async || {
-            let asked = node.machine.in_network(self.record.init()).map(|line| line.arguments(["ask-dns"]));
+            let asked =
+                node.machine.in_network(self.record.init()).map(|line| line.arguments(["ask-dns", &server]));
             match asked {
                 Ok(line) => line.run().await.map(|_| ()).map_err(|error| error.to_string()),
                 Err(error) => Err(error.to_string()),

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use crate::denials;
 use crate::error::Result;
 use crate::images::CLOUD_BINARY;
-use crate::layout::{HUB, HUB_ADDRESS, Layout, SERVICE_SUBNET};
+use crate::layout::{HUB, HUB_ADDRESS, Layout};
 use crate::machine::Machine;
 use crate::network;
 use crate::options::{Options, SYSTEM_PATH};
@@ -36,7 +36,7 @@ pub(crate) async fn boot(
         None => vec![control_plane(layout, options, record)],
     };
     machine.start(&record.init(), &specification(machine, layout, &servers, record)).await?;
-    network::prepare_hub(machine, &record.numbers()).await?;
+    network::prepare_hub(machine, &record.numbers(), record.family).await?;
     for server in servers {
         machine.send_command(&format!("start {}", server.name)).await?;
     }
@@ -95,7 +95,7 @@ fn control_plane(layout: &Layout, options: &Options, record: &Record) -> Service
         "scheduler": {"replicas": replicas},
         "cloudControllerManager": options.cloud.then_some(cloud),
         // The test nodes get their Pod CIDRs, credentials, kube-proxy and DNS from this crate.
-        "network": {"serviceSubnets": [SERVICE_SUBNET], "podSubnets": []},
+        "network": {"serviceSubnets": [record.family.service_subnet()], "podSubnets": []},
         "nodes": {"delayCARotation": false},
         "addons": {"coreDNS": {"enabled": false}, "kubeProxy": {"enabled": false}},
     });
@@ -106,7 +106,7 @@ fn control_plane(layout: &Layout, options: &Options, record: &Record) -> Service
         flag("state-dir", &layout.control_plane().display()),
         flag("components", &record.binaries.components.display()),
         flag("port", &record.port),
-        flag("advertise-address", &HUB_ADDRESS),
+        flag("advertise-address", &record.family.address(HUB_ADDRESS)),
         flag("set-json", &values),
     ] {
         arguments.extend([name, value]);

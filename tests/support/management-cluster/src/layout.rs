@@ -1,7 +1,9 @@
 //! The names, addresses and paths of a management cluster. No I/O.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
 
 /// The name of the machine that runs the control plane and the bridge.
 pub(crate) const HUB: &str = "hub";
@@ -15,16 +17,44 @@ pub(crate) const ROUTER_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 90, 0, 2);
 pub(crate) const WORKER_GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 168, 77, 1);
 /// Where workers reach the hosted API: a node port of node 1.
 pub const HOSTED_API: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 90, 0, 11), 30443);
-/// The subnet of all Pods.
-pub(crate) const POD_SUBNET: &str = "10.244.0.0/16";
-/// The subnet of all Services.
-pub(crate) const SERVICE_SUBNET: &str = "10.96.0.0/16";
 /// Cluster DNS.
-pub(crate) const DNS_ADDRESS: &str = "10.96.0.10";
+pub(crate) const DNS_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
 /// The DNS domain.
 pub(crate) const CLUSTER_DOMAIN: &str = "cluster.local";
 /// The storage class of the volume pools.
 pub(crate) const STORAGE_CLASS: &str = "local";
+
+/// The IP family of all nodes, Pods and Services.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Family {
+    /// Only IPv4.
+    V4,
+    /// Only IPv6. Workers, network policies, the fake cloud and Kubernetes 1.33 need IPv4.
+    V6,
+}
+
+impl Family {
+    /// Translates an address of the IPv4 layout. With IPv6, it becomes the end of `fd00::/96`.
+    pub(crate) fn address(self, address: Ipv4Addr) -> IpAddr {
+        match self {
+            Self::V4 => address.into(),
+            Self::V6 => Ipv6Addr::from_bits((0xfd00 << 112) | u128::from(address.to_bits())).into(),
+        }
+    }
+
+    /// Translates an address with its prefix length.
+    pub(crate) fn cidr(self, address: Ipv4Addr, prefix: u8) -> String {
+        format!("{}/{}", self.address(address), if self == Self::V4 { prefix } else { prefix + 96 })
+    }
+
+    pub(crate) fn pod_subnet(self) -> String {
+        self.cidr(Ipv4Addr::new(10, 244, 0, 0), 16)
+    }
+
+    pub(crate) fn service_subnet(self) -> String {
+        self.cidr(Ipv4Addr::new(10, 96, 0, 0), 16)
+    }
+}
 
 /// A node's number, starting at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,8 +74,8 @@ impl NodeNumber {
         Ipv4Addr::new(10, 244, self.0, 1)
     }
 
-    pub(crate) fn pod_subnet(self) -> String {
-        format!("10.244.{}.0/24", self.0)
+    pub(crate) fn pod_subnet(self, family: Family) -> String {
+        family.cidr(Ipv4Addr::new(10, 244, self.0, 0), 24)
     }
 }
 
@@ -167,7 +197,7 @@ mod tests {
     fn nodes_share_nothing() {
         let (one, two) = (NodeNumber(1), NodeNumber(2));
         assert_ne!(one.address(), two.address());
-        assert_eq!(two.pod_subnet(), "10.244.2.0/24");
+        assert_eq!(two.pod_subnet(Family::V4), "10.244.2.0/24");
         let layout = Layout::new("/state");
         assert_ne!(layout.machine("node-1").disk("/var/lib"), layout.machine("node-1").disk("/var/log"));
         assert!(layout.machine(&one.name()).volume("v").starts_with("/state/machines/node-1/disk"));

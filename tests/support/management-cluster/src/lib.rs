@@ -41,7 +41,7 @@ pub use dns::resolves_kubernetes_service;
 pub use error::{ClusterError, Result};
 pub use images::{AGNHOST_IMAGE, CLOUD_CONTROLLER_MANAGER, ComponentVersions, KONNECTIVITY_TAG, archives_in};
 pub use init::run as run_init;
-pub use layout::{HOSTED_API, HUB_ADDRESS};
+pub use layout::{Family, HOSTED_API, HUB_ADDRESS};
 pub use leftovers::remove as remove_leftovers;
 pub use options::{Binaries, NodeMonitor, Options, default_image_cache, user_directory};
 pub use pods::ContainerProcess;

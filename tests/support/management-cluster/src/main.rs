@@ -20,8 +20,8 @@ fn main() -> ExitCode {
         Action::Init { specification } => {
             management_cluster::run_init(&specification).map(|()| ExitCode::SUCCESS)
         }
-        Action::AskDns => {
-            return if management_cluster::resolves_kubernetes_service() {
+        Action::AskDns { server } => {
+            return if management_cluster::resolves_kubernetes_service(server) {
                 ExitCode::SUCCESS
             } else {
                 ExitCode::FAILURE
@@ -72,7 +72,7 @@ async fn run(action: Action) -> Result<ExitCode> {
             })
             .await {}
         }
-        Action::Init { .. } | Action::AskDns => {}
+        Action::Init { .. } | Action::AskDns { .. } => {}
     }
     Ok(ExitCode::SUCCESS)
 }

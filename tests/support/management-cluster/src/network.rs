@@ -2,10 +2,11 @@
 //! No link is ever in the host's network namespace.
 
 use std::fmt::Write as _;
+use std::net::Ipv4Addr;
 
 use crate::command::Command;
 use crate::error::Result;
-use crate::layout::{HUB_ADDRESS, HUB_PREFIX, NodeNumber};
+use crate::layout::{Family, HUB_ADDRESS, HUB_PREFIX, NodeNumber};
 use crate::machine::Machine;
 
 /// The name of the bridge, on the hub and on the router.
@@ -15,13 +16,14 @@ pub(crate) const BRIDGE: &str = "hub0";
 pub(crate) const BRIDGE_MAC: &str = "02:00:00:00:00:01";
 
 /// Creates the bridge and a route to each node's Pods.
-pub(crate) async fn prepare_hub(hub: &Machine, nodes: &[NodeNumber]) -> Result<()> {
+pub(crate) async fn prepare_hub(hub: &Machine, nodes: &[NodeNumber], family: Family) -> Result<()> {
     let mut batch = format!(
         "link set lo up\nlink add {BRIDGE} address {BRIDGE_MAC} type bridge\n\
-         address add {HUB_ADDRESS}/{HUB_PREFIX} dev {BRIDGE}\n\
-         link set {BRIDGE} up\n"
+         address add {} dev {BRIDGE}\n\
+         link set {BRIDGE} up\n",
+        own_address(HUB_ADDRESS, family)
     );
-    routes(&mut batch, nodes);
+    routes(&mut batch, nodes, family);
     ip(hub, "bridge", &batch).await
 }
 
@@ -31,12 +33,14 @@ pub(crate) async fn connect(
     node: &Machine,
     number: NodeNumber,
     all: &[NodeNumber],
+    family: Family,
     policies_enforced: bool,
 ) -> Result<()> {
     plug(hub, node).await?;
     let mut batch = format!(
-        "link set lo up\naddress add {}/{HUB_PREFIX} dev eth0\nlink set eth0 up\nroute add default via {HUB_ADDRESS}\n",
-        number.address()
+        "link set lo up\naddress add {} dev eth0\nlink set eth0 up\nroute add default via {}\n",
+        own_address(number.address(), family),
+        family.address(HUB_ADDRESS)
     );
     if policies_enforced {
         // kubelet's probes come from the Pod gateway address. Cilium admits a node's own
@@ -44,7 +48,7 @@ pub(crate) async fn connect(
         let _ = writeln!(batch, "address add {}/32 dev eth0", number.pod_gateway());
     }
     let others: Vec<_> = all.iter().copied().filter(|other| *other != number).collect();
-    routes(&mut batch, &others);
+    routes(&mut batch, &others, family);
     ip(node, "network", &batch).await
 }
 
@@ -71,10 +75,16 @@ async fn unplug(hub: &Machine, port: &str) -> Result<()> {
     Ok(())
 }
 
-fn routes(batch: &mut String, nodes: &[NodeNumber]) {
+/// An IPv6 address could not be bound during duplicate address detection.
+fn own_address(address: Ipv4Addr, family: Family) -> String {
+    family.cidr(address, HUB_PREFIX) + if family == Family::V6 { " nodad" } else { "" }
+}
+
+fn routes(batch: &mut String, nodes: &[NodeNumber], family: Family) {
     for node in nodes {
         // Writing to a String cannot fail. All nodes share a subnet, so `onlink` is not needed.
-        let _ = writeln!(batch, "route add {} via {}", node.pod_subnet(), node.address());
+        let _ =
+            writeln!(batch, "route add {} via {}", node.pod_subnet(family), family.address(node.address()));
     }
 }
 

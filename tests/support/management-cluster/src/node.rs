@@ -1,5 +1,6 @@
 //! A node: a machine with containerd, kubelet, kube-proxy, a disk and credentials.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use crate::cgroups;
@@ -65,8 +66,8 @@ impl Node {
             volume_disk::make(&self.machine, hub, size).await?;
         }
         base_fs::create_private_directory(&self.machine.layout.configuration())?;
-        self.write_configuration(&record.binaries, &cgroup)?;
-        self.machine.start(&record.init(), &self.specification(&record.binaries)).await?;
+        self.write_configuration(record, &cgroup)?;
+        self.machine.start(&record.init(), &self.specification(record)).await?;
         let booted = self.finish_boot(record, hub, archives).await;
         if booted.is_err() {
             // A half-booted node would be reported as running.
@@ -80,7 +81,7 @@ impl Node {
             volume_disk::show(&self.machine).await?;
         }
         let enforced = record.binaries.policy_tools.is_some();
-        network::connect(hub, &self.machine, self.number, &record.numbers(), enforced).await?;
+        network::connect(hub, &self.machine, self.number, &record.numbers(), record.family, enforced).await?;
         let containerd = self.containerd(&record.binaries);
         containerd.start().await?;
         for archive in archives {
@@ -94,14 +95,15 @@ impl Node {
         if record.binaries.unsupervised.is_some() {
             return unsupervised::write_node_credentials(layout, &self.machine.layout.credentials());
         }
+        let server = SocketAddr::new(record.family.address(HUB_ADDRESS), record.port);
         hub.inside(record.binaries.pilothouse.join("pilothouse"))?
             .arguments([
                 "node-credentials",
                 &self.machine.name,
                 "--address",
-                &self.number.address().to_string(),
+                &record.family.address(self.number.address()).to_string(),
             ])
-            .arguments(["--server", &format!("https://{HUB_ADDRESS}:{}", record.port)])
+            .arguments(["--server", &format!("https://{server}")])
             .arguments(["--name", &record.name, "--state-dir"])
             .arguments([layout.control_plane()])
             .arguments([self.machine.layout.credentials()])
@@ -131,11 +133,12 @@ impl Node {
         Ok(())
     }
 
-    fn write_configuration(&self, binaries: &Binaries, cgroup: &str) -> Result<()> {
+    fn write_configuration(&self, Record { binaries, family, .. }: &Record, cgroup: &str) -> Result<()> {
         let directory = self.machine.layout.configuration();
         base_fs::create_private_directory(&directory.join("cni"))?;
         let configuration = NodeConfiguration {
             number: self.number,
+            family: *family,
             node_tools: &binaries.node_tools,
             policy_tools: binaries.policy_tools.as_deref(),
             directory: &directory,
@@ -148,12 +151,12 @@ impl Node {
         Ok(())
     }
 
-    fn specification(&self, binaries: &Binaries) -> MachineSpecification {
-        let of_policies = binaries.policy_tools.iter().flat_map(|_| policies::KERNEL_SETTINGS);
-        MachineSpecification { services: self.services(binaries), ..with_kubelet(&self.machine, of_policies) }
+    fn specification(&self, record: &Record) -> MachineSpecification {
+        let of_policies = record.binaries.policy_tools.iter().flat_map(|_| policies::KERNEL_SETTINGS);
+        MachineSpecification { services: self.services(record), ..with_kubelet(&self.machine, of_policies) }
     }
 
-    fn services(&self, binaries: &Binaries) -> Vec<ServiceSpecification> {
+    fn services(&self, Record { binaries, family, .. }: &Record) -> Vec<ServiceSpecification> {
         let layout = &self.machine.layout;
         let configuration = layout.configuration();
         let tool = |name: &str| binaries.unsupervised.as_ref().unwrap_or(&binaries.node_tools).join(name);
@@ -171,7 +174,7 @@ impl Node {
                     format!("--config={}", file("kubelet.json")),
                     format!("--kubeconfig={}", credential(cli::local::node_files::KUBELET_KUBECONFIG)),
                     format!("--hostname-override={}", self.machine.name),
-                    format!("--node-ip={}", self.number.address()),
+                    format!("--node-ip={}", family.address(self.number.address())),
                     // One zone per node, for topology spread constraints.
                     format!("--node-labels=topology.kubernetes.io/zone=zone-{}", self.number.0),
                 ],

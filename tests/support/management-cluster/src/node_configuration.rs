@@ -6,7 +6,7 @@ use cli::local::node_files;
 use serde_json::{Value, json};
 
 use crate::images::SANDBOX_IMAGE;
-use crate::layout::{CLUSTER_DOMAIN, DNS_ADDRESS, NodeNumber, POD_SUBNET};
+use crate::layout::{CLUSTER_DOMAIN, DNS_ADDRESS, Family, NodeNumber};
 use crate::policies;
 
 pub(crate) const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
@@ -17,6 +17,7 @@ pub(crate) const POLICIES: &str = "policies.json";
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NodeConfiguration<'a> {
     pub(crate) number: NodeNumber,
+    pub(crate) family: Family,
     pub(crate) node_tools: &'a Path,
     pub(crate) policy_tools: Option<&'a Path>,
     /// The directory of these files.
@@ -31,7 +32,8 @@ impl NodeConfiguration<'_> {
         let kubeconfig = self.credentials.join(node_files::KUBELET_KUBECONFIG);
         let policies = self.policy_tools.map(|tools| policies::configuration(tools, &kubeconfig));
         let tools: Vec<_> = [Some(self.node_tools), self.policy_tools].into_iter().flatten().collect();
-        let network = cni(&self.number.pod_subnet(), self.policy_tools.map(|_| policies::plugin()));
+        let network =
+            cni(&self.number.pod_subnet(self.family), self.policy_tools.map(|_| policies::plugin()));
         let mut files = vec![
             ("containerd.toml", containerd(&tools, self.directory)),
             ("cni/10-pods.conflist", pretty(&network)),
@@ -57,7 +59,7 @@ impl NodeConfiguration<'_> {
             "tlsPrivateKeyFile": credential(node_files::KUBELET_SERVING_KEY),
             "containerRuntimeEndpoint": format!("unix://{CONTAINERD_SOCKET}"),
             "clusterDomain": CLUSTER_DOMAIN,
-            "clusterDNS": [DNS_ADDRESS],
+            "clusterDNS": [self.family.address(DNS_ADDRESS)],
             "resolvConf": self.directory.join("resolv.conf").display().to_string(),
         });
         kubelet_on_shared_host(self.cgroup, settings)
@@ -72,7 +74,7 @@ impl NodeConfiguration<'_> {
                 "kubeconfig": self.credentials.join(node_files::KUBE_PROXY_KUBECONFIG).display().to_string(),
             },
             "hostnameOverride": self.number.name(),
-            "clusterCIDR": POD_SUBNET,
+            "clusterCIDR": self.family.pod_subnet(),
             // These settings are host-wide, so zero leaves them unchanged.
             "conntrack": {
                 "maxPerCore": 0,
@@ -131,7 +133,7 @@ pub(crate) fn cni(subnet: &str, last_plugin: Option<Value>) -> Value {
             "ipam": {
                 "type": "host-local",
                 "ranges": [[{ "subnet": subnet }]],
-                "routes": [{ "dst": "0.0.0.0/0" }],
+                "routes": [{ "dst": if subnet.contains(':') { "::/0" } else { "0.0.0.0/0" } }],
                 "dataDir": "/var/lib/cni/networks",
             },
         }),
@@ -176,6 +178,7 @@ mod tests {
     fn files(policy_tools: Option<&Path>) -> Vec<(&'static str, String)> {
         NodeConfiguration {
             number: NodeNumber(2),
+            family: Family::V4,
             node_tools: Path::new("/tools"),
             policy_tools,
             directory: Path::new("/state/machines/node-2/configuration"),

@@ -4,7 +4,9 @@
 use serde_json::{Value, json};
 
 use crate::images::DNS_IMAGE;
-use crate::layout::{CLUSTER_DOMAIN, DNS_ADDRESS, NodeNumber, STORAGE_CLASS, volume_inside, volume_name};
+use crate::layout::{
+    CLUSTER_DOMAIN, DNS_ADDRESS, Family, NodeNumber, STORAGE_CLASS, volume_inside, volume_name,
+};
 use crate::policies;
 
 /// The declared capacity of every volume. It is not enforced.
@@ -15,11 +17,16 @@ pub(crate) const POOL_LABEL: &str = "pilothouse.test/pool";
 pub(crate) const NODE_LABEL: &str = "pilothouse.test/node";
 
 /// All objects, as one list for `kubectl apply`.
-pub(crate) fn all(nodes: &[NodeNumber], volumes_per_node: u32, policies_enforced: bool) -> Value {
+pub(crate) fn all(
+    nodes: &[NodeNumber],
+    family: Family,
+    volumes_per_node: u32,
+    policies_enforced: bool,
+) -> Value {
     let mut items = if policies_enforced { policies::objects() } else { Vec::new() };
     items.push(storage_class());
     items.extend(nodes.iter().flat_map(|node| (1..=volumes_per_node).map(|index| volume(*node, index))));
-    items.extend(cluster_dns());
+    items.extend(cluster_dns(family));
     json!({ "apiVersion": "v1", "kind": "List", "items": items })
 }
 
@@ -57,7 +64,7 @@ fn volume(node: NodeNumber, index: u32) -> Value {
     })
 }
 
-fn cluster_dns() -> [Value; 6] {
+fn cluster_dns(family: Family) -> [Value; 6] {
     let meta =
         |name: &str| json!({ "name": name, "namespace": "kube-system", "labels": { "k8s-app": "kube-dns" } });
     [
@@ -89,7 +96,7 @@ fn cluster_dns() -> [Value; 6] {
             "kind": "Service",
             "metadata": meta("kube-dns"),
             "spec": {
-                "clusterIP": DNS_ADDRESS,
+                "clusterIP": family.address(DNS_ADDRESS),
                 "selector": { "k8s-app": "kube-dns" },
                 "ports": [
                     { "name": "dns", "port": 53, "targetPort": "dns", "protocol": "UDP" },
@@ -166,7 +173,7 @@ mod tests {
 
     #[test]
     fn every_node_has_its_pool() {
-        let list = all(&[NodeNumber(1), NodeNumber(2)], 3, false);
+        let list = all(&[NodeNumber(1), NodeNumber(2)], Family::V4, 3, false);
         let volumes: Vec<_> = list["items"]
             .as_array()
             .unwrap()

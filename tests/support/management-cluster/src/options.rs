@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::error::{ClusterError, Result};
+use crate::layout::Family;
 use crate::policies;
 
 /// The directories with the programs that a cluster runs.
@@ -47,6 +48,8 @@ pub struct Options {
     pub binaries: Binaries,
     /// The number of nodes, 1 to 9.
     pub nodes: u8,
+    /// The IP family.
+    pub family: Family,
     /// The API server port on 127.0.0.1. Defaults to any free port.
     pub port: Option<u16>,
     /// Volumes in the pool of each node.
@@ -86,6 +89,7 @@ impl Options {
             image_cache,
             binaries,
             nodes: 3,
+            family: Family::V4,
             port: None,
             volumes_per_node: 8,
             volume_disk: None,

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{ClusterError, Result};
-use crate::layout::{Layout, NodeNumber};
+use crate::layout::{Family, Layout, NodeNumber};
 use crate::options::{Binaries, Options};
 use crate::specification::{read_json, write_json};
 
@@ -14,6 +14,7 @@ use crate::specification::{read_json, write_json};
 pub(crate) struct Record {
     pub(crate) name: String,
     pub(crate) nodes: u8,
+    pub(crate) family: Family,
     pub(crate) port: u16,
     pub(crate) volumes_per_node: u32,
     pub(crate) volume_disk: Option<u64>,
@@ -25,6 +26,7 @@ impl Record {
         Self {
             name: options.name.clone(),
             nodes: options.nodes,
+            family: options.family,
             port,
             volumes_per_node: options.volumes_per_node,
             volume_disk: options.volume_disk,

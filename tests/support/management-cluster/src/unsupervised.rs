@@ -7,7 +7,7 @@ use cli::local::node_files;
 
 use crate::command::Command;
 use crate::error::Result;
-use crate::layout::{HUB_ADDRESS, Layout, SERVICE_SUBNET};
+use crate::layout::{Family, HUB_ADDRESS, Layout};
 use crate::record::Record;
 use crate::specification::ServiceSpecification;
 
@@ -37,7 +37,7 @@ pub(crate) async fn create_credentials(kubernetes: &Path, layout: &Layout, port:
             format!("--kubernetes-version={}", version.trim()),
         ])
     };
-    let addresses = ["--service-cidr", SERVICE_SUBNET, "--apiserver-cert-extra-sans=127.0.0.1"];
+    let addresses = ["--service-cidr", &Family::V4.service_subnet(), "--apiserver-cert-extra-sans=127.0.0.1"];
     phase(["certs", "all"]).arguments(addresses).run().await?;
     let target =
         [format!("--kubeconfig-dir={}", directory.display()), format!("--apiserver-bind-port={port}")];
@@ -81,7 +81,7 @@ pub(crate) fn services(kubernetes: &Path, layout: &Layout, record: &Record) -> V
             "etcd-servers=http://127.0.0.1:2379",
             &format!("advertise-address={HUB_ADDRESS}"),
             &format!("secure-port={}", record.port),
-            &format!("service-cluster-ip-range={SERVICE_SUBNET}"),
+            &format!("service-cluster-ip-range={}", Family::V4.service_subnet()),
             "service-account-issuer=https://kubernetes.default.svc.cluster.local",
             "authorization-mode=RBAC",
             "kubelet-preferred-address-types=InternalIP",

@@ -74,5 +74,5 @@ async fn own_address(Context { config, instance, .. }: &Context) -> Option<Socke
     }
     // The kubelet writes the Pod's IPs to /etc/hosts.
     let mut resolved = tokio::net::lookup_host((instance.as_str(), health.port())).await.ok()?;
-    resolved.find(|it| it.is_ipv4() == health.is_ipv4() && !it.ip().is_loopback())
+    resolved.find(|it| !it.ip().is_loopback())
 }
