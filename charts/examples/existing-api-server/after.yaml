@@ -13,6 +13,7 @@ spec:
     metadata:
       labels:
         app: api
+      annotations: {backup.velero.io/backup-volumes-excludes: pilothouse}
     spec:
       automountServiceAccountToken: false
       securityContext:

@@ -39,6 +39,12 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
     {{- $key := "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" }}
     {{- $_ := set $metadata.annotations $key (list "supervisor" (get $given $key) | compact | join ",") }}
   {{- end }}
+  {{- /* The volume `runtime` holds private keys. Velero's file system backup copies emptyDirs, also those in
+         memory. It skips Secret volumes and projected volumes. */}}
+  {{- if ne .name "certificate-authority" }}
+    {{- $key := "backup.velero.io/backup-volumes-excludes" }}
+    {{- $_ := set $metadata.annotations $key (list "runtime" (get $given $key) | compact | join ",") }}
+  {{- end }}
   {{- include "pilothouse.withPodValues" (dict "metadata" $metadata "pod" $pod) }}
 {{- end }}
 

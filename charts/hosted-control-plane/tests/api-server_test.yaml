@@ -110,7 +110,9 @@ tests:
     asserts:
       - equal:
           path: spec.template.metadata.annotations
-          value: {cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: supervisor}
+          value:
+            backup.velero.io/backup-volumes-excludes: runtime
+            cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: supervisor
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
           pattern: '"jwtAuthenticatorsFile":"/etc/pilothouse/authentication/jwt.json"'
@@ -139,3 +141,10 @@ tests:
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
           pattern: '"delay":"90s"'
+  - it: keeps the keys out of a file backup that excludes other volumes
+    template: apiserver/deployment.yaml
+    set: {pods.annotations: {backup.velero.io/backup-volumes-excludes: logs}}
+    asserts:
+      - isSubset:
+          path: spec.template.metadata.annotations
+          content: {backup.velero.io/backup-volumes-excludes: "runtime,logs"}

@@ -31,11 +31,15 @@ tests:
     asserts:
       - equal:
           path: spec.template.metadata.annotations
-          value: {cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: "supervisor,logs"}
+          value:
+            backup.velero.io/backup-volumes-excludes: runtime
+            cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: "supervisor,logs"
   - it: keeps the node of an emptyDir with etcd's data
     template: etcd/statefulset.yaml
     set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false}
     asserts:
       - equal:
           path: spec.template.metadata.annotations
-          value: {cluster-autoscaler.kubernetes.io/safe-to-evict: "false"}
+          value:
+            backup.velero.io/backup-volumes-excludes: runtime
+            cluster-autoscaler.kubernetes.io/safe-to-evict: "false"

@@ -31,7 +31,9 @@ spec:
   template:
     metadata:
       labels: {{ $labels }}
-      annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: supervisor}
+      annotations:
+        backup.velero.io/backup-volumes-excludes: runtime
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: supervisor
     spec:
       serviceAccountName: {{ $name }}
       enableServiceLinks: false

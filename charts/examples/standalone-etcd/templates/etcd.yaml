@@ -20,7 +20,9 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/instance: {{ $name }}}
-      annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: pilothouse}
+      annotations:
+        backup.velero.io/backup-volumes-excludes: runtime
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: pilothouse
     spec:
       serviceAccountName: {{ $name }}
       # etcd would read the variables of a Service named "etcd" as flags.
