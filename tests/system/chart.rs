@@ -6,6 +6,7 @@ mod alerts;
 mod cis;
 mod contract;
 mod documentation;
+mod import_values;
 mod objects;
 mod settings;
 mod validation;

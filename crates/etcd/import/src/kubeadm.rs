@@ -41,6 +41,13 @@ const PROXY_POINTERS: [&str; 8] = [
     "masqueradeBit",
     "oomScoreAdj",
 ];
+/// Flags and list items with which kube-apiserver exits unless another flag names a file.
+const NEED_A_FILE: [(&str, &str); 4] = [
+    ("authorization-mode", "ABAC"),
+    ("authorization-mode", "Webhook"),
+    ("enable-admission-plugins", "EventRateLimit"),
+    ("enable-admission-plugins", "ImagePolicyWebhook"),
+];
 
 /// Returns the settings, and the Kubernetes version if it is known.
 pub(crate) fn settings(maps: &ConfigMaps) -> (Vec<Setting>, Option<String>) {
@@ -143,10 +150,20 @@ fn components(cluster: &Value) -> Vec<Setting> {
 }
 
 fn obstacle(component: Component, flag: &str, value: &str) -> Option<String> {
+    let needs_file = |it| NEED_A_FILE.contains(&(flag, it));
     match check_extra_arguments(component, &[format!("--{flag}={value}")]) {
+        // Its addresses and ports are those of the old machines.
+        _ if flag == "listen-metrics-urls" => Some("set etcd.metricsPort instead".to_owned()),
         Err(ArgumentError::Reserved { reservation, .. }) => Some(reservation.to_string()),
         Err(error) => Some(error.to_string()),
-        Ok(()) => value.starts_with('/').then(|| "provide the file, and then set the flag".to_owned()),
+        Ok(()) if component == Component::Etcd && flag.starts_with("experimental-") => Some(
+            "etcd 3.7 has no experimental flags; set the flag or feature gate that replaces it".to_owned(),
+        ),
+        Ok(()) if value.split(',').any(needs_file) => {
+            Some("provide its configuration file, and then set the flag".to_owned())
+        }
+        Ok(()) => (value.starts_with('/') || flag.ends_with("-file"))
+            .then(|| "provide the file, and then set the flag".to_owned()),
     }
 }
 

@@ -1,34 +1,43 @@
 //! Writes the values that keep a cluster's settings. No I/O.
 
 use serde_json::{Value, json};
+use supervisor_flags::{KubernetesVersion, VersionError};
+use supervisor_runtime::config::{Config, ConfigError, Document};
 
-use crate::setting::{items, keeping_values, text};
+use crate::setting::{Setting, items, keeping_values, text};
 use crate::{ConfigMaps, kubeadm};
 
 /// The one change that every import makes.
 pub(crate) const SERVING_CERTIFICATES: &str =
     "Nodes that join or upgrade get serverTLSBootstrap: true, because the API servers verify kubelets.";
 
-/// The input has no ConfigMaps of kubeadm.
+/// The input cannot be converted.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "the input is not a list with the ConfigMap kubeadm-config; create it with `kubectl -n kube-system get \
-     configmap kubeadm-config kubelet-config kube-proxy --ignore-not-found -o yaml`"
-)]
-pub struct InputError;
+pub enum InputError {
+    /// The input has no ConfigMaps of kubeadm.
+    #[error(
+        "the input is not a list with the ConfigMap kubeadm-config; create it with `kubectl -n kube-system get \
+         configmap kubeadm-config kubelet-config kube-proxy --ignore-not-found -o yaml`"
+    )]
+    NotKubeadm,
+    /// Pilothouse does not run the cluster's Kubernetes version.
+    #[error("cannot keep the kubernetesVersion in the ConfigMap kubeadm-config; run `kubeadm upgrade` first")]
+    Version(#[from] VersionError),
+}
 
 /// Returns a values file for the chart. `list` is kubectl's YAML or JSON list of ConfigMaps.
 /// Comments name the settings that the values do not keep.
 pub fn values_file(list: &str) -> Result<String, InputError> {
-    let list: Value = serde_saphyr::from_str(list).map_err(|_| InputError)?;
+    let list: Value = serde_saphyr::from_str(list).map_err(|_| InputError::NotKubeadm)?;
     let entry = |map: &Value| {
         Some((text(&map["metadata"]["name"]).to_owned(), serde_json::from_value(map["data"].clone()).ok()?))
     };
     let maps: ConfigMaps = items(&list["items"]).iter().filter_map(entry).collect();
     if !maps.contains_key("kubeadm-config") {
-        return Err(InputError);
+        return Err(InputError::NotKubeadm);
     }
-    let (settings, version) = kubeadm::settings(&maps);
+    let (mut settings, version) = kubeadm::settings(&maps);
+    set_aside_rejected(&mut settings);
     let mut values = keeping_values(&settings);
     let changes: Vec<_> = settings.iter().filter_map(|it| it.change(&values)).collect();
     let mut lines = vec![format!("# {SERVING_CERTIFICATES}")];
@@ -41,9 +50,47 @@ pub fn values_file(list: &str) -> Result<String, InputError> {
         values["addons"][addon]["enabled"] = false.into();
     }
     if let Some(version) = version {
-        values["kubernetesVersion"] = version.into();
+        // This drops a vendor's suffix, which no upstream image has.
+        let version = KubernetesVersion::parse(&version)?;
+        values["kubernetesVersion"] = version.to_string().into();
+        if !version.is_tested() {
+            lines.push(format!("# Pilothouse has not been tested with Kubernetes {version}."));
+            values["allowUntestedKubernetes"] = true.into();
+        }
     }
     // JSON is valid YAML.
     lines.push(serde_saphyr::to_string(&values).unwrap_or_else(|_| values.to_string()));
     Ok(lines.join("\n"))
+}
+
+/// Gives each setting that an install would reject the rejection as its obstacle.
+///
+/// An error names a key, but not the item of a list. The settings are therefore added one at a time.
+/// One setting can need a later one, as a small Pod subnet needs `--node-cidr-mask-size`, so the
+/// rejected ones are tried again until no more are accepted.
+fn set_aside_rejected(settings: &mut [Setting]) {
+    let Err(error) = validate(settings) else { return };
+    let mut pending: Vec<_> = (0..settings.len()).filter(|it| settings[*it].obstacle.is_none()).collect();
+    for &index in &pending {
+        settings[index].obstacle = Some(error.to_string());
+    }
+    loop {
+        let before = pending.len();
+        pending.retain(|&index| {
+            settings[index].obstacle = None;
+            settings[index].obstacle = validate(settings).err().map(|error| error.problem);
+            settings[index].obstacle.is_some()
+        });
+        if pending.len() == before {
+            return;
+        }
+    }
+}
+
+/// Applies the rules that the chart and `pilothouse up` share.
+fn validate(settings: &[Setting]) -> Result<(), ConfigError> {
+    let document = Document(keeping_values(settings).as_object().cloned().unwrap_or_default());
+    let config = Config::new(&document)?;
+    config.validate()?;
+    config.check_upstream_fields(&document)
 }

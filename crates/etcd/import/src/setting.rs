@@ -75,7 +75,8 @@ impl Setting {
 
 /// Returns the chart values that keep all settings without an obstacle.
 pub(crate) fn keeping_values(settings: &[Setting]) -> Value {
-    let mut values = json!({});
+    // The default Pod subnet could conflict with the old Service subnets.
+    let mut values = json!({"network": {"podSubnets": []}});
     for setting in settings.iter().filter(|it| it.obstacle.is_none()) {
         // No path is a prefix of another, so each level is an object or missing.
         let place = setting.path.iter().fold(&mut values, |value, key| &mut value[key]);

@@ -94,28 +94,39 @@ fn a_snapshot_needs_kubernetes_data_under_the_imported_ca() {
 #[test]
 fn a_rejection_with_many_changes_fits_into_a_response() {
     let fields: Value = (0..500).map(|number| (format!("field{number}"), "\"".repeat(30))).collect();
-    let error = Old::new(PLAIN, &fields.to_string(), "{}").check(&json!({})).unwrap_err().to_string();
+    let kubelet = json!({"evictionHard": fields}).to_string();
+    let error = Old::new(PLAIN, &kubelet, "{}").check(&json!({})).unwrap_err().to_string();
     assert!(error.contains("504 in total") && json!(error).to_string().len() < 15 * 1024, "{error}");
+}
+
+#[test]
+fn only_the_rejected_settings_are_left_out() {
+    let cluster = "
+networking: {serviceSubnet: 'fd00::/108', podSubnet: 'fd01::/104'}
+controllerManager: {extraArgs: {node-cidr-mask-size: '120'}}";
+    let old = Old::new(cluster, "{maxPods: 250, vendorField: 1}", "{}");
+    let mut values = old.values();
+    assert_eq!(values["nodes"]["kubeletConfiguration"], json!({"maxPods": 250}));
+    assert!(old.file.contains("# - nodes.kubeletConfiguration.vendorField") && old.check(&values).is_err());
+    values["acceptedChanges"] = json!(["import/nodes.kubeletConfiguration.vendorField"]);
+    old.check(&values).unwrap();
 }
 
 proptest! {
     #[test]
     fn every_kubelet_field_is_kept_or_named(
-        fields in prop::collection::btree_map(
-            "x[a-z.]{1,6}",
-            prop_oneof![
-                any::<i32>().prop_map(Value::from),
-                any::<bool>().prop_map(Value::from),
-                "[a-f0-9#:' \n]{0,8}".prop_map(Value::from),
-            ],
-            1..5,
-        ),
+        fields in prop::collection::btree_map("x[a-z.]{1,6}", "[a-f0-9#:' \n]{0,8}", 1..5),
+        max_pods: i32,
+        fail_swap_on: bool,
     ) {
-        let old = Old::new(PLAIN, &json!(fields).to_string(), "{}");
+        let kubelet = json!({"evictionHard": fields, "maxPods": max_pods, "failSwapOn": fail_swap_on});
+        let old = Old::new(PLAIN, &kubelet.to_string(), "{}");
         prop_assert_eq!(old.check(&old.values()).map(|it| it.len()), Ok(1));
-        for field in fields.keys() {
-            let (mut values, name) = (old.values(), format!("nodes.kubeletConfiguration.{field}"));
-            values["nodes"]["kubeletConfiguration"][field].take();
+        let nested = fields.keys().map(|it| format!("evictionHard/{it}"));
+        for field in nested.chain(["maxPods", "failSwapOn"].map(str::to_owned)) {
+            let pointer = format!("/nodes/kubeletConfiguration/{field}");
+            let (mut values, name) = (old.values(), pointer[1..].replace('/', "."));
+            values.pointer_mut(&pointer).unwrap().take();
             prop_assert!(old.check(&values).unwrap_err().to_string().contains(&name));
             values["acceptedChanges"] = json!([format!("import/{name}")]);
             prop_assert!(old.check(&values).unwrap()[1].starts_with(&name));
