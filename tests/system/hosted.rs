@@ -10,6 +10,7 @@ mod changes;
 mod cluster_api;
 mod commands;
 mod compatibility;
+mod demo;
 mod etcd;
 mod explorer;
 mod flux;

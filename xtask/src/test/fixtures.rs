@@ -48,6 +48,7 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::cluster_api::", &[ClusterApi, Workers]),
     ("hosted::compatibility::", &[PreviousBuild]),
     ("hosted::compatibility::release::", &[Minio, Workers]),
+    ("hosted::demo::", &[Workers]),
     ("hosted::explorer::", &[FaultTools, Minio]),
     ("hosted::explorer::every_change", &[OlderVersions]),
     ("hosted::flux::", &[Flux, Registry]),

@@ -106,7 +106,7 @@ spec:
             {{- end }}
       automountServiceAccountToken: false
       volumes:
-        - {name: supervisor, emptyDir: {sizeLimit: 32Mi}}
+        - {name: supervisor, emptyDir: {sizeLimit: 256Mi}}
         - {name: runtime, emptyDir: {medium: Memory, sizeLimit: 8Mi}}
         # One token is for the certificate-authority, and one for the management cluster's API.
         - name: caller

@@ -293,7 +293,7 @@ impl ManagementCluster {
         Err(ClusterError::Node { node: number.name(), problem })
     }
 
-    fn hub(&self) -> Machine {
+    pub(crate) fn hub(&self) -> Machine {
         hub::machine(&self.layout)
     }
 

@@ -36,7 +36,7 @@ mod worker;
 
 pub use cluster::{ManagementCluster, NodeState};
 pub use command::{CommandOutput, kubectl};
-pub use demo::{DEMO_RELEASE, Demo};
+pub use demo::Demo;
 pub use dns::resolves_kubernetes_service;
 pub use error::{ClusterError, Result};
 pub use images::{AGNHOST_IMAGE, CLOUD_CONTROLLER_MANAGER, ComponentVersions, KONNECTIVITY_TAG, archives_in};

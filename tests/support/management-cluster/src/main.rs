@@ -6,7 +6,7 @@ mod args;
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use management_cluster::{AGNHOST_IMAGE, DEMO_RELEASE, ManagementCluster, Result, VolumePool};
+use management_cluster::{AGNHOST_IMAGE, ManagementCluster, Result, VolumePool};
 
 use crate::args::{Action, ClusterSelector, CommandLine, DemoArguments, UpArguments};
 
@@ -104,32 +104,28 @@ async fn demo(arguments: DemoArguments) -> Result<ExitCode> {
     options.images.extend(management_cluster::archives_in(&arguments.image_directory)?);
     let starting = async {
         let cluster = ManagementCluster::up(options.clone()).await?;
-        demo.install(&cluster, &options).await.map(|kubeconfig| (cluster, kubeconfig))
+        demo.install(&cluster, &options).await.map(|shell| (cluster, shell))
     };
-    let (mut cluster, hosted) = tokio::select! {
+    let (mut cluster, shell) = tokio::select! {
         started = Box::pin(starting) => started?,
         _ = tokio::signal::ctrl_c() => return Ok(ExitCode::from(INTERRUPTED)),
     };
     cluster.detach();
     println!(
-        "\nThe hosted cluster has two workers behind NAT. Things to try:\n\n  \
-         export PATH={}:{}:$PATH\n  \
-         export KUBECONFIG={}\n  \
+        "\nThe release `demo` runs in the namespace `tenant`. Open a shell for the commands in docs/how-to:\n\n  \
+         sh {}\n  \
+         pilothouse status -n tenant --release demo\n  \
+         kubectl -n tenant rollout restart deployment/demo-kube-apiserver\n  \
+         management-cluster kill-node{flags} 2\n\n\
+         The hosted cluster has two workers behind NAT. In a second such shell, try:\n\n  \
+         export KUBECONFIG=demo.kubeconfig\n  \
          kubectl get nodes,pods --all-namespaces --output wide\n  \
          kubectl create deployment web --replicas 2 --image {AGNHOST_IMAGE} -- /agnhost netexec\n  \
          kubectl expose deployment web --port 8080 && kubectl rollout status deployment/web\n  \
          kubectl exec deployment/web -- curl -s --retry 5 --retry-all-errors web:8080/hostname\n  \
          kubectl logs deployment/web\n\n\
-         Its control plane runs as Pods in the management cluster:\n\n  \
-         export KUBECONFIG={}\n  \
-         pilothouse status --release {DEMO_RELEASE} --namespace default\n  \
-         kubectl rollout restart deployment/{DEMO_RELEASE}-kube-apiserver\n  \
-         cargo xtask management-cluster kill-node{flags} 2\n\n\
-         Remove it all with: cargo xtask management-cluster down{flags}",
-        options.binaries.pilothouse.display(),
-        options.binaries.components.display(),
-        hosted.display(),
-        cluster.kubeconfig().display()
+         To remove it all, exit the shells and run: cargo xtask management-cluster down{flags}",
+        shell.display()
     );
     Ok(ExitCode::SUCCESS)
 }

@@ -9,8 +9,8 @@ use crate::layout::{
 };
 use crate::policies;
 
-/// The declared capacity of every volume. It is not enforced.
-const VOLUME_CAPACITY: &str = "16Gi";
+/// The declared capacity of every volume. It fits the large preset, and is not enforced.
+const VOLUME_CAPACITY: &str = "32Gi";
 /// Marks the volumes that the recycler manages.
 pub(crate) const POOL_LABEL: &str = "pilothouse.test/pool";
 /// Names the node that holds a volume.
