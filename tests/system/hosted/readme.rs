@@ -94,6 +94,8 @@ async fn run_release(command: &str, registry: &Registry) -> PathBuf {
     let mut environment = registry.environment();
     // The suite has built this profile already. The `release` profile would be another full build.
     environment.push(("PILOTHOUSE_RELEASE_PROFILE", "ci".to_owned()));
+    // Tests do not use the internet.
+    environment.push(("PILOTHOUSE_RELEASE_SKIP_IMAGE_CHECK", "true".to_owned()));
     let output = run_in(&repository_root(), &environment, BASH, command).await;
     let directory = output.split_once("checksums are in ").and_then(|(_, rest)| rest.split_once(".\n"));
     PathBuf::from(directory.unwrap_or_else(|| panic!("no directory in: {output}")).0)

@@ -75,17 +75,37 @@ impl Builder {
     }
 
     /// Pushes an index of `archives` to the registry in `reference`. Returns the index's digest.
-    pub(super) fn push_index(&self, archives: &[PathBuf], reference: &str) -> Result<String> {
+    pub(super) fn push_index(
+        &self,
+        archives: &[PathBuf],
+        reference: &str,
+        plain_http: bool,
+    ) -> Result<String> {
         const INDEX: &str = "localhost/index";
         program::output(self.buildah("manifest").args(["create", INDEX]))?;
         for archive in archives {
             let source = format!("oci-archive:{}", archive.display());
             program::output(self.buildah("manifest").args(["add", INDEX, &source]))?;
         }
-        self.push(self.buildah("manifest").args(["push", "--all"]), INDEX, &format!("docker://{reference}"))
-            .with_context(|| {
-                format!("cannot push {reference}: check the address, and that you are logged in")
-            })
+        let mut push = self.buildah("manifest");
+        push.args(["push", "--all"]).args(plain_http.then_some("--tls-verify=false"));
+        self.push(&mut push, INDEX, &format!("docker://{reference}")).with_context(|| {
+            format!(
+                "cannot push {reference}: check the address and your login, and pass --plain-http if the \
+                 registry has no TLS"
+            )
+        })
+    }
+
+    /// Reads an image index from its registry. Returns `None` if the registry has no such image.
+    pub(super) fn published_index(&self, reference: &str) -> Result<Option<serde_json::Value>> {
+        // buildah has one exit code for all failures, but prints the registry's error code.
+        let is_absent =
+            |message: String| ["manifest unknown", "name unknown"].iter().any(|it| message.contains(it));
+        match program::output(self.buildah("manifest").args(["inspect", reference])) {
+            Err(error) if is_absent(error.to_string()) => Ok(None),
+            index => Ok(Some(serde_json::from_str(&index?)?)),
+        }
     }
 
     /// Completes and runs a push command. Returns the digest that it reports.
@@ -116,7 +136,10 @@ impl Drop for Builder {
     }
 }
 
-fn remove(directory: &Path) -> Result<()> {
+/// Removes a builder's storage, if it exists.
+pub(super) fn remove(directory: &Path) -> Result<()> {
+    // The top directory of each layer is read-only, which stops every user but root.
+    let _reported_below = program::output(program::program("chmod").args(["-R", "u+rwX"]).arg(directory));
     match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             Err(error).with_context(|| format!("cannot remove {}", directory.display()))

@@ -85,8 +85,13 @@ pub(crate) fn for_release(
 }
 
 /// Pushes `archives`, one for each architecture, as one image index. Returns the index's digest.
-pub(crate) fn push(archives: &[PathBuf], reference: &str, work: &Path) -> Result<String> {
-    Builder::open(work.join("storage"))?.push_index(archives, reference)
+pub(crate) fn push(archives: &[PathBuf], reference: &str, plain_http: bool, work: &Path) -> Result<String> {
+    Builder::open(work.join("storage"))?.push_index(archives, reference, plain_http)
+}
+
+/// Returns the image index of `reference`, or `None` if its registry answers that it has none.
+pub(crate) fn published_index(reference: &str, work: &Path) -> Result<Option<serde_json::Value>> {
+    Builder::open(work.join("storage"))?.published_index(reference)
 }
 
 /// Returns the images and the directory that holds them.
@@ -109,10 +114,6 @@ fn build_all(arguments: &Arguments) -> Result<(Vec<Image>, PathBuf)> {
     serde_json::to_writer_pretty(file, &images)
         .with_context(|| format!("cannot write {}", list.display()))?;
     print!("{}", table(&images));
-    // The limits are for what users run. Other profiles trade size for build time.
-    if arguments.profile == "release" {
-        check_sizes(&images)?;
-    }
     Ok((images, output))
 }
 
@@ -152,7 +153,7 @@ fn build(
 ) -> Result<Vec<Image>> {
     // Remove the storage of killed runs. Each is as large as all images together.
     for left in test_leftovers::find_orphans(output, STORAGE) {
-        let _best_effort = std::fs::remove_dir_all(left);
+        let _best_effort = builder::remove(&left);
     }
     let builder = Builder::open(output.join(format!("{STORAGE}{}", std::process::id())))?;
     let mut images = Vec::new();
@@ -196,7 +197,9 @@ fn table(images: &[Image]) -> String {
     images.iter().map(row).collect()
 }
 
-fn check_sizes(images: &[Image]) -> Result<()> {
+/// Fails if an image exceeds its limit. The size depends on the C compiler, so only our own releases
+/// are checked.
+pub(crate) fn check_sizes(images: &[Image]) -> Result<()> {
     let too_large = |image: &Image| {
         let limit = if image.name == "etcd-backup" { MAX_BACKUP_IMAGE_BYTES } else { MAX_IMAGE_BYTES };
         (image.size > limit).then(|| format!("{} (limit {} MB)", image.name, limit / 1_000_000))

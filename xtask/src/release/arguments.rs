@@ -20,6 +20,15 @@ pub(crate) struct Arguments {
     /// Cargo profile: `release`, or `ci`, which builds much faster and is slightly larger.
     #[arg(long, env = "PILOTHOUSE_RELEASE_PROFILE", default_value = "release", value_name = "NAME")]
     pub(super) profile: String,
+    /// Push to a registry that has no TLS.
+    #[arg(long)]
+    pub(super) plain_http: bool,
+    /// Do not check that the default upstream images are published.
+    #[arg(long, env = "PILOTHOUSE_RELEASE_SKIP_IMAGE_CHECK")]
+    pub(super) skip_image_check: bool,
+    /// Fail if an image exceeds the project's size limit.
+    #[arg(long)]
+    pub(super) check_sizes: bool,
 }
 
 /// Accepts `HOST` or `HOST/PATH`. Without a host, each tool would pick its own default registry.

@@ -52,10 +52,12 @@ pub(super) fn package(
 }
 
 /// Pushes the package and returns the digest of its manifest.
-pub(super) fn push(helm: &Path, package: &Path, registry: &str) -> Result<String> {
+pub(super) fn push(helm: &Path, package: &Path, arguments: &Arguments) -> Result<String> {
+    let registry = &arguments.registry;
     eprintln!("Pushing {registry}/{NAME}");
     let mut command = program::program(helm);
-    let output = program::combined_output(command.arg("push").arg(package).arg(format!("oci://{registry}")))?;
+    command.arg("push").arg(package).arg(format!("oci://{registry}"));
+    let output = program::combined_output(command.args(arguments.plain_http.then_some("--plain-http")))?;
     let digest = output.lines().find_map(|line| line.strip_prefix("Digest: "));
     Ok(digest.with_context(|| format!("`helm push` printed no digest: {output}"))?.to_owned())
 }

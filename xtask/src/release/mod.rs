@@ -5,6 +5,7 @@ mod archive;
 mod arguments;
 mod chart;
 mod sbom;
+mod upstream;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -34,11 +35,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     let output = empty_directory(workspace.target_directory.join("dist"))?;
     let work = tempfile::tempdir_in(&workspace.target_directory)?;
+    if !arguments.skip_image_check {
+        upstream::check(&helm, &architectures, work.path())?;
+    }
 
     let mut archives = BTreeMap::<String, Vec<PathBuf>>::new();
     for architecture in architectures {
         let directory = work.path().join(architecture.name());
-        for image in images::for_release(&arguments.registry, &arguments.profile, architecture, &directory)? {
+        let built = images::for_release(&arguments.registry, &arguments.profile, architecture, &directory)?;
+        if arguments.check_sizes {
+            images::check_sizes(&built)?;
+        }
+        for image in built {
             archives.entry(image.name).or_default().push(directory.join(image.archive));
         }
         archive::write(&workspace, version, &arguments.profile, architecture, &commit, &output)?;
@@ -56,10 +64,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     for (name, archives) in archives {
         let reference = format!("{}/{name}:{version}", arguments.registry);
         eprintln!("Pushing {reference}");
-        digests.insert(name, images::push(&archives, &reference, work.path())?);
+        digests.insert(name, images::push(&archives, &reference, arguments.plain_http, work.path())?);
     }
     let package = chart::package(&helm, arguments, version, &digests, work.path(), &output)?;
-    let chart_digest = chart::push(&helm, &package, &arguments.registry)?;
+    let chart_digest = chart::push(&helm, &package, arguments)?;
     digests.insert(chart::NAME.to_owned(), chart_digest);
 
     let references: Vec<_> =
@@ -67,7 +75,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     write_text(&output.join("digests.txt"), &references.concat())?;
     write_text(&output.join("SHA256SUMS"), &archive::checksums(&output)?)?;
     println!("Released Pilothouse {version}. The archives, SBOMs and checksums are in {}.", output.display());
-    println!("Install it with:\n\n  helm install demo oci://{}/{}", arguments.registry, chart::NAME);
+    let flag = if arguments.plain_http { " --plain-http" } else { "" };
+    println!("Install it with:\n\n  helm install demo oci://{}/{}{flag}", arguments.registry, chart::NAME);
     Ok(())
 }
 
