@@ -133,7 +133,7 @@ impl ReleaseObjects {
         self.named("etcd-record")
     }
 
-    /// The ConfigMap with the highest version that all API servers have run at the same time.
+    /// The ConfigMap with the last version that all API servers have run at the same time.
     #[must_use]
     pub fn version_record(&self) -> String {
         self.named("version-record")

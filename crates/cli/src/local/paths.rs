@@ -78,7 +78,7 @@ impl StatePaths {
         self.root.join("cluster-record.json")
     }
 
-    /// The record of the highest version that all API servers have run at the same time.
+    /// The record of the last version that all API servers have run at the same time.
     #[must_use]
     pub fn version_record(&self) -> PathBuf {
         self.root.join("version-record")

@@ -1,4 +1,4 @@
-//! Applies the version skew rules before a start, and raises the version record once all API
+//! Applies the version skew rules before a start, and updates the version record once all API
 //! servers run one version. A rejected version is reported and waits. It does not terminate the
 //! supervisor.
 
@@ -49,14 +49,14 @@ pub(crate) struct Upgrades {
     pub(crate) events: PodEvents,
 }
 
-/// The background task that raises the record while the child runs.
+/// The background task that updates the record while the child runs.
 #[derive(Debug, Default)]
 pub(crate) struct Recording(RefCell<Option<AbortOnDropHandle<()>>>);
 
 impl Recording {
     /// Starts or restarts the task. Must be called in a `LocalSet`.
     pub(crate) fn begin(&self, upgrades: &Rc<Upgrades>, own: KubernetesVersion) {
-        let recording = tokio::task::spawn_local(Rc::clone(upgrades).raise_record(own));
+        let recording = tokio::task::spawn_local(Rc::clone(upgrades).update_record(own));
         *self.0.borrow_mut() = Some(AbortOnDropHandle::new(recording));
     }
 
@@ -162,7 +162,7 @@ impl Upgrades {
     }
 
     /// Returns once the record covers the effective version of `own`.
-    async fn raise_record(self: Rc<Self>, own: KubernetesVersion) {
+    async fn update_record(self: Rc<Self>, own: KubernetesVersion) {
         let Some(store) = &self.record else { return };
         let mut settled: Option<(Release, Instant)> = None;
         loop {
@@ -190,9 +190,11 @@ impl Upgrades {
             if since.elapsed() < SETTLED_AFTER {
                 continue;
             }
-            let raise = store.raise_with(|stored| version_to_record(stored, own, &seen.versions));
-            match timeout(REQUEST_TIMEOUT * 4, raise).await {
-                Ok(Ok(true)) if common >= own.effective() => {
+            // During a rollback of the patch version, the record falls once the newer API servers are gone.
+            let none_is_newer = seen.versions.iter().all(|(_, version)| *version <= own.effective());
+            let write = store.set_with(|stored| version_to_record(stored, own, &seen.versions));
+            match timeout(REQUEST_TIMEOUT * 4, write).await {
+                Ok(Ok(true)) if common >= own.effective() && none_is_newer => {
                     // Read it back for the status, because another API server may have written a
                     // higher version.
                     let _status = self.record(REQUEST_TIMEOUT).await;

@@ -21,7 +21,7 @@ pub fn declared_version(binary: KubernetesVersion, declared: Option<Release>) ->
 
 /// Checks whether a kube-apiserver binary may start. The other versions are effective ones.
 ///
-/// `record` is the highest version that all API servers have run together. Without a record, the
+/// `record` is the last version that all API servers have run together. Without a record, the
 /// version of the `serving` API servers takes its place if they agree.
 #[must_use]
 pub fn api_server(binary: KubernetesVersion, record: Option<Release>, serving: &[Serving]) -> SkewCheck {
@@ -72,7 +72,14 @@ pub fn version_to_record(
     match own.emulated() {
         // No binary proves that this patch version exists, and kube-proxy's image follows the record.
         Some(emulated) => record.is_none_or(|it| it.minor() < emulated.minor()).then_some(emulated),
-        None => (record < Some(lowest)).then_some(lowest),
+        None if record < Some(lowest) => Some(lowest),
+        // The patch version falls only after a complete rollout. If a partial one is undone, no API server
+        // starts that would raise the record again.
+        None => {
+            let is_complete = serving.iter().all(|(_, version)| *version == own.effective());
+            let has_later_patch = record.is_some_and(|it| it > lowest && it.minor() == lowest.minor());
+            (is_complete && has_later_patch).then_some(lowest)
+        }
     }
 }
 
@@ -160,6 +167,14 @@ mod tests {
         let of = |names: [&str; 2]| names.map(|name| (name.to_owned(), release("1.35.9")));
         let own = |serving: [Serving; 2]| api_server(binary("1.37.0"), Some(release("1.36.0")), &serving);
         assert_eq!(own(of(["a", "b"])), own(of(["b", "a"])));
+    }
+
+    #[test]
+    fn only_the_patch_version_falls_and_only_after_a_complete_rollout() {
+        let next = |record, all| version_to_record(Some(release(record)), binary("1.37.2"), &serving(all));
+        assert_eq!(next("1.37.3", &["1.37.2", "1.37.2"]), Some(release("1.37.2")));
+        assert_eq!(next("1.37.3", &["1.37.2", "1.37.3"]), None);
+        assert_eq!(next("1.38.0", &["1.37.2", "1.37.2"]), None);
     }
 
     #[test]

@@ -51,7 +51,7 @@ state:
   # -- File or ConfigMap with the identity of the etcd cluster. It prevents a second bootstrap.
   # With `etcd.external`, it ties the control plane to its prefix.
   clusterRecord:
-  # -- File or ConfigMap with the highest version that all API servers have run. It prevents
+  # -- File or ConfigMap with the last version that all API servers have run. It prevents
   # downgrades and skipped versions.
   versionRecord:
   # -- File or ConfigMap with the values that the cluster depends on. A process does not start with

@@ -1,4 +1,4 @@
-//! The version record: the highest version that all API servers of a control plane have run
+//! The version record: the last version that all API servers of a control plane have run
 //! together (ADR 14). It is stored as plain text, such as `1.37.2`.
 
 use base_names::objects::VERSION_RECORD_KEY;
@@ -46,15 +46,19 @@ impl VersionRecord {
     /// Raises the record to at least `version`. Returns `false` if a concurrent writer prevented
     /// that, in which case the caller retries.
     pub async fn raise(&self, version: Release) -> Result<bool, StoreError> {
-        self.raise_with(|_| Some(version)).await
+        self.set_with(|stored| (stored < Some(version)).then_some(version)).await
     }
 
-    /// Like [`Self::raise`], for a version that depends on the stored one.
-    pub async fn raise_with(
+    /// Like [`Self::raise`], for a version that depends on the stored one. The patch version may fall. A
+    /// lower minor version is ignored.
+    pub async fn set_with(
         &self,
         next: impl Fn(Option<Release>) -> Option<Release>,
     ) -> Result<bool, StoreError> {
-        match self.try_update(|stored| next(stored).filter(|it| stored < Some(*it))).await {
+        let change = |stored: Option<Release>| {
+            next(stored).filter(|new| stored.is_none_or(|old| old != *new && old.minor() <= new.minor()))
+        };
+        match self.try_update(change).await {
             Ok(Update::Written | Update::Skipped) => Ok(true),
             Ok(Update::Conflict) | Err(StoreError::Contended { .. }) => Ok(false),
             Err(error) => Err(error),
@@ -73,7 +77,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_record_never_decreases() {
+    async fn only_the_patch_version_can_fall() {
         let directory = tempfile::tempdir().unwrap();
         let record = VersionRecord::file(directory.path().join("version-record"));
         assert_eq!(record.read().await.unwrap(), None);
@@ -82,6 +86,10 @@ mod tests {
         {
             assert!(record.raise(release(version)).await.unwrap());
             assert_eq!(record.read().await.unwrap(), Some(release(expected)), "{version}");
+        }
+        for version in ["1.37.2", "1.36.9"] {
+            assert!(record.set_with(|_| Some(release(version))).await.unwrap());
+            assert_eq!(record.read().await.unwrap(), Some(release("1.37.2")), "{version}");
         }
     }
 

@@ -75,6 +75,24 @@ async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
     assert_eq!(kept.unwrap().items.len(), 1);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kube_proxy_follows_a_rollback_of_the_patch_version() {
+    if !in_own_network().await {
+        return;
+    }
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK].concat()).await;
+    let admin = &client(&plane.kubeconfig()).await;
+    let record = plane.state_directory().join("version-record");
+    let running =
+        eventually("the version is recorded", TIMEOUT, async || std::fs::read_to_string(&record)).await;
+    // A later patch version would have left this record.
+    let later = format!("{}.99", running.rsplit_once('.').unwrap().0);
+    base_fs::write_private(&record, later.as_bytes()).unwrap();
+    until_field(admin, PROXY, IMAGE, format!("registry.k8s.io/kube-proxy:v{later}")).await;
+    restart_with(&mut plane, "logging.level=info").await;
+    until_field(admin, PROXY, IMAGE, format!("registry.k8s.io/kube-proxy:v{}", running.trim())).await;
+}
+
 /// The objects come before what they need, and after some bad ones.
 const MANIFEST: &str = "\
 kind: [
