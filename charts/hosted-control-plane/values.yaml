@@ -1125,7 +1125,7 @@ addons:
 
 # -- ConfigMaps and Secrets whose keys hold objects for the hosted cluster, for example
 # `[{configMap: flannel}, {secret: cloud, namespace: kube-system}]`. `namespace` applies to objects
-# that have none. See docs/how-to/apply-manifests.md.
+# that have none. Removing a manifest does not delete its objects. See docs/how-to/apply-manifests.md.
 # @schema {uniqueItems: true, items: {type: object,
 #   oneOf: [{required: [configMap]}, {required: [secret]}, {required: [directory]}],
 #   additionalProperties: false, properties: {

@@ -222,6 +222,14 @@ impl Reconciler {
         desired: &Desired,
         live: Option<&Projected>,
     ) -> kube::Result<Outcome> {
+        if let Some(live) = live
+            && is_managed_by(live, MANIFESTS_MANAGER)
+            && (desired.has_no_manifest || !is_managed_by(live, FIELD_MANAGER))
+        {
+            Box::pin(take_back(client, desired, live)).await?;
+            return Ok(Outcome::Repaired);
+        }
+
         let reached = self.reached(desired);
         if let Some(live) = live
             && is_known_correct(live, desired, reached.as_ref())
@@ -265,34 +273,72 @@ impl Reconciler {
     }
 }
 
-/// Returns the fields of a manifest's `body` that a round would revert.
-pub(crate) async fn would_revert(
-    client: &Client,
-    desired: &Desired,
-    body: &str,
-) -> kube::Result<Vec<String>> {
+/// The fields that a manifest would take from other field managers.
+#[derive(Default)]
+pub(crate) struct Conflicts {
+    /// The fields that a round would revert.
+    pub(crate) reverted: Vec<String>,
+    /// Whether the manifest would overwrite an edit of the tenant.
+    pub(crate) with_tenant: bool,
+}
+
+/// Finds the conflicts of a manifest's `body` with a dry run.
+pub(crate) async fn conflicts(client: &Client, desired: &Desired, body: &str) -> kube::Result<Conflicts> {
     let path = format!("{}?fieldManager={MANIFESTS_MANAGER}&dryRun=All", desired.path());
     let dry_run = request(Method::PATCH, &path, APPLY, body.to_owned())?;
     let result = bounded::send(client, dry_run, &fields(desired)).await;
     let Some(conflict) = rejection_with(StatusCode::CONFLICT, &result) else {
-        return result.map(|_| Vec::new());
+        return result.map(|_| Conflicts::default());
     };
     let causes = conflict.details.iter().flat_map(|details| &details.causes);
-    let ours = causes.filter(|cause| cause.message.contains(&format!("\"{FIELD_MANAGER}\"")));
-    Ok(edits::give_way(&mut Value::Null, &desired.editable, ours.map(|it| it.field.clone()).collect()))
+    let (ours, others): (Vec<_>, Vec<_>) =
+        causes.partition(|cause| cause.message.contains(&format!("\"{FIELD_MANAGER}\"")));
+    let ours = ours.iter().map(|cause| cause.field.clone()).collect();
+    let reverted = edits::give_way(&mut Value::Null, &desired.editable, ours);
+    Ok(Conflicts { reverted, with_tenant: !others.is_empty() })
 }
 
-/// Returns whether the object exists, and has no field from a round.
-pub(crate) async fn is_released(client: &Client, desired: &Desired) -> kube::Result<bool> {
+/// Returns whether the object exists, and has no field from `manager`.
+pub(crate) async fn is_released(client: &Client, desired: &Desired, manager: &str) -> kube::Result<bool> {
     let live = bounded::get(client, &desired.path(), &fields(desired)).await?;
-    Ok(live.is_some_and(|live| managers(&live).all(|name| name != FIELD_MANAGER)))
+    Ok(live.is_some_and(|live| !is_managed_by(&live, manager)))
 }
 
-/// Removes the fields that only rounds have set, and leaves the object to its other managers.
-pub(crate) async fn release(client: &Client, desired: &Desired) -> kube::Result<()> {
+/// Removes the fields that only `manager` has set, and leaves the object to its other managers.
+pub(crate) async fn release(client: &Client, desired: &Desired, manager: &str) -> kube::Result<()> {
     let Desired { resource, name, .. } = desired;
     let empty = json!({ "apiVersion": resource.api_version(), "kind": resource.kind(), "metadata": { "name": name } });
-    apply(client, desired, &empty, false).await.map(drop)
+    let path = format!("{}?fieldManager={manager}", desired.path());
+    bounded::write(client, request(Method::PATCH, &path, APPLY, empty.to_string())?).await
+}
+
+/// Undoes what a manifest has done to an object: a replacement, or a change of some fields.
+async fn take_back(client: &Client, desired: &Desired, live: &Projected) -> kube::Result<()> {
+    if !is_managed_by(live, FIELD_MANAGER) {
+        // The desired fields go first, because the object would be invalid with neither set of fields.
+        let merged = apply(client, desired, &desired.body, true).await;
+        if rejection_with(StatusCode::UNPROCESSABLE_ENTITY, &merged).is_some() {
+            // The replacement has another selector, for example.
+            check_creation(client, desired).await?;
+            delete(client, &desired.path(), live).await?;
+            return apply(client, desired, &desired.body, true).await.map(drop);
+        }
+        merged?;
+    }
+    release(client, desired, MANIFESTS_MANAGER).await?;
+    // The editable fields that the manifest had set get their defaults again.
+    repair(client, desired, None).await.map(drop)
+}
+
+/// Fails if the API server would reject the desired object even as a new one. The API server reports
+/// that the name is taken only after validation and admission.
+async fn check_creation(client: &Client, desired: &Desired) -> kube::Result<()> {
+    let path = desired.path();
+    let collection = path.rsplit_once('/').unwrap_or_default().0;
+    let url = format!("{collection}?dryRun=All");
+    let dry_run = request(Method::POST, &url, "application/json", desired.body.to_string())?;
+    let result = bounded::send(client, dry_run, &fields(desired)).await;
+    if rejection_with(StatusCode::CONFLICT, &result).is_some() { Ok(()) } else { result.map(drop) }
 }
 
 /// Returns whether the live object needs no write.
@@ -381,13 +427,17 @@ fn managers(live: &Projected) -> impl Iterator<Item = &Value> {
     entries.filter(|entry| entry["subresource"] != "status").map(|entry| &entry["manager"])
 }
 
+fn is_managed_by(live: &Projected, manager: &str) -> bool {
+    managers(live).any(|name| name == manager)
+}
+
 fn is_edited(live: &Projected) -> bool {
     !live.is_complete || managers(live).any(|name| name != FIELD_MANAGER)
 }
 
 /// An object that a manifest has also applied gets a [`release`] instead, so that it keeps serving.
 fn may_delete(live: &Projected) -> bool {
-    managers(live).any(|name| name == FIELD_MANAGER) && managers(live).all(|name| name != MANIFESTS_MANAGER)
+    is_managed_by(live, FIELD_MANAGER) && !is_managed_by(live, MANIFESTS_MANAGER)
 }
 
 /// Changes with the object, but not with the status of a workload.

@@ -106,6 +106,7 @@ fn endpoints(addresses: &[ApiServerAddress], port: u16) -> Desired {
         exists: true,
         editable: Vec::new(),
         configures: None,
+        has_no_manifest: false,
     }
 }
 
@@ -134,6 +135,7 @@ fn slice(name: &str, family: &str, addresses: &[ApiServerAddress], port: u16) ->
         exists: !addresses.is_empty(),
         editable: Vec::new(),
         configures: None,
+        has_no_manifest: false,
     }
 }
 

@@ -26,7 +26,7 @@ use super::support::{NodeSupport, Shared, first_of};
 use crate::bootstrap::bounded::{self, APPLY, Projection, failed, object_path, one_line, request};
 use crate::bootstrap::checks;
 use crate::bootstrap::reconcile::desired::{Desired, short_hash};
-use crate::bootstrap::reconcile::{self, MANIFESTS_MANAGER};
+use crate::bootstrap::reconcile::{self, FIELD_MANAGER, MANIFESTS_MANAGER};
 
 /// Holds the hashes of the applied objects. It is a Secret because a hash can reveal a weak password.
 const RECORD: &str = "pilothouse-manifests";
@@ -83,6 +83,12 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
         let (managed, object_rounds) = (shared.objects.borrow().clone(), shared.object_rounds.get());
         let mut catalog = last_read.catalog.take();
         let result = round(support, &current, &managed, &mut catalog, &mut unrecorded).await;
+        // An unreadable file could define any object.
+        let is_complete = result.is_ok() && catalog.problems.is_empty();
+        let defined = catalog.definitions.iter().filter_map(|it| it.find_in(&managed));
+        let defined: BTreeSet<_> = defined.map(Desired::path).collect();
+        let others = managed.iter().map(Desired::path).filter(|it| is_complete && !defined.contains(it));
+        shared.without_manifest.replace(others.collect());
         last_read.catalog.replace(catalog);
         let problems = result.unwrap_or_else(|problem| vec![problem]);
         let message = match problems.split_at_checked(MAX_REPORTED) {
@@ -233,24 +239,34 @@ impl Applier<'_> {
         let is_secret = kind == "Secret" || parts.iter().any(|it| it.origin.is_secret);
 
         let managed = definition.find_in(self.managed);
+        let mut is_applied = recorded == current;
         if let Some(enabled) = managed.filter(|it| it.exists) {
-            let fields = match within(reconcile::would_revert(client, enabled, &body)).await {
-                Ok(fields) => fields,
+            let conflicts = match within(reconcile::conflicts(client, enabled, &body)).await {
+                Ok(conflicts) => conflicts,
                 // Nothing needs a write, so a webhook that is down must not make the object fail.
-                Err(_) if recorded == current => return Ok(()),
+                Err(_) if is_applied => return Ok(()),
                 Err(error) => return Err(rejected(&action, error, is_secret)),
             };
-            if !fields.is_empty() {
+            if !conflicts.reverted.is_empty() {
                 self.record.retain(|_, it| *it != object);
                 return Err(one_line(&format!(
                     "Pilothouse manages {} of {kind} {name}; use the Helm values, or disable the add-on",
-                    fields.join(", ")
+                    conflicts.reverted.join(", ")
                 )));
+            }
+            // A Pod without this manifest removes its fields, for example the old Pod during a rollout.
+            if is_applied && !conflicts.with_tenant {
+                let is_removed = reconcile::is_released(client, enabled, MANIFESTS_MANAGER);
+                is_applied = !within(is_removed).await.map_err(failure)?;
             }
         }
         let replaced = match managed.filter(|it| !it.exists) {
-            Some(it) if !within(reconcile::is_released(client, it)).await.map_err(failure)? => Some(it),
-            _ if recorded == current => return Ok(()),
+            Some(it)
+                if !within(reconcile::is_released(client, it, FIELD_MANAGER)).await.map_err(failure)? =>
+            {
+                Some(it)
+            }
+            _ if is_applied => return Ok(()),
             _ => None,
         };
 
@@ -259,7 +275,7 @@ impl Applier<'_> {
         let write = async {
             send(client, &path, body).await?;
             let Some(add_on) = replaced else { return Ok(()) };
-            within(reconcile::release(client, add_on)).await
+            within(reconcile::release(client, add_on, FIELD_MANAGER)).await
         };
         write.await.map_err(|error| rejected(&action, error, is_secret))?;
         tracing::info!(kind, namespace, name, "applied an object from a manifest");

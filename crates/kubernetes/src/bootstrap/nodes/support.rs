@@ -1,6 +1,7 @@
 //! The state that the jobs for nodes share, and the loop that maintains their objects.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,6 +90,8 @@ pub(crate) struct Shared {
     pub(crate) node_addresses: RefCell<Vec<HostPort>>,
     /// The objects for nodes, as of the last round.
     pub(crate) objects: RefCell<Vec<Desired>>,
+    /// The paths of those objects that no manifest defines. Empty until all manifests have been read.
+    pub(crate) without_manifest: RefCell<BTreeSet<String>>,
     /// Counts the first round, and each later one that has compared the objects.
     pub(crate) object_rounds: Cell<u64>,
     /// The content of the version record's ConfigMap.
@@ -273,7 +276,11 @@ impl NodeSupport {
             tunnel_address: tunnel_address.clone().unwrap_or_default(),
         };
         let has_cluster_info = inputs.join_address.is_some();
-        let objects = inputs.desired();
+        let mut objects = inputs.desired();
+        for object in objects.iter_mut().filter(|it| it.exists) {
+            object.has_no_manifest = self.settings.manifests.is_empty()
+                || shared.without_manifest.borrow().contains(&object.path());
+        }
         if !state.is_applied || state.objects != objects {
             state.objects = objects;
             apply_objects(reconciler, shared, state, has_cluster_info).await?;

@@ -54,6 +54,9 @@ pub(crate) struct Desired {
     /// The path of the workload whose editable configuration this is. The object is deleted only just
     /// before that workload, and only if nobody has edited it.
     pub(crate) configures: Option<String>,
+    /// Whether it is certain that no manifest defines the object. Fields from an earlier manifest are
+    /// then removed.
+    pub(crate) has_no_manifest: bool,
 }
 
 impl Resource {
@@ -154,6 +157,7 @@ pub(crate) fn object(
         exists: true,
         editable: Vec::new(),
         configures: None,
+        has_no_manifest: false,
     }
 }
 

@@ -152,3 +152,63 @@ async fn core_dns_lets_the_last_node_drain_and_can_be_replaced() {
     until_field(admin, DNS, "/spec/template/spec/containers/0/image", "own").await;
     until_field(admin, DNS, "/spec/template/spec/containers/0/args", Value::Null).await;
 }
+
+const OWN_COREFILE: &str =
+    "{apiVersion: v1, kind: ConfigMap, metadata: {name: coredns}, data: {Corefile: own}}";
+const OWN_PROXY: &str = "
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: kube-proxy}
+spec:
+  selector: {matchLabels: {k8s-app: kube-proxy}}
+  template:
+    metadata: {labels: {k8s-app: kube-proxy}}
+    spec: {containers: [{name: own, image: own}]}
+";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_of_a_manifest_restores_the_add_ons() {
+    const PROXY: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
+    if !in_own_network().await {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("own.yaml");
+    write(&file, "");
+    let sources = json!([{"directory": directory.path(), "namespace": "kube-system"}]);
+    let sources = format!("--set-json=manifests={sources}");
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK, &[&sources]].concat()).await;
+    let admin = &client(&plane.kubeconfig()).await;
+    let mut original = Vec::new();
+    for (path, field) in [(DNS, "/spec"), (PROXY, "/spec"), (COREFILE, "/data")] {
+        until_field(admin, path, "/metadata/namespace", "kube-system").await;
+        original.push((path, field, get(admin, path).await.pointer(field).unwrap().clone()));
+    }
+    let until_original = async || {
+        for (path, field, value) in &original {
+            until_field(admin, path, field, value.clone()).await;
+        }
+    };
+
+    // A manifest changes one field of an enabled add-on.
+    write(&file, OWN_COREFILE);
+    until_field(admin, COREFILE, "/data/Corefile", "own").await;
+    // The old Pod of a rollout does not have the manifest, and removes the field.
+    let empty = directory.path().join(".empty.yaml");
+    write(&empty, &OWN_COREFILE.replace(", data: {Corefile: own}", ""));
+    let apply = "-n kube-system apply --server-side --field-manager=pilothouse-manifests";
+    kubectl(&plane, &format!("{apply} -f {}", empty.display())).await;
+    until_field(admin, COREFILE, "/data/Corefile", "own").await;
+    write(&file, "");
+    until_original().await;
+
+    restart_with(&mut plane, "addons.coreDNS.enabled=false,addons.kubeProxy.enabled=false").await;
+    let other_selector = OWN_DNS.replace("k8s-app: kube-dns", "app: own");
+    write(&file, &[&other_selector, OWN_PROXY, OWN_COREFILE].join("\n---\n"));
+    until_field(admin, DNS, "/spec/selector/matchLabels/app", "own").await;
+    until_field(admin, PROXY, "/spec/template/spec/containers/0/name", "own").await;
+    until_field(admin, COREFILE, "/data/Corefile", "own").await;
+    restart_with(&mut plane, "addons.coreDNS.enabled=true,addons.kubeProxy.enabled=true,manifests=null")
+        .await;
+    until_original().await;
+}
