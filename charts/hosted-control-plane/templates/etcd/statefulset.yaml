@@ -27,7 +27,7 @@ metadata:
   annotations:
     {{- /* Pruning this object could delete the volumes. Deleting the Application still works. */}}
     argocd.argoproj.io/sync-options: Prune=false
-    {{- /* The checks of a change read this, because an image with a digest does not show its version. */}}
+    {{- /* The leader checks the version before an eviction, and an image digest does not name it. */}}
     pilothouse.io/etcd-version: {{ include "pilothouse.etcdVersion" . | quote }}
     {{- if include "pilothouse.paused" . }}
     {{- /* validation/_pause.tpl compares a resume with this count. */}}

@@ -18,6 +18,8 @@ pub const NODE_API_ADDRESS: &str = "pilothouse.io/api-address";
 pub const FENCE: &str = "pilothouse.io/fence";
 /// The label on the workloads of a release with the value `paused` (ADR 76).
 pub const PAUSED: &str = "pilothouse.io/paused";
+/// The annotation on etcd's StatefulSet with the value `etcd.version`.
+pub const ETCD_VERSION: &str = "pilothouse.io/etcd-version";
 /// The value of [`NAME`] on every object of the Pilothouse chart.
 pub const CHART: &str = "hosted-control-plane";
 

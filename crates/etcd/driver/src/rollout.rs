@@ -314,7 +314,7 @@ fn quota_rejection(set: &StatefulSet, running_quota: u64, database: u64) -> Opti
 /// A Pod with a rejected version would not start. That stops a single member for good, and etcd
 /// converts its data for a downgrade only while all members run.
 fn version_rejection(set: &StatefulSet, cluster: Option<Release>) -> Option<Problem> {
-    match skew::etcd_member(set.spec.template.spec.etcd_version()?, cluster) {
+    match skew::etcd_member(set.etcd_version()?, cluster) {
         SkewCheck::Rejected(why) => Some(Problem::rejected(&why)),
         SkewCheck::Allowed | SkewCheck::Wait(_) => None,
     }
@@ -380,17 +380,23 @@ mod tests {
 
     #[test]
     fn an_older_image_is_rejected_until_the_data_is_downgraded() {
-        for (image, cluster, rejected) in [
-            ("example.org:5000/etcd:3.6.16-0", "3.7.0", true),
-            ("etcd:v3.6.16", "3.7.0", true),
-            ("etcd:3.6.16-0", "3.6.0", false),
-            ("etcd:3.7.3-0", "3.6.0", false),
-            ("etcd:1.2.3", "3.7.0", false),
-            ("etcd@sha256:36", "3.7.0", false),
+        for (image, declared, cluster, rejected) in [
+            ("example.org:5000/etcd:3.6.16-0", "", "3.7.0", true),
+            ("etcd:v3.6.16", "3.7.3", "3.7.0", true),
+            ("etcd:3.6.16-0", "", "3.6.0", false),
+            ("etcd:3.7.3-0", "", "3.6.0", false),
+            ("etcd:1.2.3", "", "3.7.0", false),
+            ("etcd:3.6.16-0@sha256:36", "", "3.7.0", true),
+            ("example.org:5000/etcd@sha256:36", "3.6.16", "3.7.0", true),
+            ("etcd@sha256:37", "3.7.3", "3.7.0", false),
+            ("etcd:custom", "3.6.16", "3.7.0", true),
         ] {
             let container =
                 json!({"image": image, "args": ["run", r#"--set-json=etcd={"quota":"2Gi"}"#, "--", "etcd"]});
-            let set = json!({"spec": {"template": {"spec": {"containers": [container]}}}});
+            let set = json!({
+                "metadata": {"annotations": {base_names::labels::ETCD_VERSION: declared}},
+                "spec": {"template": {"spec": {"containers": [container]}}},
+            });
             let set: StatefulSet = serde_json::from_value(set).unwrap();
             assert_eq!(version_rejection(&set, Release::parse(cluster).ok()).is_some(), rejected, "{image}");
         }

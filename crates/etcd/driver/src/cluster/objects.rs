@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::path::Path;
 
+use base_names::labels;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::NamespaceResourceScope;
 use serde::{Deserialize, Serialize};
@@ -111,6 +112,18 @@ struct Volume {
     ephemeral: Option<serde_json::Value>,
 }
 
+impl StatefulSet {
+    pub(crate) fn annotation(&self, key: &str) -> Option<&str> {
+        self.metadata.annotations.as_ref()?.get(key).map(String::as_str)
+    }
+
+    /// Returns the template's etcd version: that of the image's tag, or else the value `etcd.version`.
+    pub(crate) fn etcd_version(&self) -> Option<Release> {
+        let declared = || Release::parse(self.annotation(labels::ETCD_VERSION)?).ok();
+        self.spec.template.spec.etcd_version().or_else(declared)
+    }
+}
+
 impl PodSpec {
     /// Returns `etcd.quota`, if the Pilothouse chart has rendered the arguments.
     pub(crate) fn quota(&self) -> Option<Bytes> {
@@ -120,9 +133,9 @@ impl PodSpec {
     }
 
     /// Returns the supported etcd version that the tag of the supervisor's container names.
-    pub(crate) fn etcd_version(&self) -> Option<Release> {
+    fn etcd_version(&self) -> Option<Release> {
         let container = self.containers.iter().find(|it| ContainerArguments::parse(&it.args).is_some())?;
-        EtcdVersion::parse(container.image.rsplit_once(':')?.1).ok().map(Release::from)
+        EtcdVersion::parse(container.image.split('@').next()?.rsplit_once(':')?.1).ok().map(Release::from)
     }
 
     /// Whether the files in `directory` are deleted with the Pod.
