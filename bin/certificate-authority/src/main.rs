@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use args::{ABOUT, Extra, Inspect, Output};
 use base_names::{Component, ReleaseObjects};
 use base_process::Signals;
-use kubernetes::eviction::Monitor;
+use kubernetes::eviction::{Monitor, StrandedPods};
 use net::health::{HealthServer, State, StatusRegistry};
 use pki_authority::{ServerSettings, inspect, serve};
 use supervisor_runtime::config::{Config, ValueArguments};
@@ -51,6 +51,7 @@ async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals
         served = Box::pin(check_and_serve(settings, &config, &registry, &stop)) => served?,
         () = async { health.await; std::future::pending().await } => {}
         never = evict_unreachable_pods(&config, registry.clone()) => match never? {},
+        never = replace_stranded_etcd_pods(&config) => match never? {},
         () = stopping => {}
     }
     registry.enter(State::Stopped, "all requests have completed");
@@ -83,6 +84,17 @@ async fn evict_unreachable_pods(config: &Config, registry: StatusRegistry) -> an
         Some(release) if config.certificate_authority.evict_unreachable_pods => {
             let api = management_access(config).connect()?;
             Ok(Monitor::new(api, ReleaseObjects::of(release), registry)?.run().await)
+        }
+        _ => std::future::pending().await,
+    }
+}
+
+/// This process does not depend on etcd, and a rollback repairs its Deployment (ADR 86).
+async fn replace_stranded_etcd_pods(config: &Config) -> anyhow::Result<Infallible> {
+    match (&config.management.release, config.peer(Component::Etcd).stateful_set) {
+        (Some(release), Some(stateful_set)) => {
+            let api = management_access(config).connect()?;
+            Ok(StrandedPods::new(api, ReleaseObjects::of(release), stateful_set)?.run().await)
         }
         _ => std::future::pending().await,
     }

@@ -5,7 +5,7 @@
 
 mod access;
 mod breaker;
-mod claim;
+mod delete;
 mod error;
 mod event;
 mod evict;
@@ -14,7 +14,7 @@ mod object;
 mod service;
 
 pub use access::{ManagementAccess, ManagementApi};
-pub use claim::delete_claim;
+pub use delete::{delete_claim, delete_pod};
 pub use error::{ManagementError, RecentFailure};
 pub use event::{PodReference, create_warning_event};
 pub use evict::{Evicted, evict};

@@ -95,8 +95,12 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
             &["get"],
         ));
     }
+    let members: Vec<String> = (0..5).map(|ordinal| objects.etcd_member(ordinal)).collect();
+    // Both replace outdated etcd Pods.
+    if matches!(component, Component::Etcd | Component::CertificateAuthority) {
+        permissions.push(Permission::new("", "pods", members.clone(), &["delete"]));
+    }
     if component == Component::Etcd {
-        let members: Vec<String> = (0..5).map(|ordinal| objects.etcd_member(ordinal)).collect();
         let claims = members.iter().map(|member| format!("data-{member}")).collect();
         permissions.extend([
             Permission::config_maps(vec![objects.cluster_record()], MANAGE),
@@ -145,6 +149,7 @@ fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {
         // Callers' Pod names are not known in advance, and rotations query every Pod for its keys.
         Permission::new("", "pods", Vec::new(), &["get", "list"]),
         Permission::new("", "pods/eviction", Vec::new(), &["create"]),
+        Permission::new("apps", "statefulsets", vec![objects.component(Component::Etcd)], &["get"]),
         Permission::new("", "serviceaccounts", accounts, &["get"]),
         api_service(objects),
     ]

@@ -256,7 +256,10 @@ fn example_chart_grants_matching_permissions() -> Result<()> {
         assert!(granted.is_subset(&allowed), "{component}: {granted:?}");
     }
     let authority = Component::CertificateAuthority;
-    assert_eq!(without_names(&example, authority)?, without_names(&chart, authority)?);
+    let mut needed = without_names(&chart, authority)?;
+    // The example does not give it the optional `peers.etcd.statefulSet`.
+    needed.retain(|(_, resource, verbs)| resource != "statefulsets" && *verbs != ["delete"]);
+    assert_eq!(without_names(&example, authority)?, needed);
     Ok(())
 }
 

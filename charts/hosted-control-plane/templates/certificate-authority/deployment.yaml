@@ -54,6 +54,10 @@ certificateAuthority:
   {{- end }}
 management:
   release: {{ $release | quote }}
+{{- if not (.Values.etcd.external).endpoints }}
+peers:
+  etcd: {statefulSet: {{ $release }}-etcd}
+{{- end }}
 state:
   settingsRecord: {object: {{ $release }}-settings-record}
 acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "end-backup")) }}

@@ -56,6 +56,20 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list]
+  {{- if not (.Values.etcd.external).endpoints }}
+  # Outdated etcd Pods are replaced while etcd has no leader.
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [{{ $release }}-etcd]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames:
+      {{- range $ordinal := until 5 }}
+      - {{ $release }}-etcd-{{ $ordinal }}
+      {{- end }}
+    verbs: [delete]
+  {{- end }}
   {{- $konnectivityReplicas := .Values.konnectivity.enabled | ternary .Values.konnectivity.replicas 0 }}
   {{- $hasReplicas := or (include "pilothouse.hasSeveralApiServers" .) (gt (int $konnectivityReplicas) 1) }}
   {{- if and .Values.certificateAuthority.evictUnreachablePods .Values.podDisruptionBudgets $hasReplicas }}

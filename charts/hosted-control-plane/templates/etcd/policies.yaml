@@ -2,7 +2,7 @@
 {{- /* IfHealthyBudget protects unready members, which may hold the last copy of the data on a
        node-local disk. The budget allows one disruption even with five members, because two
        concurrent drains would leave no margin. If two members are unhealthy, the budget therefore
-       blocks a rollout, and the leader's supervisor reports which Pod to delete manually.
+       denies all evictions, and the leader's supervisor deletes an unhealthy, outdated Pod instead.
        A single member with a volume gets no budget, because a drain could never finish. */}}
 {{- if and (or .Values.podDisruptionBudgets .Values.etcd.storage.emptyDir) (gt (int .Values.etcd.replicas) 1) }}
 {{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "etcd" "unhealthyPodEvictionPolicy" "IfHealthyBudget") }}

@@ -53,5 +53,10 @@ rules:
     resourceNames:
       {{- toYaml $pods | nindent 6 }}
     verbs: [create]
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames:
+      {{- toYaml $pods | nindent 6 }}
+    verbs: [delete]
   {{- end }}
 {{- end }}

@@ -12,7 +12,7 @@ use etcd_planner::{
     RolloutView,
 };
 use net::health::{Problem, Reason};
-use net::management_api::{Evicted, evict, follow};
+use net::management_api::{Evicted, delete_pod, evict, follow};
 use supervisor_flags::Release;
 use supervisor_flags::skew::{self, SkewCheck};
 use tokio::sync::Notify;
@@ -263,19 +263,18 @@ impl Rollout<'_> {
             return Some(format!("{name} is being defragmented"));
         }
         maintenance.borrow_mut().evicting = true;
-        let result = evict(&self.set.api, name, uid).await;
+        let result = match evict(&self.set.api, name, uid).await {
+            // With two unready members, the budget denies every eviction, although the update may be what
+            // repairs them. The planner has checked that the others have a quorum.
+            Ok(Evicted::NotNow(_)) if *reason == EvictionReason::Unhealthy => {
+                delete_pod(&self.set.api, name, uid).await.map(|()| Evicted::Yes)
+            }
+            result => result,
+        };
         maintenance.borrow_mut().evicting = false;
         match result {
             Ok(Evicted::Yes) => tracing::info!(pod = name, ?reason, "evicted Pod to update it"),
             Ok(Evicted::Gone) => tracing::info!(pod = name, "Pod was already deleted"),
-            // A PodDisruptionBudget counts unready Pods, and the update may be what would fix them.
-            Ok(Evicted::NotNow(message)) if *reason == EvictionReason::Unhealthy => {
-                self.eviction_error = Some(format!(
-                    "eviction denied: {message}; the other members have a quorum without this Pod, so if this persists, \
-                     run: kubectl -n {} delete pod {name}",
-                    self.set.api.namespace()
-                ));
-            }
             Ok(Evicted::NotNow(message)) => self.eviction_error = Some(format!("eviction denied: {message}")),
             Err(error) => self.eviction_error = Some(format!("eviction failed: {}", error.summary())),
         }

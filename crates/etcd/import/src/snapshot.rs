@@ -43,8 +43,8 @@ pub enum Rejection {
     Unreadable(String),
     /// The values do not keep all settings.
     #[error(
-        "the import would change settings of the old cluster: {changes}. To keep them, add these values and \
-         delete etcd's Pods: {values}. On one machine, purge and import again with them. To accept a change, \
+        "the import would change settings of the old cluster: {changes}. To keep them, add these \
+         values: {values}. On one machine, purge and import again with them. To accept a change, \
          add import/NAME to acceptedChanges"
     )]
     Changes {

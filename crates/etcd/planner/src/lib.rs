@@ -18,6 +18,7 @@ mod rollout;
 mod scale_down;
 mod shutdown;
 mod startup;
+pub mod stranded;
 
 pub use defragmentation::{
     DatabaseSpace, DefragmentationAction, DefragmentationPlan, DefragmentationPolicy, Defragmenter,

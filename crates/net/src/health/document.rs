@@ -243,6 +243,9 @@ pub struct Signals {
     pub voters: Option<usize>,
     /// Whether an etcd member has no data to restore, or has rejected it.
     pub awaits_restore: bool,
+    /// Whether an etcd member is working on a recovery or a restore. Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub recovering: bool,
     /// Whether an API server has responded slowly in the last few seconds.
     pub slow: bool,
     /// Whether an API server's `/readyz` is pending or fails because of etcd. The instance can still

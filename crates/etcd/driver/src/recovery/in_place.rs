@@ -93,6 +93,7 @@ pub(crate) async fn serve(
     let session = Session { member: &member, child: &child, recovery: &recovery };
     session.clean_up().await;
     channel::serve(&listener, IDLE_TIMEOUT, async |channel| {
+        let _activity = recovery.activity();
         let result = Box::pin(session.run(channel)).await;
         session.clean_up().await;
         result

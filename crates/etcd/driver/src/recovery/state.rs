@@ -19,6 +19,17 @@ pub(crate) struct Recovery {
     pub(super) steps: Mutex<()>,
     /// When a failed attempt at a staged restore was noticed.
     pub(super) restore_failed: Cell<Option<Instant>>,
+    /// The number of [`Activity`] guards.
+    activities: Cell<usize>,
+}
+
+/// Sets the signal `recovering` until it is dropped.
+pub(super) struct Activity<'a>(&'a Recovery);
+
+impl Drop for Activity<'_> {
+    fn drop(&mut self) {
+        self.0.set_activities(self.0.activities.get() - 1);
+    }
 }
 
 impl Recovery {
@@ -30,6 +41,18 @@ impl Recovery {
             replayed: Cell::new(false),
             steps: Mutex::default(),
             restore_failed: Cell::new(None),
+            activities: Cell::new(0),
         }
+    }
+
+    /// Keeps the certificate authority from replacing etcd's Pods (ADR 86).
+    pub(super) fn activity(&self) -> Activity<'_> {
+        self.set_activities(self.activities.get() + 1);
+        Activity(self)
+    }
+
+    fn set_activities(&self, count: usize) {
+        self.activities.set(count);
+        self.context.registry.signal(|it| it.recovering = count > 0);
     }
 }

@@ -34,6 +34,7 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
     let Some(checkpoint) = volume.blocking(VolumeFiles::recovery_checkpoint).await? else {
         return Ok(Advance::Idle);
     };
+    let _activity = recovery.activity();
     let mut progress = progress(member, recovery, &checkpoint).await?;
     let mut step = next_recovery_step(&progress);
     if step == RecoveryStep::Validate {

@@ -162,7 +162,7 @@ impl SecretStore {
                 )));
             }
             Some(other) if other != request => {
-                return Err(awaited(format!("Pod {pod} still restores {other}; delete the Pod")));
+                return Err(awaited(format!("Pod {pod} still restores {other}, and will be replaced")));
             }
             Some(_) => {}
         }

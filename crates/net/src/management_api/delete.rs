@@ -1,0 +1,37 @@
+//! Deletion of Pods and volume claims.
+
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::api::{DeleteParams, Preconditions};
+use kube::core::Request;
+
+use crate::management_api::object::with_timeout;
+use crate::management_api::{ManagementApi, ManagementError, Object};
+
+/// Deletes the claim `name`. Kubernetes keeps it for as long as a scheduled Pod uses it.
+pub async fn delete_claim(api: &ManagementApi, name: &str) -> Result<(), ManagementError> {
+    delete::<PersistentVolumeClaim>(api, name, &DeleteParams::default()).await
+}
+
+/// Deletes the Pod `name` with its grace period, regardless of disruption budgets. Succeeds without a
+/// change if the Pod with this `uid` is already gone.
+pub async fn delete_pod(api: &ManagementApi, name: &str, uid: &str) -> Result<(), ManagementError> {
+    let same_pod = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
+    match delete::<Pod>(api, name, &DeleteParams::default().preconditions(same_pod)).await {
+        Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
+        result => result,
+    }
+}
+
+/// `Api::delete` would add a parser for `K` to the binary.
+async fn delete<K: Object>(
+    api: &ManagementApi,
+    name: &str,
+    options: &DeleteParams,
+) -> Result<(), ManagementError> {
+    let objects = Request::new(K::url_path(&(), Some(api.namespace())));
+    let call = async {
+        let request = objects.delete(name, options).map_err(kube::Error::BuildRequest)?;
+        api.client().request_text(request).await
+    };
+    with_timeout::<K, _>("delete", api, name, call).await.map(drop)
+}
