@@ -327,6 +327,10 @@ etcd:
   # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
   # @change safe
   updateSettleTime: 15s
+  # -- Update a single member only after a Job has started an empty etcd with the new settings. The Job
+  # needs room for a second etcd Pod for some seconds.
+  # @change safe
+  preflight: true
   # -- Time that a member's Pod waits for its volume after the volume's Node was deleted. If the other
   # members have a quorum, the leader then deletes the claim, and the member joins again with a new
   # volume. `0s` never deletes a claim.

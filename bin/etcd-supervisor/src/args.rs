@@ -1,11 +1,12 @@
-//! The subcommands `recover` and `snapshot`.
+//! The subcommands `recover`, `snapshot` and `preflight`.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use etcd_driver::{DEFAULT_BUMP_REVISION, RecoverCommand, Snapshot, SnapshotCommand};
+use etcd_driver::{DEFAULT_BUMP_REVISION, PreflightCommand, RecoverCommand, Snapshot, SnapshotCommand};
 use etcd_planner::recovery::{RecoveryRequest, RecoverySource};
 use supervisor_runtime::channel::Connect;
+use supervisor_runtime::config::ValueArguments;
 use supervisor_runtime::{ExtraCommand, FatalError};
 
 #[derive(Debug, Subcommand)]
@@ -27,6 +28,21 @@ pub(crate) enum EtcdCommand {
     /// Connect stdin and stdout to the running instance, for `pilothouse restore`
     #[command(hide = true)]
     Connect(Connect),
+    /// Start an empty etcd with the arguments of `run`, for the chart's preflight Job
+    #[command(hide = true)]
+    Preflight(Preflight),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Preflight {
+    /// File that receives etcd's version
+    #[arg(long, value_name = "FILE")]
+    version_file: PathBuf,
+    /// Path of etcd, followed by extra flags for it
+    #[arg(last = true, required = true, value_name = "CHILD [FLAGS]")]
+    child: Vec<String>,
+    #[command(flatten)]
+    values: ValueArguments,
 }
 
 #[derive(Debug, Args)]
@@ -71,6 +87,9 @@ impl ExtraCommand for EtcdCommand {
         Ok(match self {
             Self::Recover(recover) => recover.command().execute().await,
             Self::Connect(connect) => connect.execute().await.map(|()| 0)?,
+            Self::Preflight(Preflight { version_file, child, values }) => {
+                Box::pin(PreflightCommand { values, child, version_file }.execute()).await.map(|()| 0)?
+            }
             Self::Snapshot(Save { runtime_directory, endpoint }) => {
                 SnapshotCommand { runtime_directory, endpoint }.execute().await
             }

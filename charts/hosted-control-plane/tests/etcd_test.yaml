@@ -1,7 +1,19 @@
 suite: etcd
-templates: [etcd/statefulset.yaml, etcd/services.yaml, etcd/policies.yaml, etcd/rbac.yaml]
+templates: [etcd/statefulset.yaml, etcd/services.yaml, etcd/policies.yaml, etcd/rbac.yaml, etcd/preflight.yaml]
 release: {name: demo}
 tests:
+  - it: tries the template of a single member without its volume and its Services
+    template: etcd/preflight.yaml
+    documentIndex: 0
+    set: {etcd.replicas: 1}
+    asserts:
+      - contains: {path: spec.template.spec.volumes, content: {name: data, emptyDir: {sizeLimit: 256Mi}}}
+      - isSubset: {path: spec.template.metadata.labels, content: {app.kubernetes.io/component: etcd-preflight}}
+  - it: does not wait for a preflight Job that is turned off
+    template: etcd/statefulset.yaml
+    set: {etcd.replicas: 1, etcd.preflight: false}
+    asserts:
+      - notExists: {path: 'metadata.annotations["pilothouse.io/preflight-job"]'}
   - it: starts members in parallel and retains their volumes
     template: etcd/statefulset.yaml
     asserts:

@@ -106,6 +106,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
             Permission::config_maps(vec![objects.cluster_record()], MANAGE),
             Permission::new("apps", "statefulsets", vec![objects.component(component)], &["get", "watch"]),
             Permission::new("", "pods", members.clone(), &["get", "watch"]),
+            Permission::new("batch", "jobs", Vec::new(), &["get"]),
             Permission::new("", "persistentvolumeclaims", claims, &["delete"]),
             Permission::new("", "pods/eviction", members, &["create"]),
         ]);

@@ -5,6 +5,7 @@ mod last_member;
 mod network;
 mod only_copy;
 mod pod_tracker;
+mod rollback;
 mod special_updates;
 
 use std::time::Duration;

@@ -121,7 +121,7 @@ async fn check_images(tenant: &Tenant, files: &Path) {
     let released = std::fs::read_to_string(files.join("digests.txt")).unwrap();
     let pods = tenant
         .objects::<Pod>()
-        .list(&ListParams::default().labels("app.kubernetes.io/component!=test"))
+        .list(&ListParams::default().labels("app.kubernetes.io/component notin (test,etcd-preflight)"))
         .await;
     let specifications: Vec<_> = pods.unwrap().into_iter().map(|pod| pod.spec.unwrap()).collect();
     assert_eq!(specifications.len(), PODS);

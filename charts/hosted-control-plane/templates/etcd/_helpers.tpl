@@ -14,3 +14,33 @@
     {{- int .Values.etcd.metricsPort }}
   {{- end }}
 {{- end }}
+
+{{/* The end of the preflight Job's name, or nothing if the release has no such Job. A Job's template is
+     immutable, so the name has its hash. Argument: context. */}}
+{{- define "pilothouse.preflightSuffix" }}
+  {{- $etcd := .Values.etcd }}
+  {{- $isNeverUpdated := or ($etcd.external).endpoints $etcd.storage.emptyDir (include "pilothouse.paused" .) }}
+  {{- if and $etcd.preflight (eq (int $etcd.replicas) 1) (not $isNeverUpdated) -}}
+    etcd-preflight-{{ include "pilothouse.preflightPod" . | sha256sum | trunc 8 }}
+  {{- end }}
+{{- end }}
+
+{{/* The Pod template of that Job, as YAML. It is the member's template with an empty data volume, and no
+     Service or budget selects it. Argument: context. */}}
+{{- define "pilothouse.preflightPod" }}
+  {{- $pod := include "pilothouse.etcdPod" . | fromYaml }}
+  {{- $_ := set $pod.metadata.labels "app.kubernetes.io/component" "etcd-preflight" }}
+  {{- $_ := set $pod.spec "restartPolicy" "OnFailure" }}
+  {{- /* etcd allocates two log files of 64 MB. */}}
+  {{- $data := dict "name" "data" "emptyDir" (dict "sizeLimit" "256Mi") }}
+  {{- $_ := set $pod.spec "volumes" (append $pod.spec.volumes $data) }}
+  {{- $container := omit (first $pod.spec.containers) "ports" }}
+  {{- /* Admission policies often require probes. The command ends before this delay. */}}
+  {{- $probe := dict "tcpSocket" (dict "port" 8686) "initialDelaySeconds" 300 }}
+  {{- $_ := set $container "livenessProbe" $probe }}
+  {{- $_ := set $container "readinessProbe" $probe }}
+  {{- $command := list "preflight" "--version-file=/dev/termination-log" }}
+  {{- $_ := set $container "args" (concat $command (rest $container.args)) }}
+  {{- $_ := set $pod.spec "containers" (list $container) }}
+  {{- toYaml $pod }}
+{{- end }}

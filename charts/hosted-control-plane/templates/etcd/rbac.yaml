@@ -37,6 +37,10 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [list]
+  {{- /* The name of the preflight Job changes with the template. */}}
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [get]
   {{- $replacesLostVolumes := include "pilothouse.seconds" .Values.etcd.lostVolumeTimeout | int }}
   {{- if and $replacesLostVolumes (not .Values.etcd.storage.emptyDir) }}
   - apiGroups: [""]

@@ -1,4 +1,5 @@
-{{- if not (.Values.etcd.external).endpoints }}
+{{- /* The Pod template of the members, as indented YAML. Argument: context. */}}
+{{- define "pilothouse.etcdPod" }}
 {{- $release := include "pilothouse.release" . }}
 {{- $metricsPort := include "pilothouse.etcdMetricsPort" . | int }}
 {{- $etcd := .Values.etcd }}
@@ -20,38 +21,6 @@
       "root" $ "name" "etcd" "values" $etcd
       "image" $image "binary" "etcd-supervisor" "uid" 10002
       "stateful" true "volumeGroup" true "initContainers" $initContainers }}
-apiVersion: apps/v1
-kind: StatefulSet
-metadata:
-  {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
-  annotations:
-    {{- /* Pruning this object could delete the volumes. Deleting the Application still works. */}}
-    argocd.argoproj.io/sync-options: Prune=false
-    {{- /* The leader checks the version before an eviction, and an image digest does not name it. */}}
-    pilothouse.io/etcd-version: {{ include "pilothouse.etcdVersion" . | quote }}
-    {{- if include "pilothouse.paused" . }}
-    {{- /* validation/_pause.tpl compares a resume with this count. */}}
-    pilothouse.io/paused-replicas: {{ int $etcd.replicas | quote }}
-    {{- end }}
-spec:
-  {{- /* Supervisors read the count from this object, so scaling does not restart any Pod. */}}
-  replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $etcd.replicas) }}
-  serviceName: {{ $release }}-etcd-peers
-  {{- /* Members must start together to bootstrap a cluster or to recover from a full outage. */}}
-  podManagementPolicy: Parallel
-  {{- /* The leader's supervisor evicts one Pod at a time: unhealthy members first, the leader last.
-         With Parallel, Kubernetes 1.37 would delete all unready members at once. */}}
-  updateStrategy: {type: OnDelete}
-  revisionHistoryLimit: 3
-  persistentVolumeClaimRetentionPolicy:
-    {{- /* Scaling to 0 pauses the cluster, so the data must survive. The data of a removed member is
-           harmless: if the member returns, it quarantines the data and rejoins. */}}
-    whenScaled: Retain
-    whenDeleted: {{ .Values.keepStateOnUninstall | ternary "Retain" "Delete" }}
-  selector:
-    matchLabels:
-      {{- include "pilothouse.selector" $component | nindent 6 }}
-  template:
     metadata:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
     spec:
@@ -64,7 +33,7 @@ spec:
             {{- include "pilothouse.arguments" (dict
                   "component" $component
                   "section" "etcd"
-                  "omit" (list "paused" "external" "version" "storage" "metricsPort")
+                  "omit" (list "paused" "external" "version" "storage" "metricsPort" "preflight")
                   "settings" (include "pilothouse.settings.etcd" .)) | nindent 12 }}
             - --
             - /usr/local/bin/etcd
@@ -117,6 +86,48 @@ spec:
         - name: data
           emptyDir: {}
         {{- end }}
+{{- end }}
+
+{{- if not (.Values.etcd.external).endpoints }}
+{{- $release := include "pilothouse.release" . }}
+{{- $etcd := .Values.etcd }}
+{{- $component := dict "root" $ "name" "etcd" }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
+  annotations:
+    {{- /* Pruning this object could delete the volumes. Deleting the Application still works. */}}
+    argocd.argoproj.io/sync-options: Prune=false
+    {{- /* The leader checks the version before an eviction, and an image digest does not name it. */}}
+    pilothouse.io/etcd-version: {{ include "pilothouse.etcdVersion" . | quote }}
+    {{- with include "pilothouse.preflightSuffix" . }}
+    pilothouse.io/preflight-job: {{ $release }}-{{ . }}
+    {{- end }}
+    {{- if include "pilothouse.paused" . }}
+    {{- /* validation/_pause.tpl compares a resume with this count. */}}
+    pilothouse.io/paused-replicas: {{ int $etcd.replicas | quote }}
+    {{- end }}
+spec:
+  {{- /* Supervisors read the count from this object, so scaling does not restart any Pod. */}}
+  replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $etcd.replicas) }}
+  serviceName: {{ $release }}-etcd-peers
+  {{- /* Members must start together to bootstrap a cluster or to recover from a full outage. */}}
+  podManagementPolicy: Parallel
+  {{- /* The leader's supervisor evicts one Pod at a time: unhealthy members first, the leader last.
+         With Parallel, Kubernetes 1.37 would delete all unready members at once. */}}
+  updateStrategy: {type: OnDelete}
+  revisionHistoryLimit: 3
+  persistentVolumeClaimRetentionPolicy:
+    {{- /* Scaling to 0 pauses the cluster, so the data must survive. The data of a removed member is
+           harmless: if the member returns, it quarantines the data and rejoins. */}}
+    whenScaled: Retain
+    whenDeleted: {{ .Values.keepStateOnUninstall | ternary "Retain" "Delete" }}
+  selector:
+    matchLabels:
+      {{- include "pilothouse.selector" $component | nindent 6 }}
+  template:
+    {{- include "pilothouse.etcdPod" . }}
   {{- if not $etcd.storage.emptyDir }}
   volumeClaimTemplates:
     {{- /* The API server adds apiVersion and kind. Setting them avoids a diff in GitOps tools. */}}

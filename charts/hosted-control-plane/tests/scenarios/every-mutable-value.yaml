@@ -49,6 +49,7 @@ etcd:
   quota: 6Gi
   defragmentation: {enabled: false, minFreePercent: 40, minFreeBytes: 200Mi, settleTime: 1m}
   updateSettleTime: 20s
+  preflight: false
   lostVolumeTimeout: 1h
   supervision: &supervision {livenessTimeout: 1m, startupTimeout: 1h, maxCrashes: 9, crashWindow: 20m}
   metricsPort: 2382

@@ -20,6 +20,8 @@ pub const FENCE: &str = "pilothouse.io/fence";
 pub const PAUSED: &str = "pilothouse.io/paused";
 /// The annotation on etcd's StatefulSet with the value `etcd.version`.
 pub const ETCD_VERSION: &str = "pilothouse.io/etcd-version";
+/// The annotation on etcd's StatefulSet that names the Job that tries its template (ADR 86).
+pub const PREFLIGHT_JOB: &str = "pilothouse.io/preflight-job";
 /// The value of [`NAME`] on every object of the Pilothouse chart.
 pub const CHART: &str = "hosted-control-plane";
 

@@ -10,7 +10,7 @@
 //! | `membership` | Bootstraps, joins and leaves the cluster. Promotes and removes members. |
 //! | `recovery`, `defrag`, `health` | Disaster recovery, defragmentation, and probes. |
 //! | `member`, `child` | State that lasts as long as the supervisor, and state of one etcd process. |
-//! | `volume`, `configuration`, `error`, `snapshot`, `status_line` | Files, settings and helpers. |
+//! | `volume`, `configuration`, `error`, `preflight`, `snapshot`, `status_line` | Files, settings and helpers. |
 //! | `cluster`, `record` | The desired members, clients for them, and the cluster record. |
 
 mod child;
@@ -22,6 +22,7 @@ mod health;
 mod lost_volume;
 mod member;
 mod membership;
+mod preflight;
 pub mod record;
 mod recovery;
 mod rollout;
@@ -31,6 +32,7 @@ mod supervisor;
 mod volume;
 
 pub use configuration::EtcdConfiguration;
+pub use preflight::{PreflightCommand, PreflightError};
 pub use recovery::{DEFAULT_BUMP_REVISION, RecoverCommand, Snapshot};
 pub use snapshot::SnapshotCommand;
 pub use supervisor::EtcdSupervisor;

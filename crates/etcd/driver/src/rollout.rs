@@ -1,25 +1,29 @@
 //! The leader's background task that follows the StatefulSet. It removes surplus members and evicts
 //! outdated Pods one at a time (ADR 12). While the management API is unreachable, it does nothing.
 
+mod replacement;
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_names::labels;
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{
     EvictionReason, EvictionTarget, ListedMember, PeerIntent, PodState, RolloutMember, RolloutPlanner,
     RolloutView,
 };
+use kube::ResourceExt as _;
 use net::health::{Problem, Reason};
-use net::management_api::{Evicted, delete_pod, evict, follow};
+use net::management_api::{Evicted, delete_pod, evict, find, follow, list};
 use supervisor_flags::Release;
 use supervisor_flags::skew::{self, SkewCheck};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::child::Child;
-use crate::cluster::objects::{Pod, StatefulSet};
+use crate::cluster::objects::{Job, Pod, StatefulSet};
 use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
 use crate::member::Member;
 use crate::membership::remove_surplus;
@@ -57,6 +61,8 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         surplus_status: StatusLine::new(&member.status, "surplus", "scale-down"),
         only_copy_problem: ProblemGuard::new(&member.status, "onlyCopy"),
         rejection_problem: ProblemGuard::new(&member.status, "template"),
+        held_since: None,
+        replacement_problem: ProblemGuard::new(&member.status, "replacement"),
     };
     loop {
         while !child.leads() {
@@ -89,7 +95,17 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         child.maintenance.borrow_mut().pod_change = None;
         rollout.only_copy_problem.set(None);
         rollout.rejection_problem.set(None);
+        rollout.replacement_problem.set(None);
     }
+}
+
+/// The state of the rolling update after a round. The texts are for the status.
+enum Update {
+    Idle,
+    Running(String),
+    /// The only member waits for evidence that its replacement can start. This can last until the operator
+    /// acts, so it does not delay a defragmentation.
+    Held(String),
 }
 
 struct Rollout<'a> {
@@ -110,6 +126,9 @@ struct Rollout<'a> {
     surplus_status: StatusLine,
     only_copy_problem: ProblemGuard,
     rejection_problem: ProblemGuard,
+    /// The preflight Job for which the only member waits, and when that wait began.
+    held_since: Option<(String, Instant)>,
+    replacement_problem: ProblemGuard,
 }
 
 impl Rollout<'_> {
@@ -178,30 +197,39 @@ impl Rollout<'_> {
         remove_surplus(member, set, &etcd, status.member, &listed, &mut self.surplus_status).await?;
         // The next Pod checks the version on the volume, which follows etcd's status with a delay.
         let stored = member.volume.blocking(VolumeFiles::cluster_version).await.ok().flatten();
+        let version = stored.or_else(|| cluster_version(&status));
         let rejection = quota_rejection(&object, member.config.etcd.quota.0, status.database_bytes)
-            .or_else(|| version_rejection(&object, stored.or_else(|| cluster_version(&status))));
+            .or_else(|| version_rejection(&object, version));
         self.rejection_problem.set(rejection.clone());
-        let text = if rejection.is_some() {
+        let update = if rejection.is_some() {
             self.next_read = Some(Instant::now() + REJECTION_RETRY_INTERVAL);
-            None
+            Update::Idle
         } else {
-            self.update(&etcd, &object, &listed).await
+            self.update(&etcd, &object, &listed, version).await
         };
-        self.updating = text.is_some();
-        self.update_status.set(&text.unwrap_or_default());
+        self.updating = matches!(update, Update::Running(_));
+        if !matches!(update, Update::Held(_)) {
+            self.held_since = None;
+            self.replacement_problem.set(None);
+        }
+        match update {
+            Update::Idle => self.update_status.clear(),
+            Update::Running(status) | Update::Held(status) => self.update_status.set(&status),
+        }
         Ok(())
     }
 
-    /// Advances the rolling update. Returns its status, or `None` if there is nothing to update.
+    /// Advances the rolling update. `version` is the version of etcd's data.
     async fn update(
         &mut self,
         etcd: &MemberClient,
         object: &StatefulSet,
         listed: &[ListedMember],
-    ) -> Option<String> {
+        version: Option<Release>,
+    ) -> Update {
         let member = self.member;
         if !uses_on_delete(object) {
-            return None;
+            return Update::Idle;
         }
         let defragmenting = self.child.maintenance.borrow().defragmenting.clone();
         let membership_change = member
@@ -215,7 +243,7 @@ impl Rollout<'_> {
         } else {
             match self.set.read_pods(&known).await {
                 Ok(pods) => pods,
-                Err(error) => return Some(format!("paused: {}", error.summary())),
+                Err(error) => return Update::Running(format!("paused: {}", error.summary())),
             }
         };
         let others = if pods.is_empty() { Vec::new() } else { member.desired.others() };
@@ -238,12 +266,35 @@ impl Rollout<'_> {
         let plan = self.planner.plan(&view, self.started.elapsed());
         // A blocked update has no status, so it neither polls nor delays a defragmentation.
         self.only_copy_problem.set(plan.blocked.as_deref().map(update_blocked));
-        let status = plan.status?;
-        let Some(target) = plan.evict else { return Some(status) };
-        match self.evict(etcd, &target).await {
-            Some(obstacle) => Some(format!("{status}; {obstacle}")),
-            None => Some(status),
+        let Some(status) = plan.status else { return Update::Idle };
+        let Some(target) = plan.evict else { return Update::Running(status) };
+        if target.reason == EvictionReason::OnlyMember
+            && let Some(status) = Box::pin(self.check_replacement(object, version)).await
+        {
+            return Update::Held(status);
         }
+        Update::Running(match self.evict(etcd, &target).await {
+            Some(obstacle) => format!("{status}; {obstacle}"),
+            None => status,
+        })
+    }
+
+    /// Returns why the only member must keep its Pod, if the StatefulSet names a preflight Job.
+    async fn check_replacement(&mut self, object: &StatefulSet, version: Option<Release>) -> Option<String> {
+        let (api, name) = (&self.set.api, object.annotation(labels::PREFLIGHT_JOB)?);
+        let release = format!("{}={}", labels::INSTANCE, object.labels().get(labels::INSTANCE)?);
+        self.held_since.take_if(|(job, _)| job != name);
+        let waited = self.held_since.get_or_insert_with(|| (name.to_owned(), Instant::now())).1.elapsed();
+        // Most Jobs finish within seconds, so the interval grows with the wait.
+        self.next_read = Some(Instant::now() + (waited / 10).min(REJECTION_RETRY_INTERVAL));
+        // The Pods are read second, so that the Pod of a finished Job has its result.
+        let (job, pods) = match (find::<Job>(api, name).await, list::<Pod>(api, &release).await) {
+            (Ok(job), Ok(pods)) => (job, pods),
+            (Err(error), _) | (_, Err(error)) => return Some(format!("paused: {}", error.summary())),
+        };
+        let obstacle = replacement::check(job.as_ref(), &pods, version).err()?;
+        self.replacement_problem.set(obstacle.problem(api.namespace(), name, waited));
+        Some(obstacle.status())
     }
 
     /// Evicts `target` if this member still leads. Returns the obstacle, if there is one to report.
@@ -351,10 +402,7 @@ fn pod_state(pod: &Pod) -> PodState {
             .find_map(|labels| labels.get(REVISION_LABEL))
             .cloned()
             .unwrap_or_default(),
-        ready: status
-            .conditions
-            .iter()
-            .any(|condition| condition.kind == "Ready" && condition.status == "True"),
+        ready: status.is_ready(),
     }
 }
 
@@ -393,7 +441,7 @@ mod tests {
             let container =
                 json!({"image": image, "args": ["run", r#"--set-json=etcd={"quota":"2Gi"}"#, "--", "etcd"]});
             let set = json!({
-                "metadata": {"annotations": {base_names::labels::ETCD_VERSION: declared}},
+                "metadata": {"annotations": {labels::ETCD_VERSION: declared}},
                 "spec": {"template": {"spec": {"containers": [container]}}},
             });
             let set: StatefulSet = serde_json::from_value(set).unwrap();

@@ -98,7 +98,7 @@ pub(super) async fn until_asleep() {
 }
 
 async fn reserved(plane: &Plane) -> Result<Reserved> {
-    let pods = plane.tenant.objects::<Pod>().list(&ListParams::default()).await?.items;
+    let pods = plane.tenant.objects::<Pod>().list(&ListParams::default().labels("!job-name")).await?.items;
     let services = plane.tenant.objects::<Service>().list(&ListParams::default()).await?.items;
     Reserved::by(&pods, services.len())
 }

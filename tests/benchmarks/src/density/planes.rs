@@ -51,7 +51,7 @@ impl Plane {
 
     /// Returns the UIDs of the control plane's Pods.
     pub(super) async fn pod_uids(&self) -> Result<Vec<String>> {
-        let pods = self.tenant.objects::<Pod>().list(&ListParams::default()).await?;
+        let pods = self.tenant.objects::<Pod>().list(&ListParams::default().labels("!job-name")).await?;
         Ok(pods.into_iter().filter_map(|pod| pod.metadata.uid).collect())
     }
 

@@ -65,6 +65,7 @@ samples:
   - {place: hosted, set: {readinessProbePeriodSeconds: 2}}
   - {place: hosted, set: {ipFamilyPolicy: SingleStack}}
   - {place: hosted, set: {etcd.lostVolumeTimeout: 10m}}
+  - {place: hosted, set: {etcd.preflight: false}}
   - {place: hosted, set: {etcd.metricsPort: 2382}}
   - {place: hosted, set: {etcd.terminationGracePeriodSeconds: 150}}
   - {place: hosted, set: {etcd.resources: {limits: {memory: 3Gi}}}}
@@ -92,8 +93,8 @@ samples:
   - set: {nodes.joinAddress: "join.example:443", apiServer.certSANs: [join.example]}
   - set: {apiServer.serviceAccountIssuers: [https://kubernetes.default.svc, https://issuer.example]}
   - set: {apiServer.extraArgs: [--v=1]}
-  - {place: hosted, set: {konnectivity.enabled: false}}
   - {place: hosted, set: {apiServer.service.type: NodePort, apiServer.externalAddresses: ["192.0.2.1:30443"], apiServer.service.nodePort: 30443, konnectivity.service.nodePort: 30132}}
+  - {forbiddenWithNodes: byHelm, place: hosted, set: {konnectivity.enabled: false}}
   - {forbiddenWithNodes: byHelm, place: hosted, set: {apiServer.service.type: ClusterIP, apiServer.service.nodePort: 0, konnectivity.service.nodePort: 0}}
   - {forbidden: always, set: {apiServer.serviceAccountIssuers: [https://other.example]}}
   - {forbidden: always, set: {apiServer.extraArgs: [--etcd-prefix=/other]}}

@@ -205,6 +205,12 @@ impl<'a> Release<'a> {
         self.helm.succeeds(&line, HELM_TIMEOUT).await
     }
 
+    /// Runs `helm rollback` to `revision`. The install is revision 1.
+    pub async fn roll_back_to(&self, revision: u32) -> HelmOutput {
+        let line = ["rollback", &self.name, &revision.to_string(), "--namespace", self.tenant.namespace()];
+        self.helm.succeeds(&line, HELM_TIMEOUT).await
+    }
+
     /// Runs `helm test`.
     pub async fn test(&self) -> HelmOutput {
         let line = ["test", &self.name, "--namespace", self.tenant.namespace(), "--timeout=180s"];

@@ -60,7 +60,7 @@ impl EtcdTest<'_> {
         budgets.patch("demo-etcd", &PatchParams::default(), &patch).await.unwrap();
     }
 
-    /// Checks that a single member evicts itself at once when its settings change.
+    /// Checks that a single member evicts itself when its settings change.
     pub(crate) async fn roll_single_member(&self) {
         let before = self.members().await;
         let load = self.load().await;

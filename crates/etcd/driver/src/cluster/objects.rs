@@ -1,10 +1,11 @@
-//! Minimal StatefulSet and Pod types. The full `k8s-openapi` types would add the parsers for every
+//! Minimal StatefulSet, Job and Pod types. The full `k8s-openapi` types would add the parsers for every
 //! field of a Pod template to the binary.
 
 use std::borrow::Cow;
 use std::path::Path;
 
 use base_names::labels;
+use k8s_openapi::api::core::v1::ContainerState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::NamespaceResourceScope;
 use serde::{Deserialize, Serialize};
@@ -74,9 +75,39 @@ pub(crate) struct PodSpec {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 pub(crate) struct PodStatus {
+    pub(crate) phase: String,
     pub(crate) conditions: Vec<Condition>,
+    pub(crate) init_container_statuses: Vec<ContainerStatus>,
+    pub(crate) container_statuses: Vec<ContainerStatus>,
+}
+
+impl PodStatus {
+    pub(crate) fn is_ready(&self) -> bool {
+        self.conditions.iter().any(|condition| condition.kind == "Ready" && condition.status == "True")
+    }
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct ContainerStatus {
+    pub(crate) state: ContainerState,
+    pub(crate) last_state: ContainerState,
+}
+
+/// The fields of a Job that the supervisor reads.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Job {
+    pub(crate) metadata: ObjectMeta,
+    pub(crate) status: JobStatus,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct JobStatus {
+    pub(crate) succeeded: u32,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -183,4 +214,5 @@ macro_rules! resource {
 }
 
 resource!(StatefulSet, "StatefulSet", "apps", "statefulsets");
+resource!(Job, "Job", "batch", "jobs");
 resource!(Pod, "Pod", "", "pods");

@@ -50,7 +50,7 @@ impl Config {
     }
 
     /// Rejects extra arguments that the component's supervisor must set itself.
-    pub(crate) fn validate_arguments(&self, component: Component, arguments: &[String]) -> Checked {
+    pub fn validate_arguments(&self, component: Component, arguments: &[String]) -> Checked {
         let Some((section, ..)) = self.section(component) else { return Ok(()) };
         let checked = check_extra_arguments(component, arguments);
         checked.map_err(|error| ConfigError::new(format!("{section}.extraArgs"), error))

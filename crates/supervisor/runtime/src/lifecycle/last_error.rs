@@ -22,7 +22,7 @@ enum Severity {
 
 /// The line that best explains an exit, among the lines so far.
 #[derive(Debug, Default)]
-pub(crate) struct LastError {
+pub struct LastError {
     best: Option<(Severity, String)>,
     lines_since: usize,
     /// The function in which a fault occurred. The message of a fault says nothing about its cause.
@@ -30,7 +30,8 @@ pub(crate) struct LastError {
 }
 
 impl LastError {
-    pub(crate) fn observe(&mut self, line: &[u8]) {
+    /// Adds the next line of the child's standard error.
+    pub fn observe(&mut self, line: &[u8]) {
         let line = String::from_utf8_lossy(line);
         let line = line.trim_end();
         self.lines_since = self.lines_since.saturating_add(1);
@@ -51,7 +52,8 @@ impl LastError {
     }
 
     /// Returns the error without log prefixes, on one line.
-    pub(crate) fn message(&self) -> Option<String> {
+    #[must_use]
+    pub fn message(&self) -> Option<String> {
         let (_, line) = self.best.as_ref()?;
         let mut text = from_json(line).unwrap_or_else(|| from_text(line));
         if let Some(function) = &self.faulting_function {
