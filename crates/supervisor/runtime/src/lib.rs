@@ -51,6 +51,7 @@ pub use fence::{Fence, RESTORE_FENCE, fence_file};
 pub use files::inputs::FileInput;
 pub use hibernation::{Activity, HIBERNATION_POLL_INTERVAL, Hibernation};
 pub use management::Management;
+pub use memory_limit::container_memory_limit;
 pub use pause::PauseOrder;
 pub use pod_events::PodEvents;
 pub use replica_service::{InvalidReplicaService, ReplicaService, ResolveError};

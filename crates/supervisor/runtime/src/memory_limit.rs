@@ -66,13 +66,19 @@ impl MemoryLimit {
 
 /// Returns GOMEMLIMIT in bytes, or `None` if the cgroup has no limit.
 fn go_memory_limit() -> Option<u64> {
+    container_memory_limit().map(|limit| limit / 100 * SHARE_PERCENT)
+}
+
+/// Returns the memory limit of the supervisor's cgroup in bytes. The child shares that limit. Returns
+/// `None` if there is no limit, or if it cannot be read.
+#[must_use]
+pub fn container_memory_limit() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
     limit_files(&groups)
         .iter()
         .filter_map(|file| fs::read_to_string(file).ok())
         .filter_map(|text| parse_limit(&text))
         .min()
-        .map(|limit| limit / 100 * SHARE_PERCENT)
 }
 
 /// Returns the limit files of the process's cgroup and of the mounted root, which is the
