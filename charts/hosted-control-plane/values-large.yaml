@@ -7,7 +7,7 @@ etcd:
     size: 32Gi
   resources:
     requests: {cpu: "1", memory: 4Gi}
-    limits: {memory: 16Gi}
+    limits: {memory: 32Gi}
 apiServer:
   replicas: 3
   resources:

@@ -13,7 +13,7 @@ etcd:
   # etcd requests the most CPU, because all other components stall when etcd is starved.
   resources:
     requests: {cpu: 100m, memory: 128Mi}
-    limits: {memory: 512Mi}
+    limits: {memory: 1Gi}
   # GOGC trades CPU time for memory. With one thread, Go's timers cause fewer wakeups, but a process
   # uses at most one core. See docs/benchmarks/idle.md.
   # Helm replaces lists, so repeat these variables if you set your own `extraEnv`.

@@ -366,13 +366,14 @@ etcd:
   # @schema {minimum: 1}
   # @change safe
   terminationGracePeriodSeconds: 120
-  # -- Resources of the etcd container and its init container. The memory limit should be twice
-  # `etcd.quota`. GOMEMLIMIT is set to 90% of the limit. See docs/how-to/size-the-control-plane.md.
+  # -- Resources of the etcd container and its init container. The memory limit should be four
+  # times `etcd.quota`. GOMEMLIMIT is set to 90% of the limit. See
+  # docs/how-to/size-the-control-plane.md.
   # @schema {open: true}
   # @change safe
   resources:
     requests: {cpu: 100m, memory: 1Gi}
-    limits: {memory: 4Gi}
+    limits: {memory: 8Gi}
   # -- Additional arguments for etcd, each written as `--flag=value`.
   # @schema {items: {type: string, pattern: '^--'}}
   # @change safe

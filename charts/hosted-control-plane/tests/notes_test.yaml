@@ -30,13 +30,13 @@ tests:
       - matchRegexRaw: {pattern: "deletes all data, CAs and keys"}
       - notMatchRegexRaw: {pattern: "delete persistentvolumeclaims"}
       - matchRegexRaw: {pattern: "WARNING: Deleting an etcd Pod deletes its data"}
-  - it: warns if etcd's memory cannot hold its quota
+  - it: warns if etcd's memory is less than four times its quota
     set: {etcd.quota: 4Gi}
     asserts:
-      - matchRegexRaw: {pattern: "WARNING: etcd's memory limit \\(4Gi\\) cannot hold"}
+      - matchRegexRaw: {pattern: "WARNING: etcd's memory limit \\(8Gi\\) may be too low"}
   - it: has a small preset whose memory holds its quota
     values: [../values-small.yaml]
-    asserts: [{notMatchRegexRaw: {pattern: "cannot hold"}}]
+    asserts: [{notMatchRegexRaw: {pattern: "may be too low"}}]
   - it: has a large preset whose memory holds its quota
     values: [../values-large.yaml]
     asserts: [{notMatchRegexRaw: {pattern: "WARNING"}}]

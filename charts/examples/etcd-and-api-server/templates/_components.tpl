@@ -22,7 +22,7 @@ etcd:
   uid: 10002
   port: 2379
   gracePeriod: 120
-  resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 512Mi}}
+  resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 2Gi}}
   args:
     - --set=peers.etcd.statefulSet={{ $name }}-etcd
     - --set=state.clusterRecord.object={{ $name }}-etcd-record

@@ -68,7 +68,8 @@ impl StatusDocument {
     fn alarm(&self) -> Option<Problem> {
         let alarm = self.details.get(ALARM_DETAIL).map_or("an alarm is raised", String::as_str);
         let remedy = if alarm.starts_with("NOSPACE") {
-            "if the alarm does not clear by itself, increase etcd.quota"
+            "if the alarm does not clear by itself, delete objects, or increase etcd.quota and keep \
+             etcd's memory limit at four times the quota"
         } else {
             "follow the steps in the message before you restart a member"
         };

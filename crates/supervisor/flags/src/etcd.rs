@@ -170,7 +170,14 @@ pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentE
         .set("logger", "zap")
         .set("log-format", "json");
     if let Some(bytes) = flags.quota_backend_bytes {
-        arguments.set("quota-backend-bytes", bytes);
+        // etcd keeps `snapshot-catchup-entries` writes in memory, and loads up to `snapshot-count` at
+        // a start. It ignores their size, so updates of one large ConfigMap can exceed any limit. One
+        // entry per MiB keeps them near the quota. The upper bounds are etcd's defaults (ADR 87).
+        let entries = (bytes >> 20).max(100);
+        arguments
+            .set("quota-backend-bytes", bytes)
+            .set("snapshot-catchup-entries", entries.min(5_000))
+            .set("snapshot-count", entries.min(10_000));
     }
     arguments.join(user, &RULES)
 }
