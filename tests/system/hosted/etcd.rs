@@ -1,6 +1,7 @@
 //! Updates and scales etcd through Helm values while clients run.
 
 mod external;
+mod full;
 mod last_member;
 mod network;
 mod only_copy;

@@ -25,6 +25,10 @@ const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// etcd's default quota (`storage.DefaultQuotaBytes`).
 const DEFAULT_QUOTA_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 
+/// The member ID of the NOSPACE alarm with which the leader's supervisor asks the backup to close its
+/// snapshot. An alarm is the only thing that a full etcd lets a client write (ADR 87).
+pub const URGENT_DEFRAGMENTATION: MemberId = MemberId(1);
+
 /// A client for one member, or for several if it does not matter which one responds.
 #[derive(Clone)]
 pub struct MemberClient {
@@ -240,23 +244,28 @@ impl MemberClient {
         self.request(DEFRAGMENT_TIMEOUT, "defragment its database", client.defragment()).await.map(drop)
     }
 
-    /// Clears the NOSPACE alarm of one member. etcd has no request that clears it for all.
-    pub async fn disarm_no_space(&self, member: MemberId) -> Result<(), EtcdError> {
-        let mut client = self.client.clone();
-        let mut options = AlarmOptions::new();
-        options.with_member(member.0);
-        let disarm = client.alarm(AlarmAction::Deactivate, AlarmType::Nospace, Some(options));
-        self.request(CHANGE_TIMEOUT, "disarm the NOSPACE alarm", disarm).await.map(drop)
+    /// Raises or disarms the NOSPACE alarm of one member. etcd has no request that disarms it for all.
+    pub async fn set_no_space_alarm(&self, member: MemberId, is_raised: bool) -> Result<(), EtcdError> {
+        self.set_alarm("change the NOSPACE alarm", AlarmType::Nospace, member, is_raised).await
     }
 
     /// Raises or disarms the CORRUPT alarm of a member.
     pub async fn set_corrupt_alarm(&self, member: MemberId, is_raised: bool) -> Result<(), EtcdError> {
+        self.set_alarm("change the CORRUPT alarm", AlarmType::Corrupt, member, is_raised).await
+    }
+
+    async fn set_alarm(
+        &self,
+        request: &'static str,
+        kind: AlarmType,
+        member: MemberId,
+        is_raised: bool,
+    ) -> Result<(), EtcdError> {
         let mut client = self.client.clone();
         let mut options = AlarmOptions::new();
         options.with_member(member.0);
         let action = if is_raised { AlarmAction::Activate } else { AlarmAction::Deactivate };
-        let change = client.alarm(action, AlarmType::Corrupt, Some(options));
-        self.request(CHANGE_TIMEOUT, "change the CORRUPT alarm", change).await.map(drop)
+        self.request(CHANGE_TIMEOUT, request, client.alarm(action, kind, Some(options))).await.map(drop)
     }
 
     /// Starts streaming a snapshot of the member's database. Works without a quorum.

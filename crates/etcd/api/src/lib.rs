@@ -13,10 +13,14 @@ mod data;
 mod error;
 mod pages;
 mod rejoin_lock;
+mod usage;
 
-pub use client::{Alarms, DEFRAGMENT_TIMEOUT, MemberClient, MemberStatus, SnapshotStream};
+pub use client::{
+    Alarms, DEFRAGMENT_TIMEOUT, MemberClient, MemberStatus, SnapshotStream, URGENT_DEFRAGMENTATION,
+};
 pub use connect::{etcd_client, etcd_client_for_address, etcd_client_without_timeout};
 pub use data::Scan;
 pub use error::{ConnectError, EtcdError, describe_error};
 pub use pages::EtcdPages;
 pub use rejoin_lock::{LockAttempt, RejoinLock};
+pub use usage::ResourceUsage;

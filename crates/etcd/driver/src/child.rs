@@ -42,6 +42,8 @@ pub(crate) struct Child {
     pub(crate) maintenance: RefCell<Maintenance>,
     /// Set when the cluster record shows that a recovery abandoned this process's cluster.
     pub(crate) abandoned: Cell<bool>,
+    /// Set when a quorum does not list this member, and this process has never served.
+    pub(crate) removed: Cell<bool>,
     /// Whether the shutdown is delayed because the member is leaving the cluster.
     pub(crate) leaving: Cell<bool>,
     /// The exit status and the error, once the process has exited.

@@ -2,16 +2,19 @@
 //! defragments one member at a time and clears the NOSPACE alarm. It also reports the CORRUPT
 //! alarm.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use etcd_api::{Alarms, EtcdError, MemberClient, MemberStatus};
+use base_telemetry::error_chain;
+use etcd_api::{Alarms, EtcdError, MemberClient, MemberStatus, URGENT_DEFRAGMENTATION};
 use etcd_planner::{
     DatabaseSpace, DefragmentationAction, Defragmenter, ListedMember, MemberId, MemberSpace, SpaceView,
 };
 use net::health::{ALARM_DETAIL, Problem, Reason};
-use supervisor_runtime::RestartRequester;
+use supervisor_runtime::{RestartRequester, container_memory_limit};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::child::Child;
@@ -28,6 +31,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// An API server opens dozens of watch streams. A backup opens one, and can wait.
 const MIN_API_SERVER_STREAMS: u32 = 5;
+/// The shortest pause between two scans for the largest resources.
+const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 const FAILURE_CHECK: &str = "defragmentation";
 const CORRUPT_WITHOUT_MAJORITY: &str = "CORRUPT; the members' data differs and etcd found no majority. Wait until all \
     members serve, then compare them with `etcdctl endpoint hashkv --cluster`. If a majority agrees, delete the other \
@@ -57,6 +62,8 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartR
         no_space: line(ALARM_DETAIL, "etcd exceeded its quota and rejects writes").warning(),
         corrupt: line(ALARM_DETAIL, "the members' data differs and etcd rejects writes").warning(),
         last_error: None,
+        may_be_interrupted: true,
+        scan: None,
     };
     loop {
         tokio::time::sleep(manager.pause()).await;
@@ -70,7 +77,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartR
 }
 
 struct SpaceManager<'a> {
-    member: &'a Member,
+    member: &'a Rc<Member>,
     child: &'a Child,
     restarts: RestartRequester,
     started: Instant,
@@ -84,12 +91,47 @@ struct SpaceManager<'a> {
     corrupt: StatusLine,
     /// Why the last defragmentation failed.
     last_error: Option<String>,
+    /// False once the volume is known to record no interrupted defragmentation.
+    may_be_interrupted: bool,
+    /// Runs while this member reports a NOSPACE alarm.
+    scan: Option<ResourceScan>,
+}
+
+/// A task that keeps naming the largest resources until it is dropped.
+struct ResourceScan {
+    result: Rc<RefCell<Option<String>>>,
+    _task: JoinSet<()>,
+}
+
+impl ResourceScan {
+    fn start(member: Rc<Member>) -> Self {
+        let (result, mut task) = (Rc::new(RefCell::new(None)), JoinSet::new());
+        let shared = Rc::clone(&result);
+        task.spawn_local(async move {
+            loop {
+                let started = Instant::now();
+                match async { member.etcd.grpc().await?.largest_resources(3).await }.await {
+                    Ok(largest) => {
+                        let names: Vec<String> = largest.iter().map(ToString::to_string).collect();
+                        shared.replace(
+                            (!names.is_empty()).then(|| format!("largest resources: {}", names.join(", "))),
+                        );
+                    }
+                    Err(error) => tracing::warn!(%error, "cannot find the largest resources; will retry"),
+                }
+                // Scans take at most a tenth of the time.
+                tokio::time::sleep(SCAN_INTERVAL.max(9 * started.elapsed())).await;
+            }
+        });
+        Self { result, _task: task }
+    }
 }
 
 impl SpaceManager<'_> {
     /// The time until the next round.
     fn pause(&self) -> Duration {
-        if self.no_space.is_set() {
+        // A follower must report its capacity promptly during an alarm.
+        if self.no_space.is_set() || self.child.status.borrow().as_ref().is_some_and(|it| it.has_errors) {
             return ACTIVE_INTERVAL;
         }
         let until_check = self.next_check.saturating_duration_since(Instant::now());
@@ -100,6 +142,7 @@ impl SpaceManager<'_> {
     /// Called while another member leads or nothing can be done.
     fn reset(&mut self) {
         self.planner.reset();
+        self.scan = None;
         self.status.clear();
         self.member.status.failure(FAILURE_CHECK, None);
         self.no_space.clear();
@@ -110,11 +153,17 @@ impl SpaceManager<'_> {
     async fn round(&mut self) -> Result<(), EtcdError> {
         let etcd = self.member.etcd.grpc().await?;
         let status = etcd.status(REQUEST_TIMEOUT).await?;
+        self.report_interruption(status.used_bytes).await;
         if !status.is_leader() {
             self.planner.observe_follower(status.member, status.database_bytes, self.started.elapsed());
             self.reset();
             self.corrupt.clear();
             self.report_clients(&status).await;
+            if !self.planner.capacity_matters(space(&status)) {
+                self.member.peer_status.update(|status| status.heap_bytes = None);
+                return Ok(());
+            }
+            self.report_capacity().await;
             return Ok(());
         }
         let alarms = if status.has_errors { etcd.alarms(REQUEST_TIMEOUT).await? } else { Alarms::default() };
@@ -128,6 +177,7 @@ impl SpaceManager<'_> {
         self.corrupt.clear();
         let writes_stopped = !alarms.no_space.is_empty();
         if !writes_stopped {
+            self.scan = None;
             self.no_space.clear();
             let Some(interval) = self.check_interval.filter(|_| Instant::now() >= self.next_check) else {
                 return Ok(());
@@ -136,18 +186,28 @@ impl SpaceManager<'_> {
         } else if !self.no_space.is_set() {
             self.no_space.set("NOSPACE");
         }
+        if writes_stopped && self.scan.is_none() {
+            self.scan = Some(ResourceScan::start(Rc::clone(self.member)));
+        }
         let listed = etcd.quorum(REQUEST_TIMEOUT).await?.members;
         let mut view = self.observe_sizes(&status, &listed, writes_stopped).await;
         if self.planner.is_needed(&view, self.started.elapsed()) {
             self.next_check = Instant::now() + ACTIVE_INTERVAL;
             self.observe_health(&mut view, &listed).await;
         }
+        let is_urgent = self.planner.is_urgent(&view, self.started.elapsed());
+        if is_urgent != alarms.no_space.contains(&URGENT_DEFRAGMENTATION) {
+            etcd.set_no_space_alarm(URGENT_DEFRAGMENTATION, is_urgent).await?;
+        }
         let plan = self.planner.plan(&view, self.started.elapsed());
         if plan.status.is_some() || plan.action != DefragmentationAction::Compact {
             self.report(writes_stopped, plan.status.as_deref().unwrap_or_default());
         }
         let failure = self.last_error.as_deref().filter(|_| plan.status.is_some());
-        self.member.status.failure(FAILURE_CHECK, failure.map(defragmentation_failed));
+        let remedy = "follow the steps in the message before the database reaches etcd.quota";
+        let warning =
+            self.planner.warning(&view).map(|text| Problem::new(Reason::DefragmentationFailed, text, remedy));
+        self.member.status.failure(FAILURE_CHECK, warning.or_else(|| failure.map(defragmentation_failed)));
         match plan.action {
             DefragmentationAction::Nothing => {}
             DefragmentationAction::Compact => {
@@ -161,7 +221,7 @@ impl SpaceManager<'_> {
             DefragmentationAction::MoveClients(id) => Box::pin(self.move_clients(&etcd, &view, id)).await,
             DefragmentationAction::Disarm => {
                 for id in alarms.no_space {
-                    etcd.disarm_no_space(id).await?;
+                    etcd.set_no_space_alarm(id, false).await?;
                 }
                 self.last_error = None;
                 self.no_space.clear();
@@ -169,6 +229,33 @@ impl SpaceManager<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Publishes whether an interrupted defragmentation forbids the next one.
+    async fn report_interruption(&mut self, used_bytes: u64) {
+        if !self.may_be_interrupted {
+            return;
+        }
+        match self.member.volume.blocking(move |volume| volume.check_interruption(used_bytes)).await {
+            Ok(applies) => self.may_be_interrupted = applies,
+            Err(error) => {
+                tracing::warn!(
+                    error = error_chain(&error),
+                    "cannot check for an interrupted defragmentation"
+                );
+            }
+        }
+        self.member.peer_status.update(|status| status.defragmentation_interrupted = self.may_be_interrupted);
+    }
+
+    /// Publishes what the leader needs to know before it defragments this member.
+    async fn report_capacity(&self) {
+        let Some((heap_bytes, sends_snapshot)) = self.member.etcd.heap_and_snapshot().await else { return };
+        self.member.peer_status.update(|status| {
+            status.heap_bytes = Some(heap_bytes);
+            status.memory_limit_bytes = container_memory_limit();
+            status.sends_snapshot = sends_snapshot;
+        });
     }
 
     /// Tells the leader if API servers use this follower, once it is about to be defragmented.
@@ -198,7 +285,7 @@ impl SpaceManager<'_> {
             defragmenting: false,
             has_clients: listed.id == local.member,
             database: databases.get(&listed.id).copied(),
-            disk_free_bytes: None,
+            capacity: None,
         });
         SpaceView {
             me: local.member,
@@ -211,19 +298,19 @@ impl SpaceManager<'_> {
 
     /// Adds the observations that are needed only when a member has to be defragmented.
     async fn observe_health(&self, view: &mut SpaceView, listed: &[ListedMember]) {
-        let Member { peers, desired, volume, .. } = self.member;
+        let Member { peers, desired, peer_status, .. } = &**self.member;
         let (serving, supervisors) =
             tokio::join!(peers.serving_among(desired.others()), peers.supervisor_statuses());
-        let local_free_bytes = volume.blocking(|volume| Ok(volume.free_bytes())).await.ok().flatten();
+        self.report_capacity().await;
         for space in &mut view.members {
             if space.id == view.me {
                 // The local member has just served a linearizable read.
                 space.serves = true;
-                space.disk_free_bytes = local_free_bytes;
+                space.capacity = peer_status.current().capacity();
             } else if let Some(known) = self.find(listed, space.id) {
                 let supervisor = supervisors.get(&known.name).copied().unwrap_or_default();
                 space.serves = serving.contains(&known.name);
-                space.disk_free_bytes = supervisor.disk_free_bytes;
+                space.capacity = supervisor.capacity();
                 space.defragmenting = supervisor.defragmenting;
                 space.has_clients = supervisor.has_clients;
             }
@@ -247,7 +334,9 @@ impl SpaceManager<'_> {
         self.status.clear();
         let error = self.last_error.as_ref().map(|error| format!("the last defragmentation failed: {error}"));
         let text = Some(text.to_owned()).filter(|text| !text.is_empty());
-        let parts: Vec<String> = ["NOSPACE".to_owned()].into_iter().chain(text).chain(error).collect();
+        let largest = self.scan.as_ref().and_then(|scan| scan.result.borrow().clone());
+        let parts: Vec<String> =
+            ["NOSPACE".to_owned()].into_iter().chain(text).chain(error).chain(largest).collect();
         self.no_space.set(&parts.join("; "));
     }
 

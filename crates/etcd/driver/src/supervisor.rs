@@ -172,7 +172,7 @@ impl EtcdSupervisor {
         let member = || Rc::clone(&self.member);
         let mut tasks = self.tasks.borrow_mut();
         tasks.spawn_local(membership::reconcile(member(), self.child()));
-        tasks.spawn_local(health::monitor(member(), self.child()));
+        tasks.spawn_local(health::monitor(member(), self.child(), self.context.restart_requester.clone()));
         tasks.spawn_local(defrag::run(member(), self.child(), self.context.restart_requester.clone()));
         tasks.spawn_local(rollout::run(member(), self.child()));
         tasks.spawn_local(lost_volume::run(member(), self.child()));
@@ -243,14 +243,16 @@ impl Supervised for EtcdSupervisor {
         member.peer_status.update(|status| {
             status.defragmenting = false;
             status.has_clients = false;
+            status.heap_bytes = None;
             status.data_deleted = false;
             status.restarting_to_leave = self.restart_to_leave.get();
         });
         if stopping {
             Box::pin(shutdown::confirm_new_leader(member, child.member_id())).await;
-        } else if is_crash(exit) || child.abandoned.get() {
+        } else if is_crash(exit) || child.abandoned.get() || child.removed.get() {
             // A crash makes the planner query the peers before the next start. A member of an
-            // abandoned cluster must do that too, whatever the record says by then.
+            // abandoned cluster must do that too, whatever the record says by then, and so must a
+            // removed member.
             member.save_crashes(member.crashes().with_crash(unix_time(), child.exit.take())).await;
         }
     }

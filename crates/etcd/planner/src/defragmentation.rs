@@ -3,21 +3,22 @@
 //! Members are defragmented one at a time, the leader last, with a backoff for members that
 //! fragment again quickly. Normally all members must be serving and no other change may be in
 //! progress. After a NOSPACE alarm, a quorum is enough. A member is skipped if little space would
-//! be reclaimed, or if its disk cannot hold a second copy of the database.
+//! be reclaimed, or if its defragmentation could not finish.
 //!
 //! A large member that may have clients is restarted first, which moves them to another member.
+
+mod obstacle;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base_names::timings::MIN_DEFRAGMENTATION_SETTLE_TIME;
 
+use self::obstacle::Obstacle;
+pub use self::obstacle::{Interruption, MemberCapacity};
 use crate::MemberId;
 use crate::quorum::has_quorum;
 
-/// Disk space needed in addition to the new file. etcd crashes if it cannot allocate the next
-/// segment of its write-ahead log (64 MB).
-pub(crate) const DISK_RESERVE: u64 = 100 * MIB;
 /// The stable period during a NOSPACE alarm, when members that do not serve are skipped. A former
 /// leader may be defragmenting such a member: its request takes up to 5 s to arrive, and the
 /// member's supervisor reports it up to 4 s later.
@@ -86,8 +87,8 @@ pub struct MemberSpace {
     pub has_clients: bool,
     /// The database sizes, or `None` if the member did not respond.
     pub database: Option<DatabaseSpace>,
-    /// Free disk space in bytes, as reported by the member's supervisor.
-    pub disk_free_bytes: Option<u64>,
+    /// The report of the member's supervisor, if there is one.
+    pub capacity: Option<MemberCapacity>,
 }
 
 /// The sizes of a database file.
@@ -137,6 +138,8 @@ pub struct Defragmenter {
     stable: Option<StablePeriod>,
     /// The last compaction during the current NOSPACE alarm.
     compacted: Option<Compacted>,
+    /// The members whose defragmentation has ended during the current NOSPACE alarm.
+    tried: BTreeSet<MemberId>,
     /// The member that is being defragmented, why, and whether only its clients are moved.
     running: Option<(MemberId, DefragmentationReason, bool)>,
     last: BTreeMap<MemberId, LastRun>,
@@ -179,6 +182,7 @@ impl Defragmenter {
             policy,
             stable: None,
             compacted: None,
+            tried: BTreeSet::new(),
             running: None,
             last: BTreeMap::new(),
             own_file_bytes: 0,
@@ -211,6 +215,34 @@ impl Defragmenter {
             && self.policy.is_some_and(|policy| policy_reason(policy, database).is_some())
     }
 
+    /// Whether a member with this database should report its [`MemberCapacity`].
+    #[must_use]
+    pub fn capacity_matters(&self, database: DatabaseSpace) -> bool {
+        nospace_reason(database).or_else(|| policy_reason(self.policy?, database)).is_some()
+    }
+
+    /// Whether the backup must cancel and postpone its snapshots, because writes wait for a
+    /// defragmentation. Repeated attempts on a database full of live data do not count, or a slow
+    /// backup of that database would never finish.
+    #[must_use]
+    pub fn is_urgent(&self, view: &SpaceView, now: Duration) -> bool {
+        view.writes_stopped
+            && self.candidates(view).iter().any(|it| {
+                self.is_due(it, now)
+                    && matches!(it.obstacle(), None | Some(Obstacle::Snapshot))
+                    && (it.reason == DefragmentationReason::NoSpace || !self.tried.contains(&it.member.id))
+            })
+    }
+
+    /// Describes an obstacle that will lead to a NOSPACE alarm unless an operator removes it.
+    #[must_use]
+    pub fn warning(&self, view: &SpaceView) -> Option<String> {
+        let candidates = self.candidates(view);
+        let mut near_quota = candidates.iter().filter(|it| it.reason == DefragmentationReason::NearQuota);
+        near_quota
+            .find_map(|it| Some(it.obstacle().filter(|it| it.needs_operator())?.status(&it.member.name)))
+    }
+
     /// Whether any member is due. If not, the caller can skip collecting the rest of the view.
     #[must_use]
     pub fn is_needed(&self, view: &SpaceView, now: Duration) -> bool {
@@ -227,6 +259,7 @@ impl Defragmenter {
         }
         if !view.writes_stopped {
             self.compacted = None;
+            self.tried.clear();
         } else if self
             .compacted
             .is_none_or(|it| it.revision < view.revision && now.saturating_sub(it.at) >= COMPACTION_INTERVAL)
@@ -241,10 +274,14 @@ impl Defragmenter {
         let moves_clients = |it: &Candidate<'_>| {
             may_restart && it.member.has_clients && it.database.used_bytes >= RESTART_FIRST_BYTES
         };
+        // Followers report a little later than the leader, which must not go first for that reason.
+        let awaits_report = !view.writes_stopped && due.iter().any(|it| it.member.capacity.is_none());
         // Followers go before the leader, and the largest gain goes first. Members whose clients
         // must move go last. Among those the leader goes first, because its restart may make another
         // one the leader without a transfer, which can fail a write.
-        let next = due.iter().filter(|due| due.fits()).max_by_key(|due| {
+        let ready =
+            |due: &&Candidate<'_>| due.obstacle().is_none() && !(awaits_report && due.member.id == view.me);
+        let next = due.iter().filter(ready).max_by_key(|due| {
             let (moves, leads) = (moves_clients(due), due.member.id == view.me);
             (!moves, moves == leads, due.database.free_bytes(), std::cmp::Reverse(&due.member.name))
         });
@@ -259,11 +296,12 @@ impl Defragmenter {
         }
         let Some(next) = next else {
             if candidates.is_empty() && view.writes_stopped {
+                self.tried.clear();
                 return DefragmentationPlan { status: None, action: DefragmentationAction::Disarm };
             }
             let names: Vec<&str> = candidates.iter().map(|it| it.member.name.as_str()).collect();
-            return self.wait(match due.first() {
-                Some(due) => status(due.disk_space_status()),
+            return self.wait(match due.iter().find_map(|it| Some(it.obstacle()?.status(&it.member.name))) {
+                Some(text) => status(text),
                 None if candidates.is_empty() => None,
                 None => status(format!("backing off after a recent defragmentation of {}", names.join(", "))),
             });
@@ -338,6 +376,7 @@ impl Defragmenter {
         let soon = |last: &LastRun| now.saturating_sub(last.ended) < 2 * self.backoff(reason, last);
         let streak = before.filter(soon).map_or(0, |last| last.streak.saturating_add(1));
         let compacted = self.compacted.map(|it| it.revision);
+        self.tried.extend(compacted.map(|_| member));
         self.last.insert(member, LastRun { ended: now, compacted, streak, failed, moved_clients });
     }
 
@@ -386,31 +425,9 @@ struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    fn fits(&self) -> bool {
-        self.member.disk_free_bytes.is_some_and(|free| has_disk_space(free, self.database))
+    fn obstacle(&self) -> Option<Obstacle> {
+        Obstacle::find(self.member.capacity, self.database.used_bytes)
     }
-
-    fn disk_space_status(&self) -> String {
-        let name = &self.member.name;
-        if self.member.disk_free_bytes.is_none() {
-            return format!(
-                "next: {name}, waiting for its supervisor to report free disk space (in peers.etcd.replicas, set \
-                 `health`)"
-            );
-        }
-        // Round up, so that the status does not change with every write.
-        let needed = (self.database.used_bytes + DISK_RESERVE).div_ceil(DISK_RESERVE) * DISK_RESERVE;
-        format!(
-            "cannot defragment {name}: it needs {} MiB of free disk space. Expand its volume",
-            needed / MIB
-        )
-    }
-}
-
-/// Whether the free disk space can hold a second copy of the data in use, plus [`DISK_RESERVE`].
-#[must_use]
-pub(crate) fn has_disk_space(disk_free_bytes: u64, database: DatabaseSpace) -> bool {
-    disk_free_bytes >= database.used_bytes.saturating_add(DISK_RESERVE)
 }
 
 /// Returns what defragmentation has to wait for.

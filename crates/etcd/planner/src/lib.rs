@@ -22,7 +22,7 @@ pub mod stranded;
 
 pub use defragmentation::{
     DatabaseSpace, DefragmentationAction, DefragmentationPlan, DefragmentationPolicy, Defragmenter,
-    MemberSpace, SpaceView,
+    Interruption, MemberCapacity, MemberSpace, SpaceView,
 };
 pub use ids::{ClusterId, MemberId};
 pub use learners::{ClusterView, LEARNER_STALL_TIMEOUT, LearnerAction, LearnerMonitor};

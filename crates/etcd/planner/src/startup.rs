@@ -237,6 +237,14 @@ fn wait_for_lost_record(view: &Observation, holder: &str) -> Step {
 }
 
 impl Observation {
+    /// Whether the peers list the local member as a learner. A learner can publish its name, and so
+    /// count as started, before it has received any data.
+    #[must_use]
+    pub fn awaits_database(&self) -> bool {
+        let quorum = self.live.as_ref().and_then(|live| live.quorum.as_ref());
+        quorum.and_then(|quorum| self.listed(quorum)).is_some_and(|me| me.learner)
+    }
+
     /// The local member's entry among the desired members.
     fn desired_self(&self) -> Option<&crate::DesiredMember> {
         self.desired.iter().find(|member| member.name == self.me)

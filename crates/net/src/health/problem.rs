@@ -76,7 +76,7 @@ pub enum Reason {
     EtcdJoinBlocked,
     /// A downgrade of etcd is enabled. Until it ends, a member that loses its data cannot rejoin.
     EtcdDowngradeEnabled,
-    /// An etcd member needs a defragmentation, and the last attempt has failed.
+    /// An etcd member needs a defragmentation that has failed or cannot finish.
     DefragmentationFailed,
     /// A Pod does not respond, and cannot be evicted.
     EvictionBlocked,

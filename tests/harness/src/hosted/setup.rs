@@ -33,7 +33,7 @@ pub async fn with_release_on(
 ) {
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
-    let release = Release::new(&tenant, &helm, "demo", &[arguments, &VOLUMES].concat());
+    let release = Release::new(&tenant, &helm, "demo", &[&VOLUMES[..], arguments].concat());
     release.install().await;
     let hosted = HostedApi::new(&nodes.cluster, &tenant, &release, TIMEOUT).await;
     let plane = HostedPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted, pods };

@@ -1,6 +1,7 @@
 //! Database space: an exceeded quota, full volumes, alarms, and defragmentation under load.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use etcd_client::{
@@ -13,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::local::etcd::harness::{Cluster, SOON, Writer, leads};
+use crate::local::etcd::harness::{Cluster, SOON, Writer, leads, reports};
 
 const MIB: u64 = 1024 * 1024;
 
@@ -40,6 +41,98 @@ async fn exceeded_quota_is_compacted_and_the_alarm_is_cleared() {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     cluster.until("the alarm to clear", Duration::from_secs(15), accepts_writes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_defragmentation_waits_for_a_snapshot_and_is_not_repeated_after_a_kill() {
+    let mut cluster = Cluster::healthy(1, &["etcd.quota=32Mi"]).await;
+    let alarm_has = |text: &'static str| {
+        move |all: &[StatusDocument]| {
+            all.iter().any(|it| it.details.get("alarm").is_some_and(|it| it.contains(text)))
+        }
+    };
+    let (mut client, mut reader) = (cluster.client_of(0).await, cluster.client_of(0).await);
+    let mut unread = None;
+    for number in 0..600 {
+        if number == 250 {
+            unread = Some(reader.snapshot().await.unwrap());
+        }
+        let key = format!("/registry/example.com/widgets/{number}");
+        if let Err(error) = client.put(key, vec![0; 64 << 10], None).await {
+            assert!(error.to_string().contains("space"), "{error}");
+            break;
+        }
+    }
+    cluster.until("the wait for the snapshot", SOON, alarm_has("finish sending a snapshot")).await;
+    cluster.until("the largest resource", SOON, alarm_has("largest resources: widgets.example.com (")).await;
+    client.get("any", None).await.unwrap();
+
+    // The open snapshot holds this defragmentation until the supervisor and etcd are killed together.
+    client.defragment().await.unwrap_err();
+    cluster.kill_supervisor(0);
+    drop(unread);
+    for _start in 0..2 {
+        cluster.start(0);
+        cluster.until("the interruption", SOON, alarm_has("etcd died during the last attempt")).await;
+        assert!(!cluster.supervisor(0).log().contains("finished defragmenting"));
+        cluster.kill_supervisor(0);
+    }
+
+    cluster.start(0);
+    cluster.until("the alarm", SOON, |all| !accepts_writes(all)).await;
+    let mut client = cluster.client_of(0).await;
+    client.delete("/registry/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
+    cluster.until("the alarm to clear", SOON, |all| all.len() == 1 && accepts_writes(all)).await;
+    client.put("after", "alarm", None).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_joins_only_with_space_for_the_data_and_again_after_it_stalled() {
+    let mut cluster = Cluster::with_small_volumes(3, SMALL_VOLUME_MIB, &[]);
+    cluster.etcd_arguments = vec!["--snapshot-catchup-entries=5"];
+    cluster.start_all();
+    cluster.until_healthy(SOON).await;
+    (0..3).for_each(|member| cluster.enlarge_volume(member, 3 * SMALL_VOLUME_MIB));
+    fill_and_empty(&cluster, 70, 1).await;
+
+    // A limit on the file size fakes a disk that fills up after the check. It allows a log segment.
+    let (wrapper, limited) = (cluster.directory().join("etcd"), cluster.directory().join("etcd.limited"));
+    let script = format!(
+        "#!/bin/bash\n[ -e $0.limited ] && ulimit -f 65536\nexec {} \"$@\"\n",
+        cluster.etcd.display()
+    );
+    base_fs::write_private(&limited, b"").unwrap();
+    base_fs::write_private(&wrapper, script.as_bytes()).unwrap();
+    std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o700)).unwrap();
+    cluster.etcd = wrapper;
+    // The next supervisor gets an empty volume of the original size.
+    cluster.kill_supervisor(2);
+    cluster.start(2);
+    cluster
+        .until("the wait for space", SOON, |all| all.iter().any(|it| reports(it, "expand the volume")))
+        .await;
+    assert_eq!(cluster.voters().await, Some(3), "the member has changed the cluster");
+
+    cluster.enlarge_volume(2, 3 * SMALL_VOLUME_MIB);
+    let failures =
+        || cluster.supervisor(2).log().matches("failed to save incoming database snapshot").count();
+    cluster.until("the learner to stall", SOON, |_| failures() > 0).await;
+
+    // About 70 MiB are free, which is enough for a voter but not for the database.
+    cluster.enlarge_volume(2, SMALL_VOLUME_MIB + 14);
+    cluster.kill_child_if_any(2).await;
+    cluster
+        .until("the wait for space", SOON, |all| all.iter().any(|it| reports(it, "expand the volume")))
+        .await;
+    cluster.enlarge_volume(2, 3 * SMALL_VOLUME_MIB);
+    let before = failures();
+    cluster.until("the learner to stall again", SOON, |_| failures() > before).await;
+    std::fs::remove_file(limited).unwrap();
+    // The leader's supervisor would do this after five minutes.
+    let mut client = cluster.client_of(0).await;
+    let list = client.member_list().await.unwrap();
+    client.member_remove(list.members().iter().find(|it| it.is_learner()).unwrap().id()).await.unwrap();
+    println!("joined again after {:?}", cluster.until_healthy(SOON).await);
 }
 
 /// Two log segments of 64 MB each, a full database, and a small margin.

@@ -17,6 +17,9 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFRAG_METRIC: &str = "etcd_disk_defrag_inflight 1";
 /// A gauge in `storage/mvcc/metrics.go`.
 const WATCH_STREAMS_METRIC: &str = "etcd_debugging_mvcc_watch_stream_total ";
+const HEAP_METRIC: &str = "go_memstats_heap_alloc_bytes ";
+/// etcd has no gauge for the snapshots that clients are reading. It is the difference of two counters.
+const CALL_METRICS: [&str; 2] = ["grpc_server_started_total{", "grpc_server_handled_total{"];
 /// The largest response is `/metrics`, at about 150 KB.
 const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 
@@ -90,6 +93,17 @@ impl LocalEtcd {
     /// The number of open watch streams. An API server has one for each kind of object.
     pub(crate) async fn watch_streams(&self) -> Option<u32> {
         self.metrics().await?.lines().find_map(|line| line.strip_prefix(WATCH_STREAMS_METRIC)?.parse().ok())
+    }
+
+    /// The size of etcd's heap in bytes, and whether a client is reading a snapshot.
+    pub(crate) async fn heap_and_snapshot(&self) -> Option<(u64, bool)> {
+        let text = self.metrics().await?;
+        let sum = |name: &str, label: &str| {
+            let lines = text.lines().filter(|line| line.starts_with(name) && line.contains(label));
+            lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>() as u64
+        };
+        let [started, handled] = CALL_METRICS.map(|name| sum(name, r#"grpc_method="Snapshot""#));
+        Some((sum(HEAP_METRIC, ""), started > handled))
     }
 
     async fn metrics(&self) -> Option<String> {

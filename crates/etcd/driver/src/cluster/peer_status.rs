@@ -6,6 +6,7 @@
 
 use std::cell::Cell;
 
+use etcd_planner::MemberCapacity;
 use net::health::{Problem, Reason, StatusDocument, StatusRegistry};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,14 @@ pub(crate) struct PeerStatus {
     pub(crate) has_data: Option<bool>,
     /// Free space on the volume.
     pub(crate) disk_free_bytes: Option<u64>,
+    /// The size of etcd's heap. It and the next two fields are current only before a defragmentation.
+    pub(crate) heap_bytes: Option<u64>,
+    /// The memory limit of the container.
+    pub(crate) memory_limit_bytes: Option<u64>,
+    /// Whether a client is reading a snapshot.
+    pub(crate) sends_snapshot: bool,
+    /// Whether etcd died during a defragmentation, and another attempt has no better chance.
+    pub(crate) defragmentation_interrupted: bool,
     /// Data received from the leader so far. `None` once the member has served.
     pub(crate) received_bytes: Option<u64>,
     /// Whether etcd is defragmenting, no matter who requested it.
@@ -40,6 +49,17 @@ struct Versioned {
 }
 
 impl PeerStatus {
+    /// Returns `None` until the supervisor has measured both the disk and the memory.
+    pub(crate) fn capacity(&self) -> Option<MemberCapacity> {
+        Some(MemberCapacity {
+            disk_free_bytes: self.disk_free_bytes?,
+            heap_bytes: self.heap_bytes?,
+            memory_limit_bytes: self.memory_limit_bytes,
+            sends_snapshot: self.sends_snapshot,
+            was_interrupted: self.defragmentation_interrupted,
+        })
+    }
+
     /// Extracts the peer status from a supervisor's `/statusz`.
     ///
     /// For a document of another version, or one that does not parse, each field gets the value
@@ -72,6 +92,10 @@ pub(crate) struct PeerStatusPublisher {
 impl PeerStatusPublisher {
     pub(crate) fn new(registry: StatusRegistry) -> Self {
         Self { registry, current: Cell::default() }
+    }
+
+    pub(crate) fn current(&self) -> PeerStatus {
+        self.current.get()
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut PeerStatus)) {
@@ -119,6 +143,10 @@ mod tests {
         let status = PeerStatus {
             has_data: Some(true),
             disk_free_bytes: Some(u64::MAX),
+            heap_bytes: Some(8),
+            memory_limit_bytes: Some(9),
+            sends_snapshot: true,
+            defragmentation_interrupted: false,
             received_bytes: Some(7),
             defragmenting: true,
             has_clients: true,
@@ -132,6 +160,7 @@ mod tests {
         let expected = json!({
             "version": 1, "hasData": true, "diskFreeBytes": u64::MAX, "receivedBytes": 7,
             "defragmenting": true, "hasClients": true, "dataDeleted": false, "restartingToLeave": true,
+            "heapBytes": 8, "memoryLimitBytes": 9, "sendsSnapshot": true, "defragmentationInterrupted": false,
         });
         assert_eq!(received.peer, Some(expected));
         assert_eq!(PeerStatus::from_document(&received), status);

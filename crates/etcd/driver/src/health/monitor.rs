@@ -4,6 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use supervisor_runtime::RestartRequester;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
@@ -22,10 +23,11 @@ const FAST_INTERVAL: Duration = Duration::from_millis(200);
 const CHECK_REPLICAS_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped.
-pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>) {
+pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>, restarts: RestartRequester) {
     let mut monitor = Monitor {
         member: &member,
         child: &child,
+        restarts,
         started: Instant::now(),
         volume_check: None,
         had_data: false,
@@ -43,6 +45,7 @@ pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>) {
 struct Monitor<'a> {
     member: &'a Member,
     child: &'a Child,
+    restarts: RestartRequester,
     started: Instant,
     volume_check: Option<VolumeCheck>,
     had_data: bool,
@@ -193,8 +196,11 @@ impl Monitor<'_> {
         };
         let (stored_list, entry) = tokio::join!(member.etcd.stored_member_list(), entry);
         if entry == Some(None) {
-            // The leader removed this learner because it stalled. It may hang until the startup
-            // timeout, and other members are waiting for the lock.
+            // The leader removed this learner because it stalled. etcd learns of its removal when it
+            // connects to a peer, but a learner without the leader's data knows no peers.
+            self.child.removed.set(true);
+            self.restarts.request("the cluster has removed this member, which must join again");
+            // Other members are waiting for the lock.
             drop(member.rejoin_lock.take());
         }
         stored_list.is_some() && entry.flatten().is_some_and(|me| me.learner)

@@ -79,7 +79,7 @@ pub(crate) async fn plan_start(
 
 async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepError> {
     // If this fails, etcd runs into the same problem and reports it.
-    let _removed = member.volume.blocking(VolumeFiles::remove_partial_databases).await;
+    let _removed = member.volume.blocking(VolumeFiles::clean_up_after_crash).await;
     if let Some(wait) = refresh_members(member).await? {
         return Ok(wait);
     }
@@ -120,8 +120,12 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     {
         return Ok(Outcome::AwaitRestore(detail));
     }
-    if matches!(step, Step::TakeRejoinLock | Step::AddSelfAsLearner) {
-        let peers = member.peers.etcd_statuses().await;
+    let joins = matches!(step, Step::TakeRejoinLock | Step::AddSelfAsLearner);
+    // A learner that cannot store the leader's database does not exit. It discards one transfer after another.
+    let needs_copy = joins || (step == Step::StartExisting && observation.awaits_database());
+    let peers = if needs_copy { member.peers.etcd_statuses().await } else { Vec::new() };
+    let copy = peers.iter().map(|status| status.database_bytes).max().unwrap_or_default();
+    if joins {
         if let Some(problem) = downgrade::blocks_join(&member.name, &peers) {
             if observation.rejoin_lock.is_some() {
                 Box::pin(release_rejoin_lock(member)).await?;
@@ -130,11 +134,11 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
             return Ok(Outcome::Blocked { waiting_for, detail, problem });
         }
         // The copy that this member is about to receive must fit next to the quarantined data.
-        let copy = peers.iter().map(|status| status.database_bytes).max().unwrap_or_default();
         member.volume.blocking(move |volume| volume.reclaim_space(copy)).await?;
     }
     if needs_disk_space(&step, observation.volume.data, observation.crashes.count > 0)
-        && let Some(detail) = member.volume.blocking(VolumeFiles::shortage_after_reclaiming).await?
+        && let Some(detail) =
+            member.volume.blocking(move |volume| volume.shortage_after_reclaiming(copy)).await?
     {
         if observation.rejoin_lock.is_some() {
             // Other members may be waiting for the lock. If the release fails, the lock expires.

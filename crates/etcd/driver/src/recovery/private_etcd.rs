@@ -105,7 +105,7 @@ impl PrivateEtcd {
         // A snapshot carries the alarm, which would reject all changes. etcd raises it again if the
         // database is still above its quota.
         for alarmed in client.alarms(REQUEST_TIMEOUT).await?.no_space {
-            client.disarm_no_space(alarmed).await?;
+            client.set_no_space_alarm(alarmed, false).await?;
         }
         Ok(Self { client, process })
     }

@@ -18,7 +18,7 @@ use crate::error::StepError;
 use crate::member::{Member, RECORD_TIMEOUT};
 use crate::record::ClusterRecord;
 use crate::snapshot::verify_file;
-use crate::volume::{DATABASE, LOG_SEGMENT_BYTES, MIB, MIN_FREE_BYTES, VolumeError, VolumeFiles, io_error};
+use crate::volume::{DATABASE, MIB, MIN_FREE_BYTES, VolumeError, VolumeFiles, WORKING_BYTES, io_error};
 
 /// Observes the member, its peers and the record. Once etcd is stopped, `checkpoint` supplies what
 /// etcd reported earlier.
@@ -175,7 +175,7 @@ async fn space_shortage(member: &Member, request: &Request) -> Result<Option<Str
     };
     let shortage = move |volume: &VolumeFiles| {
         let size = source.metadata().map_or(0, |metadata| metadata.len());
-        let needed = size + MIN_FREE_BYTES + LOG_SEGMENT_BYTES;
+        let needed = size + WORKING_BYTES;
         // The output of an interrupted attempt is removed before the next one.
         let reclaimable = volume.built().join(DATABASE).metadata().map_or(0, |metadata| metadata.len());
         let too_little = volume.free_bytes().map(|free| free + reclaimable).filter(|free| *free < needed);

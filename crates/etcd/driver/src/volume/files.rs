@@ -21,6 +21,9 @@ use crate::record::random_identifier;
 pub(crate) const MIN_FREE_BYTES: u64 = 16 * MIB;
 /// etcd preallocates a segment of its write-ahead log (64 MB, `wal.SegmentSizeBytes`).
 pub(crate) const LOG_SEGMENT_BYTES: u64 = 62 * MIB;
+/// The space that etcd needs besides its database. It allocates the current and the next segment of its
+/// log. On ext4, an allocation that fails keeps all the space that was left.
+pub(crate) const WORKING_BYTES: u64 = MIN_FREE_BYTES + 2 * LOG_SEGMENT_BYTES;
 pub(crate) const MIB: u64 = 1024 * 1024;
 const SMALL_FILE: u64 = 16 * 1024;
 
@@ -176,7 +179,7 @@ impl VolumeFiles {
     /// Deletes the partial databases that a killed etcd leaves from a defragmentation or a snapshot
     /// transfer. etcd deletes them at startup (`cleanupSnapdir`, `bootstrapSnapshot`), but the
     /// start may be waiting for the space that they occupy.
-    pub(crate) fn remove_partial_databases(&self) -> Result<(), VolumeError> {
+    pub(super) fn remove_partial_databases(&self) -> Result<(), VolumeError> {
         let is_partial = |name: &str| name.starts_with(DEFRAG_FILE) || name.starts_with("tmp");
         remove_files(&self.data().join(SNAPSHOTS), is_partial)
     }
@@ -253,9 +256,16 @@ impl VolumeFiles {
     }
 
     /// Describes the shortage if the disk has too little space for etcd to run. A disk that does
-    /// not report its free space is assumed to have enough.
-    pub(crate) fn space_shortage(&self) -> Result<Option<String>, VolumeError> {
-        let needed = if self.has_data()? { MIN_FREE_BYTES } else { MIN_FREE_BYTES + LOG_SEGMENT_BYTES };
+    /// not report its free space is assumed to have enough. `copy` is the size of the database that
+    /// a joining member must store, or 0.
+    pub(crate) fn space_shortage(&self, copy: u64) -> Result<Option<String>, VolumeError> {
+        let received = self.data().join(DATABASE).metadata().map_or(0, |file| file.len());
+        let copy = copy.saturating_sub(received);
+        let needed = copy.saturating_add(match (self.has_data()?, copy) {
+            (true, 0) => MIN_FREE_BYTES,
+            (true, _) => WORKING_BYTES - LOG_SEGMENT_BYTES,
+            (false, _) => WORKING_BYTES,
+        });
         let too_little = self.free_bytes().filter(|free| *free < needed);
         Ok(too_little.map(|free| {
             format!(
@@ -449,9 +459,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let files = VolumeFiles::new(directory.path().to_owned());
         let free = files.free_bytes().unwrap();
-        assert_eq!(files.space_shortage().unwrap().is_some(), free < MIN_FREE_BYTES + LOG_SEGMENT_BYTES);
+        assert_eq!(files.space_shortage(0).unwrap().is_some(), free < WORKING_BYTES);
         // /proc has no blocks at all.
-        let shortage = VolumeFiles::new("/proc".into()).space_shortage().unwrap().unwrap();
+        let shortage = VolumeFiles::new("/proc".into()).space_shortage(0).unwrap().unwrap();
         assert!(shortage.contains("/proc is full: 0 MiB") && shortage.contains("free space"), "{shortage}");
     }
 

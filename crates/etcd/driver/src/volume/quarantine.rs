@@ -6,9 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::files::{
-    DATABASE, LOG_SEGMENT_BYTES, MIN_FREE_BYTES, VolumeError, VolumeFiles, io_error, remove_directory,
-};
+use super::files::{DATABASE, VolumeError, VolumeFiles, WORKING_BYTES, io_error, remove_directory};
 
 const PREFIX: &str = "member-data.quarantine-";
 /// Quarantine reason on the member that carried out a recovery.
@@ -17,8 +15,6 @@ pub(crate) const RECOVERED: &str = "recovered";
 pub(crate) const ABANDONED: &str = "abandoned";
 /// Each restore in place leaves a copy, and an operator may need many attempts to find the right time.
 const MAX_RECOVERY_COPIES: usize = 3;
-/// The space that etcd needs besides its database. It allocates the current and the next segment of its log.
-const WORKING_BYTES: u64 = MIN_FREE_BYTES + 2 * LOG_SEGMENT_BYTES;
 
 impl VolumeFiles {
     /// Renames the data directory and deletes older quarantined data that a quorum has replaced.
@@ -52,11 +48,11 @@ impl VolumeFiles {
     }
 
     /// Like [`Self::space_shortage`], but first deletes older quarantined data if that is needed.
-    pub(crate) fn shortage_after_reclaiming(&self) -> Result<Option<String>, VolumeError> {
-        if self.space_shortage()?.is_some() {
-            self.delete_older_until_free(WORKING_BYTES)?;
+    pub(crate) fn shortage_after_reclaiming(&self, copy: u64) -> Result<Option<String>, VolumeError> {
+        if self.space_shortage(copy)?.is_some() {
+            self.delete_older_until_free(copy.saturating_add(WORKING_BYTES))?;
         }
-        self.space_shortage()
+        self.space_shortage(copy)
     }
 
     /// The most recent entry always stays, because there may be no quorum that can replace it.
@@ -165,7 +161,7 @@ mod tests {
     #[test]
     fn a_full_disk_never_costs_the_most_recent_entry() {
         let (_directory, files) = volume(&[RECOVERED, ABANDONED, "corrupt"]);
-        assert_eq!(files.shortage_after_reclaiming().unwrap(), None);
+        assert_eq!(files.shortage_after_reclaiming(0).unwrap(), None);
         assert_eq!(kept(&files).len(), 3, "there is enough space");
         files.delete_older_until_free(HUGE).unwrap();
         assert_eq!(kept(&files), ["corrupt-2"]);

@@ -32,6 +32,10 @@ fn member_of(action: DefragmentationAction) -> Option<u64> {
     }
 }
 
+fn with_disk(disk_free_bytes: u64) -> MemberCapacity {
+    MemberCapacity { disk_free_bytes, ..MemberCapacity::default() }
+}
+
 fn member(id: u64, file_mib: u64, used_mib: u64) -> MemberSpace {
     let database =
         DatabaseSpace { file_bytes: file_mib * MIB, used_bytes: used_mib * MIB, quota_bytes: Some(2 * GIB) };
@@ -43,7 +47,7 @@ fn member(id: u64, file_mib: u64, used_mib: u64) -> MemberSpace {
         defragmenting: false,
         has_clients: false,
         database: Some(database),
-        disk_free_bytes: Some(10 * GIB),
+        capacity: Some(with_disk(10 * GIB)),
     }
 }
 
@@ -119,11 +123,11 @@ fn any_problem_blocks_defragmentation() {
         "next: e-1, waiting for the update of the Pods",
     );
     blocked(
-        &|view| view.members[1].disk_free_bytes = None,
-        "next: e-1, waiting for its supervisor to report free disk space (in peers.etcd.replicas, set `health`)",
+        &|view| view.members[1].capacity = None,
+        "next: e-1, waiting for its supervisor to report free disk space and memory at its `health` address",
     );
     blocked(
-        &|view| view.members[1].disk_free_bytes = Some(150 * MIB),
+        &|view| view.members[1].capacity = Some(with_disk(150 * MIB)),
         "cannot defragment e-1: it needs 200 MiB of free disk space. Expand its volume",
     );
 }
@@ -131,7 +135,7 @@ fn any_problem_blocks_defragmentation() {
 #[test]
 fn full_disk_does_not_block_other_members() {
     let mut members = [member(0, 900, 100), member(1, 800, 100), member(2, 10, 9)];
-    members[1].disk_free_bytes = Some(0);
+    members[1].capacity = Some(with_disk(0));
     assert_eq!(after_stable_period(&view(0, &members)).0, Some(0));
 }
 
@@ -325,7 +329,7 @@ fn without_a_policy_only_nospace_triggers_defragmentation() {
 fn status_reports_both_a_full_quota_and_a_full_disk() {
     let mut members = [member(0, 2048, 2000), member(1, 2048, 2000), member(2, 2048, 2000)];
     for member in &mut members {
-        member.disk_free_bytes = Some(500 * MIB);
+        member.capacity = Some(with_disk(500 * MIB));
     }
     let (action, status) = after_stable_period(&stopped(&members));
     assert_eq!(action, None);
@@ -334,7 +338,7 @@ fn status_reports_both_a_full_quota_and_a_full_disk() {
         "live data fills the 2048 MiB quota on e-0, e-1, e-2. Delete objects or raise the quota; \
          cannot defragment e-0: it needs 2100 MiB of free disk space. Expand its volume"
     );
-    members[2].disk_free_bytes = Some(10 * GIB);
+    members[2].capacity = Some(with_disk(10 * GIB));
     assert_eq!(after_stable_period(&stopped(&members)).0, Some(2), "repacking the pages may help");
 }
 
@@ -438,6 +442,53 @@ fn deleting_objects_shortens_the_backoff() {
     }
     assert_eq!(compactions, [0, 34]);
     assert_eq!(done, [(1, 11), (2, 22), (0, 33), (1, 81), (2, 92), (0, 103)]);
+}
+
+proptest! {
+    #![proptest_config(config(256))]
+
+    #[test]
+    fn a_defragmentation_starts_only_if_it_can_finish(
+        (used, heap, limit) in (0..1800_u64, 0..2300_u64, prop_oneof![512..8192_u64, Just(8192)]),
+        (sends_snapshot, was_interrupted, writes_stopped) in any::<(bool, bool, bool)>(),
+    ) {
+        let (heap_bytes, memory_limit_bytes) = (heap * MIB, Some(limit * MIB));
+        let capacity =
+            MemberCapacity { heap_bytes, memory_limit_bytes, sends_snapshot, was_interrupted, ..with_disk(10 * GIB) };
+        let only = MemberSpace { capacity: Some(capacity), ..member(0, 2048, used) };
+        let view = SpaceView { writes_stopped, ..view(0, &[only]) };
+        if after_stable_period(&view).0.is_some() {
+            prop_assert!(heap + 2 * used < limit && !sends_snapshot && !was_interrupted);
+        } else if !sends_snapshot {
+            prop_assert!(was_interrupted || limit < 4 * 2048, "four times the quota is enough");
+            prop_assert!(writes_stopped || defragmenter().warning(&view).is_some());
+            prop_assert!(!defragmenter().is_urgent(&view, STABLE), "the backup would wait in vain");
+        }
+    }
+}
+
+#[test]
+fn an_interrupted_defragmentation_needs_more_memory_or_less_data() {
+    let interruption = Interruption { used_bytes: 400, memory_limit_bytes: Some(512) };
+    let cases = [(301, Some(512)), (400, Some(511)), (300, Some(512)), (400, Some(513)), (400, None)];
+    assert_eq!(
+        cases.map(|(used, limit)| interruption.allows_retry(used, limit)),
+        [false, false, true, true, true]
+    );
+    assert!(!Interruption { memory_limit_bytes: None, ..interruption }.allows_retry(400, None));
+}
+
+#[test]
+fn a_database_full_of_live_data_interrupts_the_backup_once() {
+    let (full, mut defragmenter) = (stopped(&[member(0, 2048, 2000)]), defragmenter());
+    assert!(!defragmenter.is_urgent(&view(0, &[member(0, 2000, 300)]), seconds(0)), "writes still work");
+    assert!(defragmenter.is_urgent(&full, seconds(0)));
+    defragmenter.compacted(Some(7), seconds(0));
+    defragmenter.plan(&full, seconds(0));
+    assert_eq!(member_of(defragmenter.plan(&full, seconds(10)).action), Some(0));
+    defragmenter.finished(seconds(11));
+    assert!(!defragmenter.is_urgent(&full, seconds(9000)));
+    assert!(defragmenter.is_urgent(&stopped(&[member(0, 2000, 300)]), seconds(9000)));
 }
 
 /// Expiring leases cause continuous deletions.

@@ -1,0 +1,54 @@
+//! Remembers on the volume that etcd died during a defragmentation.
+//!
+//! The evidence is etcd's temporary file, which etcd removes after any other outcome. The supervisor
+//! cannot rely on seeing the exit: with cgroup v2, the kernel kills the whole container.
+
+use etcd_planner::Interruption;
+use serde::{Deserialize, Serialize};
+use supervisor_runtime::container_memory_limit;
+
+use super::files::{VolumeError, VolumeFiles};
+
+const FILE: &str = "interrupted-defragmentation.json";
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct InterruptionFile {
+    /// A manual defragmentation, a rejoin or a restore replaces the database file.
+    database_inode: Option<u64>,
+    memory_limit_bytes: Option<u64>,
+    /// `None` until etcd runs again and reports it.
+    used_bytes: Option<u64>,
+}
+
+impl VolumeFiles {
+    /// Deletes the partial databases of a killed etcd, and records an interrupted defragmentation.
+    pub(crate) fn clean_up_after_crash(&self) -> Result<(), VolumeError> {
+        let was_defragmenting = self.defrag_file_modified().is_some();
+        // This comes first, because the files may have filled the disk.
+        self.remove_partial_databases()?;
+        if !was_defragmenting {
+            return Ok(());
+        }
+        tracing::warn!("etcd died during a defragmentation; the next one needs more memory or less data");
+        let (database_inode, memory_limit_bytes) = (self.database_inode(), container_memory_limit());
+        self.write_json(FILE, &InterruptionFile { database_inode, memory_limit_bytes, used_bytes: None })
+    }
+
+    /// Whether a recorded interruption forbids defragmenting `used_bytes`. If not, it is forgotten.
+    pub(crate) fn check_interruption(&self, used_bytes: u64) -> Result<bool, VolumeError> {
+        let Some(file) = self.json::<InterruptionFile>(FILE)? else { return Ok(false) };
+        let interruption = Interruption {
+            used_bytes: file.used_bytes.unwrap_or(used_bytes),
+            memory_limit_bytes: file.memory_limit_bytes,
+        };
+        let applies = file.database_inode == self.database_inode()
+            && !interruption.allows_retry(used_bytes, container_memory_limit());
+        if !applies {
+            self.remove_file(FILE)?;
+        } else if file.used_bytes.is_none() {
+            self.write_json(FILE, &InterruptionFile { used_bytes: Some(used_bytes), ..file })?;
+        }
+        Ok(applies)
+    }
+}
