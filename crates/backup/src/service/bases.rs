@@ -6,6 +6,7 @@ use std::time::Duration;
 use base_wait::Backoff;
 use futures_util::TryStreamExt as _;
 
+use crate::service::environment::Member;
 use crate::service::error::Error;
 use crate::service::schedule::base_is_due;
 use crate::service::session::Session;
@@ -19,6 +20,8 @@ const LONGEST_RETRY: Duration = Duration::from_secs(60);
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The log is normally less than a second behind a snapshot.
 const LOG_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often a transfer checks whether it is in the way of a defragmentation.
+const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallible {
     let interval = service.settings.base_interval;
@@ -68,26 +71,34 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
     let watch = session.log.borrow().watch().ok_or(Error::Interrupted)?;
     // After a linearizable read, the member has applied at least this revision.
     let member = session.connect(&*service.environment).await?;
+    member.allow_snapshot().await?;
     let name = BaseName { start: member.revision(), began: whole_milliseconds(service.time().time) };
     let mut writer = service.store()?.write_base(&session.id, name, &service.identity).await?;
     tracing::info!(reason, revision = name.start, "taking a base");
-    let (version, mut chunks) = member.snapshot().await?;
-    let mut chunk = chunks.try_next().await?;
-    // The first chunk fixes the snapshot, so it has at most this revision.
-    let (before, revision, after) = (service.time(), member.current_revision().await?, service.time());
-    let point = Point { revision, time: whole_milliseconds(after.time) };
-    tokio::time::timeout(LOG_TIMEOUT, store_log(session, watch, revision))
-        .await
-        .map_err(|_| Error::LogBehind(LOG_TIMEOUT))??;
-    while let Some(bytes) = chunk {
-        writer.write(&bytes).await?;
-        tokio::task::yield_now().await;
-        chunk = chunks.try_next().await?;
-    }
+    let transfer = async {
+        let (version, mut chunks) = member.snapshot().await?;
+        let mut chunk = chunks.try_next().await?;
+        // The first chunk fixes the snapshot, so it has at most this revision.
+        let (before, revision, after) = (service.time(), member.current_revision().await?, service.time());
+        let point = Point { revision, time: whole_milliseconds(after.time) };
+        tokio::time::timeout(LOG_TIMEOUT, store_log(session, watch, revision))
+            .await
+            .map_err(|_| Error::LogBehind(LOG_TIMEOUT))??;
+        while let Some(bytes) = chunk {
+            writer.write(&bytes).await?;
+            tokio::task::yield_now().await;
+            chunk = chunks.try_next().await?;
+        }
+        Ok::<_, Error>((version, before, point, after))
+    };
+    let (version, before, point, after) = tokio::select! {
+        result = Box::pin(transfer) => result?,
+        error = until_snapshot_must_close(&*member) => return Err(error),
+    };
     let context = BaseContext {
         not_after: Some(whole_milliseconds(after.latest)),
         current_at: Some(whole_milliseconds(before.earliest)),
-        key_bundle: session.timeline.borrow().bundle_at(revision).map(BundleName::path),
+        key_bundle: session.timeline.borrow().bundle_at(point.revision).map(BundleName::path),
     };
     let base = writer.finish(point, &version, context).await.inspect_err(|error| {
         if error.failed_read().is_some() {
@@ -101,6 +112,16 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
     tracing::info!(revision = point.revision, size, stored_size, "base stored and verified");
     session.change_timeline(|timeline| timeline.add_base(base.clone()));
     Ok(base)
+}
+
+/// A defragmentation blocks all requests to the member until its snapshots are closed (ADR 87).
+async fn until_snapshot_must_close(member: &dyn Member) -> Error {
+    loop {
+        tokio::time::sleep(SNAPSHOT_CHECK_INTERVAL).await;
+        if let Err(error) = member.allow_snapshot().await {
+            return error;
+        }
+    }
 }
 
 /// Waits until the log is stored up to `revision`. It must come from the `watch` that was open before

@@ -46,6 +46,8 @@ pub(crate) trait Member {
     async fn watch(&self, first: i64) -> Result<Responses<'_, Watched>, Error>;
     /// Returns etcd's version and the chunks of a snapshot.
     async fn snapshot(&self) -> Result<(String, Responses<'_, Bytes>), Error>;
+    /// Fails if an open snapshot would delay an urgent defragmentation, or may be blocking one.
+    async fn allow_snapshot(&self) -> Result<(), Error>;
     /// An error that names this member.
     fn error(&self, action: &'static str, reason: &str) -> Error;
 }

@@ -14,6 +14,10 @@ pub(crate) enum Error {
     Response(EtcdError),
     #[error("cannot {action} at {endpoint}: {reason}")]
     Etcd { action: &'static str, endpoint: String, reason: String },
+    #[error("cannot {action} at {endpoint}: no response within {timeout:?}")]
+    Unresponsive { action: &'static str, endpoint: String, timeout: Duration },
+    #[error("cannot take a base until etcd, which is full, has been defragmented")]
+    DefragmentationFirst,
     #[error("cannot get the backup keys")]
     Authority(#[from] pki_certificates::RequestError),
     #[error("the certificate-authority returned {0}")]
@@ -62,7 +66,7 @@ impl From<EtcdError> for Error {
                 Self::Etcd { action, endpoint, reason }
             }
             EtcdError::Timeout { endpoint, action, timeout } => {
-                Self::Etcd { action, endpoint, reason: format!("no response within {timeout:?}") }
+                Self::Unresponsive { action, endpoint, timeout }
             }
             EtcdError::Client { cause, .. } => Self::Connect(cause),
             error @ EtcdError::MissingHeader { .. } => Self::Response(error),

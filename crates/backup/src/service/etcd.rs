@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use etcd_api::MemberClient;
+use etcd_api::{EtcdError, MemberClient, URGENT_DEFRAGMENTATION};
 use etcd_client::{EventType, GetOptions, KeyValue, ResponseHeader, WatchOptions, WatchStream};
 use futures_util::future::select_ok;
 use futures_util::{StreamExt as _, stream};
@@ -145,6 +145,23 @@ impl Member for Connection {
             Ok(chunk.map(|chunk| (Bytes::from(chunk.0.blob), chunks)))
         });
         Ok((version, chunks.boxed_local()))
+    }
+
+    async fn allow_snapshot(&self) -> Result<(), Error> {
+        match self.client.status(REQUEST_TIMEOUT).await {
+            // The status needs no quorum, but a running defragmentation blocks it.
+            Err(error @ EtcdError::Timeout { .. }) => Err(error.into()),
+            Ok(status) if status.has_errors => {
+                let alarms = self.client.alarms(REQUEST_TIMEOUT).await.unwrap_or_default();
+                if alarms.no_space.contains(&URGENT_DEFRAGMENTATION) {
+                    Err(Error::DefragmentationFirst)
+                } else {
+                    Ok(())
+                }
+            }
+            // A member that is shutting down rejects requests, and may still finish the snapshot.
+            _ => Ok(()),
+        }
     }
 
     fn error(&self, action: &'static str, reason: &str) -> Error {

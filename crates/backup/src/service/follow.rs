@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use etcd_api::DEFRAGMENT_TIMEOUT;
 use futures_util::TryStreamExt as _;
 use tokio::time::Instant;
 
@@ -105,7 +106,10 @@ impl Follower<'_> {
         loop {
             tokio::time::sleep(READ_INTERVAL).await;
             let sent = self.service.now();
-            let revision = self.member.current_revision().await?;
+            let revision = match self.member.current_revision().await {
+                Err(error @ Error::Unresponsive { .. }) => Box::pin(self.wait_for_member(error)).await?,
+                result => result?,
+            };
             self.session.change_log(|log| log.etcd_has(revision, sent));
             let position = self.position.get();
             if position != progress.0 || position >= revision {
@@ -114,6 +118,37 @@ impl Follower<'_> {
                 return Err(self.member.error("watch etcd", "the watch has stalled"));
             }
         }
+    }
+
+    /// Keeps the watch of an unresponsive member open if a new watch could cost the timeline. Returns
+    /// the revision once the member responds, or `error` if the watch should be replaced.
+    ///
+    /// A full etcd accepts only deletes, is compacted to its last revision, and is then blocked by a
+    /// defragmentation. It has no put left with which a new watch could confirm the history.
+    async fn wait_for_member(&self, error: Error) -> Result<i64, Error> {
+        let is_only_evidence =
+            |log: &Log| log.watch().is_some() && log.witness().start(self.position.get()).is_none();
+        if !is_only_evidence(&self.session.log.borrow()) {
+            return Err(error);
+        }
+        self.service.failed(Task::Watch, &error);
+        self.session.change_log(Log::disconnected);
+        let began = Instant::now();
+        while began.elapsed() < DEFRAGMENT_TIMEOUT {
+            let other = self.session.connect(&*self.service.environment).await;
+            match (self.member.current_revision().await, other) {
+                (_, Err(Error::Diverged)) => return Err(Error::Diverged),
+                (Ok(revision), _) => {
+                    self.session.change_log(Log::confirm);
+                    self.service.succeeded(Task::Watch);
+                    return Ok(revision);
+                }
+                (Err(_), Ok(other)) if other.revision() > self.position.get() => break,
+                (Err(Error::Unresponsive { .. }), _) => {}
+                (Err(error), _) => return Err(error),
+            }
+        }
+        Err(error)
     }
 
     /// Returns etcd's oldest revision if it lacks the next one, or `None` if the backlog is full.

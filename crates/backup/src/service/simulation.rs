@@ -19,14 +19,14 @@ use self::steps::Step;
 use self::world::World;
 
 /// Runs the steps, and then `inspect`.
-fn simulate<T>(seed: u64, steps: &[Step], inspect: impl AsyncFnOnce(&World) -> T) -> (Findings, T) {
+fn simulate<T>(seed: u64, steps: &[Step], inspect: impl AsyncFnOnce(&mut World) -> T) -> (Findings, T) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     tokio::task::LocalSet::new().block_on(&runtime.unwrap(), async {
         let (mut world, mut findings) = (World::new(seed), Findings::default());
         for step in steps {
             Box::pin(step.apply(&mut world, &mut findings)).await;
         }
-        (findings, inspect(&world).await)
+        (findings, inspect(&mut world).await)
     })
 }
 

@@ -88,6 +88,41 @@ fn a_long_sleep_adds_no_timeline_and_few_bases() {
 }
 
 #[test]
+fn the_defragmentation_of_a_full_etcd_adds_no_timeline() {
+    super::simulate(0, &[Work(10)], async |world| {
+        let pass = || tokio::time::sleep(std::time::Duration::from_secs(30));
+        world.write(true);
+        pass().await;
+        let before = world.writers[0].registry.document().backup.unwrap();
+        for is_defragmenting in [true, false] {
+            world.change(|state| {
+                (state.compacted, state.is_defragmenting) = (state.revision(), is_defragmenting);
+            });
+            pass().await;
+        }
+        let after = world.writers[0].registry.document().backup.unwrap();
+        assert!(after.rpo_seconds < 1.0, "{after:?}");
+        assert_eq!((after.timeline, after.gaps, after.failure), (before.timeline, 0, None));
+    });
+}
+
+#[test]
+fn an_urgent_defragmentation_cancels_a_slow_base() {
+    super::simulate(0, &[Work(10)], async |world| {
+        let status_after = async |seconds| {
+            tokio::time::sleep(std::time::Duration::from_secs(seconds)).await;
+            world.writers[0].registry.document().backup.unwrap()
+        };
+        world.change(|state| state.snapshot_delay = std::time::Duration::from_secs(200));
+        let during = status_after(300).await;
+        world.change(|state| state.needs_defragmentation = true);
+        assert!(status_after(3).await.failure.is_some_and(|it| it.contains("defragmented")));
+        world.change(|state| state.needs_defragmentation = false);
+        assert!(status_after(250).await.last_base > during.last_base);
+    });
+}
+
+#[test]
 fn a_timeline_in_a_newer_format_is_reported_and_left_untouched() {
     super::simulate(0, &[Work(10), Idle(250), Crash, Start], async |world| {
         // The new process has not run yet.

@@ -56,6 +56,10 @@ pub(super) struct State {
     pub(super) ended: Vec<(Vec<Entry>, OffsetDateTime)>,
     pub(super) compacted: i64,
     pub(super) is_reachable: bool,
+    /// Whether reads time out while connections stay open.
+    pub(super) is_defragmenting: bool,
+    pub(super) needs_defragmentation: bool,
+    pub(super) snapshot_delay: Duration,
     /// Raising this number closes all connections.
     pub(super) restarts: u64,
     /// The time that a watch needs for each revision.
@@ -158,6 +162,15 @@ impl Member for FakeMember {
     }
 
     async fn current_revision(&self) -> Result<i64, Error> {
+        if self.state()?.is_defragmenting {
+            let timeout = Duration::from_secs(5);
+            tokio::time::sleep(timeout).await;
+            return Err(Error::Unresponsive {
+                action: "read from etcd",
+                endpoint: "fake".to_owned(),
+                timeout,
+            });
+        }
         Ok(self.state()?.revision())
     }
 
@@ -188,8 +201,14 @@ impl Member for FakeMember {
 
     async fn snapshot(&self) -> Result<(String, Responses<'_, Bytes>), Error> {
         let json = serde_json::to_vec(&self.state()?.last().data).unwrap();
+        let delay = self.state()?.snapshot_delay;
+        tokio::time::sleep(delay).await;
         let hash = Sha256::digest(&json).to_vec();
         Ok(("3.7.3".to_owned(), stream::iter([Ok(json.into()), Ok(hash.into())]).boxed_local()))
+    }
+
+    async fn allow_snapshot(&self) -> Result<(), Error> {
+        if self.state()?.needs_defragmentation { Err(Error::DefragmentationFirst) } else { Ok(()) }
     }
 
     fn error(&self, action: &'static str, reason: &str) -> Error {
