@@ -7,7 +7,7 @@ mod workload;
 
 use std::collections::BTreeMap;
 
-use base_names::Component;
+use base_names::{Component, labels};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
 use net::health::{Problem, Reason};
@@ -17,6 +17,7 @@ pub use self::fields::main_container;
 use self::fields::{component_of, health_port, name_of};
 pub use self::pod::Answer;
 use self::workload::Workload;
+use crate::remedy::Installation;
 use crate::row::{ControlPlaneStatus, InstanceStatus};
 
 /// The objects that have the release's label, including those from other charts.
@@ -37,18 +38,38 @@ impl Observation {
     #[must_use]
     pub fn status(self, now: OffsetDateTime) -> ControlPlaneStatus {
         let replicas = self.workloads().map(|it| (it.component, it.desired())).collect();
+        let installation = self.installation();
         let mut problems = Vec::new();
         if self.is_paused() {
             let message = "the API is unavailable, because the value `paused` is set";
             problems.push(Problem::new(Reason::Paused, message, "to resume, set `paused` to false"));
         }
-        ControlPlaneStatus { instances: rows(self, now), replicas, problems, ..ControlPlaneStatus::default() }
+        ControlPlaneStatus {
+            instances: rows(self, now),
+            replicas,
+            installation,
+            problems,
+            ..ControlPlaneStatus::default()
+        }
     }
 
     /// Returns whether the value `paused` has scaled all workloads to 0.
     #[must_use]
     pub fn is_paused(&self) -> bool {
         self.workloads().next().is_some() && self.workloads().all(|it| it.is_paused)
+    }
+
+    fn installation(&self) -> Installation {
+        let deployments = self.deployments.iter().map(|it| &it.metadata);
+        let sets = self.stateful_sets.iter().map(|it| &it.metadata);
+        let objects = deployments.chain(sets).chain(self.pods.iter().map(|it| &it.metadata));
+        let values_of =
+            |key: &'static str| objects.clone().filter_map(move |it| it.labels.as_ref()?.get(key));
+        Installation::Release {
+            namespace: objects.clone().find_map(|it| it.namespace.clone()).unwrap_or_default(),
+            name: values_of(labels::INSTANCE).next().cloned().unwrap_or_default(),
+            is_custom: !values_of(labels::NAME).any(|name| name == labels::CHART),
+        }
     }
 
     fn workloads(&self) -> impl Iterator<Item = Workload> {

@@ -12,8 +12,7 @@ use pki_certificates::{DesiredKeys, PublishedGenerations};
 use serde::Serialize;
 use time::OffsetDateTime;
 
-/// The state in the row of a workload that is rolling out.
-pub(crate) const UPDATING: &str = "Updating";
+use crate::remedy::{Cause, Installation};
 
 /// The status of all instances of a control plane.
 #[derive(Debug, Default)]
@@ -25,6 +24,8 @@ pub struct ControlPlaneStatus {
     /// The sequence numbers that `pilothouse rotate` has requested. A release requests its numbers
     /// in the Pod template, which the rollout covers.
     pub requested: DesiredKeys,
+    /// How the control plane was installed, which decides the wording of remedies.
+    pub installation: Installation,
     /// The problems that belong to no instance.
     pub problems: Vec<Problem>,
 }
@@ -102,6 +103,9 @@ pub struct InstanceStatus {
     pub ready: bool,
     /// The reason for the state, or for not being ready.
     pub reason: String,
+    /// The kind of that reason. Meaningless while the instance is ready.
+    #[serde(skip)]
+    pub cause: Cause,
     /// When the instance entered the state.
     #[serde(with = "time::serde::rfc3339::option")]
     pub since: Option<OffsetDateTime>,
@@ -168,6 +172,7 @@ impl InstanceStatus {
             state: state.into(),
             ready: false,
             reason: reason.into(),
+            cause: Cause::Exited,
             since: None,
             last_observation: None,
             leader: None,
@@ -228,7 +233,10 @@ impl InstanceStatus {
         } else {
             document.not_ready_reason
         };
+        let has_exited = document.signals.crashed
+            || matches!(document.state, State::Restarting | State::Draining | State::Stopped);
         let reported = Self {
+            cause: if has_exited { Cause::Exited } else { Cause::Waiting },
             state: document.state.to_string(),
             ready: document.ready,
             reason,

@@ -99,6 +99,9 @@ impl Verdict {
                 merge(&mut problems, problem, Some(&instance.name));
             }
         }
+        for finding in &mut problems {
+            status.installation.adapt(&mut finding.problem);
+        }
         problems.sort_by_key(|it| (severity(it.problem.effect), it.problem.reason));
         let health = match problems.first().map(|it| it.problem.effect) {
             _ if status.is_paused() => Health::Paused,

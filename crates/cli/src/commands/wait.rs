@@ -129,6 +129,6 @@ mod tests {
         blocked.check(&verdict(Vec::new()), start + FAIL_AFTER).unwrap();
         blocked.check(&rejected, start + FAIL_AFTER * 2).unwrap();
         let error = blocked.check(&rejected, start + FAIL_AFTER * 3).unwrap_err().to_string();
-        assert!(error.contains("serviceSubnets has changed") && error.contains("helm rollback"), "{error}");
+        assert!(error.contains("serviceSubnets has changed") && error.contains("undo the change"), "{error}");
     }
 }

@@ -1,7 +1,7 @@
 //! Collects what the verdict needs to know about a local control plane.
 
 use net::health::{HealthClientError, Problem, Reason};
-use verdict::ControlPlaneStatus;
+use verdict::{ControlPlaneStatus, Installation};
 
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::pid_file::PidFile;
@@ -30,6 +30,7 @@ pub(crate) async fn control_plane_status(
         // The certificate authority cannot read an unreadable request either.
         requested: desired_keys(&paths.desired_keys()).unwrap_or_default(),
         problems: problem.into_iter().collect(),
+        installation: Installation::Local { flags: paths.flags().to_owned() },
         instances,
     })
 }

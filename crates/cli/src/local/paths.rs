@@ -31,6 +31,11 @@ impl StatePaths {
         format!("pilothouse {action}{}", self.flags)
     }
 
+    /// The flags that select this control plane, each with a leading space.
+    pub(crate) fn flags(&self) -> &str {
+        &self.flags
+    }
+
     /// The state directory itself.
     #[must_use]
     pub fn root(&self) -> &Path {

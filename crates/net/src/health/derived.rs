@@ -49,7 +49,7 @@ impl StatusDocument {
         files.chain(due.filter_map(|certificate| {
             let why = certificate.last_failure.as_ref()?;
             let message = format!("cannot renew certificate {}: {why}", certificate.profile);
-            let remedy = "check the certificate authority before the certificate expires";
+            let remedy = "correct the cause in the message before the certificate expires";
             Some(Problem::new(Reason::CertificateNotRenewed, message, remedy))
         }))
     }

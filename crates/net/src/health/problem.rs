@@ -250,7 +250,7 @@ impl Problem {
     /// Creates a [`Reason::ChangeRejected`] from an error message that has no separate remedy.
     #[must_use]
     pub fn rejected(why: &str) -> Self {
-        Self::new(Reason::ChangeRejected, why, "correct the value, or undo the change with `helm rollback`")
+        Self::new(Reason::ChangeRejected, why, "correct the value, or undo the change")
     }
 }
 

@@ -6,6 +6,7 @@ use net::health::Problem;
 use time::OffsetDateTime;
 
 use super::fields::{condition, main_status, name_of, node, since, timestamp};
+use crate::remedy::Cause;
 
 /// `EX_CONFIG`, with which a Pilothouse process rejects its settings.
 const EXIT_CODE_CONFIG: i32 = 78;
@@ -34,6 +35,7 @@ pub(super) fn in_an_init_container(pod: &Pod) -> Option<PodState> {
     let running = unfinished.state.as_ref()?.running.as_ref();
     Some(match running {
         Some(running) => PodState::new(
+            Cause::Preparing,
             "Pending",
             format!("init container {} is running", unfinished.name),
             running.started_at.as_ref().and_then(timestamp),
@@ -54,6 +56,7 @@ pub(super) fn in_its_container(pod: &Pod) -> Option<PodState> {
     match main_status(pod) {
         Some(status) => not_running(pod, status, "container"),
         None => Some(PodState::new(
+            Cause::Preparing,
             "Pending",
             format!("the kubelet on {} has not started the Pod yet", node(pod)),
             condition(pod, "PodScheduled").and_then(since),
@@ -68,7 +71,12 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
     if let Some(terminated) = state.terminated {
         let text = format!("{kind} {} {}", container.name, describe_exit(&terminated));
         let word = terminated.reason.clone().unwrap_or_else(|| "Error".to_owned());
-        return Some(PodState::new(word, text, terminated.finished_at.as_ref().and_then(timestamp)));
+        return Some(PodState::new(
+            Cause::Exited,
+            word,
+            text,
+            terminated.finished_at.as_ref().and_then(timestamp),
+        ));
     }
     let waiting = state.waiting?;
     let word = waiting.reason.unwrap_or_else(|| "Pending".to_owned());
@@ -78,7 +86,7 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
             node(pod),
             name_of(&pod.metadata)
         );
-        return Some(PodState::new("Pending", text, since_not_ready));
+        return Some(PodState::new(Cause::Preparing, "Pending", text, since_not_ready));
     }
     let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
     let text = match (last, waiting.message) {
@@ -88,7 +96,12 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
         (None, None) => format!("{kind} {} is not starting", container.name),
     };
     let since = last.and_then(|last| timestamp(last.finished_at.as_ref()?)).or(since_not_ready);
-    Some(PodState::new(word, text, since))
+    let cause = match word.as_str() {
+        "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => Cause::Image,
+        _ if last.is_some() => Cause::Exited,
+        _ => Cause::Kubelet,
+    };
+    Some(PodState::new(cause, word, text, since))
 }
 
 /// Describes a container's exit.
@@ -103,6 +116,7 @@ pub(super) fn describe_exit(terminated: &ContainerStateTerminated) -> String {
 
 /// A Pod's state according to Kubernetes.
 pub(super) struct PodState {
+    pub(super) cause: Cause,
     pub(super) state: String,
     pub(super) reason: String,
     pub(super) since: Option<OffsetDateTime>,
@@ -110,10 +124,11 @@ pub(super) struct PodState {
 
 impl PodState {
     pub(super) fn new(
+        cause: Cause,
         state: impl Into<String>,
         reason: impl Into<String>,
         since: Option<OffsetDateTime>,
     ) -> Self {
-        Self { state: state.into(), reason: reason.into(), since }
+        Self { cause, state: state.into(), reason: reason.into(), since }
     }
 }

@@ -12,6 +12,7 @@ use super::container::{PodState, describe_exit, in_an_init_container, in_its_con
 use super::fields::{
     condition, health_port, main_container, main_status, name_of, node, since, status, timestamp,
 };
+use crate::remedy::Cause;
 use crate::row::InstanceStatus;
 
 /// How long a Pod may outlast its grace period. A kubelet confirms a termination within seconds.
@@ -28,8 +29,9 @@ pub(super) fn row(
         Some(Err(failure)) => (None, Some(failure)),
         None => (None, None),
     };
-    let PodState { state, reason, since } = pod_state(pod, component, failure, now);
+    let PodState { cause, state, reason, since } = pod_state(pod, component, failure, now);
     let known = InstanceStatus {
+        cause,
         since,
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         endpoint: endpoint(pod),
@@ -43,8 +45,8 @@ pub(super) fn row(
     let reported = known.reported_by(*document, now);
     match unready_reason(pod, component, now) {
         // The observation of an earlier wait is unrelated to this reason.
-        Some(unready_reason) if reported.ready => {
-            InstanceStatus { ready: false, reason: unready_reason, last_observation: None, ..reported }
+        Some((cause, reason)) if reported.ready => {
+            InstanceStatus { ready: false, cause, reason, last_observation: None, ..reported }
         }
         _ => reported,
     }
@@ -67,17 +69,17 @@ pub(super) fn is_running(pod: &Pod) -> bool {
 }
 
 /// Explains why a Pod receives no traffic although its supervisor is ready.
-fn unready_reason(pod: &Pod, component: Component, now: OffsetDateTime) -> Option<String> {
+fn unready_reason(pod: &Pod, component: Component, now: OffsetDateTime) -> Option<(Cause, String)> {
     let kubernetes = terminating(pod, now).or_else(|| on_lost_node(pod, component));
     if let Some(pod_state) = kubernetes {
-        return Some(pod_state.reason);
+        return Some((pod_state.cause, pod_state.reason));
     }
     let ready = condition(pod, "Ready");
     if ready.is_some_and(|ready| ready.status == "True") {
         return None;
     }
     let reason = ready.and_then(|ready| ready.message.as_deref()).unwrap_or("not probed yet");
-    Some(format!("the supervisor is ready, but the Pod is not: {reason}"))
+    Some((Cause::Preparing, format!("the supervisor is ready, but the Pod is not: {reason}")))
 }
 
 /// Returns the first applicable explanation for a Pod that does not respond.
@@ -92,7 +94,12 @@ fn pod_state(pod: &Pod, component: Component, failure: Option<String>, now: Offs
             let failure = failure.unwrap_or_else(|| "no request was sent".to_owned());
             let began = main_status(pod).and_then(|status| status.state.as_ref()?.running.as_ref());
             let began = began.and_then(|running| running.started_at.as_ref()).and_then(timestamp);
-            PodState::new("Unresponsive", format!("its health endpoints do not respond: {failure}"), began)
+            PodState::new(
+                Cause::Waiting,
+                "Unresponsive",
+                format!("its health endpoints do not respond: {failure}"),
+                began,
+            )
         })
 }
 
@@ -111,7 +118,7 @@ fn terminating(pod: &Pod, now: OffsetDateTime) -> Option<PodState> {
     } else {
         "is being deleted".to_owned()
     };
-    Some(PodState::new("Terminating", reason, Some(due - grace)))
+    Some(PodState::new(Cause::Terminating, "Terminating", reason, Some(due - grace)))
 }
 
 fn finished(pod: &Pod) -> Option<PodState> {
@@ -120,6 +127,7 @@ fn finished(pod: &Pod) -> Option<PodState> {
     let reported = status.message.clone().or_else(|| terminated.map(describe_exit));
     let phase = status.phase.clone().unwrap_or_default();
     Some(PodState::new(
+        Cause::Kubelet,
         status.reason.clone().unwrap_or(phase),
         reported.unwrap_or_else(|| "has terminated".to_owned()),
         terminated.and_then(|terminated| timestamp(terminated.finished_at.as_ref()?)),
@@ -134,6 +142,7 @@ fn unscheduled(pod: &Pod) -> Option<PodState> {
     let state = scheduled.and_then(|condition| condition.reason.clone());
     let reason = scheduled.and_then(|condition| condition.message.clone());
     Some(PodState::new(
+        if state.is_some() { Cause::Unschedulable } else { Cause::Preparing },
         state.unwrap_or_else(|| "Pending".to_owned()),
         reason.unwrap_or_else(|| "not scheduled yet".to_owned()),
         scheduled.and_then(since),
@@ -149,7 +158,7 @@ fn on_lost_node(pod: &Pod, component: Component) -> Option<PodState> {
         "another Pod will replace this one soon"
     };
     let reason = format!("{} has stopped reporting; {consequence}", node(pod));
-    Some(PodState::new("NodeLost", reason, since(lost)))
+    Some(PodState::new(Cause::NodeLost, "NodeLost", reason, since(lost)))
 }
 
 /// Detects a lost node by the mark of the node controller: the Pod is not ready, has no reason, and

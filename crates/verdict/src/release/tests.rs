@@ -1,5 +1,6 @@
 //! Tests the rows for common incidents, each given as the objects that Kubernetes shows.
 
+mod causes;
 mod cluster;
 mod pods;
 mod rollouts;

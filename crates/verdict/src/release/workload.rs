@@ -7,7 +7,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::fields::{component_of, name_of};
 use super::pod;
-use crate::row::{InstanceStatus, UPDATING};
+use crate::remedy::Cause;
+use crate::row::InstanceStatus;
 
 /// Limits the rows of a StatefulSet, whose owner can set any replica count.
 const MAX_MISSING: usize = 100;
@@ -30,6 +31,8 @@ pub(super) struct Workload {
     observed: bool,
     /// The reason why the rollout is blocked or paused.
     blocked_by: Option<String>,
+    /// Whether the controller reports that it cannot create a Pod. A StatefulSet has only Events for that.
+    is_rejected: bool,
 }
 
 #[derive(Debug)]
@@ -62,6 +65,7 @@ impl Workload {
             pods: status.replicas.unwrap_or(0),
             updated: status.updated_replicas.unwrap_or(0),
             observed: is_observed(&deployment.metadata, status.observed_generation),
+            is_rejected: failed.is_some(),
             blocked_by: failed.and_then(|condition| condition.message).or(paused),
         })
     }
@@ -82,6 +86,7 @@ impl Workload {
             pods: status.replicas,
             updated: status.updated_replicas.unwrap_or(0),
             observed: is_observed(&set.metadata, status.observed_generation),
+            is_rejected: false,
             blocked_by: None,
         })
     }
@@ -123,7 +128,7 @@ impl Workload {
         names
             .filter(|name| !exists(name))
             .take(MAX_MISSING)
-            .map(|name| InstanceStatus::new(name, self.component, "Absent", &reason))
+            .map(|name| self.row(&name, Cause::Missing, "Absent", &reason))
             .collect()
     }
 
@@ -135,7 +140,7 @@ impl Workload {
             return Vec::new();
         }
         let reason = format!("{missing} of {} Pods are missing; {}", self.desired, self.hint());
-        vec![InstanceStatus::new(&self.name, self.component, "Absent", reason)]
+        vec![self.row(&self.name, Cause::Missing, "Absent", &reason)]
     }
 
     /// Returns a row if some Pods are outdated or the controller has not observed the latest spec.
@@ -157,7 +162,12 @@ impl Workload {
             return None;
         };
         let reason = self.blocked_by.iter().fold(reason, |reason, blocked_by| reason + "; " + blocked_by);
-        Some(InstanceStatus::new(&self.name, self.component, UPDATING, reason))
+        Some(self.row(&self.name, Cause::Rollout, "Updating", &reason))
+    }
+
+    fn row(&self, name: &str, cause: Cause, state: &str, reason: &str) -> InstanceStatus {
+        let cause = if self.is_rejected && self.observed { Cause::PodRejected } else { cause };
+        InstanceStatus { cause, ..InstanceStatus::new(name, self.component, state, reason) }
     }
 
     fn hint(&self) -> String {

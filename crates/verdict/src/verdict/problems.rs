@@ -1,18 +1,19 @@
 //! Finds the problems that no instance can report about itself. No I/O.
 
 use base_names::Component;
-use net::health::{OnWait, Problem, Reason, State};
+use net::health::{Effect, OnWait, Problem, Reason, State};
 use pki_certificates::RotationTarget;
 use time::{Duration, OffsetDateTime};
 
-use crate::row::{ControlPlaneStatus, InstanceStatus, UPDATING};
+use crate::remedy::Cause;
+use crate::row::{ControlPlaneStatus, InstanceStatus};
 
 /// How long a surplus Pod may stay in one state before its rollout counts as stuck.
 const ROLLOUT_PATIENCE: Duration = Duration::minutes(5);
 /// How long after a start a leader or an agent may be missing. A Lease expires after 15 s.
 const SETTLE_TIME: Duration = Duration::seconds(30);
-/// The states through which a Pod passes when it starts without a failure.
-const STARTING: [&str; 6] = ["Pending", "Unresponsive", "Bootstrapping", "Waiting", "Starting", "Running"];
+/// How long the instances of a starting control plane normally stay in one state, including image pulls.
+const START_PATIENCE: Duration = Duration::minutes(2);
 
 /// Returns what an instance reports, and why it is not ready.
 pub(super) fn of_instance(
@@ -35,15 +36,10 @@ pub(super) fn of_instance(
         problems.extend(unconfirmed_keys(instance, status));
     } else if is_explained {
         // A second problem would only repeat the first.
-    } else if instance.state == UPDATING || is_part_of_rollout(instance, status, now) {
+    } else if instance.cause == Cause::Rollout || is_part_of_rollout(instance, status, now) {
         problems.push(Problem::new(Reason::RollingOut, instance.explanation(), ""));
     } else {
-        // A Pod that has not started has no log.
-        let remedy = if instance.state == "Unschedulable" {
-            "add capacity, or correct the Pod's resources and scheduling settings"
-        } else {
-            "if this lasts, read the instance's log with `pilothouse logs`"
-        };
+        let remedy = status.installation.remedy(instance.cause, &instance.name, instance.component);
         problems.push(Problem::new(Reason::InstanceNotReady, instance.explanation(), remedy));
     }
     problems
@@ -52,7 +48,7 @@ pub(super) fn of_instance(
 /// Returns whether an unready Pod is just starting or stopping while all desired replicas serve.
 fn is_part_of_rollout(instance: &InstanceStatus, status: &ControlPlaneStatus, now: OffsetDateTime) -> bool {
     let is_surplus = status.ready(instance.component) >= status.desired(instance.component);
-    let is_starting = STARTING.contains(&instance.state.as_str()) && !instance.signals.crashed;
+    let is_starting = matches!(instance.cause, Cause::Preparing | Cause::Waiting);
     let is_recent = instance.since.is_none_or(|since| now - since < ROLLOUT_PATIENCE);
     is_surplus && is_recent && (instance.superseded || is_starting)
 }
@@ -81,7 +77,7 @@ pub(super) fn of_control_plane(status: &ControlPlaneStatus, now: OffsetDateTime)
         }
         return problems;
     }
-    problems.extend(unavailable(status).filter(|_| !status.is_stopped()));
+    problems.extend(unavailable(status, now).filter(|_| !status.is_stopped()));
     problems.extend(etcd_members(status));
     problems.extend(konnectivity(status, now));
     problems.extend(RotationTarget::ALL.into_iter().filter_map(|target| rotation(status, target)));
@@ -96,19 +92,39 @@ pub(super) fn of_control_plane(status: &ControlPlaneStatus, now: OffsetDateTime)
     problems
 }
 
-fn unavailable(status: &ControlPlaneStatus) -> Option<Problem> {
-    let remedy = "repair the instances that `pilothouse status` lists as missing or not ready";
+/// Returns whether all unready instances are new and none has failed, as after an install or a resume.
+fn is_starting(status: &ControlPlaneStatus, now: OffsetDateTime) -> bool {
+    status.instances.iter().filter(|it| !it.ready).all(|it| {
+        matches!(it.cause, Cause::Rollout | Cause::Missing | Cause::Preparing | Cause::Waiting)
+            && (it.restarts, it.supervisor_restarts) == (0, 0)
+            && it.since.is_none_or(|since| now - since < START_PATIENCE)
+            && it.problems.iter().all(|it| matches!(it.effect, Effect::Progressing | Effect::Notice))
+    })
+}
+
+fn unavailable(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Problem> {
+    let remedy = |component| {
+        if status.has(component) && status.desired(component) == 0 {
+            "scale it up"
+        } else if is_starting(status, now) {
+            "the control plane is starting; wait for it with `pilothouse wait`"
+        } else {
+            "follow the remedies of the instances that are not ready"
+        }
+    };
     // A member is ready only with a quorum. API servers stay ready for a while without one, or sleep.
     if status.has(Component::Etcd) && status.ready(Component::Etcd) == 0 {
         // The row of a member with an alarm is not ready, and has its own problem.
         let has_alarm = status.of(Component::Etcd).any(|it| it.signals.rejects_writes);
-        return (!has_alarm)
-            .then(|| Problem::new(Reason::EtcdUnavailable, "no etcd member is ready", remedy));
+        return (!has_alarm).then(|| {
+            Problem::new(Reason::EtcdUnavailable, "no etcd member is ready", remedy(Component::Etcd))
+        });
     }
     // A custom chart can consist of etcd alone.
     let needs_server = status.has(Component::KubeApiserver) || !status.has(Component::Etcd);
-    (needs_server && status.ready(Component::KubeApiserver) == 0)
-        .then(|| Problem::new(Reason::APIServerUnavailable, "no API server is ready", remedy))
+    (needs_server && status.ready(Component::KubeApiserver) == 0).then(|| {
+        Problem::new(Reason::APIServerUnavailable, "no API server is ready", remedy(Component::KubeApiserver))
+    })
 }
 
 fn etcd_members(status: &ControlPlaneStatus) -> Option<Problem> {

@@ -125,7 +125,7 @@ async fn a_rejected_flag_is_named_in_the_error() {
             assert!(message.contains(named), "{name}: {message}");
             assert!(from_operator, "{name}: {message}");
             let text = PrepareError::from(error).to_string();
-            assert!(text.contains(name) && text.contains("after --"), "{text}");
+            assert!(text.contains(name) && text.contains("extraArgs"), "{text}");
         }
     }
 }

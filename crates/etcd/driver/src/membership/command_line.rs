@@ -103,7 +103,7 @@ impl Start {
         let flags = self.flags(member, context);
         supervisor_flags::etcd(&flags, &context.child.extra_arguments).map_err(|error| PrepareError {
             what: error.to_string(),
-            remedy: "correct the arguments after --".to_owned(),
+            remedy: "correct etcd.extraArgs".to_owned(),
             source: None,
         })
     }

@@ -250,7 +250,7 @@ impl Applier<'_> {
             if !conflicts.reverted.is_empty() {
                 self.record.retain(|_, it| *it != object);
                 return Err(one_line(&format!(
-                    "Pilothouse manages {} of {kind} {name}; use the Helm values, or disable the add-on",
+                    "Pilothouse manages {} of {kind} {name}; use the values, or disable the add-on",
                     conflicts.reverted.join(", ")
                 )));
             }

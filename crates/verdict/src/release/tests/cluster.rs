@@ -64,7 +64,11 @@ impl Cluster {
     }
 
     pub(super) fn status(&self) -> ControlPlaneStatus {
-        let observation = Observation {
+        self.observation().status(NOW)
+    }
+
+    pub(super) fn observation(&self) -> Observation {
+        Observation {
             pods: self.pods.values().map(|pod| serde_json::from_value::<Pod>(pod.clone()).unwrap()).collect(),
             deployments: self
                 .deployments
@@ -81,8 +85,7 @@ impl Cluster {
                 .iter()
                 .map(|(name, answer)| (name.clone(), answer.clone().map(Box::new)))
                 .collect(),
-        };
-        observation.status(NOW)
+        }
     }
 
     /// Returns the only row with this name.
@@ -117,7 +120,10 @@ fn specification(component: Component) -> Value {
 
 pub(super) fn workload(component: Component, replicas: i32) -> Value {
     json!({
-        "metadata": {"name": format!("demo-{}", component.name()), "generation": 4, "labels": labels(component)},
+        "metadata": {
+            "name": format!("demo-{}", component.name()), "namespace": "tenant", "generation": 4,
+            "labels": labels(component),
+        },
         "spec": {
             "replicas": replicas,
             "selector": {},

@@ -92,7 +92,8 @@ fn an_update_that_etcd_does_not_start_fails_a_wait_although_its_pod_is_outdated(
         let mut cluster = upgrading();
         cluster.stateful_sets[0]["spec"]["template"]["spec"]["containers"][1]["args"] = json!(["new"]);
         let problem = Problem::new(reason, "the update is not safe", "");
-        cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap().problems.push(problem.clone());
-        assert_eq!(verdict(&cluster).cause().unwrap().problem, problem);
+        cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap().problems.push(problem);
+        let found = verdict(&cluster).problems.remove(0).problem;
+        assert_eq!((found.reason, found.on_wait), (reason, OnWait::Fail));
     }
 }

@@ -39,7 +39,7 @@ pub enum BinaryError {
     #[error("invalid emulatedVersion")]
     Emulation(#[source] VersionError),
     /// The supervisor rejects an extra argument.
-    #[error("invalid extra argument after --")]
+    #[error("invalid extra argument")]
     Argument(#[source] ArgumentError),
     /// The binary rejects its flags.
     #[error("{}{} rejected its flags: {message}", program.display(), in_version(*version))]
@@ -63,13 +63,13 @@ impl BinaryError {
     fn remedy(&self) -> &'static str {
         match self {
             Self::Run { .. } => {
-                "pass the path of the upstream binary after --, and make it executable for this user"
+                "check that the image or directory has the upstream binary at this path, and that this user can run it"
             }
-            Self::NoVersion { .. } => "pass the path of the upstream binary after --",
+            Self::NoVersion { .. } => "use an image or directory that has the upstream binary at this path",
             Self::Version { .. } => "use a supported release",
             Self::Emulation(_) => "correct that value or the binary",
-            Self::Argument(_) => "correct the arguments after --",
-            Self::Flags { from_operator: true, .. } => "correct or remove that argument after --",
+            Self::Argument(_) => "correct the component's extraArgs",
+            Self::Flags { from_operator: true, .. } => "correct the component's extraArgs, or featureGates",
             Self::Flags { from_operator: false, .. } => {
                 "the supervisor sets this flag; use an unmodified upstream binary of a supported release"
             }

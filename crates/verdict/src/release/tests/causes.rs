@@ -1,0 +1,92 @@
+//! Tests that the verdict names the cause of an incident, with a remedy that its reader can follow.
+
+use base_names::labels;
+use net::health::{Problem, Reason, State};
+use serde_json::json;
+use time::Duration;
+
+use super::cluster::{Cluster, NOW, container};
+use crate::{ControlPlaneStatus, Installation, Verdict};
+
+const API_SERVER: &str = "demo-kube-apiserver-5c4b-aaaaa";
+
+fn find(status: &ControlPlaneStatus, reason: Reason) -> Option<Problem> {
+    Verdict::of(status, NOW).problems.into_iter().map(|it| it.problem).find(|it| it.reason == reason)
+}
+
+#[track_caller]
+fn assert_remedy(status: &ControlPlaneStatus, reason: Reason, expected: &str) {
+    let remedy = find(status, reason).unwrap().remedy;
+    assert!(remedy.contains(expected), "{remedy}");
+}
+
+fn in_custom_chart(mut cluster: Cluster) -> ControlPlaneStatus {
+    let workloads = cluster.deployments.iter_mut().chain(&mut cluster.stateful_sets);
+    for object in workloads.chain(cluster.pods.values_mut()) {
+        object["metadata"]["labels"][labels::NAME] = json!("custom");
+    }
+    cluster.status()
+}
+
+#[test]
+fn only_a_container_that_has_run_has_a_log_to_read() {
+    let waiting = |reason: &str| json!({"waiting": {"reason": reason}});
+    for (state, expected) in [
+        (waiting("ContainerCreating"), "`kubectl -n tenant describe pod demo-kube-apiserver-5c4b-aaaaa`"),
+        (waiting("CreateContainerConfigError"), "describe pod"),
+        (waiting("ImagePullBackOff"), "apiServer.image"),
+        (
+            json!({"terminated": {"exitCode": 1}}),
+            "logs demo-kube-apiserver-5c4b-aaaaa -n tenant --release demo`",
+        ),
+    ] {
+        let mut cluster = Cluster::healthy();
+        cluster.silence(API_SERVER, json!({"containerStatuses": [container("kube-apiserver", &state)]}));
+        assert_remedy(&cluster.status(), Reason::InstanceNotReady, expected);
+    }
+}
+
+#[test]
+fn a_quota_is_the_cause_of_a_stuck_rollout_or_install() {
+    let mut cluster = Cluster::healthy();
+    cluster.deployments[0]["status"]["updatedReplicas"] = json!(0);
+    cluster.deployments[0]["status"]["conditions"] =
+        json!([{"type": "ReplicaFailure", "status": "True", "message": "must specify limits.cpu"}]);
+    assert_remedy(&cluster.status(), Reason::InstanceNotReady, "apiServer.resources");
+    cluster.pods.clear();
+    assert_remedy(&cluster.status(), Reason::EtcdUnavailable, "follow the remedies");
+    for finding in Verdict::of(&in_custom_chart(cluster), NOW).problems.iter().skip(1) {
+        let remedy = &finding.problem.remedy;
+        assert!(remedy.contains("quota") && !remedy.contains("apiServer"), "{remedy}");
+    }
+}
+
+#[test]
+fn a_resume_needs_no_repair_unless_it_fails_or_is_stuck() {
+    for (minutes, crashed, expected) in [(0, false, "is starting"), (0, true, "follow"), (2, false, "follow")]
+    {
+        let mut cluster = Cluster::healthy();
+        for it in cluster.answers.values_mut().flatten() {
+            (it.state, it.ready, it.since) = (State::Waiting, false, NOW - Duration::minutes(minutes));
+            it.signals.crashed = crashed;
+        }
+        assert_remedy(&cluster.status(), Reason::EtcdUnavailable, expected);
+    }
+}
+
+#[test]
+fn each_reader_gets_commands_for_their_own_control_plane() {
+    let mut cluster = Cluster::healthy();
+    let lost = Problem::new(Reason::EtcdDataLost, "lost", "run `pilothouse restore --identity FILE`");
+    cluster.answers.get_mut(API_SERVER).unwrap().as_mut().unwrap().problems =
+        vec![lost, Problem::rejected("no")];
+    let installation = Installation::Local { flags: " --name a".to_owned() };
+    for (status, command, undo) in [
+        (ControlPlaneStatus { installation, ..cluster.status() }, "FILE --name a`", "`pilothouse up`"),
+        (cluster.status(), "FILE -n tenant --release demo`", "`helm rollback`"),
+        (in_custom_chart(cluster), "FILE -n tenant --release demo`", "after --"),
+    ] {
+        assert_remedy(&status, Reason::EtcdDataLost, command);
+        assert_remedy(&status, Reason::ChangeRejected, undo);
+    }
+}

@@ -1,0 +1,141 @@
+//! Words a remedy for its cause and for its reader (ADR 89). No I/O.
+//!
+//! A process does not know how it was installed, so its own remedies name only values and plain
+//! `pilothouse` commands. This module adds what depends on the installation.
+
+use base_names::Component;
+use net::health::{Problem, Reason};
+
+/// The commands that act on one control plane. Without flags, they select the default local one.
+const SELECTING_COMMANDS: [&str; 9] =
+    ["backup", "join-command", "kubeconfig", "logs", "restore", "rotate", "status", "unfence", "wait"];
+
+/// How a control plane was installed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Installation {
+    /// `pilothouse up` runs it.
+    Local {
+        /// The flags that select it, each with a leading space.
+        flags: String,
+    },
+    /// It runs in Pods.
+    Release {
+        /// The namespace in the management cluster.
+        namespace: String,
+        /// The value of `--release`.
+        name: String,
+        /// Whether the Pods come from a custom chart, whose values are unknown.
+        is_custom: bool,
+    },
+}
+
+impl Default for Installation {
+    fn default() -> Self {
+        Self::Local { flags: String::new() }
+    }
+}
+
+/// Why an instance is not ready.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    /// The row stands for a workload that is rolling out.
+    Rollout,
+    /// The Pod does not exist, and its controller gives no reason.
+    Missing,
+    /// The management cluster rejects the creation of a Pod.
+    PodRejected,
+    /// No node can take the Pod.
+    Unschedulable,
+    /// The scheduler, the kubelet or an init container is preparing the Pod.
+    Preparing,
+    /// An image cannot be pulled.
+    Image,
+    /// The kubelet cannot create a container, or has ended the Pod.
+    Kubelet,
+    /// The Pod's node has stopped reporting.
+    NodeLost,
+    /// The Pod is being deleted.
+    Terminating,
+    /// The process runs, and nothing has crashed.
+    Waiting,
+    /// A process has exited or is stopping.
+    Exited,
+}
+
+impl Installation {
+    /// Returns the remedy for the unready instance or workload `name`.
+    pub(crate) fn remedy(&self, cause: Cause, name: &str, component: Component) -> String {
+        let section = component.descriptor().values_key;
+        let resources = self.setting(format!("{section}.resources"), "the containers' resources");
+        let kubectl = self.kubectl();
+        match cause {
+            Cause::Rollout | Cause::Terminating => String::new(),
+            Cause::Missing => {
+                format!(
+                    "if this lasts, look for a quota or admission error with `{kubectl} events --types=Warning`"
+                )
+            }
+            Cause::PodRejected => format!(
+                "change the quota or admission policy in the message, or give the Pod what it requires, for \
+                 example in {resources}"
+            ),
+            Cause::Unschedulable => format!(
+                "add the capacity or volume that the message names, or correct {resources} or {}",
+                self.setting(
+                    format!("the values under `pods` and `{section}.pod`"),
+                    "the Pod's scheduling settings"
+                )
+            ),
+            Cause::Image => format!(
+                "make the image available to the node, or correct {}",
+                self.setting(
+                    format!("the version, {section}.image or the values under `images`"),
+                    "the container's image or the Pod's pull Secrets"
+                )
+            ),
+            Cause::Preparing | Cause::Kubelet => {
+                format!("if this lasts, read the Pod's Events with `{kubectl} describe pod {name}`")
+            }
+            Cause::NodeLost => "check the Pod's node in the management cluster".to_owned(),
+            Cause::Waiting | Cause::Exited => {
+                format!("if this lasts, read the instance's log with `pilothouse logs {name}`")
+            }
+        }
+    }
+
+    /// Adds how to undo a rejected change, and points `pilothouse` commands at this control plane.
+    pub(crate) fn adapt(&self, problem: &mut Problem) {
+        let flags = match self {
+            Self::Local { flags } => flags.clone(),
+            Self::Release { namespace, name, .. } => format!(" -n {namespace} --release {name}"),
+        };
+        let select = |text: &str| {
+            let command = text.strip_prefix("pilothouse ").and_then(|it| it.split(' ').next());
+            let selects = command.is_some_and(|it| SELECTING_COMMANDS.contains(&it));
+            if selects && !text.ends_with(&flags) { format!("{text}{flags}") } else { text.to_owned() }
+        };
+        problem.remedy = problem.remedy.split('`').map(select).collect::<Vec<_>>().join("`");
+        if problem.reason == Reason::ChangeRejected {
+            problem.remedy += match self {
+                Self::Local { .. } => "; `pilothouse up` applies values when it starts",
+                Self::Release { is_custom: false, .. } => "; `helm rollback` restores the previous values",
+                Self::Release { is_custom: true, .. } => {
+                    "; your chart passes values as the container's arguments, and extraArgs after --"
+                }
+            };
+        }
+    }
+
+    /// Returns the name of a value of the Pilothouse chart, or else the Pod field that the value sets.
+    fn setting(&self, value: String, field: &str) -> String {
+        if matches!(self, Self::Release { is_custom: false, .. }) { value } else { field.to_owned() }
+    }
+
+    /// Returns the start of a command for the management cluster.
+    fn kubectl(&self) -> String {
+        match self {
+            Self::Local { .. } => "kubectl".to_owned(),
+            Self::Release { namespace, .. } => format!("kubectl -n {namespace}"),
+        }
+    }
+}
