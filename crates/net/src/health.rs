@@ -17,8 +17,8 @@ mod server;
 pub use client::{HealthClient, HealthClientError};
 pub use document::{
     ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, HIBERNATION_DETAIL, LAST_CRASH_DETAIL,
-    NodeCount, NodeOutage, NodesOnOldAuthority, RESTART_DETAIL, ReloadBehavior, RotationStatus, Signals,
-    State, StatusDocument,
+    NodeCount, NodeOutage, NodesOnOldAuthority, OutOfMemory, RESTART_DETAIL, ReloadBehavior, RotationStatus,
+    Signals, State, StatusDocument,
 };
 pub use problem::{Effect, OnWait, Problem, Reason};
 pub use registry::{SLOW_INTERVAL, StatusRegistry};

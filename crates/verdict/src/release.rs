@@ -81,6 +81,7 @@ impl Observation {
 /// Returns a row for each Pod, each missing Pod and each rollout, in the components' startup order.
 fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
     let workloads: Vec<Workload> = observation.workloads().collect();
+    let installation = observation.installation();
     let Observation { mut pods, mut answers, .. } = observation;
     flag_unresponsive_nodes(&pods, &mut answers);
     pods.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
@@ -96,10 +97,10 @@ fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
             if !pod::is_finished(pod) || alive < desired {
                 let answer = answers.remove(name_of(&pod.metadata));
                 let is_current = pod::is_alive(pod) && workloads.iter().any(|it| it.has_template_of(pod));
-                rows.push(InstanceStatus {
-                    superseded: !is_current,
-                    ..pod::row(pod, component, answer, now)
-                });
+                let mut row =
+                    InstanceStatus { superseded: !is_current, ..pod::row(pod, component, answer, now) };
+                row.problems.extend(container::out_of_memory(pod, component, &installation, now));
+                rows.push(row);
             }
         }
         // The supervisor that drives a rollout reports its progress.

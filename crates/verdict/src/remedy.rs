@@ -103,6 +103,24 @@ impl Installation {
         }
     }
 
+    /// Returns the remedy for an out-of-memory kill. Without a limit, the whole machine was out of memory.
+    pub(crate) fn more_memory(&self, component: Component, has_limit: bool) -> String {
+        let value = |kind| format!("{}.resources.{kind}.memory", component.descriptor().values_key);
+        match (self, has_limit) {
+            (Self::Local { .. }, true) => {
+                "raise the memory limit of the container or systemd unit that runs `pilothouse up`".to_owned()
+            }
+            (Self::Local { .. }, false) => "free memory on this machine, or run fewer replicas".to_owned(),
+            (Self::Release { .. }, true) => {
+                format!("raise {}", self.setting(value("limits"), "the container's memory limit"))
+            }
+            (Self::Release { .. }, false) => format!(
+                "free memory on the node, or raise {}",
+                self.setting(value("requests"), "the container's memory request")
+            ),
+        }
+    }
+
     /// Adds how to undo a rejected change, and points `pilothouse` commands at this control plane.
     pub(crate) fn adapt(&self, problem: &mut Problem) {
         let flags = match self {

@@ -18,6 +18,10 @@ impl StatusDocument {
         problems.extend(self.credential_problems(now));
         problems.extend(self.backup_problems());
         problems.extend([self.alarm(), self.unreachable_nodes(), self.emulation()].into_iter().flatten());
+        if let Some(kill) = self.signals.out_of_memory.filter(|it| it.is_recent(now)) {
+            let message = format!("{} ran {kill}", self.component);
+            problems.push(Problem::new(Reason::OutOfMemory, message, "give it more memory"));
+        }
         if self.signals.restart_pending {
             let detail = self.details.get(RESTART_DETAIL).map_or("", String::as_str);
             let message = format!("a restart is pending {detail}");

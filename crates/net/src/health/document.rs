@@ -198,6 +198,36 @@ pub struct NodeOutage {
     pub seconds_left: u64,
 }
 
+/// The kernel has killed a child for lack of memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OutOfMemory {
+    /// When the child exited.
+    #[serde(with = "time::serde::rfc3339")]
+    pub at: OffsetDateTime,
+    /// The memory limit of its cgroup at that time, in bytes. Null if there was none.
+    pub limit_bytes: Option<u64>,
+}
+
+impl OutOfMemory {
+    /// How long a kill stays a problem. Twice the kubelet's longest backoff, so that a crash loop
+    /// never looks healthy in between.
+    pub const REPORTED_FOR: time::Duration = time::Duration::minutes(10);
+
+    /// Returns whether the kill is still a problem.
+    #[must_use]
+    pub fn is_recent(&self, now: OffsetDateTime) -> bool {
+        now - self.at < Self::REPORTED_FOR
+    }
+}
+
+impl fmt::Display for OutOfMemory {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("out of memory")?;
+        self.limit_bytes.map_or(Ok(()), |bytes| write!(formatter, " with a limit of {}Mi", bytes >> 20))
+    }
+}
+
 /// The nodes that a CA rotation waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -229,6 +259,8 @@ pub struct Signals {
     pub binary_version: Option<String>,
     /// Whether the child has crashed, and no later child has been ready.
     pub crashed: bool,
+    /// The last time that the kernel killed a child of this supervisor for lack of memory.
+    pub out_of_memory: Option<OutOfMemory>,
     /// Whether the supervisor will restart the child to load new certificates, keys or a memory
     /// limit. Stays true during the restart.
     pub restart_pending: bool,

@@ -82,6 +82,8 @@ pub enum Reason {
     EvictionBlocked,
     /// A certificate or key file is not used.
     CredentialsRejected,
+    /// The kernel has killed a process for lack of memory in the last 10 minutes.
+    OutOfMemory,
     /// A replica is missing or not ready, or a new Pod does not start.
     InstanceNotReady,
     /// No replica of a controller manager or the scheduler leads.
@@ -185,6 +187,7 @@ impl Reason {
             | Self::ManifestFailed
             | Self::Unknown => (Effect::Degraded, OnWait::Wait),
             Self::NoLeader
+            | Self::OutOfMemory
             | Self::EtcdDowngradeEnabled
             | Self::DefragmentationFailed
             | Self::CertificateNotRenewed

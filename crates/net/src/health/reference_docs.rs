@@ -27,6 +27,8 @@ fn metrics_page_is_up_to_date() {
     // A metric with labels appears in the output only if it has a sample.
     let registry = StatusRegistry::new("etcd-0", Component::Etcd, "0");
     registry.key_generation("encryption", 1);
+    let kill = crate::health::OutOfMemory { at: OffsetDateTime::UNIX_EPOCH, limit_bytes: None };
+    registry.signal(|it| it.out_of_memory = Some(kill));
     registry.signal(|it| it.node_outage = Some(crate::health::NodeOutage::default()));
     registry.backup(crate::health::BackupStatus::default());
     let time = OffsetDateTime::UNIX_EPOCH;

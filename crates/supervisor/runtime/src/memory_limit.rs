@@ -1,4 +1,5 @@
-//! Derives the child's GOMEMLIMIT from the memory limit of the supervisor's cgroup (v1 or v2).
+//! Derives the child's GOMEMLIMIT from the memory limit of the supervisor's cgroup (v1 or v2), and
+//! counts the out-of-memory kills in that cgroup.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -81,6 +82,19 @@ pub fn container_memory_limit() -> Option<u64> {
         .min()
 }
 
+/// Returns how many processes of the supervisor's cgroup the kernel has killed for lack of memory.
+pub(crate) fn out_of_memory_kills() -> Option<u64> {
+    kills_next_to(&limit_files(&fs::read_to_string("/proc/self/cgroup").ok()?))
+}
+
+/// Reads the innermost cgroup, because cgroup v1 does not count the kills in descendants.
+fn kills_next_to(limit_files: &[PathBuf]) -> Option<u64> {
+    let counters =
+        |limit: &PathBuf| ["memory.events", "memory.oom_control"].map(|it| limit.with_file_name(it));
+    let text = limit_files.iter().rev().flat_map(counters).find_map(|file| fs::read_to_string(file).ok())?;
+    text.lines().find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok())
+}
+
 /// Returns the limit files of the process's cgroup and of the mounted root, which is the
 /// container's cgroup inside a container.
 fn limit_files(groups: &str) -> Vec<PathBuf> {
@@ -138,5 +152,22 @@ mod tests {
         let files = limit_files("5:cpu,memory:/kubepods/pod1\n0::/user.slice\n");
         assert!(files.contains(&PathBuf::from("/sys/fs/cgroup/memory/kubepods/pod1/memory.limit_in_bytes")));
         assert!(files.contains(&PathBuf::from("/sys/fs/cgroup/user.slice/memory.max")));
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "fixtures in a temporary directory")]
+    fn kills_are_read_from_the_innermost_cgroup_of_either_version() {
+        for (name, text) in [
+            ("memory.oom_control", "oom_kill_disable 0\nunder_oom 0\noom_kill 2\n"),
+            ("memory.events", "max 70\noom 3\noom_kill 2\noom_group_kill 1\n"),
+        ] {
+            let [root, own] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+            let limits =
+                [root.path().join("limit"), own.path().join("limit"), own.path().join("absent/limit")];
+            assert_eq!(kills_next_to(&limits), None);
+            fs::write(root.path().join(name), "oom_kill 9\n").unwrap();
+            fs::write(own.path().join(name), text).unwrap();
+            assert_eq!(kills_next_to(&limits), Some(2));
+        }
     }
 }

@@ -2,14 +2,16 @@
 
 use base_names::Component;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
-use net::health::Problem;
+use net::health::{OutOfMemory, Problem, Reason};
 use time::OffsetDateTime;
 
-use super::fields::{condition, main_status, name_of, node, since, timestamp};
-use crate::remedy::Cause;
+use super::fields::{condition, main_container, main_status, name_of, node, since, timestamp};
+use crate::remedy::{Cause, Installation};
 
 /// `EX_CONFIG`, with which a Pilothouse process rejects its settings.
 const EXIT_CODE_CONFIG: i32 = 78;
+/// 128 + SIGKILL.
+const EXIT_CODE_KILLED: i32 = 137;
 
 /// Returns the problem of a Pod whose process has last exited because of its settings.
 pub(super) fn rejection(pod: &Pod, component: Component) -> Option<Problem> {
@@ -22,6 +24,43 @@ pub(super) fn rejection(pod: &Pod, component: Component) -> Option<Problem> {
     // Without the program's name, the same mistake in several components is one problem.
     let prefix = format!("{}: ", component.supervisor());
     Some(Problem::rejected(line.strip_prefix(&prefix).unwrap_or(line)))
+}
+
+/// Returns the problem of a Pod in which the kernel has recently killed a whole container. On cgroup v2,
+/// the supervisor dies with its child, so only the kubelet knows.
+pub(super) fn out_of_memory(
+    pod: &Pod,
+    component: Component,
+    installation: &Installation,
+    now: OffsetDateTime,
+) -> Option<Problem> {
+    let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
+    // On cgroup v1, a container that has survived its child's kill keeps that reason for any later exit.
+    let is_recent_kill = |exit: &ContainerStateTerminated| {
+        exit.reason.as_deref() == Some("OOMKilled")
+            && exit.exit_code == EXIT_CODE_KILLED
+            && exit
+                .finished_at
+                .as_ref()
+                .and_then(timestamp)
+                .is_some_and(|at| now - at < OutOfMemory::REPORTED_FOR)
+    };
+    let mut statuses = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+    let killed = statuses.find(|it| {
+        it.state.iter().chain(&it.last_state).filter_map(|it| it.terminated.as_ref()).any(is_recent_kill)
+    })?;
+    let name = &killed.name;
+    let container =
+        spec.containers.iter().chain(spec.init_containers.iter().flatten()).find(|it| it.name == *name)?;
+    let limit = container.resources.as_ref().and_then(|it| it.limits.as_ref()?.get("memory"));
+    // The chart's init containers share the main container's resources. An operator's sidecar has its own.
+    let remedy = if container.resources == main_container(spec)?.resources {
+        installation.more_memory(component, limit.is_some())
+    } else {
+        format!("give container {name} more memory")
+    };
+    let limit = limit.map(|it| format!(" with a limit of {}", it.0)).unwrap_or_default();
+    Some(Problem::new(Reason::OutOfMemory, format!("container {name} ran out of memory{limit}"), remedy))
 }
 
 /// The termination message can be a log, so only its last line is used.

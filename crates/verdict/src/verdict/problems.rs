@@ -30,6 +30,14 @@ pub(super) fn of_instance(
             problem.on_wait = OnWait::Wait;
         }
     }
+    let mut more_memory = None;
+    if let Some(problem) = problems.iter_mut().find(|it| it.reason == Reason::OutOfMemory) {
+        if let Some(kill) = instance.signals.out_of_memory.filter(|it| it.is_recent(now)) {
+            problem.remedy = status.installation.more_memory(instance.component, kill.limit_bytes.is_some());
+        }
+        // A killed process logs nothing.
+        more_memory = (instance.cause == Cause::Exited).then(|| problem.remedy.clone());
+    }
     let is_explained =
         problems.iter().any(|it| matches!(it.reason, Reason::ChangeRejected | Reason::EtcdRejectsWrites));
     if instance.ready {
@@ -39,7 +47,9 @@ pub(super) fn of_instance(
     } else if instance.cause == Cause::Rollout || is_part_of_rollout(instance, status, now) {
         problems.push(Problem::new(Reason::RollingOut, instance.explanation(), ""));
     } else {
-        let remedy = status.installation.remedy(instance.cause, &instance.name, instance.component);
+        let remedy = more_memory.unwrap_or_else(|| {
+            status.installation.remedy(instance.cause, &instance.name, instance.component)
+        });
         problems.push(Problem::new(Reason::InstanceNotReady, instance.explanation(), remedy));
     }
     problems

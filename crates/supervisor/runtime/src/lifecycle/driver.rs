@@ -14,7 +14,7 @@ use base_names::environment;
 use base_process::{Child, ChildExit, Output, Relay, Signal, Signals, Spawn, SpawnError, kill_orphans};
 use base_telemetry::error_chain;
 use base_wait::Progress;
-use net::health::{LAST_CRASH_DETAIL, State, StatusRegistry};
+use net::health::{LAST_CRASH_DETAIL, OutOfMemory, State, StatusRegistry};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -22,11 +22,15 @@ use crate::lifecycle::exit::{EXIT_CODE_CANNOT_EXECUTE, EXIT_CODE_NOT_FOUND, desc
 use crate::lifecycle::last_error::LastError;
 use crate::lifecycle::machine::{Action, Machine, Observation, SpawnFailure};
 use crate::lifecycle::{ChildCommand, CleanExits, Health, PrepareError, Supervised, Timings};
+use crate::memory_limit::{container_memory_limit, out_of_memory_kills};
 
 /// The kubelet reads at most this many bytes of a termination message.
 const MAX_TERMINATION_MESSAGE: usize = 4096;
 /// The longest wait for the last lines of a child that has exited. They normally arrive at once.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(250);
+/// How often the cgroup's kills are counted while the child is healthy. Other processes can share the
+/// cgroup, and an earlier kill of one of them says nothing about the child.
+const KILL_COUNT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The settings of [`run`].
 #[derive(Debug, Clone)]
@@ -148,6 +152,9 @@ struct Driver<'a, S> {
     stderr: Option<(Relay, Arc<Mutex<LastError>>)>,
     /// Whether the child was sent a signal.
     signaled: bool,
+    /// The cgroup's out-of-memory kills that the child has survived, and when they were counted. `None`
+    /// if they are unknown, or after the supervisor's own SIGKILL.
+    survived_kills: Option<(u64, Instant)>,
     probing: OptionalFuture<'a, Option<Health>>,
     last_probe: Instant,
     /// Whether the last observation was a probe that found the child alive and ready.
@@ -176,6 +183,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             child: None,
             stderr: None,
             signaled: false,
+            survived_kills: None,
             probing: OptionalFuture::default(),
             last_probe: Instant::now(),
             probe_passed: false,
@@ -214,6 +222,11 @@ impl<'a, S: Supervised> Driver<'a, S> {
             };
             self.probe_passed =
                 matches!(observation, Observation::Probed(Health { alive: Ok(()), ready: Ok(()) }));
+            if self.probe_passed
+                && self.survived_kills.is_some_and(|(_, at)| at.elapsed() >= KILL_COUNT_INTERVAL)
+            {
+                self.count_kills();
+            }
             actions = self.observe(observation);
         }
     }
@@ -295,6 +308,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                     self.delaying.cancel();
                     self.probing.cancel();
                     self.draining.cancel();
+                    self.survived_kills = None;
                     self.send(Signal::SIGKILL);
                 }
                 Action::Freeze => self.send(Signal::SIGSTOP),
@@ -347,6 +361,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 last_error.observe(line);
             }
         };
+        self.count_kills();
         match spawn.start_observed(observe) {
             Ok((child, relay)) => {
                 (self.stderr, self.signaled) = (Some((relay, last_error)), false);
@@ -376,6 +391,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
         let has_failed = matches!(exit, ChildExit::Exited(_))
             && !(self.signaled && self.configuration.clean_exits.contain(exit));
         let error = self.last_error().await.filter(|_| has_failed);
+        let error = self.report_out_of_memory(exit).map(|kill| kill.to_string()).or(error);
         let description = describe(exit, error.as_deref());
         if self.signaled {
             self.supervised.record_exit(&format!("stopped by the supervisor, {description}"));
@@ -389,6 +405,21 @@ impl<'a, S: Supervised> Driver<'a, S> {
             return Observation::CrashedDuringDelay(exit);
         }
         Observation::ChildExited(exit)
+    }
+
+    fn count_kills(&mut self) {
+        self.survived_kills = out_of_memory_kills().map(|count| (count, Instant::now()));
+    }
+
+    /// Anyone can send SIGKILL, so the kernel must also have counted a kill.
+    fn report_out_of_memory(&mut self, exit: ChildExit) -> Option<OutOfMemory> {
+        let (survived, _) = self.survived_kills.take()?;
+        if exit != ChildExit::Signaled(Signal::SIGKILL as i32) || out_of_memory_kills()? <= survived {
+            return None;
+        }
+        let kill = OutOfMemory { at: time::OffsetDateTime::now_utc(), limit_bytes: container_memory_limit() };
+        self.reporter.registry.signal(|it| it.out_of_memory = Some(kill));
+        Some(kill)
     }
 
     /// Waits until the exited child's last lines are in the log, and returns its error.

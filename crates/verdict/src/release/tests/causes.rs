@@ -1,7 +1,7 @@
 //! Tests that the verdict names the cause of an incident, with a remedy that its reader can follow.
 
 use base_names::labels;
-use net::health::{Problem, Reason, State};
+use net::health::{OutOfMemory, Problem, Reason, State};
 use serde_json::json;
 use time::Duration;
 
@@ -88,5 +88,43 @@ fn each_reader_gets_commands_for_their_own_control_plane() {
     ] {
         assert_remedy(&status, Reason::EtcdDataLost, command);
         assert_remedy(&status, Reason::ChangeRejected, undo);
+    }
+}
+
+#[test]
+fn a_killed_container_is_out_of_memory_only_on_the_kubelets_evidence() {
+    let restarted = |reason: &str, code: i32, at: &str| {
+        let mut cluster = Cluster::healthy();
+        let pod = cluster.pods.get_mut(API_SERVER).unwrap();
+        pod["spec"]["containers"][1]["resources"] = json!({"limits": {"memory": "1Gi"}});
+        let exit = json!({"reason": reason, "exitCode": code, "finishedAt": format!("2026-11-23T{at}:00Z")});
+        pod["status"]["containerStatuses"][1]["lastState"] = json!({"terminated": exit});
+        find(&cluster.status(), Reason::OutOfMemory)
+    };
+    let problem = restarted("OOMKilled", 137, "01:51").unwrap();
+    assert_eq!(problem.message, "container kube-apiserver ran out of memory with a limit of 1Gi");
+    assert_eq!(problem.remedy, "raise apiServer.resources.limits.memory");
+    assert_eq!(restarted("OOMKilled", 137, "01:50"), None);
+    assert_eq!(restarted("OOMKilled", 1, "01:51"), None);
+    assert_eq!(restarted("Error", 137, "01:51"), None);
+}
+
+#[test]
+fn a_killed_child_needs_more_memory_wherever_it_runs() {
+    for (limit_bytes, [chart, local, custom]) in [
+        (Some(512 << 20), ["etcd.resources.limits.memory", "systemd unit", "container's memory limit"]),
+        (None, ["etcd.resources.requests.memory", "this machine", "container's memory request"]),
+    ] {
+        let mut cluster = Cluster::healthy();
+        let etcd = cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap();
+        (etcd.ready, etcd.signals.crashed) = (false, true);
+        etcd.signals.out_of_memory = Some(OutOfMemory { at: NOW, limit_bytes });
+        let on_one_machine = ControlPlaneStatus { installation: Installation::default(), ..cluster.status() };
+        for (status, remedy) in
+            [(cluster.status(), chart), (on_one_machine, local), (in_custom_chart(cluster), custom)]
+        {
+            assert_remedy(&status, Reason::OutOfMemory, remedy);
+            assert_remedy(&status, Reason::InstanceNotReady, remedy);
+        }
     }
 }
