@@ -58,7 +58,9 @@ async fn observe(
     let pods: Vec<Pod> = list(api, &selector).await?;
     let answers = join_all(pods.iter().map(|pod| request_status(health, pod))).await;
     let answers: BTreeMap<_, _> = answers.into_iter().flatten().collect();
-    Ok(Observation { pods, deployments, stateful_sets, answers })
+    // A GitOps tool undoes a change whose test fails. Events outlast the change that ends the evictions,
+    // so the test does not read them.
+    Ok(Observation { pods, deployments, stateful_sets, answers, ..Observation::default() })
 }
 
 /// Returns the Pod's name with its answer, if its supervisor runs.

@@ -1,6 +1,7 @@
 //! Turns the Pods, workloads and status documents of a hosted control plane into rows. No I/O.
 
 mod container;
+mod evictions;
 mod fields;
 mod pod;
 mod workload;
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 
 use base_names::{Component, labels};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Event, Pod};
 use net::health::{Problem, Reason};
 use time::OffsetDateTime;
 
@@ -31,6 +32,8 @@ pub struct Observation {
     pub stateful_sets: Vec<StatefulSet>,
     /// The results of the status requests, by Pod name.
     pub answers: BTreeMap<String, Answer>,
+    /// The Events with the reason `Evicted` in the namespace. See [`Self::needs_evictions`].
+    pub evictions: Vec<Event>,
 }
 
 impl Observation {
@@ -43,6 +46,12 @@ impl Observation {
         if self.is_paused() {
             let message = "the API is unavailable, because the value `paused` is set";
             problems.push(Problem::new(Reason::Paused, message, "to resume, set `paused` to false"));
+        } else {
+            problems.extend(Component::ALL.into_iter().filter_map(|component| {
+                let pods: Vec<&Pod> = self.pods_of(component).collect();
+                let message = evictions::describe(component, &pods, &self.evictions, now)?;
+                Some(Problem::new(Reason::PodsEvicted, message, installation.prevent_evictions(component)))
+            }));
         }
         ControlPlaneStatus {
             instances: rows(self, now),
@@ -57,6 +66,16 @@ impl Observation {
     #[must_use]
     pub fn is_paused(&self) -> bool {
         self.workloads().next().is_some() && self.workloads().all(|it| it.is_paused)
+    }
+
+    /// Returns whether [`Self::evictions`] can change the status. Usually, the request can be saved.
+    #[must_use]
+    pub fn needs_evictions(&self, now: OffsetDateTime) -> bool {
+        self.pods_of(Component::Etcd).any(|pod| evictions::is_new(pod, now))
+    }
+
+    fn pods_of(&self, component: Component) -> impl Iterator<Item = &Pod> {
+        self.pods.iter().filter(move |pod| component_of_pod(pod) == Some(component))
     }
 
     fn installation(&self) -> Installation {

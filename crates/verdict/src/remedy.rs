@@ -121,6 +121,15 @@ impl Installation {
         }
     }
 
+    /// Returns the remedy for Pods that a kubelet evicts.
+    pub(crate) fn prevent_evictions(&self, component: Component) -> String {
+        let requests = format!("{}.resources.requests", component.descriptor().values_key);
+        format!(
+            "raise the limit that the message names; if the node is low on a resource, free it or raise {}",
+            self.setting(requests, "the container's requests")
+        )
+    }
+
     /// Adds how to undo a rejected change, and points `pilothouse` commands at this control plane.
     pub(crate) fn adapt(&self, problem: &mut Problem) {
         let flags = match self {

@@ -84,6 +84,8 @@ pub enum Reason {
     CredentialsRejected,
     /// The kernel has killed a process for lack of memory in the last 10 minutes.
     OutOfMemory,
+    /// In the last 10 minutes, a kubelet has evicted a Pod within an hour of its creation.
+    PodsEvicted,
     /// A replica is missing or not ready, or a new Pod does not start.
     InstanceNotReady,
     /// No replica of a controller manager or the scheduler leads.
@@ -179,6 +181,7 @@ impl Reason {
             | Self::EtcdJoinBlocked
             | Self::EvictionBlocked
             | Self::CredentialsRejected
+            | Self::PodsEvicted
             | Self::InstanceNotReady
             | Self::ConfigurationNotLoaded
             | Self::StateNotStored

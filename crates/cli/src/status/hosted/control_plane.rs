@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use base_names::labels;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
 use kube::api::{Api, ListParams};
 use kube::{Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
@@ -86,7 +86,7 @@ impl HostedControlPlane {
 
     /// Returns a row for each existing or missing instance and for each workload that is rolling out.
     ///
-    /// Takes at most three times the timeout. After a failure, the next call rereads the kubeconfig, so it
+    /// Takes at most four times the timeout. After a failure, the next call rereads the kubeconfig, so it
     /// picks up renewed credentials.
     pub(crate) async fn status(&mut self) -> Result<ControlPlaneStatus, HostedError> {
         if self.last_attempt_failed {
@@ -106,13 +106,24 @@ impl HostedControlPlane {
         // The Pods are listed last. Ready Pods from before a rollout would hide that it has begun.
         let pods = self.list::<Pod>("pods").await?;
         let ((deployments, stateful_sets), answers) = (workloads?, self.answers(&pods).await?);
-        let status =
-            Observation { pods, deployments, stateful_sets, answers }.status(OffsetDateTime::now_utc());
+        let mut observation =
+            Observation { pods, deployments, stateful_sets, answers, ..Observation::default() };
+        let now = OffsetDateTime::now_utc();
+        if observation.needs_evictions(now) {
+            observation.evictions = Box::pin(self.evictions()).await.unwrap_or_default();
+        }
+        let status = observation.status(now);
         if status.instances.is_empty() && !status.is_paused() {
             Err(self.not_found().await?)
         } else {
             Ok(status)
         }
+    }
+
+    /// Kubernetes gives no guarantee for Events, so the status does without them after a failure.
+    async fn evictions(&self) -> Option<Vec<Event>> {
+        let selection = ListParams::default().fields("involvedObject.kind=Pod,reason=Evicted");
+        Some(timeout(self.access.timeout, self.objects::<Event>().list(&selection)).await.ok()?.ok()?.items)
     }
 
     async fn answers(&self, pods: &[Pod]) -> Result<BTreeMap<String, Answer>, HostedError> {

@@ -1,12 +1,12 @@
 //! Tests that the verdict names the cause of an incident, with a remedy that its reader can follow.
 
-use base_names::labels;
+use base_names::{Component, labels};
 use net::health::{OutOfMemory, Problem, Reason, State};
 use serde_json::json;
 use time::Duration;
 
 use super::cluster::{Cluster, NOW, container};
-use crate::{ControlPlaneStatus, Installation, Verdict};
+use crate::{ControlPlaneStatus, Installation, Observation, Verdict};
 
 const API_SERVER: &str = "demo-kube-apiserver-5c4b-aaaaa";
 
@@ -127,4 +127,42 @@ fn a_killed_child_needs_more_memory_wherever_it_runs() {
             assert_remedy(&status, Reason::InstanceNotReady, remedy);
         }
     }
+}
+
+#[test]
+fn a_ready_replacement_does_not_hide_the_eviction_of_a_new_pod() {
+    let is_reported = |created: &str, evicted: &str, has_current_template: bool| {
+        let mut cluster = Cluster::healthy();
+        cluster.add("evicted", Component::KubeApiserver);
+        let at = format!("2026-11-23T{evicted}:00Z");
+        let ready = json!({"type": "Ready", "status": "False", "lastTransitionTime": at});
+        cluster.silence("evicted", json!({"phase": "Failed", "reason": "Evicted", "conditions": [ready]}));
+        let metadata = &mut cluster.pods.get_mut("evicted").unwrap()["metadata"];
+        metadata["creationTimestamp"] = json!(format!("2026-11-23T{created}:00Z"));
+        if !has_current_template {
+            metadata["ownerReferences"] = json!([{"name": "previous"}]);
+        }
+        find(&cluster.status(), Reason::PodsEvicted).is_some()
+    };
+    assert!(is_reported("01:58", "01:59", true));
+    assert!(!is_reported("01:58", "01:59", false), "a rollback");
+    assert!(!is_reported("00:30", "01:59", true), "a single incident");
+    assert!(!is_reported("01:49", "01:50", true), "the replacement has lasted");
+}
+
+#[test]
+fn events_show_that_a_member_is_evicted_repeatedly() {
+    let is_reported = |pod: &str, uids: [&str; 2]| {
+        let event = |uid| {
+            let (pod, at) = (json!({"name": pod, "uid": uid}), "2026-11-23T01:59:00Z");
+            serde_json::from_value(json!({"involvedObject": pod, "reason": "Evicted", "lastTimestamp": at}))
+                .unwrap()
+        };
+        let observation =
+            Observation { evictions: uids.map(event).into(), ..Cluster::healthy().observation() };
+        find(&observation.status(NOW), Reason::PodsEvicted).is_some()
+    };
+    assert!(is_reported("demo-etcd-1", ["a", "b"]));
+    assert!(!is_reported("demo-etcd-1", ["a", "a"]));
+    assert!(!is_reported("other-etcd-1", ["a", "b"]));
 }

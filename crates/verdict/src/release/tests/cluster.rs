@@ -85,6 +85,7 @@ impl Cluster {
                 .iter()
                 .map(|(name, answer)| (name.clone(), answer.clone().map(Box::new)))
                 .collect(),
+            ..Observation::default()
         }
     }
 

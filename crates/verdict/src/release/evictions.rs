@@ -1,0 +1,68 @@
+//! Finds the components whose Pods a kubelet keeps evicting. No I/O.
+//!
+//! Each replacement is ready and has no restarts, so the evidence comes from its predecessors.
+
+use base_names::Component;
+use k8s_openapi::api::core::v1::{Event, Pod};
+use time::{Duration, OffsetDateTime};
+
+use super::fields::{name_of, since, timestamp};
+use super::pod::{is_alive, is_finished};
+
+/// How long an eviction stays a problem. A node keeps a pressure condition for 5 minutes.
+const REPORTED_FOR: Duration = Duration::minutes(10);
+/// The eviction of an older Pod counts as a single incident. Events expire after the same time.
+const SHORT_LIFE: Duration = Duration::hours(1);
+/// The reason of both the Pod's status and the kubelet's Event.
+const EVICTED: &str = "Evicted";
+
+/// Describes the last eviction among a component's `pods`, if the next one is likely.
+pub(super) fn describe(
+    component: Component,
+    pods: &[&Pod],
+    events: &[Event],
+    now: OffsetDateTime,
+) -> Option<String> {
+    let evictions =
+        pods.iter().filter_map(|pod| of_finished_pod(pod, pods).or_else(|| of_predecessor(pod, events)));
+    let (_, why) = evictions.filter(|(at, _)| now - *at < REPORTED_FOR).max()?;
+    Some(format!("a kubelet evicts the Pods of {component}: {}", why.trim_end()))
+}
+
+/// Returns whether a Pod can have replaced one whose eviction is still a problem.
+pub(super) fn is_new(pod: &Pod, now: OffsetDateTime) -> bool {
+    created(pod).is_some_and(|at| now - at < REPORTED_FOR)
+}
+
+/// A Deployment keeps its evicted Pods. They stop counting when no live Pod has their template, because
+/// the change may have removed the cause.
+fn of_finished_pod<'a>(pod: &'a Pod, all: &[&Pod]) -> Option<(OffsetDateTime, &'a str)> {
+    let status =
+        pod.status.as_ref().filter(|it| is_finished(pod) && it.reason.as_deref() == Some(EVICTED))?;
+    let created = created(pod)?;
+    // A Pod that the kubelet did not admit has no conditions.
+    let at = status.conditions.iter().flatten().filter_map(since).max().unwrap_or(created);
+    // Each template has its own ReplicaSet.
+    let is_current =
+        all.iter().any(|it| is_alive(it) && it.metadata.owner_references == pod.metadata.owner_references);
+    (is_current && at - created < SHORT_LIFE).then(|| (at, status.message.as_deref().unwrap_or_default()))
+}
+
+/// A StatefulSet deletes an evicted Pod and reuses its name, so only Events remain. They do not have the
+/// Pod's age, which follows from the eviction before.
+fn of_predecessor<'a>(pod: &Pod, events: &'a [Event]) -> Option<(OffsetDateTime, &'a str)> {
+    let evictions = events.iter().filter_map(|event| {
+        let is_match = event.reason.as_deref() == Some(EVICTED)
+            && event.involved_object.name.as_deref() == Some(name_of(&pod.metadata));
+        Some((timestamp(event.last_timestamp.as_ref().filter(|_| is_match)?)?, event))
+    });
+    let (at, last) = evictions.clone().max_by_key(|(at, _)| *at)?;
+    let mut earlier = evictions.filter(|(_, it)| it.involved_object.uid != last.involved_object.uid);
+    earlier
+        .any(|(before, _)| at - before < SHORT_LIFE)
+        .then(|| (at, last.message.as_deref().unwrap_or_default()))
+}
+
+fn created(pod: &Pod) -> Option<OffsetDateTime> {
+    timestamp(pod.metadata.creation_timestamp.as_ref()?)
+}
