@@ -75,6 +75,7 @@ pub struct Apiserver {
     _egress: Option<Egress>,
     _node_proxy: Option<DropGuard>,
     _key_scan: AbortOnDropHandle<()>,
+    _external_monitor: Option<AbortOnDropHandle<()>>,
     /// Updates `serving` if there is no proxy to do so.
     _cluster_id_poller: Option<AbortOnDropHandle<()>>,
 }
@@ -148,6 +149,7 @@ impl Apiserver {
                 &base,
                 context.clone(),
             ),
+            _external_monitor: external.clone().map(ExternalEtcd::monitor),
             upgrades: Rc::new(upgrades),
             recording: Recording::default(),
             binary: UpstreamBinary::new(context.child.program.clone()),
@@ -210,7 +212,8 @@ impl Apiserver {
         Err(why.to_owned())
     }
 
-    /// Checks that a child that was frozen may have clients again. Nothing polls etcd during sleep.
+    /// Checks that a child that was frozen may have clients again. The cluster ID is not polled
+    /// during sleep.
     async fn check_thawed(&self) -> Result<(), String> {
         if !self.was_frozen.get() {
             return Ok(());

@@ -1,10 +1,12 @@
 //! Checks an external etcd before each start: its version, the user's permissions, and the owner of
-//! the prefix (ADR 54).
+//! the prefix (ADR 54). Afterward, it keeps checking that etcd accepts writes.
 
 mod claim;
+mod probe;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
 use base_names::files;
@@ -12,13 +14,14 @@ use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use etcd_api::etcd_client;
 use etcd_client::{Client, GetOptions, KvClient, Txn, TxnOp};
 use futures_util::future::join_all;
-use net::health::StatusRegistry;
+use net::health::{State, StatusRegistry};
 use pki_certificates::PublishedGenerations;
 use supervisor_flags::Release;
 use supervisor_runtime::config::process::Location;
 use supervisor_runtime::store::{Store, StoreError};
 use supervisor_runtime::{Context, RuntimeError};
 use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 
 use self::claim::{Claim, Conflict, Content, Step};
 use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum, put_if_unchanged};
@@ -70,6 +73,8 @@ pub(crate) struct ExternalEtcd {
     registry: StatusRegistry,
     /// The ID of this control plane, once the checks have passed.
     owner: RefCell<Option<String>>,
+    /// Whether the checks have passed at least once.
+    was_usable: Cell<bool>,
 }
 
 impl ExternalEtcd {
@@ -87,11 +92,14 @@ impl ExternalEtcd {
             published: context.published.clone(),
             registry: context.registry.clone(),
             owner: RefCell::default(),
+            was_usable: Cell::new(false),
         })
     }
 
     pub(crate) async fn until_usable(&self, progress: &dyn Progress) -> EtcdCluster {
-        Box::pin(wait_for(&mut &*self, PACE, progress)).await
+        let cluster = Box::pin(wait_for(&mut &*self, PACE, progress)).await;
+        self.was_usable.set(true);
+        cluster
     }
 
     /// Returns whether the checks have passed, and the prefix still belongs to this control plane.
@@ -102,6 +110,30 @@ impl ExternalEtcd {
             .first()
             .zip(self.owner.borrow().as_ref())
             .is_some_and(|(it, id)| it.value() == id.as_bytes()))
+    }
+
+    /// Reports a failing etcd until the handle is dropped, also during sleep. Must be called in a `LocalSet`.
+    pub(crate) fn monitor(self: Rc<Self>) -> AbortOnDropHandle<()> {
+        AbortOnDropHandle::new(tokio::task::spawn_local(async move {
+            loop {
+                base_wait::next_tick(probe::INTERVAL).await;
+                if self.was_usable.get() {
+                    let status = self.registry.document();
+                    // A supervisor that waits to start its child may be fenced.
+                    let may_write = status.pid.is_some() || status.state == State::Asleep;
+                    self.registry.failure("externalEtcdProbe", Box::pin(self.probe(may_write)).await.err());
+                }
+            }
+        }))
+    }
+
+    async fn probe(&self, may_write: bool) -> Result<(), net::health::Problem> {
+        let mut client = self.etcd.client().await.map_err(|it| probe::unavailable(&it))?.kv_client();
+        let is_owned = self.is_owned(&mut client).await.map_err(|it| probe::unavailable(&it))?;
+        if !is_owned && self.record.is_some() {
+            return Err(probe::lost(self.prefix()));
+        }
+        if may_write { probe::write(&mut client, &self.etcd.key("write-probe")).await } else { Ok(()) }
     }
 
     fn prefix(&self) -> &str {

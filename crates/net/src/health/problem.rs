@@ -54,9 +54,10 @@ pub enum OnWait {
 pub enum Reason {
     /// The value `paused` is set, so the control plane runs no Pods.
     Paused,
-    /// etcd has raised an alarm, because it exceeded its quota or its members' data differs.
+    /// etcd has raised an alarm, because it exceeded its quota or its members' data differs. Or a write
+    /// to an external etcd fails.
     EtcdRejectsWrites,
-    /// No etcd member is ready.
+    /// No etcd member is ready, or an external etcd does not respond.
     EtcdUnavailable,
     /// No API server is ready, or `pilothouse up` is not running.
     APIServerUnavailable,
@@ -70,7 +71,7 @@ pub enum Reason {
     EtcdDataDeleted,
     /// An etcd member cannot reach its volume.
     EtcdVolumeLost,
-    /// All etcd members have lost their data.
+    /// All etcd members have lost their data, or an external etcd no longer has this control plane's.
     EtcdDataLost,
     /// An etcd member without data cannot join, because a downgrade of etcd is enabled.
     EtcdJoinBlocked,

@@ -30,6 +30,12 @@ pub(super) fn of_instance(
             problem.on_wait = OnWait::Wait;
         }
     }
+    // One API server can lose its way to an external etcd while the others serve.
+    if instance.component == Component::KubeApiserver && has_working_api_server(status) {
+        for problem in problems.iter_mut().filter(|it| it.effect == Effect::Unavailable) {
+            problem.effect = Effect::Degraded;
+        }
+    }
     let mut more_memory = None;
     if let Some(problem) = problems.iter_mut().find(|it| it.reason == Reason::OutOfMemory) {
         if let Some(kill) = instance.signals.out_of_memory.filter(|it| it.is_recent(now)) {
@@ -53,6 +59,11 @@ pub(super) fn of_instance(
         problems.push(Problem::new(Reason::InstanceNotReady, instance.explanation(), remedy));
     }
     problems
+}
+
+fn has_working_api_server(status: &ControlPlaneStatus) -> bool {
+    let blames_etcd = |it: &Problem| matches!(it.reason, Reason::EtcdUnavailable | Reason::EtcdRejectsWrites);
+    status.of(Component::KubeApiserver).any(|it| it.ready && !it.problems.iter().any(blames_etcd))
 }
 
 /// Returns whether an unready Pod is just starting or stopping while all desired replicas serve.
@@ -159,7 +170,10 @@ fn no_leader(status: &ControlPlaneStatus, component: Component, now: OffsetDateT
     }
     let is_elected = is_required || component == Component::CloudControllerManager;
     let all_follow = status.of(component).all(|it| it.leader == Some(false));
-    (is_elected && all_follow && has_settled(status, component, now)).then(|| {
+    // Without writes, no replica can take the Lease, and another problem names the cause.
+    let can_write =
+        has_working_api_server(status) && (!status.has(Component::Etcd) || status.ready(Component::Etcd) > 0);
+    (is_elected && all_follow && can_write && has_settled(status, component, now)).then(|| {
         let remedy = "check who holds its Lease in the hosted cluster's kube-system namespace";
         Problem::new(Reason::NoLeader, format!("no replica of {component} leads"), remedy)
     })

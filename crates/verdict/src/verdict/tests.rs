@@ -228,6 +228,21 @@ fn only_etcd_can_be_external_and_controllers_need_replicas() {
 }
 
 #[test]
+fn an_external_etcd_is_an_outage_only_if_no_api_server_can_use_it() {
+    for (is_asleep, reason) in [(false, Reason::EtcdRejectsWrites), (true, Reason::EtcdUnavailable)] {
+        let mut status = plane(is_asleep, |it| match it.component {
+            KubeApiserver => it.problems.push(Problem::new(reason, "a", "b")),
+            KubeScheduler => it.signals.leader = Some(false),
+            _ => {}
+        });
+        assert_eq!(summary(&status), format!("Unavailable {reason}, waits"));
+        assert_eq!(Verdict::of(&status, NOW).problems.len(), 1, "the Lease is not the cause");
+        status.instances.extend(plane(is_asleep, |_| ()).of(KubeApiserver).cloned());
+        assert_eq!(summary(&status), format!("Degraded {reason}, waits"));
+    }
+}
+
+#[test]
 fn a_rotation_counts_before_the_authority_has_noticed_it() {
     let mut status = with_fault(false, CertificateAuthority, |it| it.rotations.push(rotation(1, false)));
     assert_eq!(summary(&status), "Ready");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base_process::{Child, Output, Signal, Spawn};
-use etcd_client::{Client, DeleteOptions, GetOptions, Permission};
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client, DeleteOptions, GetOptions, Permission};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ListParams, VersionMatch};
 use net::health::Reason;
@@ -24,7 +24,7 @@ const NAMESPACE: &str = "kube-system";
 /// One member with the users `root`, `a` and `ab`. Its certificate does not name 127.0.0.1.
 struct Etcd {
     url: String,
-    _process: Child,
+    process: Child,
     directory: TempDir,
 }
 
@@ -41,14 +41,14 @@ impl Etcd {
              --initial-cluster-token={port} --listen-peer-urls=http://127.0.0.1:{} \
              --client-cert-auth --trusted-ca-file={path}/server/ca.crt \
              --cert-file={path}/server/tls.crt --key-file={path}/server/tls.key \
-             --watch-progress-notify-interval=5s",
+             --watch-progress-notify-interval=5s --quota-backend-bytes=33554432",
             free_port()
         );
         let spawn = Spawn::new(component("etcd"))
             .arguments(line.split(' '))
             .output(Output::Append(directory.path().join("log")));
         let process = spawn.death_signal(Some(Signal::SIGKILL)).allow_any_thread().start().unwrap();
-        let etcd = Self { url, _process: process, directory };
+        let etcd = Self { url, process, directory };
         eventually("etcd serves", TIMEOUT, async || etcd.client("root").await.get("a", None).await).await;
         let mut root = etcd.client("root").await;
         for user in ["root", "a", "ab"] {
@@ -94,6 +94,12 @@ pub(super) async fn until_blocked(plane: &LocalPlane, text: &str) -> String {
     .await;
     println!("{seen}");
     seen
+}
+
+pub(super) async fn until_unavailable(plane: &LocalPlane, reason: Reason, text: &str) {
+    let verdict = plane
+        .until_verdict(text, TIMEOUT, |it| it.health == "Unavailable" && it.find(reason, text).is_some());
+    println!("{:?}", verdict.await);
 }
 
 pub(super) async fn until_rotation_waits_for(plane: &LocalPlane, text: &str) {
@@ -257,6 +263,39 @@ async fn data_from_before_a_rotation_stays_readable_and_a_missing_key_is_named()
         plane.until_ready(TIMEOUT).await;
         plane.until_verdict("no key is missing", TIMEOUT, |it| it.find(reason, "").is_none()).await;
         assert!(has_secret(&api, NAMESPACE, "old").await);
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_or_dead_etcd_makes_a_sleeping_control_plane_unavailable() {
+    Box::pin(with_slow_polling(async {
+        let etcd = Etcd::start(&TestCa::new("etcd")).await;
+        let (mut root, mut plane) = (etcd.client("root").await, LocalPlane::planned(&[]));
+        etcd.up(&mut plane, "a", &["--set=hibernation.after=3s,hibernation.freezeFor=1h"]);
+        plane.until_ready(TIMEOUT).await;
+        plane.until_asleep(TIMEOUT).await;
+
+        let alarm = eventually("another tenant has filled etcd", TIMEOUT, async || {
+            while root.put("/ab/large", vec![0; 1 << 20], None).await.is_ok() {}
+            let raised = root.alarm(AlarmAction::Get, AlarmType::None, None).await.unwrap();
+            raised.alarms().first().cloned().ok_or("no alarm")
+        })
+        .await;
+        until_unavailable(&plane, Reason::EtcdRejectsWrites, "database space exceeded").await;
+        assert_eq!(plane.command(&["wait", "--timeout=3s"]).await.0, 3);
+
+        let revision = root.delete("/ab/large", None).await.unwrap().header().unwrap().revision();
+        root.compact(revision, Some(etcd_client::CompactionOptions::new().with_physical())).await.unwrap();
+        root.defragment().await.unwrap();
+        let mut member = AlarmOptions::new();
+        member.with_member(alarm.member_id());
+        root.alarm(AlarmAction::Deactivate, AlarmType::Nospace, Some(member)).await.unwrap();
+        plane.until_verdict("etcd has recovered", TIMEOUT, |it| it.health == "Asleep").await;
+
+        etcd.process.signal(Signal::SIGKILL).unwrap();
+        until_unavailable(&plane, Reason::EtcdUnavailable, "cannot read from the external etcd").await;
+        assert!(plane.instance(API_SERVER).await.signals.frozen);
     }))
     .await;
 }

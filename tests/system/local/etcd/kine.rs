@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base_process::{Child, Output, Signal, Spawn};
 use etcd_client::{Client, Compare, CompareOp, Txn, TxnOp};
+use net::health::Reason;
 use net::tls::TlsFiles;
 use pki_certificates::RotationTarget::Encryption;
 use tempfile::TempDir;
@@ -12,7 +13,7 @@ use test_harness::{
     kine, output_of, postgresql_tool, with_slow_polling,
 };
 
-use super::external::{until_blocked, until_rotation_waits_for};
+use super::external::{until_blocked, until_rotation_waits_for, until_unavailable};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 const OLD_VALUE: &str = "k8s:enc:secretbox:v1:key1:";
@@ -152,6 +153,26 @@ async fn a_control_plane_on_postgresql_rotates_its_key_and_compacts() {
         .await;
         plane.stop().await;
         // Unlike SIGKILL, this frees the shared memory.
+        store.run("pg_ctl", &["stop", "--mode=immediate"]).await.unwrap();
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_only_database_makes_the_control_plane_unavailable() {
+    Box::pin(with_slow_polling(async {
+        let (store, mut plane) = (Datastore::start().await, LocalPlane::planned(&[]));
+        store.up(&mut plane, "null");
+        plane.until_ready(TIMEOUT).await;
+        let set_read_only = async |value: bool| {
+            store.query(&format!("ALTER SYSTEM SET default_transaction_read_only = {value}")).await.unwrap();
+            store.query("SELECT pg_reload_conf()").await.unwrap();
+        };
+        set_read_only(true).await;
+        until_unavailable(&plane, Reason::EtcdRejectsWrites, "read-only").await;
+        set_read_only(false).await;
+        plane.until_verdict("writes succeed again", TIMEOUT, |it| it.health == "Ready").await;
+        plane.stop().await;
         store.run("pg_ctl", &["stop", "--mode=immediate"]).await.unwrap();
     }))
     .await;
