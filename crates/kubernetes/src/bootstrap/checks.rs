@@ -37,6 +37,12 @@ pub(crate) const NODES: Check = Check::new(
     Reason::NodesNotReady,
     "check the node's kubelet and network plugin, or delete the Node if its machine is gone",
 );
+pub(crate) const NEW_NODES: Check = Check::new(
+    "newNodes",
+    Reason::NodesJoining,
+    "if the hosted cluster has no network plugin yet, install one",
+);
+pub(crate) const NEW_ADDONS: Check = Check::new("newAddons", Reason::NodesJoining, "");
 pub(crate) const KUBELET_CERTIFICATES: Check = Check::retried(
     "kubeletCertificates",
     Reason::KubeletCertificatePending,

@@ -297,6 +297,8 @@ pub struct Signals {
     pub draining: bool,
     /// The nodes of the hosted cluster. Only cluster-bootstrap reports them.
     pub nodes: Option<NodeCount>,
+    /// How many of those nodes have joined in the last 5 minutes, and still report their status.
+    pub new_nodes: usize,
     /// Set while most nodes send no heartbeats. Only cluster-bootstrap reports it.
     pub node_outage: Option<NodeOutage>,
     /// The progress of the nodes during a CA rotation. Only cluster-bootstrap reports it.

@@ -148,6 +148,8 @@ pub enum Reason {
     RevocationPending,
     /// A rotation of keys or CAs is running. `wait --ignore-rotations` does not wait for it.
     RotationInProgress,
+    /// A Node is less than 5 minutes old, and it or its add-ons are not ready yet.
+    NodesJoining,
     /// A setting applies only after the next rotation.
     RotationNeeded,
     /// The components emulate the previous Kubernetes version.
@@ -217,6 +219,7 @@ impl Reason {
             | Self::ApplyingObjects
             | Self::RevocationPending
             | Self::RotationInProgress => (Effect::Progressing, OnWait::Wait),
+            Self::NodesJoining => (Effect::Progressing, OnWait::Report),
             Self::RotationNeeded
             | Self::EmulatingVersion
             | Self::DeprecatedAPIsInUse

@@ -185,6 +185,9 @@ fn konnectivity(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Prob
     if nodes.total == 0 {
         return Some(Problem::new(Reason::NoNodes, MESSAGE, "add a node with `pilothouse join-command`"));
     }
+    if status.of(Component::ClusterBootstrap).any(|it| it.signals.new_nodes == nodes.total) {
+        return Some(Problem::new(Reason::NodesJoining, MESSAGE, ""));
+    }
     (nodes.ready > 0 && has_settled(status, Component::Konnectivity, now)).then(|| {
         let remedy = "check the konnectivity-agent Pods in the hosted cluster's kube-system namespace, and \
                       that the nodes can reach the address in their arguments";

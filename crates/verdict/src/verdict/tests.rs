@@ -212,6 +212,14 @@ fn a_leader_and_an_agent_may_be_missing_only_after_a_start() {
 }
 
 #[test]
+fn the_first_nodes_get_time_to_start_their_agents() {
+    for (new_nodes, expected) in [(3, "Progressing NodesJoining"), (2, "Degraded NoKonnectivityAgent")] {
+        let status = plane(false, |it| (it.signals.agents, it.signals.new_nodes) = (Some(0), new_nodes));
+        assert_eq!(summary(&status), expected);
+    }
+}
+
+#[test]
 fn only_etcd_can_be_external_and_controllers_need_replicas() {
     let without = |component, keeps_workload: bool| {
         let mut status = plane(false, |_| ());

@@ -2,6 +2,7 @@
 
 use kube::Client;
 use kube::api::ListParams;
+use net::health::Signals;
 use serde_json::Value;
 
 use crate::bootstrap::bounded::{self, Projected, Projection, Query, failed, one_line};
@@ -15,12 +16,15 @@ pub(super) struct Unready {
     /// Empty unless CoreDNS has no ready Pod at all.
     pub(super) dns: String,
     pub(super) others: Vec<String>,
+    /// The add-ons whose missing Pods new nodes explain.
+    pub(super) starting: Vec<String>,
 }
 
-/// Checks the workloads in `list`.
-pub(super) async fn check(client: &Client, list: &[Desired]) -> Result<Unready, String> {
+/// Checks the workloads in `list`. `signals` has the node counts.
+pub(super) async fn check(client: &Client, list: &[Desired], signals: &Signals) -> Result<Unready, String> {
     let fields = Projection::new(&["spec.replicas", "status"], MAX_OBJECT_BYTES);
     let mut unready = Unready::default();
+    let all_are_new = signals.nodes.is_some_and(|nodes| nodes.total == signals.new_nodes);
     for desired in list.iter().filter(|it| it.exists) {
         let counts = match desired.resource {
             Resource::Deployment => ["/status/readyReplicas", "/spec/replicas"],
@@ -35,7 +39,8 @@ pub(super) async fn check(client: &Client, list: &[Desired]) -> Result<Unready, 
         let [ready, wanted] = counts.map(|it| live.value.pointer(it).and_then(Value::as_u64).unwrap_or(0));
         // A DaemonSet that selects no node is how network plugins turn kube-proxy off.
         if wanted == 0 && desired.resource == Resource::DaemonSet && desired.name != "kube-proxy" {
-            unready.others.push(format!(
+            let list = if all_are_new { &mut unready.starting } else { &mut unready.others };
+            list.push(format!(
                 "{} runs on no node (check its node selector, affinity and tolerations)",
                 desired.name
             ));
@@ -46,7 +51,12 @@ pub(super) async fn check(client: &Client, list: &[Desired]) -> Result<Unready, 
             };
             let cause = cause.unwrap_or_else(|| format!("see the Events of {}", desired.describe()));
             let message = format!("{} has {ready} of {wanted} Pods ready ({cause:.200})", desired.name);
-            if desired.name == "coredns" && ready == 0 {
+            // A new node explains one Pod of a DaemonSet. Otherwise, an autoscaler would hide every failure.
+            let is_on_new_nodes =
+                desired.resource == Resource::DaemonSet && wanted - ready <= signals.new_nodes as u64;
+            if wanted > 0 && (all_are_new || is_on_new_nodes) {
+                unready.starting.push(message);
+            } else if desired.name == "coredns" && ready == 0 {
                 unready.dns = message;
             } else {
                 unready.others.push(message);
@@ -108,7 +118,7 @@ mod tests {
         Box::pin(against(answer, async |_, client| {
             let list = ["kube-proxy", "konnectivity-agent"]
                 .map(|name| object(Resource::DaemonSet, KUBE_SYSTEM, name, json!({})));
-            let message = check(&client, &list).await.unwrap().others.concat();
+            let message = check(&client, &list, &Signals::default()).await.unwrap().others.concat();
             assert!(message.starts_with("konnectivity-agent runs on no node"), "{message}");
         }))
         .await;
@@ -123,5 +133,24 @@ mod tests {
         });
         let value = json!({"metadata": {"name": "a"}, "status": status});
         assert_eq!(why_unready(&Projected { value, is_complete: true }).unwrap(), "Pod a: ImagePullBackOff");
+    }
+
+    #[tokio::test]
+    async fn new_nodes_explain_only_their_own_pods() {
+        let answer = |_: &Request| {
+            let status = json!({"numberReady": 1, "desiredNumberScheduled": 3});
+            (200, json!({"spec": {"replicas": 2}, "status": status, "metadata": {}, "items": []}))
+        };
+        Box::pin(against(answer, async |_, client| {
+            let list = [(Resource::DaemonSet, "kube-proxy"), (Resource::Deployment, "coredns")]
+                .map(|(resource, name)| object(resource, KUBE_SYSTEM, name, json!({})));
+            let nodes = Some(net::health::NodeCount { ready: 3, total: 3 });
+            for (new_nodes, expected) in [(1, (0, false)), (2, (1, false)), (3, (2, true))] {
+                let found =
+                    check(&client, &list, &Signals { nodes, new_nodes, ..Signals::default() }).await.unwrap();
+                assert_eq!((found.starting.len(), found.dns.is_empty()), expected);
+            }
+        }))
+        .await;
     }
 }

@@ -78,6 +78,7 @@ impl<'a> NodeMonitor<'a> {
             if nodes.is_none_or(|it| it.total == 0) {
                 checks::DNS.report(registry, "");
                 checks::ADDONS.report(registry, "");
+                checks::NEW_ADDONS.report(registry, "");
                 registry.problem(tunnel_webhooks::CHECK, None);
             }
             if nodes.is_some_and(|it| it.ready < it.total) {
@@ -149,20 +150,27 @@ impl<'a> NodeMonitor<'a> {
 
     /// Reports the Nodes' readiness. Returns them with only the addresses that matter to `pending`.
     async fn list_nodes(&self, client: &Client, pending: &[Pending]) -> Result<Vec<Node>, String> {
-        let (mut nodes, mut claims, mut first_unready) = (Vec::new(), Claims::new(pending), None);
+        let (mut nodes, mut claims) = (Vec::new(), Claims::new(pending));
+        let (mut first_unready, mut first_joining, now) = (None, None, time::OffsetDateTime::now_utc());
         let mut add = |mut node: Node| {
             claims.reduce(&mut node, pending);
             let message = std::mem::take(&mut node.message);
             if !node.ready {
-                first_unready
-                    .get_or_insert_with(|| format!("Node {} is not ready: {message:.200}", node.name));
+                let first = if node.is_new(now) { &mut first_joining } else { &mut first_unready };
+                first.get_or_insert_with(|| format!("Node {} is not ready: {message:.200}", node.name));
             }
             nodes.push(node);
         };
         node::list(client, &mut add).await?;
         let (ready, total) = (nodes.iter().filter(|node| node.ready).count(), nodes.len());
-        self.support.registry.signal(|it| it.nodes = Some(NodeCount { ready, total }));
-        checks::NODES.report(&self.support.registry, &first_of(first_unready.as_slice(), total - ready));
+        let new = || nodes.iter().filter(|node| node.is_new(now));
+        let joining = new().filter(|node| !node.ready).count();
+        self.support
+            .registry
+            .signal(|it| (it.nodes, it.new_nodes) = (Some(NodeCount { ready, total }), new().count()));
+        checks::NEW_NODES.report(&self.support.registry, &first_of(first_joining.as_slice(), joining));
+        checks::NODES
+            .report(&self.support.registry, &first_of(first_unready.as_slice(), total - ready - joining));
         Ok(nodes)
     }
 

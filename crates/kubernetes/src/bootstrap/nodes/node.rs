@@ -7,6 +7,8 @@ use ipnet::IpNet;
 use kube::api::ListParams;
 use serde_json::json;
 use supervisor_flags::Release;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use crate::bootstrap::bounded::{Projected, Projection, Query, failed, one_line};
 
@@ -21,12 +23,16 @@ const MAX_NODE_BYTES: usize = 1024 * 1024;
 const MAX_ADDRESS_BYTES: usize = 259;
 /// How many nodes a status message names before it only counts the rest.
 const MAX_NAMED: usize = 5;
+/// How long a new node may take to pull and start its network plugin and the add-ons.
+const JOIN_TIME: time::Duration = time::Duration::minutes(5);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) uid: String,
     pub(crate) ready: bool,
+    /// When the Node was created. `None` while no kubelet reports its status.
+    pub(crate) joined_at: Option<OffsetDateTime>,
     pub(crate) has_guard_taint: bool,
     /// The message of its `Ready` condition.
     pub(crate) message: String,
@@ -48,7 +54,7 @@ pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> R
     let paths = [
         "metadata.name", "metadata.uid", "status.conditions.type", "status.conditions.status",
         "status.conditions.message", "status.addresses.address", "status.nodeInfo.kubeletVersion",
-        "spec.taints.key", "spec.podCIDRs",
+        "spec.taints.key", "spec.podCIDRs", "metadata.creationTimestamp",
     ];
     let annotation = json!({ "metadata": { "annotations": { NODE_AUTHORITY: "", NODE_API_ADDRESS: "" } } });
     let query = Query::new(
@@ -77,7 +83,9 @@ impl From<&Projected> for Node {
         let authority = object.value["metadata"]["annotations"][NODE_AUTHORITY].as_str();
         let api_address = object.value["metadata"]["annotations"][NODE_API_ADDRESS].as_str();
         let pod_cidrs = object.items("/spec/podCIDRs").iter().filter_map(|it| it.as_str()?.parse().ok());
+        let created = OffsetDateTime::parse(object.text("/metadata/creationTimestamp"), &Rfc3339).ok();
         Self {
+            joined_at: created.filter(|_| ready.is_some_and(|it| it["status"] != "Unknown")),
             api_address: api_address.filter(|it| it.len() <= MAX_ADDRESS_BYTES).map(str::to_owned),
             pod_cidrs: pod_cidrs.take(2).collect(),
             name: object.text("/metadata/name").to_owned(),
@@ -95,6 +103,11 @@ impl From<&Projected> for Node {
 }
 
 impl Node {
+    /// Returns whether it is normal that the node or its add-ons are not ready yet.
+    pub(crate) fn is_new(&self, now: OffsetDateTime) -> bool {
+        self.joined_at.is_some_and(|at| (now - at).abs() < JOIN_TIME)
+    }
+
     /// Returns whether the kubelet violates the version skew policy by having a newer minor version.
     pub(crate) fn is_newer_than(&self, control_plane: Release) -> bool {
         self.kubelet.is_some_and(|kubelet| kubelet >= control_plane.next_minor())
@@ -150,5 +163,19 @@ mod tests {
     fn a_long_list_is_shortened() {
         let listed = |count| names(&vec![node("", ""); count]);
         assert_eq!([0, 5, 7].map(listed), ["", "a, a, a, a, a", "a, a, a, a, a and 2 more"]);
+    }
+
+    #[test]
+    fn a_node_is_new_for_five_minutes_unless_its_kubelet_stops_reporting() {
+        let is_new = |status: &str, minutes| {
+            let value = json!({
+                "metadata": {"creationTimestamp": "1970-01-01T00:00:00Z"},
+                "status": {"conditions": [{"type": "Ready", "status": status}]},
+            });
+            let now = OffsetDateTime::UNIX_EPOCH + time::Duration::minutes(minutes);
+            Node::from(&Projected { value, is_complete: true }).is_new(now)
+        };
+        assert!(is_new("False", 4) && is_new("True", 4));
+        assert!(!is_new("False", 5) && !is_new("Unknown", 1));
     }
 }

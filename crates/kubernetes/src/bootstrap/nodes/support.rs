@@ -207,7 +207,8 @@ impl NodeSupport {
         if !is_due || !self.has_nodes() {
             return;
         }
-        let check = async { addon_health::check(&self.client(None)?, &state.objects).await };
+        let signals = self.registry.document().signals;
+        let check = async { addon_health::check(&self.client(None)?, &state.objects, &signals).await };
         let result = with_timeout(check).await;
         let webhooks = with_timeout(Box::pin(async {
             let (client, minor) = (self.client(None)?, shared.version.get().map_or(0, Release::minor));
@@ -226,7 +227,8 @@ impl NodeSupport {
         let is_ready = result.as_ref().is_ok_and(|unready| *unready == Unready::default());
         state.addons_due = if is_ready { None } else { Some(Instant::now() + UNREADY_INTERVAL) };
         match result {
-            Ok(Unready { dns, others }) => {
+            Ok(Unready { dns, others, starting }) => {
+                checks::NEW_ADDONS.report(&self.registry, &starting.join("; "));
                 checks::DNS.report(&self.registry, &dns);
                 checks::ADDONS.report(&self.registry, &others.join("; "));
             }

@@ -93,6 +93,37 @@ async fn kube_proxy_follows_a_rollback_of_the_patch_version() {
     until_field(admin, PROXY, IMAGE, format!("registry.k8s.io/kube-proxy:v{}", running.trim())).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_joining_node_is_progress_until_its_kubelet_stops_reporting() {
+    if !in_own_network().await {
+        return;
+    }
+    let plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK].concat()).await;
+    // A fake kubelet, which reports once. The node controller gives it up after 50 s.
+    let metadata = json!({"name": "new", "labels": {"kubernetes.io/os": "linux"}});
+    let status =
+        json!({"conditions": [{"type": "Ready", "status": "False", "message": "no network plugin"}]});
+    create(
+        &client(&plane.kubeconfig()).await,
+        "/api/v1/nodes",
+        json!({"metadata": metadata, "status": status}),
+    )
+    .await;
+    let parts = ["no network plugin", "coredns has 0 of 2"];
+    let joining = plane
+        .until_verdict("the node joins", TIMEOUT, |it| {
+            parts.iter().all(|part| it.find(Reason::NodesJoining, part).is_some())
+        })
+        .await;
+    assert_eq!(joining.health, "Progressing", "{joining:?}");
+    plane
+        .until_verdict("the join has failed", 3 * TIMEOUT, |it| {
+            it.is_degraded_by(Reason::NodesNotReady, "Node new")
+                && it.is_degraded_by(Reason::DNSUnavailable, "")
+        })
+        .await;
+}
+
 /// The objects come before what they need, and after some bad ones.
 const MANIFEST: &str = "\
 kind: [
