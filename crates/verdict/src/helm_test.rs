@@ -59,7 +59,7 @@ async fn observe(
     let answers = join_all(pods.iter().map(|pod| request_status(health, pod))).await;
     let answers: BTreeMap<_, _> = answers.into_iter().flatten().collect();
     // A GitOps tool undoes a change whose test fails. Events outlast the change that ends the evictions,
-    // so the test does not read them.
+    // and the pause record must not undo a pause, so the test reads neither.
     Ok(Observation { pods, deployments, stateful_sets, answers, ..Observation::default() })
 }
 

@@ -8,9 +8,10 @@ mod workload;
 
 use std::collections::BTreeMap;
 
+use base_names::objects::PAUSE_RECORD_KEY;
 use base_names::{Component, labels};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, Pod};
 use net::health::{Problem, Reason};
 use time::OffsetDateTime;
 
@@ -34,6 +35,8 @@ pub struct Observation {
     pub answers: BTreeMap<String, Answer>,
     /// The Events with the reason `Evicted` in the namespace. See [`Self::needs_evictions`].
     pub evictions: Vec<Event>,
+    /// The last result of etcd-backup. See [`Self::needs_pause_record`].
+    pub pause_record: Option<ConfigMap>,
 }
 
 impl Observation {
@@ -46,6 +49,7 @@ impl Observation {
         if self.is_paused() {
             let message = "the API is unavailable, because the value `paused` is set";
             problems.push(Problem::new(Reason::Paused, message, "to resume, set `paused` to false"));
+            problems.extend(self.incomplete_backup());
         } else {
             problems.extend(Component::ALL.into_iter().filter_map(|component| {
                 let pods: Vec<&Pod> = self.pods_of(component).collect();
@@ -72,6 +76,27 @@ impl Observation {
     #[must_use]
     pub fn needs_evictions(&self, now: OffsetDateTime) -> bool {
         self.pods_of(Component::Etcd).any(|pod| evictions::is_new(pod, now))
+    }
+
+    /// Returns whether a pause has stopped etcd-backup, so that [`Self::pause_record`] is final.
+    #[must_use]
+    pub fn needs_pause_record(&self) -> bool {
+        // A release that was installed paused has made no write.
+        let has_run = self.deployments.iter().any(|it| it.metadata.generation > Some(1));
+        self.is_paused()
+            && has_run
+            && self.workloads().any(|it| it.component == Component::EtcdBackup)
+            && self.pods_of(Component::EtcdBackup).all(pod::is_finished)
+    }
+
+    fn incomplete_backup(&self) -> Option<Problem> {
+        let record = self.pause_record.as_ref().filter(|_| self.needs_pause_record())?;
+        let failure = record.data.as_ref().and_then(|data| data.get(PAUSE_RECORD_KEY));
+        let why = failure.map_or("etcd-backup has not confirmed them", String::as_str);
+        let message = format!("the backup may lack the last writes before the pause: {why}");
+        let remedy =
+            "keep etcd's volumes; set `paused` to false, wait until the backup works, and pause again";
+        (!why.is_empty()).then(|| Problem::new(Reason::BackupIncomplete, message, remedy))
     }
 
     fn pods_of(&self, component: Component) -> impl Iterator<Item = &Pod> {

@@ -24,9 +24,9 @@ pub struct Verdict {
 /// The first of these that applies to a control plane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Health {
-    /// The value `paused` is set. Progressing is true until the last Pod is gone.
+    /// The value `paused` is set, and Degraded is false. Progressing is true until the last Pod is gone.
     Paused,
-    /// Available is false.
+    /// Available is false, without a pause.
     Unavailable,
     /// Degraded is true.
     Degraded,
@@ -103,7 +103,9 @@ impl Verdict {
             status.installation.adapt(&mut finding.problem);
         }
         problems.sort_by_key(|it| (severity(it.problem.effect), it.problem.reason));
+        let is_degraded = problems.iter().any(|it| it.problem.effect == Effect::Degraded);
         let health = match problems.first().map(|it| it.problem.effect) {
+            _ if status.is_paused() && is_degraded => Health::Degraded,
             _ if status.is_paused() => Health::Paused,
             Some(Effect::Unavailable) => Health::Unavailable,
             Some(Effect::Degraded) => Health::Degraded,
@@ -115,7 +117,7 @@ impl Verdict {
         Self { health, conditions: conditions.map(|kind| Condition::new(kind, &problems)), problems }
     }
 
-    /// Returns whether the control plane is paused, or available and not degraded.
+    /// Returns whether the control plane is paused or available, and not degraded.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
         !matches!(self.health, Health::Unavailable | Health::Degraded)
@@ -124,7 +126,8 @@ impl Verdict {
     /// Returns the problem that decides [`Self::health`].
     #[must_use]
     pub fn cause(&self) -> Option<&Finding> {
-        self.problems.first().filter(|it| it.problem.effect != Effect::Notice)
+        let decides = |it: &&Finding| it.problem.reason != Reason::Paused || self.health == Health::Paused;
+        self.problems.iter().find(decides).filter(|it| it.problem.effect != Effect::Notice)
     }
 
     /// Returns the problems because of which a change is not complete.

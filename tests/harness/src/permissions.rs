@@ -88,6 +88,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
         permissions.push(Permission::new("", "pods", Vec::new(), &["list"]));
     }
     if component == Component::EtcdBackup {
+        permissions.push(Permission::config_maps(vec![objects.pause_record()], &["patch"]));
         permissions.push(Permission::new(
             "apps",
             "deployments",

@@ -29,7 +29,12 @@ pub(crate) trait Environment {
     /// Lets the next request reach another replica of the certificate-authority.
     fn reconnect_authority(&self);
     /// Returns when a shutdown may store the last changes. In a pause, the API servers stop first.
-    async fn delay_shutdown(&self) {}
+    /// The result says whether they have stopped, so that no write can follow.
+    async fn delay_shutdown(&self) -> bool {
+        false
+    }
+    /// Stores why the backup lacks the last write before a pause. `None` confirms that it has that write.
+    async fn record_pause(&self, _failure: Option<String>) {}
 }
 
 /// A connection to one etcd member.

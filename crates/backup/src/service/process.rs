@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use base_names::{Component, is_dns_label, ports};
+use base_names::objects::PAUSE_RECORD_KEY;
+use base_names::{Component, ReleaseObjects, is_dns_label, ports};
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use futures_util::FutureExt as _;
@@ -13,7 +14,7 @@ use futures_util::future::select_ok;
 use k8s_openapi::api::core::v1::ConfigMap;
 use net::health::ReloadBehavior::OwnClient;
 use net::health::State;
-use net::management_api::ManagementApi;
+use net::management_api::{ManagementApi, merge_patch};
 use pki_age::Identity;
 use pki_certificates::{
     Authority, AuthorityClient, BackupKeys, Profile, PublishedGenerations, RuntimeDirectory,
@@ -171,14 +172,26 @@ impl Environment for Process {
         self.authority.reconnect();
     }
 
-    async fn delay_shutdown(&self) {
+    async fn delay_shutdown(&self) -> bool {
+        let Some((api, _)) = self.release() else { return false };
         let context = &self.context;
-        if self.settings.owner_config_map.is_some()
-            && let Ok(api) = context.management.api()
-        {
-            Box::pin(PauseOrder::Backup.wait(&api, &context.config, &Waiting(context, State::Draining)))
-                .await;
+        Box::pin(PauseOrder::Backup.wait(&api, &context.config, &Waiting(context, State::Draining))).await
+    }
+
+    async fn record_pause(&self, failure: Option<String>) {
+        let Some((api, release)) = self.release() else { return };
+        let patch = serde_json::json!({"data": {PAUSE_RECORD_KEY: failure.unwrap_or_default()}});
+        if let Err(error) = merge_patch::<ConfigMap>(&api, &release.pause_record(), None, &patch).await {
+            tracing::warn!(error = error.summary(), "cannot record the state of the backup for the pause");
         }
+    }
+}
+
+impl Process {
+    /// Returns `None` outside a release.
+    fn release(&self) -> Option<(ManagementApi, ReleaseObjects)> {
+        let release = ReleaseObjects::of_cluster_record(self.settings.owner_config_map.as_ref()?)?;
+        Some((self.context.management.api().ok()?, release))
     }
 }
 

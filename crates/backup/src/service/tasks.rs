@@ -8,12 +8,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::service::state::{Service, Task};
 use crate::service::{bases, follow, keys, maintenance, open, report, upload};
+use crate::store::Target;
 
 pub(crate) async fn run(service: &Service, stop: &CancellationToken) {
     let shut_down = async {
         stop.cancelled().await;
-        service.environment.delay_shutdown().await;
-        flush(service).await;
+        let is_paused = service.environment.delay_shutdown().await;
+        let is_complete = flush(service).await;
+        if is_paused {
+            let why = || service.failure().unwrap_or_else(|| "etcd or the store was too slow".to_owned());
+            service.environment.record_pause((!is_complete).then(why)).await;
+        }
     };
     tokio::select! {
         () = shut_down => {}
@@ -54,13 +59,15 @@ async fn run_sessions(service: &Service) -> std::convert::Infallible {
     }
 }
 
-/// Gives the running tasks time to store the last changes and a pending revocation.
-async fn flush(service: &Service) {
+/// Gives the running tasks time to store the last changes and a pending revocation. Returns whether
+/// the backup can then restore etcd's current revision.
+async fn flush(service: &Service) -> bool {
     let changes = async {
-        let Some(session) = service.session.borrow().clone() else { return };
-        upload::flush(service, &session).await;
+        let Some(session) = service.session.borrow().clone() else { return false };
+        let revision = upload::flush(service, &session).await;
         // It holds no data, so it must not delay the shutdown for long.
         drop(tokio::time::timeout(Duration::from_secs(1), upload::checkpoint(service, &session)).await);
+        revision.is_some_and(|it| session.timeline.borrow().plan(Target::Revision(it)).is_ok())
     };
     let (changes, revocation) = tokio::join!(
         tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, changes),
@@ -76,4 +83,5 @@ async fn flush(service: &Service) {
              restore it before that, revoke them again"
         );
     }
+    changes == Ok(true) && revocation.is_ok()
 }

@@ -61,15 +61,17 @@ pub(crate) async fn checkpoint(service: &Service, session: &Session) -> Result<(
     Ok(())
 }
 
-/// Waits until the running tasks have stored everything that etcd has now.
-pub(crate) async fn flush(service: &Service, session: &Session) {
+/// Waits until the running tasks have stored everything that etcd has now. Returns etcd's revision,
+/// or `None` if the log has not reached it in time.
+pub(crate) async fn flush(service: &Service, session: &Session) -> Option<i64> {
     let catch_up = async {
-        if let Ok(member) = session.connect(&*service.environment).await {
-            session.until_log(|log| log.has_received(member.revision())).await;
-        }
+        let revision = session.connect(&*service.environment).await.ok()?.revision();
+        session.until_log(|log| log.has_received(revision)).await;
+        Some(revision)
     };
-    let _in_time = tokio::time::timeout(CATCH_UP_TIMEOUT, catch_up).await;
+    let reached = tokio::time::timeout(CATCH_UP_TIMEOUT, catch_up).await;
     drain(session).await;
+    reached.ok().flatten()
 }
 
 /// Waits until everything that was received before the call is stored.

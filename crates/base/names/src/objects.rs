@@ -14,6 +14,9 @@ pub const CLUSTER_RECORD_KEY: &str = "record.json";
 pub const VERSION_RECORD_KEY: &str = "kubernetes";
 /// The key of the settings record in its ConfigMap.
 pub const SETTINGS_RECORD_KEY: &str = "settings.json";
+/// The key in the pause record that says why the backup is incomplete. Its value is empty if the backup has
+/// the last write. It is absent until etcd-backup has reported.
+pub const PAUSE_RECORD_KEY: &str = "backupFailure";
 /// The key of the kubeconfig in its Secret, as Cluster API expects it.
 pub const KUBECONFIG_KEY: &str = "value";
 
@@ -143,6 +146,12 @@ impl ReleaseObjects {
     #[must_use]
     pub fn settings_record(&self) -> String {
         self.named("settings-record")
+    }
+
+    /// The ConfigMap in which etcd-backup leaves its last result. It exists only during a pause.
+    #[must_use]
+    pub fn pause_record(&self) -> String {
+        self.named("pause-record")
     }
 
     /// The ConfigMap through which a restore passes the encrypted keys to the certificate authority.

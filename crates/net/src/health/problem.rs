@@ -107,6 +107,8 @@ pub enum Reason {
     BackupDamaged,
     /// A task of the backup keeps failing.
     BackupFailing,
+    /// The control plane is paused, and etcd-backup has not confirmed that it stored the last write.
+    BackupIncomplete,
     /// Another server responds at a host name of the control plane.
     HostNameTaken,
     /// Most nodes have stopped sending heartbeats. They can still be `Ready` because of the outage
@@ -201,6 +203,7 @@ impl Reason {
             | Self::ReencryptionFailed
             | Self::BackupDamaged
             | Self::BackupFailing
+            | Self::BackupIncomplete
             | Self::NodesUnreachable
             | Self::WebhookBlocksTunnel
             | Self::NodeObjectsFailed

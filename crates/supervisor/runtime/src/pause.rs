@@ -45,10 +45,13 @@ impl PauseOrder {
         })
     }
 
-    /// Returns when this component may stop. Outside a pause, that takes one request.
-    pub async fn wait(self, api: &ManagementApi, config: &Config, progress: &dyn Progress) {
+    /// Returns when this component may stop. Outside a pause, that takes one request. The result says
+    /// whether the release is paused, and the components that stop first have exited.
+    pub async fn wait(self, api: &ManagementApi, config: &Config, progress: &dyn Progress) -> bool {
         let record = config.state.cluster_record.as_ref().and_then(Location::object);
-        let Some(release) = record.as_deref().and_then(ReleaseObjects::of_cluster_record) else { return };
+        let Some(release) = record.as_deref().and_then(ReleaseObjects::of_cluster_record) else {
+            return false;
+        };
         let selector = labels::selector(&release, self.predecessors());
         let is_paused = async || match Box::pin(self.workload(api, &release)).await {
             Ok(found) => {
@@ -61,7 +64,7 @@ impl PauseOrder {
             Ok(pods) => pods.into_iter().find(Pod::may_run).and_then(|pod| pod.metadata.name),
             Err(error) => Some(error.summary()),
         };
-        Box::pin(wait_in_pause(self.timeout(), is_paused, blocker, progress)).await;
+        Box::pin(wait_in_pause(self.timeout(), is_paused, blocker, progress)).await
     }
 
     /// Reads this component's own workload. The update that scales it to 0 also sets the label, whereas
@@ -90,7 +93,7 @@ async fn wait_in_pause(
     is_paused: impl AsyncFn() -> Option<bool>,
     blocker: impl AsyncFn() -> Option<String>,
     progress: &dyn Progress,
-) {
+) -> bool {
     let started = Instant::now();
     let detect = async {
         loop {
@@ -101,7 +104,7 @@ async fn wait_in_pause(
         }
     };
     if !timeout(DETECTION_TIMEOUT, detect).await.unwrap_or(false) {
-        return;
+        return false;
     }
     let wait = async {
         while let Some(seen) = blocker().await {
@@ -109,13 +112,14 @@ async fn wait_in_pause(
             sleep(POLL_INTERVAL).await;
             // After a resume, new Pods take the place of the old ones.
             if is_paused().await == Some(false) {
-                return;
+                return false;
             }
         }
+        true
     };
-    if timeout(limit.saturating_sub(started.elapsed()), wait).await.is_err() {
+    timeout(limit.saturating_sub(started.elapsed()), wait).await.unwrap_or_else(|_elapsed| {
         tracing::warn!(timeout = ?limit, "the Pods that stop first in a pause may still run; stopping anyway");
-    }
+false })
 }
 
 /// The full `k8s-openapi` type would add the parsers for every field of a Pod to the binary.
@@ -165,7 +169,9 @@ mod tests {
         let started = Instant::now();
         let now = || started.elapsed().as_secs();
         let blocker = async || (now() < others_stop_at).then(String::new);
-        wait_in_pause(Duration::from_secs(90), async || is_paused_at(now()), blocker, &Silent).await;
+        let is_last =
+            wait_in_pause(Duration::from_secs(90), async || is_paused_at(now()), blocker, &Silent).await;
+        assert_eq!(is_last, now() >= others_stop_at);
         now()
     }
 

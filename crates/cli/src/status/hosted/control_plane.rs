@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-use base_names::labels;
+use base_names::{ReleaseObjects, labels};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, Namespace, Pod};
 use kube::api::{Api, ListParams};
 use kube::{Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
@@ -109,7 +109,9 @@ impl HostedControlPlane {
         let mut observation =
             Observation { pods, deployments, stateful_sets, answers, ..Observation::default() };
         let now = OffsetDateTime::now_utc();
-        if observation.needs_evictions(now) {
+        if observation.needs_pause_record() {
+            observation.pause_record = Box::pin(self.pause_record()).await?;
+        } else if observation.needs_evictions(now) {
             observation.evictions = Box::pin(self.evictions()).await.unwrap_or_default();
         }
         let status = observation.status(now);
@@ -118,6 +120,14 @@ impl HostedControlPlane {
         } else {
             Ok(status)
         }
+    }
+
+    async fn pause_record(&self) -> Result<Option<ConfigMap>, HostedError> {
+        let name = ReleaseObjects::of(self.access.release.to_string()).pause_record();
+        let action = || format!("get ConfigMap {name} in namespace {}", self.connection.namespace);
+        let found = timeout(self.access.timeout, self.objects::<ConfigMap>().get_opt(&name)).await;
+        let found = found.map_err(|_elapsed| self.timed_out(action()))?;
+        found.map_err(|error| self.failed("get", "configmaps", action(), &error))
     }
 
     /// Kubernetes gives no guarantee for Events, so the status does without them after a failure.

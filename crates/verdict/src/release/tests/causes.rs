@@ -5,8 +5,8 @@ use net::health::{OutOfMemory, Problem, Reason, State};
 use serde_json::json;
 use time::Duration;
 
-use super::cluster::{Cluster, NOW, container};
-use crate::{ControlPlaneStatus, Installation, Observation, Verdict};
+use super::cluster::{Cluster, NOW, container, workload};
+use crate::{ControlPlaneStatus, Health, Installation, Observation, Verdict};
 
 const API_SERVER: &str = "demo-kube-apiserver-5c4b-aaaaa";
 
@@ -165,4 +165,22 @@ fn events_show_that_a_member_is_evicted_repeatedly() {
     assert!(is_reported("demo-etcd-1", ["a", "b"]));
     assert!(!is_reported("demo-etcd-1", ["a", "a"]));
     assert!(!is_reported("other-etcd-1", ["a", "b"]));
+}
+
+#[test]
+fn a_pause_is_healthy_only_if_the_backup_has_confirmed_the_last_write() {
+    let mut cluster = Cluster::empty();
+    cluster.deployments.push(workload(Component::EtcdBackup, 0));
+    cluster.deployments[0]["metadata"]["labels"][labels::PAUSED] = json!("true");
+    let judge = |cluster: &Cluster, data| {
+        let pause_record = serde_json::from_value(json!({"data": data})).unwrap();
+        let verdict = Verdict::of(&Observation { pause_record, ..cluster.observation() }.status(NOW), NOW);
+        (verdict.health, verdict.cause().unwrap().problem.reason)
+    };
+    let (paused, degraded) = ((Health::Paused, Reason::Paused), (Health::Degraded, Reason::BackupIncomplete));
+    assert_eq!(judge(&cluster, json!({"backupFailure": ""})), paused);
+    assert_eq!(judge(&cluster, json!({"backupFailure": "access denied"})), degraded);
+    assert_eq!(judge(&cluster, json!({})), degraded);
+    cluster.add("still-stopping", Component::EtcdBackup);
+    assert_eq!(judge(&cluster, json!({})), paused);
 }

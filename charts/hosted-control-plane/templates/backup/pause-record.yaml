@@ -1,0 +1,8 @@
+{{- /* etcd-backup writes here whether it has stored the last write, because no Pod remains to report that.
+       A resume deletes the ConfigMap, so a result never counts for a later pause (ADR 89). */}}
+{{- if and .Values.backup.url (include "pilothouse.paused" .) }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "pilothouse.metadata" (dict "root" $ "name" "etcd-backup" "suffix" "pause-record") | nindent 2 }}
+{{- end }}
