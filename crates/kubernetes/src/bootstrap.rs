@@ -20,6 +20,7 @@ mod nodes;
 mod rbac;
 mod reconcile;
 mod reencryption;
+mod retired_authority;
 mod service;
 
 pub use service::ClusterBootstrap;

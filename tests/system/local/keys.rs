@@ -5,6 +5,7 @@ mod certificates;
 mod damaged_files;
 mod key_rotation;
 mod own_ca;
+mod retired_ca;
 mod security;
 mod trust;
 

@@ -74,6 +74,7 @@ impl Before {
             assert!(read(&old).await.is_err(), "{} accepts the old certificate", member.name);
         }
         assert_hosted_cluster_uses_the_new_ca(&admin.client).await;
+        assert_aggregated_servers_trust_the_new_ca(&admin.client).await;
     }
 }
 
@@ -115,6 +116,13 @@ async fn assert_hosted_cluster_uses_the_new_ca(client: &Client) {
     .await;
     assert_is_new_ca("cluster", bundle.as_bytes());
     assert_eq!(signed_request(client).await, "pilothouse cluster CA 2");
+}
+
+pub(crate) async fn assert_aggregated_servers_trust_the_new_ca(client: &Client) {
+    let maps: Api<ConfigMap> = Api::namespaced(client.clone(), "kube-system");
+    let data = maps.get("extension-apiserver-authentication").await.unwrap().data.unwrap();
+    assert_is_new_ca("cluster", data["client-ca-file"].as_bytes());
+    assert_is_new_ca("front-proxy", data["requestheader-client-ca-file"].as_bytes());
 }
 
 /// Asserts that a trust bundle holds only CA 2 of this name.

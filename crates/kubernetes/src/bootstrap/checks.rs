@@ -82,6 +82,11 @@ pub(crate) const REENCRYPTION: Check = Check::retried(
     Reason::ReencryptionFailed,
     "check the hosted cluster's admission webhooks; the old key stays in use until this succeeds",
 );
+pub(crate) const RETIRED_AUTHORITY: Check = Check::retried(
+    "retiredAuthority",
+    Reason::RetiredCATrusted,
+    "remove the admission webhook, policy or finalizer in the hosted cluster that blocks the change",
+);
 
 const CHECK_API: &str = "check the API servers, and the hosted cluster's admission webhooks and flow control";
 

@@ -43,6 +43,7 @@ fn is_awaited(status: &StatusDocument, published: &PublishedGenerations, authori
     status.problems.iter().any(|problem| problem.reason == Reason::ApplyingObjects)
         || lacks(PublishedGenerations::ADMIN_KUBECONFIG, published.admin_kubeconfig)
         || lacks(PublishedGenerations::REWRITTEN, published.rewrite_stored)
+        || lacks(PublishedGenerations::RETIRED_AUTHORITY, published.retired_authority)
         || matches!(authorities, [_, .., new] if nodes.is_none_or(|it| it.new_authority != *new))
 }
 

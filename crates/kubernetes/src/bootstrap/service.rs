@@ -25,6 +25,7 @@ use crate::bootstrap::nodes::manifests::ReadFiles;
 use crate::bootstrap::nodes::support::NodeSupport;
 use crate::bootstrap::reconcile::Reconciler;
 use crate::bootstrap::reencryption::Reencryptor;
+use crate::bootstrap::retired_authority;
 
 /// The settings of cluster-bootstrap that need checks beyond those of [`Config`].
 #[derive(Debug)]
@@ -100,6 +101,7 @@ impl Service for ClusterBootstrap {
             tokio::join!(
                 reconcile_forever(&reconciler, &source, &context),
                 reencryptor.run(),
+                Box::pin(retired_authority::run(&nodes.server, &nodes.identity, &context)),
                 Box::pin(bindings.run()),
                 check_routes(config, &nodes.identity.authority, &context.registry),
                 nodes::run(&nodes, &manifest_files),

@@ -99,6 +99,8 @@ pub enum Reason {
     CertificateNotRenewed,
     /// An object cannot be encrypted with the new key, so a rotation cannot finish.
     ReencryptionFailed,
+    /// Aggregated API servers may still trust a retired CA, so a rotation cannot finish.
+    RetiredCATrusted,
     /// A revoked scoped kubeconfig may still have its roles.
     RevocationBlocked,
     /// The cluster had a backup, and a change of values has ended it without consent.
@@ -201,6 +203,7 @@ impl Reason {
             | Self::CertificateNotRenewed
             | Self::EncryptionKeyMissing
             | Self::ReencryptionFailed
+            | Self::RetiredCATrusted
             | Self::BackupDamaged
             | Self::BackupFailing
             | Self::BackupIncomplete

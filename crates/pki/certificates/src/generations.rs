@@ -31,6 +31,10 @@ pub struct PublishedGenerations {
     /// `helm rollback` does not undo a revocation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub admin_kubeconfig: Option<u64>,
+    /// The sequence number of the newest CA that no instance trusts anymore. cluster-bootstrap removes it
+    /// from the hosted cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retired_authority: Option<u64>,
     /// Whether the keys came from a backup, or were imported for a snapshot. Nodes already trust
     /// them, so etcd must not start empty.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -48,6 +52,8 @@ impl PublishedGenerations {
     pub const SCAN_DETAIL: &str = "oldEncryptionKey";
     /// The name under which instances report the admin kubeconfig number that they have applied.
     pub const ADMIN_KUBECONFIG: &str = "admin-kubeconfig";
+    /// The name under which cluster-bootstrap reports the retired CA that it has removed.
+    pub const RETIRED_AUTHORITY: &str = "retired-ca";
 
     /// The key of a CA in [`Self::key_sets`].
     #[must_use]
@@ -79,6 +85,7 @@ impl PublishedGenerations {
         let known = |set: &String| published.key_sets.get(set).copied().unwrap_or_default();
         let ahead = self.key_sets.iter().any(|(set, number)| *number > known(set))
             || self.admin_kubeconfig > published.admin_kubeconfig
+            || self.retired_authority > published.retired_authority
             || self.restored != published.restored;
         let behind = self.key_sets.iter().any(|(set, number)| *number < known(set))
             || self.admin_kubeconfig < published.admin_kubeconfig;
@@ -166,5 +173,14 @@ mod tests {
         let published = with(2, 1).to_json().into_bytes();
         assert!(with(3, 1).is_ahead_of(&published) && !with(2, 1).is_ahead_of(&published));
         assert!(!with(1, 5).is_ahead_of(&published) && with(1, 5).is_behind(&published));
+    }
+
+    #[test]
+    fn a_replica_that_has_not_seen_a_ca_retire_leaves_the_request_alone() {
+        let unaware = PublishedGenerations::default();
+        let aware = PublishedGenerations { retired_authority: Some(1), ..unaware.clone() };
+        assert!(aware.is_ahead_of(unaware.to_json().as_bytes()));
+        let published = aware.to_json();
+        assert!(!unaware.is_ahead_of(published.as_bytes()) && !unaware.is_behind(published.as_bytes()));
     }
 }

@@ -1,7 +1,7 @@
 //! Runs rotations: polls the instances, applies the planner's decision, stores and publishes the
 //! next stage, and reports progress.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -20,7 +20,7 @@ use pki_certificates::{
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use super::instance_status::{InstanceStatus, nodes, wait_for_stored_objects};
+use super::instance_status::{InstanceStatus, is_authority_removed, nodes, wait_for_stored_objects};
 use super::nodes::wait_for_nodes;
 use super::planner::{Confirmation, Position, Stage, Step, WaitTimes, is_hidden, step, waits_for_timer};
 use super::poll_schedule::PollSchedule;
@@ -37,6 +37,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const DUE_BEFORE_EXPIRY: Duration = Duration::from_secs(90 * 24 * 3600);
 /// The status message for a CA that is due.
 const ROTATION_NEEDED: &str = "CAs are not rotated automatically: increase certificateAuthority.rotation.certificateAuthorities, or run `pilothouse rotate certificate-authorities`";
+/// The last thing that a CA rotation waits for.
+const AUTHORITY_REMOVAL: &str =
+    "cluster-bootstrap to remove the old CA from extension-apiserver-authentication";
 
 /// Settings for the rotation of shared keys and CAs.
 #[derive(Debug, Clone)]
@@ -56,8 +59,8 @@ pub struct RotationSettings {
     /// How long a new CA is trusted before it signs, and how long an old CA stays trusted after the
     /// control plane stops using its certificates. This gives external clients time to update.
     pub authority_overlap: Duration,
-    /// Whether a CA rotation waits for nodes that depend on the old CA. If not, it needs no report
-    /// from cluster-bootstrap, which a tenant can keep from becoming ready.
+    /// Whether a CA rotation waits for nodes that depend on the old CA. If not, it drops that CA
+    /// without a report from cluster-bootstrap, which a tenant can keep from becoming ready.
     pub wait_for_nodes: bool,
 }
 
@@ -129,6 +132,8 @@ pub(crate) struct Rotations<P> {
     timers: RefCell<StageTimers>,
     polls: RefCell<BTreeMap<RotationTarget, LastPoll>>,
     clock: RefCell<DisplayClock>,
+    /// The number of the last CA whose removal from the bundles all instances have confirmed.
+    dropped_authority: Cell<Option<u64>>,
 }
 
 impl<P: RotationBackend> Rotations<P> {
@@ -151,6 +156,7 @@ impl<P: RotationBackend> Rotations<P> {
             timers: RefCell::default(),
             polls: RefCell::default(),
             clock: RefCell::default(),
+            dropped_authority: Cell::default(),
         }
     }
 
@@ -303,6 +309,14 @@ impl<P: RotationBackend> Rotations<P> {
         if target == RotationTarget::CertificateAuthorities && self.settings.wait_for_nodes {
             next = wait_for_nodes(next, position.stage, &nodes(statuses, &self.keys));
         }
+        if target == RotationTarget::CertificateAuthorities && next == Step::Enter(Stage::Settled) {
+            // Until now, an API server would have written the old CA back.
+            self.dropped_authority.set(Some(position.key));
+            // A tenant can block the removal, but must not block the next rotation with it.
+            if desired <= position.in_use() && !is_authority_removed(position.key, statuses) {
+                next = Step::Wait(AUTHORITY_REMOVAL.to_owned());
+            }
+        }
         if target == RotationTarget::Encryption {
             next = wait_for_stored_objects(next, position.generation, statuses);
         }
@@ -396,6 +410,8 @@ impl<P: RotationBackend> Rotations<P> {
         let cluster_signing = SharedKeySet::ClusterSigning.name().to_owned();
         let cluster_signing = std::iter::once((cluster_signing, KeySetId::Authority(Authority::Cluster)));
         let wait_times = self.wait_times(RotationTarget::Encryption);
+        let authorities = self.position(RotationTarget::CertificateAuthorities, self.moment());
+        let rotated = authorities.filter(|it| it.key > 1).map(|it| it.key - 1);
         PublishedGenerations {
             key_sets: stored
                 .chain(cluster_signing)
@@ -410,6 +426,7 @@ impl<P: RotationBackend> Rotations<P> {
                 .and_then(|position| position.rewrite_generation(wait_times)),
             encryption_keys: self.keys.encryption_key_names(),
             admin_kubeconfig: Some(self.keys.admin_kubeconfig()),
+            retired_authority: rotated.max(self.dropped_authority.get()),
             restored: self.keys.are_restored(),
         }
     }

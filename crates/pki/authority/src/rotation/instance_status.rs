@@ -141,6 +141,14 @@ pub(crate) fn wait_for_stored_objects(step: Step, generation: u64, statuses: &[I
     })
 }
 
+/// Returns whether CA `number` has left the hosted cluster. Without cluster-bootstrap, nothing waits.
+pub(crate) fn is_authority_removed(number: u64, statuses: &[InstanceStatus]) -> bool {
+    let mut replicas =
+        statuses.iter().filter(|status| status.component == Component::ClusterBootstrap).peekable();
+    replicas.peek().is_none()
+        || replicas.any(|it| it.has_generation(PublishedGenerations::RETIRED_AUTHORITY, number).is_ok())
+}
+
 /// Combines the reports of all cluster-bootstrap replicas. Without any replica, nothing waits.
 pub(crate) fn nodes(statuses: &[InstanceStatus], keys: &AuthorityKeys) -> Nodes {
     let cluster = keys.authority(Authority::Cluster);

@@ -21,6 +21,8 @@ struct Fake {
     writes: Rc<Cell<usize>>,
     /// The name of the instance that responds at the API server's address.
     responds: &'static str,
+    /// The CA that cluster-bootstrap has removed from the hosted cluster.
+    removed_authority: u64,
 }
 
 impl RotationBackend for Fake {
@@ -37,6 +39,7 @@ impl RotationBackend for Fake {
         registry.key_generation(SharedKeySet::ServiceAccount.name(), generation);
         // cluster-bootstrap follows the bundle, but never reports on the nodes.
         let bootstrap = StatusRegistry::new(BOOTSTRAP, Component::ClusterBootstrap, "0");
+        bootstrap.key_generation(PublishedGenerations::RETIRED_AUTHORITY, self.removed_authority);
         for instance in [&registry, &bootstrap] {
             instance.authority(Authority::Cluster.name(), AuthorityInUse::default());
         }
@@ -65,7 +68,7 @@ impl RotationBackend for Fake {
 
 /// One run of a certificate-authority that is asked to rotate to key 2.
 fn new_run(keys: &Rc<AuthorityKeys>, writes: &Rc<Cell<usize>>, responds: &'static str) -> Rotations<Fake> {
-    let backend = Fake { keys: Rc::clone(keys), writes: Rc::clone(writes), responds };
+    let backend = Fake { keys: Rc::clone(keys), writes: Rc::clone(writes), responds, removed_authority: 0 };
     let settings = RotationSettings {
         desired: DesiredKeys { service_account_key: 2, ..DesiredKeys::default() },
         token_algorithm: None,
@@ -148,7 +151,7 @@ async fn the_notice_period_pauses_while_no_api_server_serves_the_new_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_operator_can_rotate_the_cas_without_a_report_on_the_nodes() {
+async fn a_tenant_can_delay_the_end_of_a_ca_rotation_but_not_the_replacement_of_a_ca() {
     let (certificate, key) = generate_authority(Authority::Cluster, OffsetDateTime::now_utc()).unwrap();
     let id = KeySetId::Authority(Authority::Cluster);
     let stored = BTreeMap::from([(id, StoredKeys::initial_authority(certificate, key))]);
@@ -160,9 +163,18 @@ async fn the_operator_can_rotate_the_cas_without_a_report_on_the_nodes() {
 
     timeout(Duration::from_secs(600), rotations.run()).await.unwrap_err();
     assert_eq!(status(&rotations).waiting_for.as_deref(), Some("cluster-bootstrap to check the nodes"));
+    assert_eq!(rotations.published().retired_authority, None);
     rotations.settings.wait_for_nodes = false;
+    for desired in [2, 3] {
+        rotations.settings.desired.certificate_authorities = desired;
+        timeout(Duration::from_secs(600), rotations.run()).await.unwrap_err();
+        assert_eq!(status(&rotations).waiting_for.as_deref(), Some(AUTHORITY_REMOVAL));
+        assert_eq!(rotations.published().retired_authority, Some(desired - 1));
+    }
+    rotations.backend.removed_authority = 2;
     timeout(Duration::from_secs(600), rotations.run()).await.unwrap_err();
-    assert_eq!((status(&rotations).key, status(&rotations).in_progress), (2, false));
+    assert_eq!((status(&rotations).key, status(&rotations).in_progress), (3, false));
+    assert_eq!(new_run(&keys, &Rc::default(), API_SERVER).published().retired_authority, Some(2));
 }
 
 #[tokio::test(start_paused = true)]
