@@ -5,6 +5,7 @@
 
 mod autoscaling;
 mod backup;
+mod causes;
 mod cgroup_v2;
 mod changes;
 mod cluster_api;

@@ -1,0 +1,95 @@
+//! Provokes failures on a real node, and checks that `pilothouse status` names their causes.
+
+use std::fs;
+use std::time::Duration;
+
+use base_names::Component::KubeScheduler;
+use k8s_openapi::api::core::v1::ResourceQuota;
+use kube::api::{Api, PostParams};
+use net::health::{Problem, Reason};
+use serde_json::json;
+use test_harness::hosted::{HostedPlane, Release, Tenant, TestNodes, with_release_on};
+use test_harness::{Status, eventually, with_slow_polling};
+
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: waits for an eviction and two pauses"]
+async fn the_status_names_memory_evictions_quotas_and_an_incomplete_backup() {
+    let identity: pki_age::Identity = pki_age::Identity::generate_text().parse().unwrap();
+    let recipient = identity.recipient();
+    let backup = format!("--set=backup.url=/scratch,backup.recipients={{{recipient}}}");
+    let (backup_volume, scheduler_volume) =
+        (scratch_volume("backup", "1Gi"), scratch_volume("scheduler", "1Mi"));
+    let values = [
+        &*Release::values_file("values-small.yaml"),
+        "--set=konnectivity.enabled=false,keepStateOnUninstall=true",
+        &backup,
+        &backup_volume,
+        &scheduler_volume,
+    ];
+    let test =
+        with_release_on(TestNodes::with_nodes("causes", 1).await, &values, 7, async |plane, tenant| {
+            let release = plane.release;
+            Box::pin(evict_and_exhaust_memory(plane, tenant)).await;
+
+            release.change(&["--set=paused=true"]).await;
+            release.wait().await.unwrap();
+            let status = Status::of(release, tenant.kubeconfig()).await;
+            assert_eq!((status.code, status.verdict.health.as_str()), (0, "Paused"), "{}", status.output);
+
+            tenant.kubectl(&["get", "configmap/demo-pause-record"]).await.unwrap();
+            release.change(&["--set=paused=false,backup.url=/read-only"]).await;
+            let outage = until_reported(release, tenant, Reason::EtcdUnavailable, "").await;
+            assert!(outage.remedy.contains("is starting"), "{outage:?}");
+            tenant.kubectl(&["get", "configmap/demo-pause-record"]).await.unwrap_err();
+            until_reported(release, tenant, Reason::BackupFailing, "/read-only").await;
+            release.change(&["--set=paused=true"]).await;
+            until_reported(release, tenant, Reason::BackupIncomplete, "/read-only").await;
+
+            let quota = json!({"metadata": {"name": "cpu"}, "spec": {"hard": {"limits.cpu": "8"}}});
+            let quotas = Api::<ResourceQuota>::namespaced(tenant.administrator().clone(), tenant.namespace());
+            quotas.create(&PostParams::default(), &serde_json::from_value(quota).unwrap()).await.unwrap();
+            release.change(&["--set=paused=false"]).await;
+            let rejected = until_reported(release, tenant, Reason::InstanceNotReady, "limits.cpu").await;
+            assert!(rejected.remedy.contains("quota"), "{rejected:?}");
+        });
+    with_slow_polling(Box::pin(test)).await;
+}
+
+async fn evict_and_exhaust_memory(plane: &HostedPlane<'_>, tenant: &Tenant) {
+    let release = plane.release;
+    let child = plane.upstream(&plane.pods_of(KubeScheduler).await[0]).unwrap();
+    fs::write(format!("/proc/{child}/root/scratch/large"), vec![1; 2 << 20]).unwrap();
+    until_reported(release, tenant, Reason::PodsEvicted, "kube-scheduler").await;
+
+    // Enough for the supervisor, but not for its child.
+    release
+        .change(&["--set=scheduler.resources.requests.memory=16Mi,scheduler.resources.limits.memory=16Mi"])
+        .await;
+    let killed = until_reported(release, tenant, Reason::OutOfMemory, "with a limit of 16Mi").await;
+    assert_eq!(killed.remedy, "raise scheduler.resources.limits.memory");
+    release.change(&["--set=scheduler.resources.limits.memory=256Mi"]).await;
+    release.wait().await.unwrap();
+    let verdict = Status::of(release, tenant.kubeconfig()).await.verdict;
+    assert_eq!(verdict.find(Reason::OutOfMemory, "").or(verdict.find(Reason::PodsEvicted, "")), None);
+}
+
+fn scratch_volume(section: &str, size: &str) -> String {
+    let pod = json!({
+        "volumes": [{"name": "scratch", "emptyDir": {"sizeLimit": size}}],
+        "volumeMounts": [{"name": "scratch", "mountPath": "/scratch"}],
+    });
+    format!("--set-json={section}.pod={pod}")
+}
+
+async fn until_reported(release: &Release<'_>, tenant: &Tenant, reason: Reason, text: &str) -> Problem {
+    let problem = eventually(&reason.to_string(), TIMEOUT, async || {
+        let status = Status::of(release, tenant.kubeconfig()).await;
+        let found = status.verdict.find(reason, text).filter(|_| status.code == 3).cloned();
+        found.ok_or((status.verdict, status.errors))
+    })
+    .await;
+    println!("{problem:?}");
+    problem
+}
