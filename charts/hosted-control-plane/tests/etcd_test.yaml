@@ -9,6 +9,13 @@ tests:
     asserts:
       - contains: {path: spec.template.spec.volumes, content: {name: data, emptyDir: {sizeLimit: 256Mi}}}
       - isSubset: {path: spec.template.metadata.labels, content: {app.kubernetes.io/component: etcd-preflight}}
+  - it: keeps the sidecar of a service mesh out of the preflight Job
+    template: etcd/preflight.yaml
+    documentIndex: 0
+    set: {etcd.replicas: 1, pods.annotations: {linkerd.io/inject: enabled}}
+    asserts:
+      - isSubset: {path: spec.template.metadata.labels, content: {sidecar.istio.io/inject: "false"}}
+      - isSubset: {path: spec.template.metadata.annotations, content: {linkerd.io/inject: disabled}}
   - it: does not wait for a preflight Job that is turned off
     template: etcd/statefulset.yaml
     set: {etcd.replicas: 1, etcd.preflight: false}

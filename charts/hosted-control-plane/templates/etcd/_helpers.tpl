@@ -30,6 +30,9 @@
 {{- define "pilothouse.preflightPod" }}
   {{- $pod := include "pilothouse.etcdPod" . | fromYaml }}
   {{- $_ := set $pod.metadata.labels "app.kubernetes.io/component" "etcd-preflight" }}
+  {{- /* The Job would never finish with a sidecar that keeps running. */}}
+  {{- $noMesh := dict "metadata" (dict "labels" dict) "pod" (dict "excludeFromServiceMesh" true) }}
+  {{- $_ := mergeOverwrite $pod.metadata (include "pilothouse.withPodValues" $noMesh | fromYaml) }}
   {{- $_ := set $pod.spec "restartPolicy" "OnFailure" }}
   {{- /* etcd allocates two log files of 64 MB. */}}
   {{- $data := dict "name" "data" "emptyDir" (dict "sizeLimit" "256Mi") }}
