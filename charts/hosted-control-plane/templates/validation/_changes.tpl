@@ -113,6 +113,13 @@
     {{- end }}
   {{- end }}
 
+  {{- /* The certificate authority would create new keys, which rule out the restore. */}}
+  {{- $restoreObject := lookup "v1" "ConfigMap" $namespace (printf "%s-restore" (include "pilothouse.release" .)) }}
+  {{- $awaitsData := or .Values.restore.url .Values.import.awaitSnapshot }}
+  {{- if and $statefulSet $restoreObject (not $recordObject) (not $awaitsData) }}
+    - The restore has not finished. Revert restore, or install a new release to get an empty cluster.
+  {{- end }}
+
   {{- /* Kubernetes kills the surplus Pods after their grace period, even if the others have no quorum. */}}
   {{- $current := dig "spec" "replicas" 0 $statefulSet | int }}
   {{- $replicas := int .Values.etcd.replicas }}

@@ -9,7 +9,7 @@ use base_wait::next_tick;
 use etcd_planner::stranded::{Activity, MemberPod, Planner, View};
 use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, PodStatus};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, PodSpec, PodStatus};
 use kube::ResourceExt as _;
 use net::health::{HealthClient, HealthClientError, Reason, SLOW_INTERVAL, State, StatusDocument};
 use net::management_api::{ManagementApi, ManagementError, delete_pod, find, list};
@@ -77,13 +77,20 @@ impl StrandedPods {
         let Some(set) = find::<StatefulSet>(&self.api, &self.stateful_set).await? else { return Ok(None) };
         let Some(revision) = pending_revision(&set) else { return Ok(None) };
         let pods = list::<Pod>(&self.api, &labels::selector(&self.objects, &[Component::Etcd])).await?;
+        let ends_restore = removes_restore(&set, &pods);
         let pods =
             join_all(pods.iter().map(async |pod| member_pod(pod, self.status(pod).await.as_ref()))).await;
+        // Read last, so that it is at least as recent as the state of the Pods.
+        let is_bootstrapped = find::<ConfigMap>(&self.api, &self.objects.cluster_record()).await?.is_some();
+        if ends_restore && !is_bootstrapped {
+            // New Pods would start an empty cluster, and could back it up into the same store.
+            tracing::warn!("keeping the etcd Pods of an unfinished restore; set the restore values again");
+            return Ok(None);
+        }
         Ok(Some(View {
             revision,
             replicas: set.spec.and_then(|spec| spec.replicas?.try_into().ok()).unwrap_or(1),
-            // Read last, so that it is at least as recent as the state of the Pods.
-            is_bootstrapped: find::<ConfigMap>(&self.api, &self.objects.cluster_record()).await?.is_some(),
+            is_bootstrapped,
             pods,
         }))
     }
@@ -100,6 +107,13 @@ fn pending_revision(set: &StatefulSet) -> Option<String> {
     let is_stuck =
         status.updated_replicas.unwrap_or(0) < status.replicas && status.ready_replicas.unwrap_or(0) == 0;
     status.update_revision.clone().filter(|_| is_stuck)
+}
+
+/// Whether a Pod has the chart's init container for a restore, and the template does not.
+fn removes_restore(set: &StatefulSet, pods: &[Pod]) -> bool {
+    let restores = |spec: &PodSpec| spec.init_containers.iter().flatten().any(|it| it.name == "restore");
+    let template = set.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+    !template.is_some_and(restores) && pods.iter().filter_map(|pod| pod.spec.as_ref()).any(restores)
 }
 
 fn member_pod(pod: &Pod, document: Option<&StatusDocument>) -> MemberPod {
@@ -165,6 +179,17 @@ mod tests {
         assert!(!was_ready(&PodStatus::default()));
         assert!(!was_ready(&unready_since("2026-01-01T00:00:00Z")));
         assert!(was_ready(&unready_since("2026-01-01T00:00:09Z")));
+    }
+
+    #[test]
+    fn a_corrected_restore_is_not_a_removed_one() {
+        let pod = |name: &str| json!({"spec": {"initContainers": [{"name": name}]}});
+        for (old, new, removed) in
+            [("restore", "install", true), ("restore", "restore", false), ("install", "install", false)]
+        {
+            let set: StatefulSet = serde_json::from_value(json!({"spec": {"template": pod(new)}})).unwrap();
+            assert_eq!(removes_restore(&set, &[serde_json::from_value(pod(old)).unwrap()]), removed);
+        }
     }
 
     #[test]

@@ -52,3 +52,13 @@ async fn names_and_the_kind_of_etcd_are_fixed() {
         assert!(errors.contains(object) && errors.contains("immutable"), "{change}: {errors}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unfinished_restore_keeps_its_values() {
+    let management = Management::ready().await;
+    let values = "--set=restore.url=s3://backups,restore.identitySecret=identity";
+    management.helm(HELM, &format!("install lost {values}"), Some(&chart()), &[]);
+    let objection = management.objection(HELM, "upgrade lost --reset-values", &chart());
+    assert!(objection.contains("The restore has not finished"), "{objection}");
+    assert_eq!(management.objection(HELM, &format!("upgrade lost {values}"), &chart()), "");
+}
