@@ -11,8 +11,9 @@ use net::tls::{TlsFiles, kubernetes_client};
 use pki_certificates::{PublishedGenerations, RuntimeDirectory};
 use serde_json::json;
 use supervisor_runtime::Context;
+use tokio::time::{Instant, timeout};
 
-use crate::bootstrap::bounded::{self, Projection, failed, request, service_error};
+use crate::bootstrap::bounded::{self, Projected, Projection, failed, request, service_error};
 use crate::bootstrap::checks;
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
@@ -21,27 +22,31 @@ const NAME: &str = "extension-apiserver-authentication";
 const ANNOTATION: &str = "pilothouse.io/retired-ca";
 const JSON: &str = "application/json";
 const INTERVAL: Duration = Duration::from_secs(4);
+/// A snapshot of etcd can bring the old ConfigMap back while this process runs.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Longer than the longest timeout of an admission webhook, so that the error names the webhook.
 const STEP_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Follows the requests of the certificate authority forever. The future can be dropped at any time.
 pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, registry, .. }: &Context) {
-    let mut removal = Removal::default();
+    let (mut removal, mut due) = (Removal::default(), None::<Instant>);
     loop {
         let number = RuntimeDirectory::published_generations(published).retired_authority.unwrap_or(0);
         if number > removal.number {
-            removal = Removal { number, is_pending: true, deleted: None };
+            (removal, due) = (Removal { number, deleted: None }, Some(Instant::now()));
         }
-        if removal.is_pending {
-            let step = async {
-                removal.step(&kubernetes_client(server, None, identity).map_err(service_error)?).await
-            };
-            let result = tokio::time::timeout(STEP_TIMEOUT, step).await;
+        // A failed read says nothing about the CA, and other checks report an unavailable API.
+        if due.is_some_and(|at| at <= Instant::now())
+            && let Ok(client) = kubernetes_client(server, None, identity)
+            && let Ok(Ok(live)) = timeout(STEP_TIMEOUT, removal.read(&client)).await
+        {
+            let result = timeout(STEP_TIMEOUT, removal.step(&client, live.as_ref())).await;
             let problem = match result.unwrap_or_else(|elapsed| Err(service_error(elapsed))) {
                 Err(error) => failed(&format!("replace ConfigMap kube-system/{NAME}"), error),
-                Ok(()) if removal.is_pending => format!("ConfigMap kube-system/{NAME} is not replaced yet"),
-                Ok(()) => {
+                Ok(false) => format!("ConfigMap kube-system/{NAME} is not replaced yet"),
+                Ok(true) => {
                     registry.key_generation(PublishedGenerations::RETIRED_AUTHORITY, removal.number);
+                    (removal.deleted, due) = (None, Some(Instant::now() + RESYNC_INTERVAL));
                     String::new()
                 }
             };
@@ -55,30 +60,36 @@ pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, 
 #[derive(Debug, Default)]
 struct Removal {
     number: u64,
-    is_pending: bool,
     /// The UID of the deleted ConfigMap. Any other one was created after the CA had retired.
     deleted: Option<String>,
 }
 
 impl Removal {
-    /// Deletes the old ConfigMap, or marks the new one.
-    async fn step(&mut self, client: &Client) -> kube::Result<()> {
+    fn mark(&self) -> serde_json::Value {
+        json!({"metadata": {"annotations": {ANNOTATION: self.number.to_string()}}})
+    }
+
+    async fn read(&self, client: &Client) -> kube::Result<Option<Projected>> {
+        let fields = Projection::new(&["metadata.uid"], 8192).with_fields_of(&self.mark());
+        bounded::get(client, &format!("{CONFIG_MAPS}/{NAME}"), &fields).await
+    }
+
+    /// Deletes the old ConfigMap, or marks the new one. Returns whether the removal is complete.
+    async fn step(&mut self, client: &Client, live: Option<&Projected>) -> kube::Result<bool> {
+        let Some(live) = live else { return Ok(false) };
         let (path, number) = (format!("{CONFIG_MAPS}/{NAME}"), self.number.to_string());
-        let mark = json!({"metadata": {"annotations": {ANNOTATION: number}}});
-        let fields = Projection::new(&["metadata.uid"], 8192).with_fields_of(&mark);
-        let Some(live) = bounded::get(client, &path, &fields).await? else { return Ok(()) };
         let uid = live.text("/metadata/uid");
         if live.value["metadata"]["annotations"][ANNOTATION] == number {
-            self.is_pending = false;
-        } else if self.deleted.as_ref().is_some_and(|deleted| deleted != uid) {
-            self.is_pending = !bounded::patch(client, &path, &mark).await?;
-        } else {
-            check_creation(client).await?;
-            let options = json!({"preconditions": {"uid": uid}}).to_string();
-            self.deleted = Some(uid.to_owned());
-            bounded::write(client, request(Method::DELETE, &path, JSON, options)?).await?;
+            return Ok(true);
         }
-        Ok(())
+        if self.deleted.as_ref().is_some_and(|deleted| deleted != uid) {
+            return bounded::patch(client, &path, &self.mark()).await;
+        }
+        check_creation(client).await?;
+        let options = json!({"preconditions": {"uid": uid}}).to_string();
+        self.deleted = Some(uid.to_owned());
+        bounded::write(client, request(Method::DELETE, &path, JSON, options)?).await?;
+        Ok(false)
     }
 }
 

@@ -50,11 +50,9 @@ async fn a_rotation_during_sleep_is_complete_only_without_the_retired_ca() {
         let mut restored = read().await;
         assert_aggregated_servers_trust_the_new_ca(&client(&kubeconfig).await).await;
 
-        // As if an external etcd had been restored from a snapshot.
+        // As if an external etcd had been restored from a snapshot. That does not restart cluster-bootstrap.
         (restored.data, restored.metadata.annotations) = (old.data, None);
         maps().await.replace(NAME, &PostParams::default(), &restored).await.unwrap();
-        plane.stop().await;
-        plane.start();
         eventually("the ConfigMap is replaced", TIMEOUT, async || read().await.metadata.annotations.ok_or("no")).await;
         assert_aggregated_servers_trust_the_new_ca(&client(&kubeconfig).await).await;
         plane.until_asleep(TIMEOUT).await;
