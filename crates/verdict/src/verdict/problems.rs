@@ -62,7 +62,9 @@ pub(super) fn of_instance(
 }
 
 fn has_working_api_server(status: &ControlPlaneStatus) -> bool {
-    let blames_etcd = |it: &Problem| matches!(it.reason, Reason::EtcdUnavailable | Reason::EtcdRejectsWrites);
+    let blames_etcd = |it: &Problem| {
+        matches!(it.reason, Reason::EtcdUnavailable | Reason::EtcdRejectsWrites | Reason::EtcdDataLost)
+    };
     status.of(Component::KubeApiserver).any(|it| it.ready && !it.problems.iter().any(blames_etcd))
 }
 

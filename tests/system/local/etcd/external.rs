@@ -293,6 +293,9 @@ async fn a_full_or_dead_etcd_makes_a_sleeping_control_plane_unavailable() {
         root.alarm(AlarmAction::Deactivate, AlarmType::Nospace, Some(member)).await.unwrap();
         plane.until_verdict("etcd has recovered", TIMEOUT, |it| it.health == "Asleep").await;
 
+        root.delete("/a/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
+        until_unavailable(&plane, Reason::EtcdDataLost, "no longer has the owner key").await;
+
         etcd.process.signal(Signal::SIGKILL).unwrap();
         until_unavailable(&plane, Reason::EtcdUnavailable, "cannot read from the external etcd").await;
         assert!(plane.instance(API_SERVER).await.signals.frozen);

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use etcd_client::{KeyValue, KvClient};
-use net::health::{Problem, Reason};
+use net::health::{Effect, Problem, Reason};
 
 use crate::apiserver::etcd_read::{EtcdError, put_if_unchanged};
 
@@ -34,11 +34,13 @@ pub(super) fn unavailable(error: &EtcdError) -> Problem {
     )
 }
 
+/// No API server starts on such a prefix. During sleep, no unready instance shows that outage.
 pub(super) fn lost(prefix: &str) -> Problem {
-    Problem::new(
+    let problem = Problem::new(
         Reason::EtcdDataLost,
         format!("{prefix} in the external etcd no longer has the owner key of this control plane"),
         "check where etcd.external.endpoints leads; if the data is lost, restore a snapshot as the guide \
          \"Use an external etcd\" describes",
-    )
+    );
+    Problem { effect: Effect::Unavailable, ..problem }
 }
