@@ -94,7 +94,8 @@ async fn namespace_admin_can_install_upgrade_and_uninstall() {
     }
     // The other configurations are admitted too.
     management.helm(HELM, "install small", Some(&chart()), &[chart().join("values-small.yaml")]);
-    management.pods("small", 7).await;
+    // A single etcd member with a volume also has a preflight Job.
+    management.pods("small", 7 + 1).await;
     management.helm(HELM, "install bare", Some(&chart()), &[chart().join("tests/scenarios/bare.yaml")]);
     management.pods("bare", 3 + 2 + 2 + 2 + 2 + 1).await;
     // Without this rejection, the upgrade would delete etcd.
@@ -222,7 +223,7 @@ async fn storage_cannot_change_and_the_only_copy_cannot_be_evicted() {
     };
 
     helm("install volume");
-    management.pods("volume", 7).await;
+    management.pods("volume", 7 + 1).await;
     assert_rejected("volume", "--set=etcd.storage.emptyDir=true", "Set etcd.storage.emptyDir to false");
     assert_rejected("volume", "--set=etcd.storage.className=fast", r#"Set etcd.storage.className to """#);
     assert_rejected("volume", "--set=etcd.storage.size=3Gi", "cannot change from 2Gi to 3Gi");
