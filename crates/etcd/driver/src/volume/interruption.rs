@@ -7,7 +7,7 @@ use etcd_planner::Interruption;
 use serde::{Deserialize, Serialize};
 use supervisor_runtime::container_memory_limit;
 
-use super::files::{VolumeError, VolumeFiles};
+use super::files::{MIB, VolumeError, VolumeFiles};
 
 const FILE: &str = "interrupted-defragmentation.json";
 
@@ -17,7 +17,8 @@ struct InterruptionFile {
     /// A manual defragmentation, a rejoin or a restore replaces the database file.
     database_inode: Option<u64>,
     memory_limit_bytes: Option<u64>,
-    /// `None` until etcd runs again and reports it.
+    /// The most data that etcd has reported since, so that deleting a quarter of the current data
+    /// always helps. `None` until etcd runs again.
     used_bytes: Option<u64>,
 }
 
@@ -46,7 +47,7 @@ impl VolumeFiles {
             && !interruption.allows_retry(used_bytes, container_memory_limit());
         if !applies {
             self.remove_file(FILE)?;
-        } else if file.used_bytes.is_none() {
+        } else if file.used_bytes.is_none_or(|recorded| used_bytes > recorded + MIB) {
             self.write_json(FILE, &InterruptionFile { used_bytes: Some(used_bytes), ..file })?;
         }
         Ok(applies)

@@ -6,6 +6,8 @@ const MIB: u64 = 1024 * 1024;
 const DISK_RESERVE: u64 = 100 * MIB;
 /// The memory of the supervisor, and of etcd outside its heap.
 const MEMORY_RESERVE: u64 = 32 * MIB;
+/// About twice the highest ratio of peak memory to data that ADR 87 has measured.
+const AMPLE_MEMORY_FACTOR: u64 = 8;
 
 /// What only a member's own supervisor can observe.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -33,10 +35,14 @@ pub struct Interruption {
 
 impl Interruption {
     /// Whether another attempt has a better chance, because of more memory or a quarter less data.
+    ///
+    /// A database that was small for its limit is always retried. Something else killed that etcd, such
+    /// as a reboot, and without a defragmentation it would eventually reach its quota.
     #[must_use]
     pub fn allows_retry(self, used_bytes: u64, memory_limit_bytes: Option<u64>) -> bool {
         memory_limit_bytes.unwrap_or(u64::MAX) > self.memory_limit_bytes.unwrap_or(u64::MAX)
             || used_bytes <= self.used_bytes / 4 * 3
+            || self.memory_limit_bytes.is_some_and(|limit| limit / AMPLE_MEMORY_FACTOR >= self.used_bytes)
     }
 }
 

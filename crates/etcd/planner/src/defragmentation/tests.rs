@@ -476,6 +476,8 @@ fn an_interrupted_defragmentation_needs_more_memory_or_less_data() {
         [false, false, true, true, true]
     );
     assert!(!Interruption { memory_limit_bytes: None, ..interruption }.allows_retry(400, None));
+    assert!(Interruption { used_bytes: 64, ..interruption }.allows_retry(64, Some(512)));
+    assert!(!Interruption { used_bytes: 65, ..interruption }.allows_retry(65, Some(512)));
 }
 
 #[test]
