@@ -73,6 +73,8 @@ fn severity(line: &str) -> Option<Severity> {
     let is_error = match klog_level(line) {
         Some(b'F') => return Some(Severity::Fatal),
         Some(level) => level == b'E',
+        // etcd logs an invalid configuration as a warning before it exits.
+        None if line.contains(r#""msg":"failed to verify flags""#) => true,
         None if line.starts_with(r#"{"level":"#) => line.starts_with(r#"{"level":"error""#),
         // In Kubernetes' JSON format, only errors have no verbosity.
         None if line.starts_with(r#"{"ts":"#) => !line.contains(r#","v":"#),
@@ -152,6 +154,10 @@ mod tests {
             (
                 r#"{"level":"fatal","msg":"discovery failed","error":"bad URL"}"#.to_owned(),
                 "discovery failed: bad URL",
+            ),
+            (
+                r#"{"level":"warn","msg":"failed to verify flags","error":"too short"}"#.to_owned(),
+                "failed to verify flags: too short",
             ),
             (
                 r#"{"ts":1.5,"msg":"command failed","err":"two\nlines"}"#.to_owned(),
