@@ -46,10 +46,12 @@ impl Builder {
     pub(super) fn build(&self, image: &ImageSpec<'_>, context: &Path, archive: &Path) -> Result<Built> {
         let dockerfile = checkout::root().join("images/Dockerfile");
         let mut build = self.buildah("build");
-        // The Dockerfile runs no command, so chroot isolation is enough. It also works in containers.
+        // The target runs no command, so chroot isolation is enough. It also works in containers.
         build.args(["--quiet", "--isolation", "chroot", "--identity-label=false", "--format", "oci"]);
         build.args(["--platform", &format!("linux/{}", image.architecture)]);
         build.args(["--timestamp", &image.commit.epoch.to_string()]);
+        // Without --squash, the stage `metadata` would add an empty layer.
+        build.args(["--target", "prebuilt", "--squash"]);
         for (name, value) in [
             ("TARGETARCH", image.architecture),
             ("NAME", image.name),
