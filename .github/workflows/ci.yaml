@@ -4,6 +4,7 @@ on:
   pull_request:
   push:
     branches: [main]
+  workflow_call:
 
 permissions:
   contents: read
@@ -23,9 +24,8 @@ jobs:
       - uses: ./.github/actions/setup
       - name: Run the checks
         run: sudo --preserve-env env "PATH=$PATH" bash .ci/run
-      - name: Make the cache readable for the runner
-        if: always()
-        run: sudo chown --recursive "$USER" "$PILOTHOUSE_CACHE"
+      - uses: ./.github/actions/save-cache
+        if: ${{ !cancelled() && env.CACHE_KEY }}
 
   site:
     runs-on: ubuntu-24.04
@@ -34,7 +34,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - name: Build the documentation and check its links

@@ -30,13 +30,14 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/setup
       # The object stores and Traefik come from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - name: Run the tests
         env:
           ARGUMENTS: ${{ matrix.arguments }}
-        run: sudo --preserve-env env "PATH=$PATH" cargo --locked xtask $ARGUMENTS
-      - name: Make the cache readable for the runner
-        if: always()
-        run: sudo chown --recursive "$USER" "$PILOTHOUSE_CACHE"
+        run: |
+          read -ra arguments <<< "$ARGUMENTS"
+          sudo --preserve-env env "PATH=$PATH" cargo --locked xtask "${arguments[@]}"
+      - uses: ./.github/actions/save-cache
+        if: ${{ !cancelled() && env.CACHE_KEY }}

@@ -8,7 +8,14 @@ permissions:
   contents: read
 
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yaml
+
+  trial:
+    uses: ./.github/workflows/trial.yaml
+
   release:
+    needs: [ci, trial]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:
@@ -28,14 +35,14 @@ jobs:
           rustup toolchain install
           rustup target add aarch64-unknown-linux-gnu
           sudo apt-get update
-          sudo apt-get install --yes buildah runc g++-aarch64-linux-gnu
+          sudo apt-get install --yes buildah runc skopeo g++-aarch64-linux-gnu
       - name: Check that the tag is the version of the workspace
         run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid --package pilothouse | sed 's/.*[#@]//')"
       - name: Log in to the registry
         run: echo "$GH_TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
       - name: Build and push
         run: >-
-          cargo --locked xtask release --registry "ghcr.io/${GITHUB_REPOSITORY,,}" --architecture amd64,arm64
+          cargo --locked xtask release --check-sizes --registry "ghcr.io/${GITHUB_REPOSITORY,,}" --architecture amd64,arm64
           --source-url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME"
       - name: Sign the images, the chart and the checksums
         working-directory: target/dist
@@ -44,3 +51,9 @@ jobs:
           cosign sign-blob --yes --bundle SHA256SUMS.sigstore.json SHA256SUMS
       - name: Publish the files
         run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes target/dist/*
+      - name: Check that the packages are public
+        run: |
+          while read -r reference; do
+            skopeo inspect --raw --no-creds "docker://${reference%%[:@]*}@${reference#*@}" > /dev/null ||
+              echo "::warning::Cannot read $reference without a login. Make its package public."
+          done < target/dist/digests.txt
