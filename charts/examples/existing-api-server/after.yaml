@@ -13,7 +13,8 @@ spec:
     metadata:
       labels:
         app: api
-      annotations: {backup.velero.io/backup-volumes-excludes: pilothouse}
+      annotations:
+        backup.velero.io/backup-volumes-excludes: pilothouse
     spec:
       automountServiceAccountToken: false
       securityContext:

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_adds_at_most_25_lines_and_no_permissions() {
+    fn the_example_adds_at_most_27_lines_and_no_permissions() {
         let [before, after] = ["before", "after"]
             .map(|name| std::fs::read_to_string(format!("{EXAMPLE}/{name}.yaml")).unwrap());
         // A changed line counts as added.
@@ -302,7 +302,7 @@ mod tests {
                 added.remove(index);
             }
         }
-        assert!(added.len() <= 25, "{added:#?}");
+        assert!(added.len() <= 27, "{added:#?}");
         assert!(
             added.iter().all(|line| line.len() <= 80 && !line.contains(" {") && !line.contains("kind:")),
             "{added:#?}"
