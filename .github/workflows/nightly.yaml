@@ -16,6 +16,7 @@ jobs:
       fail-fast: false
       matrix:
         arguments:
+          - test --suite chart --long -- --ignored
           - test --suite local
           - test --suite hosted
           - test --suite local --long

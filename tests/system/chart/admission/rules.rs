@@ -64,6 +64,7 @@ struct Release<'a> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: runs Helm more than 100 times"]
 async fn both_sides_agree_and_every_remedy_is_safe_and_helps() -> Result<()> {
     let table: BTreeMap<String, Setup> =
         serde_json::from_value(read_chart_file("tests/system/chart", "changes.yaml")?)?;
@@ -310,6 +311,8 @@ fn rejections_in_the_chart() -> Result<Vec<String>> {
         }
     }
     texts.retain(|text| !static_rules.iter().any(|rule| text.contains(rule)));
+    // This rule needs a release without a cluster record, so changes.rs tests it.
+    texts.retain(|text| !text.contains("The restore has not finished"));
     ensure!(texts.len() > 20, "the templates have another layout: {texts:?}");
     Ok(texts)
 }
