@@ -58,7 +58,7 @@ allowUntestedKubernetes: false
 # @change safe
 allowUnknownFields: []
 
-# -- Changes that lose something and that you want anyway, such as `[end-backup/1798737068]`. Copy
+# -- Your consent to changes that lose data or access, such as `[end-backup/1798737068]`. Copy
 # each entry from the message that rejected the change. An entry allows only that one change. See
 # docs/how-to/change-values.md.
 # @schema {items: {type: string, pattern: '^(remove-access|end-backup|drop-timeline|use-older-keys|import)/.+$'}}
@@ -232,8 +232,8 @@ readinessProbePeriodSeconds: 1
 # @change safe
 ipFamilyPolicy: ""
 
-# -- Address that the components listen on. Both values accept IPv4 and IPv6, but `::` needs IPv6
-# in the Pods.
+# -- Address that the components listen on. The default accepts IPv4 and IPv6. `::` does too, but
+# fails in Pods without IPv6.
 # @schema {enum: ["0.0.0.0", "::"]}
 # @change safe
 listenAddress: 0.0.0.0
@@ -404,11 +404,11 @@ apiServer:
   service:
     # -- Type of the Service that exposes the API servers: ClusterIP, NodePort or LoadBalancer.
     # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
-    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+    # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     type: ClusterIP
     # -- Port of the Service and of its load balancer.
     # @schema {minimum: 1, maximum: 65535}
-    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+    # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     port: 6443
     # -- Allow a LoadBalancer Service with port 6443 on k3s, whose own API has that port. Set this only
     # if another load balancer, such as MetalLB, has replaced ServiceLB.
@@ -442,7 +442,7 @@ apiServer:
     # -- Node port of the Service. Required for type NodePort. For type LoadBalancer, 0 lets
     # Kubernetes choose a port.
     # @schema {minimum: 0, maximum: 65535}
-    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+    # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     nodePort: 0
     # -- External traffic policy of the Service: Cluster or Local. Local preserves client IPs.
     # Defaults to the Kubernetes default.
@@ -472,11 +472,11 @@ apiServer:
   # Expose the host names in `externalAddresses` through a Gateway. See docs/how-to/expose-the-api.md.
   tlsRoute:
     # -- Create Gateway API TLSRoutes for the API servers and for konnectivity.
-    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+    # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     enabled: false
     # -- Gateways with a TLS listener in Passthrough mode, in the format of a route's `parentRefs`.
     # @schema {items: {type: object, required: [name]}}
-    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+    # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     parentRefs: []
     # -- Additional labels for the TLSRoutes.
     # @schema {open: string}
@@ -489,10 +489,10 @@ apiServer:
   # Expose the host names in `externalAddresses` through an Ingress controller that passes TLS through.
   ingress:
     # -- Create Ingresses for the API servers and for konnectivity.
-    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+    # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     enabled: false
     # -- Ingress class. Defaults to the management cluster's default class.
-    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+    # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     className: ""
     # -- Additional labels for the Ingresses.
     # @schema {open: string}
@@ -764,7 +764,7 @@ konnectivity:
   # -- Send the API servers' outgoing connections through the hosted cluster's nodes. If false, the API
   # servers need a route to the nodes and Pods, and the hosted cluster's administrators can make the
   # API servers connect to any address in the management network.
-  # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+  # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
   enabled: true
   # -- Number of konnectivity servers. Each agent connects to all of them.
   # @schema {minimum: 1, maximum: 8}
@@ -789,24 +789,24 @@ konnectivity:
   # balancer or cluster IP.
   # @schema {maxLength: 259,
   #   pattern: '^((\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?)?$'}
-  # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+  # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
   externalAddress: ""
   service:
     # -- Type of the Service for agents. Defaults to ClusterIP with a TLSRoute or Ingress, and
     # otherwise to `apiServer.service.type`. If it is empty, agents share the API's load balancer
     # where that is possible. See docs/how-to/expose-the-api.md.
     # @schema {enum: ["", ClusterIP, NodePort, LoadBalancer]}
-    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+    # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     type: ""
     # -- Port of the Service and of its load balancer.
     # @schema {minimum: 1, maximum: 65535}
-    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+    # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     port: 8132
     # -- Node port of the Service. For type NodePort, 0 selects the port after
     # `apiServer.service.nodePort`, such as 30444 after 30443. For type LoadBalancer, 0 lets
     # Kubernetes choose a port.
     # @schema {minimum: 0, maximum: 65535}
-    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+    # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     nodePort: 0
     # -- Additional labels for the Service.
     # @schema {open: string}
@@ -1090,7 +1090,7 @@ addons:
     # -- A third host name that leads to the router, with an optional `:port` that defaults to the
     # API's. Enables the proxy.
     # @schema {like: konnectivity.externalAddress}
-    # @change conditional. Removing what nodes may use needs an entry in `acceptedChanges`.
+    # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     externalAddress: ""
     # -- IP at which the proxy listens on every node, on port 6443. Nothing else in the nodes'
     # network may use it. Defaults to 240.0.0.1, or to fd70:696c:6f74::1 if the first Service subnet
