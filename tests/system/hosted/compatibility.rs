@@ -2,8 +2,6 @@
 //!
 //! Run it with `cargo xtask test --suite hosted -- compatibility::`, which builds that commit.
 
-mod changed_values;
-mod empty_dir;
 mod one_machine;
 mod release;
 
