@@ -11,7 +11,7 @@ use crate::products::TEST_PROFILE;
 use crate::{checkout, program};
 
 /// Set this to the commit of each new release.
-const COMMIT: &str = "5b509db9ed23bfeda3bbe7ac1e182f9222cbb366";
+const COMMIT: &str = "f1ea045705064e2d3e22cba472fa8c14fd81df79";
 /// Replaces that commit's version, because this tree may have the same one.
 const VERSION: &str = "0.0.0-previous";
 
