@@ -6,7 +6,7 @@ use std::time::Duration;
 use base_wait::Backoff;
 use net::health::StatusRegistry;
 use supervisor_runtime::SettingsWriter;
-use supervisor_runtime::store::Update;
+use supervisor_runtime::records::Update;
 use time::OffsetDateTime;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

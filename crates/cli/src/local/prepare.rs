@@ -13,7 +13,7 @@ use serde_json::Value;
 use supervisor_flags::KubernetesVersion;
 use supervisor_flags::skew::SkewCheck;
 use supervisor_runtime::config::{ConfigError, Document, ensure, parse};
-use supervisor_runtime::store::{RejectedChange, StoreError, VersionRecord};
+use supervisor_runtime::records::{RejectedChange, StoreError, VersionRecord};
 
 use crate::download::{Download, DownloadError, Mirror, Release};
 use crate::local::cluster_name::ClusterName;

@@ -2,7 +2,7 @@
 //! The processes repeat the check (ADR 70).
 
 use base_names::Component;
-use supervisor_runtime::store::{
+use supervisor_runtime::records::{
     RecordedSettings, RejectedChange, SettingsRecord, StoreError, cloud_cluster_name,
 };
 use time::OffsetDateTime;

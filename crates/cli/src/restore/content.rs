@@ -7,7 +7,7 @@ use std::fmt;
 use etcd_api::staging::Change;
 use sha2::{Digest as _, Sha256};
 use supervisor_flags::EncryptionKey;
-use supervisor_runtime::store::{ApiServerSettings, KmsSettings};
+use supervisor_runtime::records::{ApiServerSettings, KmsSettings};
 
 use super::rules::Rejection;
 use crate::stored_object::{ENCRYPTED, KMS, Keyring, NONCE_BYTES, resource};

@@ -22,7 +22,7 @@ pub(crate) enum RestoreError {
     #[error(transparent)]
     Config(#[from] supervisor_runtime::config::ConfigError),
     #[error("cannot read the settings record")]
-    Settings(#[from] supervisor_runtime::store::NotSettings),
+    Settings(#[from] supervisor_runtime::records::NotSettings),
     #[error(transparent)]
     Keys(#[from] pki_authority::ImportError),
     #[error(transparent)]

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use supervisor_runtime::channel::{self, Channel, ChannelError, RESTORE_SOCKET};
 use supervisor_runtime::config::{Config, ContainerArguments, ValueArguments};
 use supervisor_runtime::fence_file;
-use supervisor_runtime::store::{Record as _, RecordedSettings};
+use supervisor_runtime::records::{Record as _, RecordedSettings};
 
 use super::error::RestoreError;
 use crate::backup::{IMMEDIATELY, Release, is_running};

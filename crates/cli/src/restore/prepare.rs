@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use supervisor_flags::encryption_keys;
 use supervisor_runtime::channel::ChannelError;
-use supervisor_runtime::store::RecordedSettings;
+use supervisor_runtime::records::RecordedSettings;
 use tokio::time::timeout;
 
 use super::content::{Content, Report};

@@ -12,8 +12,8 @@ pub use net::management_api::Creation;
 use net::management_api::ManagementApi;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub use supervisor_runtime::store::StoreError as RecordError;
-use supervisor_runtime::store::{Record, Store, Update};
+pub use supervisor_runtime::records::StoreError as RecordError;
+use supervisor_runtime::records::{Record, Store, Update};
 
 /// The format that this version writes.
 pub(crate) const FORMAT_VERSION: u32 = 1;

@@ -18,7 +18,7 @@ use net::health::{State, StatusRegistry};
 use pki_certificates::PublishedGenerations;
 use supervisor_flags::Release;
 use supervisor_runtime::config::process::Location;
-use supervisor_runtime::store::{Store, StoreError};
+use supervisor_runtime::records::{Store, StoreError};
 use supervisor_runtime::{Context, RuntimeError};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;

@@ -11,7 +11,7 @@ use base_wait::Backoff;
 use etcd_planner::encryption::NeededKey;
 use etcd_planner::recovery::stored_service_subnet;
 use ipnet::IpNet;
-use supervisor_runtime::store::{ApiServerSettings, RecordedSettings, Update, check_service_subnets};
+use supervisor_runtime::records::{ApiServerSettings, RecordedSettings, Update, check_service_subnets};
 use supervisor_runtime::{Context, NotAccepted, RuntimeError, SettingsCheck};
 use time::OffsetDateTime;
 use tokio_util::task::AbortOnDropHandle;

@@ -14,7 +14,7 @@ use net::tls::TlsFiles;
 use supervisor_flags::skew::version_to_record;
 use supervisor_flags::{KubernetesVersion, Release};
 use supervisor_runtime::probes::api_servers::{ServerVersions, ServingApiServers};
-use supervisor_runtime::store::VersionRecord;
+use supervisor_runtime::records::VersionRecord;
 use supervisor_runtime::{PodEvents, ReplicaService, report_skew};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;

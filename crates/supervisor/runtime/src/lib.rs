@@ -8,56 +8,39 @@
 //! - [`config`]: the types, defaults and validation of all settings.
 //! - [`lifecycle`]: the state machine for one child, and its driver.
 //! - [`probes`]: preflight checks and health probes of the upstream components.
-//! - [`store`]: small records in a file or a ConfigMap.
+//! - [`records`]: shared state in a file or a ConfigMap, and the checks against it before a start.
+//! - `credentials`: the certificates, keys and trust bundles that a process has loaded.
+//! - `process`: the command line, and the sequence from the start to the exit code.
+//! - `replicas`: coordination with other instances for restarts, hibernation and a pause.
 
 pub mod channel;
 pub mod config;
 pub mod lifecycle;
 pub mod probes;
-pub mod store;
+pub mod records;
 
-mod child;
-mod command_line;
-mod component;
-mod context;
-mod error;
-mod fence;
-mod files;
-mod hibernation;
-mod loaded;
-mod management;
-mod memory_limit;
-mod no_proxy;
-mod pause;
-mod pod_events;
-mod replica_service;
-mod restart;
-mod run;
-mod settings;
-mod settings_check;
-mod settings_owner;
-mod settings_writer;
-mod skew;
-mod trust_mirror;
+mod credentials;
+mod process;
+mod replicas;
 
-pub use command_line::{
+pub use credentials::files::inputs::FileInput;
+pub use lifecycle::memory_limit::container_memory_limit;
+pub use probes::skew::report_skew;
+pub use process::command_line::{
     ExtraCommand, FatalError, NoExtraCommand, block_on, load_config, process_main, service_main,
     supervisor_main,
 };
-pub use component::{Service, SupervisedComponent};
-pub use context::{ChildBinary, Context, Credentials, Paths, RestartRequester};
-pub use error::RuntimeError;
-pub use fence::{Fence, RESTORE_FENCE, fence_file};
-pub use files::inputs::FileInput;
-pub use hibernation::{Activity, HIBERNATION_POLL_INTERVAL, Hibernation};
-pub use management::Management;
-pub use memory_limit::container_memory_limit;
-pub use pause::PauseOrder;
-pub use pod_events::PodEvents;
-pub use replica_service::{InvalidReplicaService, ReplicaService, ResolveError};
-pub use restart::peers::Replicas;
-pub use settings::{instance_name, management_access};
-pub use settings_check::{NotAccepted, SettingsCheck};
-pub use settings_owner::SettingsOwner;
-pub use settings_writer::SettingsWriter;
-pub use skew::report_skew;
+pub use process::component::{Service, SupervisedComponent};
+pub use process::context::{ChildBinary, Context, Credentials, Paths, RestartRequester};
+pub use process::error::RuntimeError;
+pub use process::identity::{instance_name, management_access};
+pub use process::management::Management;
+pub use process::pod_events::PodEvents;
+pub use records::fence::{Fence, RESTORE_FENCE, fence_file};
+pub use records::settings::check::{NotAccepted, SettingsCheck};
+pub use records::settings::owner::SettingsOwner;
+pub use records::settings::writer::SettingsWriter;
+pub use replicas::hibernation::{Activity, HIBERNATION_POLL_INTERVAL, Hibernation};
+pub use replicas::pause::PauseOrder;
+pub use replicas::restart::peers::Replicas;
+pub use replicas::service::{InvalidReplicaService, ReplicaService, ResolveError};

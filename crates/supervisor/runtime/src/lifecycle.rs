@@ -1,9 +1,12 @@
 #![doc = include_str!("lifecycle/README.md")]
 
+pub(crate) mod child;
 mod driver;
 mod exit;
 mod last_error;
 mod machine;
+pub(crate) mod memory_limit;
+pub(crate) mod no_proxy;
 mod supervised;
 mod timings;
 

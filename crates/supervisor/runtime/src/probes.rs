@@ -8,3 +8,4 @@ pub mod api_servers;
 pub mod body;
 pub mod health;
 pub mod preflight;
+pub(crate) mod skew;

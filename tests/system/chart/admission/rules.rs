@@ -15,7 +15,7 @@ use base_names::Component;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use supervisor_runtime::config::{Config, Document};
-use supervisor_runtime::store::{RecordedSettings, cloud_cluster_name};
+use supervisor_runtime::records::{RecordedSettings, cloud_cluster_name};
 use tempfile::NamedTempFile;
 use test_harness::chart::read_chart_file;
 use test_harness::eventually;

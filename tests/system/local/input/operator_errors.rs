@@ -61,7 +61,7 @@ async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
     plane.assert_start_fails(&["kube-apiserver", "--no-such-flag", "correct or remove"]).await;
     let log = log_of(&plane, "kube-apiserver-0");
     assert_eq!(
-        log.matches("supervisor_runtime::run: started").count(),
+        log.matches("supervisor_runtime::process::run: started").count(),
         1,
         "started once, never again: {log}"
     );

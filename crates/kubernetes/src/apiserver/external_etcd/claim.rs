@@ -3,7 +3,7 @@
 use base_names::objects::CLUSTER_RECORD_KEY;
 use base_names::{Component, ReleaseObjects};
 use serde::{Deserialize, Serialize};
-use supervisor_runtime::store::Record;
+use supervisor_runtime::records::Record;
 
 /// The cluster record of a control plane with an external etcd. The etcd supervisor's record has the
 /// same location, so whichever is written first excludes the other.

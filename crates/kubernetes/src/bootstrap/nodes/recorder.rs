@@ -9,7 +9,7 @@ use kube::Client;
 use net::health::{Problem, Reason};
 use serde_json::json;
 use supervisor_runtime::SettingsWriter;
-use supervisor_runtime::store::{RecordedSettings, Update, cloud_cluster_name};
+use supervisor_runtime::records::{RecordedSettings, Update, cloud_cluster_name};
 use tokio::time::Instant;
 
 use super::node::{NODES, Node, names};

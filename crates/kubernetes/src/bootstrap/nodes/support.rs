@@ -19,7 +19,7 @@ use serde_json::json;
 use supervisor_flags::Release;
 use supervisor_runtime::SettingsWriter;
 use supervisor_runtime::config::{Config, HostPort};
-use supervisor_runtime::store::{NotAVersion, StoreError, VersionRecord};
+use supervisor_runtime::records::{NotAVersion, StoreError, VersionRecord};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 

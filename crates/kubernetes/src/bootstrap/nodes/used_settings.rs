@@ -5,7 +5,7 @@
 
 use ipnet::IpNet;
 use supervisor_runtime::config::HostPort;
-use supervisor_runtime::store::NodeSettings;
+use supervisor_runtime::records::NodeSettings;
 
 use super::node::Node;
 use crate::bootstrap::node_inputs::Network;

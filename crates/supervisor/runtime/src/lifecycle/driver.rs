@@ -21,8 +21,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::lifecycle::exit::{EXIT_CODE_CANNOT_EXECUTE, EXIT_CODE_NOT_FOUND, describe};
 use crate::lifecycle::last_error::LastError;
 use crate::lifecycle::machine::{Action, Machine, Observation, SpawnFailure};
+use crate::lifecycle::memory_limit::{container_memory_limit, out_of_memory_kills};
 use crate::lifecycle::{ChildCommand, CleanExits, Health, PrepareError, Supervised, Timings};
-use crate::memory_limit::{container_memory_limit, out_of_memory_kills};
 
 /// The kubelet reads at most this many bytes of a termination message.
 const MAX_TERMINATION_MESSAGE: usize = 4096;

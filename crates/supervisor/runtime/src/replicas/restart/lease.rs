@@ -17,7 +17,7 @@ use pki_certificates::{LockError, RestartLock};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::trust_mirror::Owners;
+use crate::credentials::trust_mirror::Owners;
 
 /// Longest wait for a holder that exited without releasing the Lease.
 const LEASE_SECONDS: u16 = 300;

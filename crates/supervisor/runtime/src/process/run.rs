@@ -20,23 +20,23 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::Credentials;
-use crate::child::ManagedChild;
-use crate::component::{Service, SupervisedComponent};
 use crate::config::Config;
 use crate::config::process::Location;
-use crate::context::{ChildBinary, Context, Paths, RestartRequester};
-use crate::error::RuntimeError;
-use crate::files::FileSource;
+use crate::credentials::files::FileSource;
+use crate::credentials::loaded::Loaded;
+use crate::credentials::trust_mirror::TrustMirror;
+use crate::lifecycle::child::ManagedChild;
 use crate::lifecycle::{Configuration, RestartReason};
-use crate::loaded::Loaded;
-use crate::management::Management;
-use crate::pod_events::PodEvents;
-use crate::restart::Restarter;
-use crate::restart::claim::ClaimLock;
-use crate::restart::lease::LeaseLock;
-use crate::restart::lock::AnyRestartLock;
-use crate::settings::{Settings, lifecycle, management_access};
-use crate::trust_mirror::TrustMirror;
+use crate::process::component::{Service, SupervisedComponent};
+use crate::process::context::{ChildBinary, Context, Paths, RestartRequester};
+use crate::process::error::RuntimeError;
+use crate::process::identity::{Settings, lifecycle, management_access};
+use crate::process::management::Management;
+use crate::process::pod_events::PodEvents;
+use crate::replicas::restart::Restarter;
+use crate::replicas::restart::claim::ClaimLock;
+use crate::replicas::restart::lease::LeaseLock;
+use crate::replicas::restart::lock::AnyRestartLock;
 
 /// Subdirectory of the runtime directory that mirrors the trust ConfigMap.
 const PUBLISHED: &str = "published";

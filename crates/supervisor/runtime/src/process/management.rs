@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 use net::management_api::{ManagementAccess, ManagementApi};
 
 use crate::config::process::Location;
-use crate::error::RuntimeError;
-use crate::store::{Record, Store};
+use crate::process::error::RuntimeError;
+use crate::records::{Record, Store};
 
 /// A shared client of the management cluster, created on first use. A local control plane has no
 /// management cluster and never creates it.

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::config::Config;
 use crate::lifecycle::RestartReason;
-use crate::management::Management;
+use crate::process::management::Management;
 use crate::{PodEvents, Replicas};
 
 /// The certificates, shared keys and trust bundles that a component needs before it can start, and

@@ -1,10 +1,7 @@
-//! Small records that the replicas of a component share and that outlive their Pods.
+//! Reads and writes one record.
 //!
 //! A [`Store`] holds one [`Record`] in a file (local control plane) or in a ConfigMap (management
 //! cluster). Every write is a compare-and-swap, and an invalid record is never overwritten.
-
-mod settings_record;
-mod version_record;
 
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
@@ -18,11 +15,6 @@ use kube::api::ObjectMeta;
 use net::management_api::{
     Creation, Followed, ManagementApi, ManagementError, create_only, find, follow, replace,
 };
-pub use settings_record::{
-    ApiServerSettings, KmsSettings, NodeSettings, NotSettings, RecordedSettings, RejectedChange,
-    SettingsRecord, check_service_subnets, cloud_cluster_name,
-};
-pub use version_record::{NotAVersion, VersionRecord};
 
 /// Largest record file, in bytes. The cluster record of five etcd members is below 1 KiB.
 const MAX_FILE_SIZE: u64 = 256 * 1024;

@@ -9,7 +9,7 @@ use pki_certificates::provided::Requirements;
 use pki_certificates::{Changed, Profile, SharedKeySet, SubjectAltName, Usage, identities};
 
 use crate::config::{Config, ConfigError, HostPort, ensure};
-use crate::context::Credentials;
+use crate::process::context::Credentials;
 
 const KEY: &str = "credentials.files";
 

@@ -10,10 +10,10 @@ use net::health::{State, StatusRegistry};
 use pki_certificates::Usage;
 
 use crate::Credentials;
+use crate::credentials::loaded::Loaded;
+use crate::lifecycle::memory_limit::MemoryLimit;
+use crate::lifecycle::no_proxy::bypass_proxy;
 use crate::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
-use crate::loaded::Loaded;
-use crate::memory_limit::MemoryLimit;
-use crate::no_proxy::bypass_proxy;
 
 #[derive(Debug)]
 pub(crate) struct ManagedChild<S> {

@@ -1,17 +1,20 @@
 //! The settings record: the values that a running cluster depends on, and the changes that they
 //! allow (ADR 70).
 
+pub(crate) mod check;
 mod format;
+pub(crate) mod owner;
 mod rules;
 #[cfg(test)]
 mod tests;
+pub(crate) mod writer;
 
 use base_names::objects::SETTINGS_RECORD_KEY;
 use base_names::{Component, ReleaseObjects};
 
 pub use self::format::{ApiServerSettings, KmsSettings, NodeSettings, RecordedSettings, cloud_cluster_name};
 pub use self::rules::{RejectedChange, check_service_subnets};
-use crate::store::{Record, Store};
+use crate::records::{Record, Store};
 
 /// The store of the settings record.
 pub type SettingsRecord = Store<RecordedSettings>;

@@ -20,11 +20,11 @@ use pki_certificates::{Change, acquire_restart_lock};
 use tokio::sync::mpsc;
 
 use crate::Paths;
+use crate::lifecycle::memory_limit::MemoryLimit;
 use crate::lifecycle::{RestartReason, Supervised};
-use crate::memory_limit::MemoryLimit;
-use crate::restart::lock::{AnyRestartLock, RestartGuard};
-use crate::restart::peers::{PeerMonitor, PeerState, Replicas, Trusted};
-use crate::restart::pending::PendingRestart;
+use crate::replicas::restart::lock::{AnyRestartLock, RestartGuard};
+use crate::replicas::restart::peers::{PeerMonitor, PeerState, Replicas, Trusted};
+use crate::replicas::restart::pending::PendingRestart;
 
 /// Poll interval for the child and the other replicas while a restart is pending.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use base_telemetry::error_chain;
 use net::health::{Problem, Reason, StatusRegistry};
 
-use crate::store::{RecordedSettings, SettingsRecord, StoreError, Update};
+use crate::records::{RecordedSettings, SettingsRecord, StoreError, Update};
 
 const CHECK: &str = "settingsWrite";
 const REMEDY: &str =
@@ -40,7 +40,7 @@ impl SettingsWriter {
         Ok(stored)
     }
 
-    /// Like [`Store::try_update`](crate::store::Store::try_update), but also sets or clears the
+    /// Like [`Store::try_update`](crate::records::Store::try_update), but also sets or clears the
     /// problem. The caller retries after an error or a conflict.
     ///
     /// After an error, `next` is also called with the cached record.

@@ -7,9 +7,9 @@ use pki_certificates::{Authority, Change, Changed, RuntimeDirectory};
 use tokio::time::Instant;
 
 use crate::Paths;
-use crate::loaded::bundle_on_disk;
-use crate::memory_limit::MemoryLimit;
-use crate::restart::peers::Trusted;
+use crate::credentials::loaded::bundle_on_disk;
+use crate::lifecycle::memory_limit::MemoryLimit;
+use crate::replicas::restart::peers::Trusted;
 
 /// A restart for one or more changes.
 #[derive(Debug)]

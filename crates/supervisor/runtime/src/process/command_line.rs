@@ -12,13 +12,13 @@ use base_telemetry::error_chain;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use tokio::task::LocalSet;
 
-use crate::component::{Service, SupervisedComponent};
 use crate::config::{Config, ConfigError, Scope, ValueArguments};
-use crate::context::ChildBinary;
-use crate::error::RuntimeError;
 use crate::lifecycle::{EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED};
-use crate::run::{run_service, run_supervisor};
-use crate::settings::Settings;
+use crate::process::component::{Service, SupervisedComponent};
+use crate::process::context::ChildBinary;
+use crate::process::error::RuntimeError;
+use crate::process::identity::Settings;
+use crate::process::run::{run_service, run_supervisor};
 
 /// Time that blocking threads get at exit. Long enough to write a small file.
 const THREAD_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);

@@ -5,11 +5,11 @@ use net::management_api::ManagementAccess;
 
 use crate::config::process::{Location, Replica};
 use crate::config::{Config, ensure, required};
-use crate::context::Credentials;
-use crate::error::RuntimeError;
-use crate::files::inputs::{self, FileInput};
+use crate::credentials::files::inputs::{self, FileInput};
 use crate::lifecycle::Configuration;
-use crate::restart::peers::Replicas;
+use crate::process::context::Credentials;
+use crate::process::error::RuntimeError;
+use crate::replicas::restart::peers::Replicas;
 
 /// The validated identity and peers of a process.
 #[derive(Debug)]

@@ -5,7 +5,7 @@ use base_names::objects::VERSION_RECORD_KEY;
 use base_names::{Component, ReleaseObjects};
 use supervisor_flags::{Release, VersionError};
 
-use crate::store::{Record, Store, StoreError, Update};
+use crate::records::{Record, Store, StoreError, Update};
 
 /// The store of the version record.
 pub type VersionRecord = Store<Release>;

@@ -3,7 +3,7 @@
 use net::health::{Problem, StatusRegistry};
 use supervisor_flags::skew::SkewCheck;
 
-use crate::pod_events::PodEvents;
+use crate::process::pod_events::PodEvents;
 
 const CHECK: &str = "version";
 

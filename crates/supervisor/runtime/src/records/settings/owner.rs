@@ -18,14 +18,14 @@ use pki_certificates::SubjectAltName;
 use tokio::sync::watch;
 
 use crate::config::{Config, ContainerArguments, HostPort};
-use crate::error::RuntimeError;
-use crate::management::Management;
-use crate::pod_events::PodEvents;
-use crate::run::StatusProgress;
-use crate::settings::management_access;
-use crate::settings_check::SettingsCheck;
-use crate::settings_writer::SettingsWriter;
-use crate::store::{RecordedSettings, Update, cloud_cluster_name};
+use crate::process::error::RuntimeError;
+use crate::process::identity::management_access;
+use crate::process::management::Management;
+use crate::process::pod_events::PodEvents;
+use crate::process::run::StatusProgress;
+use crate::records::settings::check::SettingsCheck;
+use crate::records::settings::writer::SettingsWriter;
+use crate::records::{RecordedSettings, Update, cloud_cluster_name};
 
 /// The time between reads, before jitter. New Pods wait for this long if the record has been deleted.
 const POLL_INTERVAL: Duration = Duration::from_secs(120);

@@ -13,12 +13,12 @@ use net::health::{Problem, Reason, State, StatusRegistry};
 use time::OffsetDateTime;
 
 use crate::config::Config;
-use crate::context::Context;
-use crate::error::RuntimeError;
-use crate::pod_events::PodEvents;
-use crate::run::StatusProgress;
-use crate::settings_writer::SettingsWriter;
-use crate::store::{RecordedSettings, RejectedChange, SettingsRecord};
+use crate::process::context::Context;
+use crate::process::error::RuntimeError;
+use crate::process::pod_events::PodEvents;
+use crate::process::run::StatusProgress;
+use crate::records::settings::writer::SettingsWriter;
+use crate::records::{RecordedSettings, RejectedChange, SettingsRecord};
 
 /// A rejection can last for days, and each check reads the management API. An API server's check may
 /// also search all of etcd.

@@ -1,0 +1,13 @@
+//! Small records that the instances of a control plane share and that outlive their Pods.
+
+pub(crate) mod fence;
+pub(crate) mod settings;
+mod store;
+mod version;
+
+pub use settings::{
+    ApiServerSettings, KmsSettings, NodeSettings, NotSettings, RecordedSettings, RejectedChange,
+    SettingsRecord, check_service_subnets, cloud_cluster_name,
+};
+pub use store::{Record, Store, StoreError, Update};
+pub use version::{NotAVersion, VersionRecord};
