@@ -243,9 +243,6 @@ etcd:
   # @schema {enum: [1, 3, 5]}
   # @change conditional. To scale down, a majority of the remaining members must be ready.
   replicas: 3
-  # -- Deprecated name of the top-level value `paused`.
-  # @change safe
-  paused: false
   # Use an existing etcd cluster instead of running one. See docs/how-to/use-an-external-etcd.md.
   external:
     # -- Client URLs of the members, each as `https://HOST:PORT`. Setting them turns external etcd on.

@@ -22,11 +22,6 @@ tests:
     template: etcd/statefulset.yaml
     asserts:
       - notExists: {path: 'metadata.labels["pilothouse.io/paused"]'}
-  - it: accepts the deprecated name
-    templates: [apiserver/deployment.yaml, etcd/statefulset.yaml]
-    set: {etcd.paused: true}
-    asserts:
-      - equal: {path: spec.replicas, value: 0}
   - it: has no alerts
     template: monitoring/prometheusrule.yaml
     set: {paused: true, podMonitor.enabled: true, prometheusRule.enabled: true}

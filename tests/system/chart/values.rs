@@ -18,7 +18,6 @@ const UNCHANGED: &[(&str, &str)] = &[
     ("nameOverride", "another name is another control plane"),
     ("network.serviceSubnets", "cannot be changed"),
     ("paused", "would hide the changes of the replica counts"),
-    ("etcd.paused", "is another name for paused"),
     ("etcd.storage.size", "claims cannot be changed"),
     ("etcd.storage.className", "claims cannot be changed"),
     ("etcd.storage.emptyDir", "claims cannot be changed"),

@@ -19,7 +19,7 @@
       "image" $image "binary" "apiserver-supervisor" "uid" 10003
       "annotations" $annotations "capability" "NET_BIND_SERVICE" }}
 {{- /* A pause removes an autoscaled Deployment, because the autoscaler owns its replica count (ADR 78). */}}
-{{- if or $api.replicas (not (include "pilothouse.paused" .)) }}
+{{- if or $api.replicas (not .Values.paused) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:

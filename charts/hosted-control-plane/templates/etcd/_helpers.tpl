@@ -19,7 +19,7 @@
      immutable, so the name has its hash. Argument: context. */}}
 {{- define "pilothouse.preflightSuffix" }}
   {{- $etcd := .Values.etcd }}
-  {{- $isNeverUpdated := or ($etcd.external).endpoints $etcd.storage.emptyDir (include "pilothouse.paused" .) }}
+  {{- $isNeverUpdated := or ($etcd.external).endpoints $etcd.storage.emptyDir .Values.paused }}
   {{- if and $etcd.preflight (eq (int $etcd.replicas) 1) (not $isNeverUpdated) -}}
     etcd-preflight-{{ include "pilothouse.preflightPod" . | sha256sum | trunc 8 }}
   {{- end }}

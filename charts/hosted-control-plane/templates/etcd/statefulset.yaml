@@ -33,7 +33,7 @@
             {{- include "pilothouse.arguments" (dict
                   "component" $component
                   "section" "etcd"
-                  "omit" (list "paused" "external" "version" "storage" "metricsPort" "preflight")
+                  "omit" (list "external" "version" "storage" "metricsPort" "preflight")
                   "settings" (include "pilothouse.settings.etcd" .)) | nindent 12 }}
             - --
             - /usr/local/bin/etcd
@@ -104,7 +104,7 @@ metadata:
     {{- with include "pilothouse.preflightSuffix" . }}
     pilothouse.io/preflight-job: {{ $release }}-{{ . }}
     {{- end }}
-    {{- if include "pilothouse.paused" . }}
+    {{- if .Values.paused }}
     {{- /* validation/_pause.tpl compares a resume with this count. */}}
     pilothouse.io/paused-replicas: {{ int $etcd.replicas | quote }}
     {{- end }}

@@ -18,7 +18,7 @@
   {{- end }}
 {{- end }}
 {{- /* The object stays during a pause, because a GitOps tool may not prune it. */}}
-{{- if include "pilothouse.paused" . }}
+{{- if .Values.paused }}
   {{- $groups = list }}
 {{- end }}
 apiVersion: monitoring.coreos.com/v1

@@ -68,8 +68,7 @@ spec:
   {{- include "pilothouse.commonPodSpec" (dict
         "root" $ "pod" .Values.pods "uid" 10008 "volumeGroup" true "tolerations" list) | nindent 2 }}
   {{- /* Flux can roll back an upgrade whose test fails. A paused release passes once its Pods are gone. */}}
-  {{- $paused := include "pilothouse.paused" . }}
-  {{- if not $paused }}
+  {{- if not .Values.paused }}
   initContainers:
     {{- /* kubectl does not retry failed connections, so the kubelet does the waiting: it starts the
            next container only after this sidecar's startup probe has succeeded. The probe also
@@ -104,7 +103,7 @@ spec:
       image: {{ include "pilothouse.pilothouseImage" $image | quote }}
       imagePullPolicy: {{ .Values.images.pullPolicy }}
       command: [/cluster-bootstrap]
-      args: [check-release, {{ $release | quote }}, --timeout={{ empty $paused | ternary $stepSeconds $deadline }}s]
+      args: [check-release, {{ $release | quote }}, --timeout={{ not .Values.paused | ternary $stepSeconds $deadline }}s]
       resources:
         {{- toYaml .Values.test.resources | nindent 8 }}
       {{- include "pilothouse.containerSecurity" "" | nindent 6 }}

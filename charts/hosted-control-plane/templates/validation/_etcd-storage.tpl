@@ -22,7 +22,7 @@
   {{- if and $storage.emptyDir $storage.className }}
     - An emptyDir has no storage class. Remove etcd.storage.className, or set etcd.storage.emptyDir to false.
   {{- end }}
-  {{- $pausesEtcd := and (include "pilothouse.paused" .) (not ($etcd.external).endpoints) }}
+  {{- $pausesEtcd := and .Values.paused (not ($etcd.external).endpoints) }}
   {{- if and $pausesEtcd $storage.emptyDir }}
     - Pausing etcd would delete its data, because etcd.storage.emptyDir is true. Set paused to false.
   {{- else if and $pausesEtcd (not .Values.keepStateOnUninstall) }}

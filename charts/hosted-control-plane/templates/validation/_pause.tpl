@@ -3,7 +3,7 @@
   {{- $name := printf "%s-etcd" (include "pilothouse.release" .) }}
   {{- $statefulSet := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
   {{- $pausedReplicas := dig "metadata" "annotations" "pilothouse.io/paused-replicas" "" $statefulSet }}
-  {{- $pauses := include "pilothouse.paused" . }}
+  {{- $pauses := .Values.paused }}
   {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-record" $name) }}
   {{- if and $statefulSet $record (or $pauses $pausedReplicas) }}
     {{- $whenDeleted := dig "spec" "persistentVolumeClaimRetentionPolicy" "whenDeleted" "" $statefulSet }}

@@ -140,7 +140,6 @@ notExplored:
     - backup.credentialsSecret
     - restore
     - paused
-    - etcd.paused
   It needs an image or a registry that the test nodes lack:
     - global
     - images

@@ -36,7 +36,7 @@ const KEY_SCOPES: &[(Scope, &[&str])] = &[
         "networkPolicies", "prometheusRule", "grafanaDashboard", "test", "paused",
         "*.image", "*.supervisorImage", "*.resources", "*.pod", "*.extraEnv",
         "*.serviceAccountAnnotations", "*.terminationGracePeriodSeconds",
-        "etcd.paused", "etcd.version", "etcd.storage", "etcd.metricsPort", "etcd.preflight",
+        "etcd.version", "etcd.storage", "etcd.metricsPort", "etcd.preflight",
         "apiServer.endpointAddresses", "apiServer.tlsRoute", "apiServer.ingress",
         "apiServer.service.type", "apiServer.service.labels", "apiServer.service.ipFamilies",
         "apiServer.service.additionalPorts", "apiServer.service.annotations",
