@@ -8,15 +8,12 @@
 {{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "etcd" "unhealthyPodEvictionPolicy" "IfHealthyBudget") }}
 ---
 {{- end }}
-{{- /* This budget stops drains, autoscalers and older supervisors, which evict their own Pod. It has
-       its own name, so that Helm removes it only after the StatefulSet was updated (ADR 72). */}}
+{{- /* This budget allows no eviction, because the Pod has the only copy of the data (ADR 72). */}}
 {{- if include "pilothouse.podHasOnlyCopy" . }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   {{- include "pilothouse.metadata" (dict "root" $ "name" "etcd" "suffix" "etcd-only-copy") | nindent 2 }}
-  annotations:
-    argocd.argoproj.io/sync-options: PruneLast=true
 spec:
   maxUnavailable: 0
   unhealthyPodEvictionPolicy: IfHealthyBudget
