@@ -111,7 +111,7 @@ impl<F: AsyncFnMut(RecordedSettings) -> Result<(), NotAccepted>> Condition for A
         let SettingsCheck { record, registry, events, .. } = self.settings;
         let recorded = match record.read().await {
             Ok(Some(recorded)) => recorded,
-            // A release of an earlier version has no record yet, but its values must not change either.
+            // Wait for a missing record. Otherwise, deleting the record would allow any change.
             Ok(None) => {
                 let origin = record.origin();
                 return CheckResult::NotYet(format!(

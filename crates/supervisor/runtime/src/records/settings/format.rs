@@ -48,7 +48,7 @@ pub struct ApiServerSettings {
     /// `network.serviceSubnets`.
     pub service_subnets: Vec<IpNet>,
     /// Whether `service_subnets` was copied from a running process and not yet compared with etcd.
-    /// Earlier versions of Pilothouse ran with any subnet.
+    /// A deleted record can be rebuilt from values that an API server has rejected.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unverified: bool,
     /// The value of `--etcd-prefix` in `extraArgs`, or its default.
