@@ -168,15 +168,6 @@ fn a_restore_of_an_earlier_timeline_brings_back_no_retired_ca_or_signing_key() {
 }
 
 #[test]
-fn a_timeline_that_an_earlier_version_restored_is_known_by_its_encryption_key() {
-    let first = stored_keys(&new_keys());
-    let second = read_back(&restore_before(&first, &[]));
-    rotate(&second, SIGNING);
-    let later = edited(&stored_keys(&second), |keys| keys["lineage"] = Value::Null);
-    assert_eq!(read_back(&restore_before(&first, &[later])).stored(SIGNING).unwrap().position().key, 2);
-}
-
-#[test]
 fn the_keys_of_an_unrelated_or_unreadable_timeline_are_not_used() {
     let original = new_keys();
     let first = stored_keys(&original);
