@@ -3,8 +3,8 @@ templates: [anchor.yaml]
 release: {name: demo}
 tests:
   - it: shortens a version to which Flux has added a digest
-    chart: {version: 0.1.0-nightly.20261231.182011.g5b509db9ab+0123456789ab}
+    chart: {version: 0.1.0-nightly.20261231.182011.g1a2b3c4d5e+0123456789ab}
     asserts:
       - equal:
           path: metadata.labels["helm.sh/chart"]
-          value: hosted-control-plane-0.1.0-nightly.20261231.182011.g5b509db9ab
+          value: hosted-control-plane-0.1.0-nightly.20261231.182011.g1a2b3c4d5e

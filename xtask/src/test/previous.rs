@@ -12,7 +12,8 @@ use crate::{checkout, program};
 
 /// Set this to the commit of each new release.
 const COMMIT: &str = "f1ea045705064e2d3e22cba472fa8c14fd81df79";
-/// Replaces that commit's version, because this tree may have the same one.
+/// Replaces that commit's version. Every binary and image tag contains the version, so the tests can
+/// tell the two builds apart even if their code is the same.
 const VERSION: &str = "0.0.0-previous";
 
 /// Returns a cached directory with `bin`, `images` and `chart`.

@@ -1,6 +1,6 @@
 //! The problems that follow from the typed fields of a status document. No I/O.
 //!
-//! The reader derives them, so they also appear for instances of the previous version.
+//! The reader of the document derives them, so an instance reports each fact only once.
 
 use time::OffsetDateTime;
 

@@ -87,7 +87,7 @@ async fn write_event(management: Management, pod: PodReference, component: Compo
         };
         match event {
             Ok(_) => return,
-            // The Role of an older chart does not allow Events.
+            // The Role of a custom chart may not allow Events. A retry would not help.
             Err(error) if error.is_forbidden() => {
                 tracing::info!(error = error.summary(), "no permission to write an Event");
                 return;

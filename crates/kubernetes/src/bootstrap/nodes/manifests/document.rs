@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn the_record_of_an_earlier_version_stays_valid() {
+    fn the_hash_and_the_identity_in_the_record_are_stable() {
         let text = "apiVersion: v1\nkind: Secret\nmetadata: {name: a} # c";
         let found = parse(&format!("{text}\n"), &Origin::default(), 1).unwrap().remove(0);
         assert_eq!(found.hash, short_hash(text));
