@@ -92,7 +92,7 @@ enableServiceLinks: false
 dnsConfig:
   options:
     {{- /* The longest names, <pod>.<service>.<namespace>.svc, have three dots. With ndots 4, the
-           resolver tries the cluster's search domains before external DNS servers (ADR 9). */}}
+           resolver tries the cluster's search domains before external DNS servers. */}}
     - {name: ndots, value: "4"}
 {{ include "pilothouse.commonPodSpec" (dict
      "root" .root "pod" $pod "uid" .uid "volumeGroup" .volumeGroup "tolerations" $tolerations) }}

@@ -150,7 +150,8 @@ fn same_names(one: &[SubjectAltName], other: &[SubjectAltName]) -> bool {
 ///
 /// The jitter spreads out the renewal of certificates that were issued together. It is derived from
 /// the serial number, so it is stable across restarts. Renewal is never later than 50%, because
-/// components that reload late need the second half.
+/// client-go reloads its certificate files only every five minutes, and the shortest allowed
+/// lifetime is twelve minutes.
 #[must_use]
 pub fn renew_at(cert: &CertificateInfo) -> OffsetDateTime {
     let issued = cert.not_before + BACKDATED;
