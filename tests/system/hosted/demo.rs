@@ -6,6 +6,15 @@ use test_harness::repository_root;
 
 use crate::hosted::shell::run_in;
 
+/// Pages in docs/how-to, each with a heading. The test runs the first shell block after the heading.
+const GUIDES: [(&str, &str); 5] = [
+    ("change-values", "Change a value"),
+    ("back-up", "Back up manually"),
+    ("collect-diagnostics", "Collect diagnostics"),
+    ("connect-a-node", "Connect a node"),
+    ("manage-admin-access", "Issue and revoke admin kubeconfigs"),
+];
+
 /// Reads a log through the tunnel. Then uses a second release of the same name with merged kubeconfigs.
 const TWO_RELEASES: &str = "
 kubectl --kubeconfig demo.kubeconfig -n kube-system logs daemonset/kube-proxy --tail=1
@@ -34,11 +43,10 @@ async fn the_guides_and_a_second_release_work() {
     let shell = Box::pin(demo.install(&nodes.cluster, &options.unwrap())).await.unwrap();
     let shell = ["sh", shell.to_str().unwrap(), "-euo", "pipefail"];
 
-    for page in
-        ["change-values", "back-up-manually", "collect-diagnostics", "connect-a-node", "manage-admin-access"]
-    {
+    for (page, heading) in GUIDES {
         let text = std::fs::read_to_string(root.join(format!("docs/how-to/{page}.md"))).unwrap();
-        let first_block = text.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap();
+        let (_, section) = text.split_once(&format!("# {heading}\n")).expect("the heading exists");
+        let first_block = section.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap();
         run_in(&root, &[], &shell, first_block).await;
     }
     println!("{}", run_in(&root, &[], &shell, TWO_RELEASES).await);

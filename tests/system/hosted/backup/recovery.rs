@@ -96,16 +96,16 @@ async fn recover_from_snapshot(plane: &HostedPlane<'_>, tenant: &Tenant) {
 }
 
 async fn recover_from_backup(plane: &HostedPlane<'_>, tenant: &Tenant) {
-    let page = "back-up-manually.md";
+    let (page, heading) = ("restore-a-lost-control-plane.md", "Restore a manual backup");
     let operator = Operator::new(plane.release, tenant);
     println!("{}", operator.run_block("manage-etcd-space.md", "Run etcdctl", 0).await);
-    operator.run_block(page, "Back up", 0).await;
+    operator.run_block("back-up.md", "Back up manually", 0).await;
     plane.hosted.kubectl(1, &["create", "configmap", "after-the-backup"]).await.unwrap();
 
     let started = Instant::now();
-    operator.run_block(page, "Restore", 0).await;
+    operator.run_block(page, heading, 0).await;
     until_suggested(plane, tenant, &[SURVIVOR], "recover --snapshot").await;
-    println!("{}", operator.run_block(page, "Restore", 1).await);
+    println!("{}", operator.run_block(page, heading, 1).await);
     // The new Service has a different address.
     let hosted = &HostedApi::new(plane.cluster, tenant, plane.release, TIMEOUT).await;
     eventually("the backup's objects are readable", TIMEOUT, async || {
