@@ -211,7 +211,7 @@ serviceAccountAnnotations: {}
 nodeFailureToleration: 30s
 
 # -- Stop all Pods, and keep the Services, keys and volumes. The API is unavailable meanwhile. See
-# docs/how-to/pause.md.
+# docs/how-to/hibernate.md#pause.
 # @change safe
 paused: false
 
