@@ -7,12 +7,14 @@ mod client;
 mod derived;
 mod document;
 mod metrics;
+mod outcome;
 mod problem;
 #[cfg(test)]
 mod reference_docs;
 mod registry;
 mod routes;
 mod server;
+mod validity;
 
 pub use client::{HealthClient, HealthClientError};
 pub use document::{
@@ -20,6 +22,8 @@ pub use document::{
     NodeCount, NodeOutage, NodesOnOldAuthority, OutOfMemory, RESTART_DETAIL, ReloadBehavior, RotationStatus,
     Signals, State, StatusDocument,
 };
+pub use outcome::ProbeOutcome;
 pub use problem::{Effect, OnWait, Problem, Reason};
 pub use registry::{SLOW_INTERVAL, StatusRegistry};
 pub use server::{BindError, HealthServer};
+pub use validity::ValidityError;

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use net::health::{BackupStatus, State};
+use net::health::{BackupStatus, ProbeOutcome, State};
 use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
 
@@ -51,9 +51,9 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
             let limit = signed(service.settings.max_upload_delay) + TOLERATED_LAG;
             registry.reason(&summary);
             registry.readiness(if status.rpo_seconds > limit.as_seconds_f64() {
-                Err(summary)
+                ProbeOutcome::Failed(summary)
             } else {
-                Ok(())
+                ProbeOutcome::Passed
             });
         }
         registry.backup(status);

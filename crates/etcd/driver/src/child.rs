@@ -7,6 +7,7 @@ use std::time::Duration;
 use etcd_api::{DEFRAGMENT_TIMEOUT, MemberStatus};
 use etcd_planner::quorum::has_quorum;
 use etcd_planner::{ELECTION_GRACE_PERIOD, ListedMember, MemberId};
+use net::health::ProbeOutcome;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -199,23 +200,27 @@ impl HealthState {
     ///
     /// The exception is a long hang while no peer serves. Otherwise a single member, or a hung
     /// majority, would never be restarted.
-    pub(crate) fn liveness(&self, livez: Result<(), String>) -> Result<(), String> {
+    pub(crate) fn liveness(&self, livez: ProbeOutcome) -> ProbeOutcome {
+        let livez_with = |circumstance: &str| match livez {
+            ProbeOutcome::Passed => ProbeOutcome::Passed,
+            ProbeOutcome::Failed(reason) => ProbeOutcome::Failed(format!("{reason}, {circumstance}")),
+        };
         let is_hung = self.hung_since.is_some_and(|since| since.elapsed() >= HUNG_WITHOUT_QUORUM_AFTER);
         if is_hung
             && !self.data_deleted
             && self.recent_diagnosis().is_some_and(|found| found.peers_serving == 0)
         {
-            return livez.map_err(|reason| format!("{reason}, and no other member serves"));
+            return livez_with("and no other member serves");
         }
         let diagnosis = self.recent_diagnosis().filter(|found| has_quorum(found.peers_serving, found.voters));
-        let Some(diagnosis) = diagnosis else { return Ok(()) };
+        let Some(diagnosis) = diagnosis else { return ProbeOutcome::Passed };
         if self.data_deleted && !diagnosis.peer_is_replaced_first {
-            return Err("its data directory was deleted".to_owned());
+            return ProbeOutcome::Failed("its data directory was deleted".to_owned());
         }
         if self.is_defragmenting() || diagnosis.receiving_data || diagnosis.loading_database {
-            return Ok(());
+            return ProbeOutcome::Passed;
         }
-        livez.map_err(|reason| format!("{reason}, while its peers have quorum"))
+        livez_with("while its peers have quorum")
     }
 
     fn recent_diagnosis(&self) -> Option<Diagnosis> {
@@ -232,7 +237,7 @@ mod tests {
     }
 
     fn is_alive_without_livez(health: &HealthState) -> bool {
-        health.liveness(Err("no response".to_owned())).is_ok()
+        health.liveness(ProbeOutcome::Failed("no response".to_owned())).passed()
     }
 
     #[tokio::test(start_paused = true)]
@@ -259,11 +264,11 @@ mod tests {
     fn members_with_deleted_data_are_killed_one_at_a_time() {
         let mut health = HealthState { data_deleted: true, ..HealthState::default() };
         health.record_diagnosis(Diagnosis { peer_is_replaced_first: true, ..peers(2, 3) });
-        assert_eq!(health.liveness(Ok(())), Ok(()), "a peer goes first");
+        assert!(health.liveness(ProbeOutcome::Passed).passed(), "a peer goes first");
         health.record_diagnosis(peers(1, 3));
-        assert_eq!(health.liveness(Ok(())), Ok(()), "that peer is being replaced");
+        assert!(health.liveness(ProbeOutcome::Passed).passed(), "that peer is being replaced");
         health.record_diagnosis(peers(2, 3));
-        health.liveness(Ok(())).unwrap_err();
+        assert!(!health.liveness(ProbeOutcome::Passed).passed());
     }
 
     #[tokio::test(start_paused = true)]

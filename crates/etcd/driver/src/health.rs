@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use etcd_api::EtcdError;
 pub(crate) use monitor::monitor;
+use net::health::ProbeOutcome;
 use supervisor_runtime::lifecycle::Health;
 
 use crate::child::Child;
@@ -25,7 +26,7 @@ pub(crate) async fn probe(member: &Member, child: &Child) -> Health {
     if child.health.borrow().has_recent_read() {
         let mut health = child.health.borrow_mut();
         health.record_probe(true);
-        return Health { alive: health.liveness(Ok(())), ready: Ok(()) };
+        return Health { alive: health.liveness(ProbeOutcome::Passed), ready: ProbeOutcome::Passed };
     }
     let etcd = &member.etcd;
     let mut read = pin!(async { etcd.grpc().await?.read_linearizable(READ_TIMEOUT).await });
@@ -54,5 +55,9 @@ pub(crate) async fn probe(member: &Member, child: &Child) -> Health {
             error.to_string()
         }
     };
-    Health { alive: health.liveness(livez), ready: ready.map_err(explain) }
+    let ready = match ready {
+        Ok(()) => ProbeOutcome::Passed,
+        Err(error) => ProbeOutcome::Failed(explain(error)),
+    };
+    Health { alive: health.liveness(livez.into()), ready }
 }

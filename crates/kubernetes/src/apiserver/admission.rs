@@ -12,7 +12,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::StatusCode;
 use http::header::ACCEPT;
-use net::health::{HealthClient, StatusRegistry};
+use net::health::{HealthClient, ProbeOutcome, StatusRegistry};
 use net::tls::{TlsFiles, http_client};
 use supervisor_runtime::probes::body::beginning;
 use supervisor_runtime::probes::health::privileged;
@@ -102,13 +102,16 @@ impl Admission {
     }
 
     /// Returns the readiness of the instance. Call this while the child is ready.
-    pub(crate) async fn readiness(&self) -> Result<(), String> {
+    pub(crate) async fn readiness(&self) -> ProbeOutcome {
         let milestones = self.wait.borrow().as_ref().map(|(milestones, _)| milestones.clone());
-        let Some(Milestones { child_ready, finished }) = milestones else { return Ok(()) };
+        let Some(Milestones { child_ready, finished }) = milestones else { return ProbeOutcome::Passed };
         child_ready.cancel();
-        timeout(LIST_WAIT, finished.cancelled()).await.map_err(|_elapsed| {
-            format!("admission policies need up to {PARAMETERS:?} to load; another API server is serving")
-        })
+        match timeout(LIST_WAIT, finished.cancelled()).await {
+            Ok(()) => ProbeOutcome::Passed,
+            Err(_elapsed) => ProbeOutcome::Failed(format!(
+                "admission policies need up to {PARAMETERS:?} to load; another API server is serving"
+            )),
+        }
     }
 }
 

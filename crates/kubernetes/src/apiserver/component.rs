@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use base_names::environment::NO_PROXY;
 use base_wait::{Pace, Progress, Silent, wait_for};
-use net::health::HealthClient;
+use net::health::{HealthClient, ProbeOutcome};
 use net::proxy::Proxy;
 use pki_certificates::{Authority, Profile};
 use supervisor_flags::{Release, kube_apiserver};
@@ -298,15 +298,17 @@ impl Supervised for Apiserver {
             self.context.restart_requester.request("etcd's cluster ID has changed");
         }
         let ((mut health, readyz), thawed) = tokio::join!(self.probes.poll(), Box::pin(self.check_thawed()));
-        health.ready = thawed.and(health.ready);
+        if let Err(why) = thawed {
+            health.ready = ProbeOutcome::Failed(why);
+        }
         if let (Some(response), Some(cluster)) = (&readyz, self.prepared_with.get()) {
             self.first_start.observe(response, cluster);
         }
-        if let (Some(hibernator), Ok(())) = (&self.hibernator, &health.ready) {
+        if let (Some(hibernator), ProbeOutcome::Passed) = (&self.hibernator, &health.ready) {
             // A starting API server accepts connections earlier, and responds with 403.
             hibernator.gate.open();
         }
-        if health.ready.is_ok() {
+        if health.ready.passed() {
             self.was_frozen.set(false);
             self.missing_keys.child_is_ready();
             self.deprecated.poll();

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use net::health::{HealthClient, StatusRegistry};
+use net::health::{HealthClient, ProbeOutcome, StatusRegistry};
 use supervisor_runtime::lifecycle::Health;
 use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
 use supervisor_runtime::{Context, Replicas};
@@ -123,7 +123,7 @@ impl Probes {
             self.last_slow.take();
             self.registry.signal(|it| it.slow = false);
         }
-        let alive = alive.unwrap_or_else(|| Err("/livez is slow to respond".to_owned()));
+        let alive = alive.unwrap_or_else(|| ProbeOutcome::Failed("/livez is slow to respond".to_owned()));
         (Health { alive, ready: verdict.readiness(another_is_responsive) }, readyz)
     }
 

@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use net::health::ProbeOutcome;
+
 use supervisor_runtime::probes::health::HealthResponse;
 
 use crate::apiserver::liveness::is_etcd_check;
@@ -23,7 +25,7 @@ const NOT_PROBED: &str = "not probed yet";
 #[derive(Debug, Clone)]
 pub(crate) struct Poll {
     pub(crate) readyz: Option<HealthResponse>,
-    pub(crate) alive: Option<Result<(), String>>,
+    pub(crate) alive: Option<ProbeOutcome>,
     /// Whether the supervisor's own read of etcd has succeeded late since the previous poll.
     pub(crate) late_etcd_read: bool,
 }
@@ -39,11 +41,11 @@ pub(crate) enum Verdict {
 
 impl Verdict {
     /// A slow API server leaves its Service only if its clients have a better one to go to.
-    pub(crate) fn readiness(self, another_is_responsive: bool) -> Result<(), String> {
+    pub(crate) fn readiness(self, another_is_responsive: bool) -> ProbeOutcome {
         match self {
-            Self::NotReady(why) => Err(why),
-            Self::Slow(why) if another_is_responsive => Err(why),
-            Self::Ready | Self::Slow(_) => Ok(()),
+            Self::NotReady(why) => ProbeOutcome::Failed(why),
+            Self::Slow(why) if another_is_responsive => ProbeOutcome::Failed(why),
+            Self::Ready | Self::Slow(_) => ProbeOutcome::Passed,
         }
     }
 }
@@ -99,11 +101,11 @@ impl Readiness {
         let in_grace_period = now.saturating_sub(*self.missing.get_or_insert(now)) < ELECTION_GRACE_PERIOD;
         let etcd_is_slow = self.last_late_read.is_some_and(|at| now.saturating_sub(at) < LATE_READ_VALIDITY);
         match (poll.alive, self.etcd_failure.clone()) {
-            (Some(Err(why)), _) => Verdict::NotReady(why),
+            (Some(ProbeOutcome::Failed(why)), _) => Verdict::NotReady(why),
             (_, Some(why)) if !in_grace_period && !etcd_is_slow => Verdict::NotReady(why),
             (None, _) => Verdict::Slow("/livez is slow to respond".to_owned()),
-            (Some(Ok(())), _) if in_grace_period => Verdict::Ready,
-            (Some(Ok(())), why) => {
+            (Some(ProbeOutcome::Passed), _) if in_grace_period => Verdict::Ready,
+            (Some(ProbeOutcome::Passed), why) => {
                 Verdict::Slow(why.unwrap_or_else(|| "/readyz is slow to respond".to_owned()))
             }
         }
@@ -120,7 +122,7 @@ mod tests {
 
     use super::*;
 
-    const PENDING: Poll = Poll { readyz: None, alive: Some(Ok(())), late_etcd_read: false };
+    const PENDING: Poll = Poll { readyz: None, alive: Some(ProbeOutcome::Passed), late_etcd_read: false };
     const SILENT: Poll = Poll { readyz: None, alive: None, late_etcd_read: false };
 
     fn responds(response: HealthResponse) -> Poll {
@@ -169,12 +171,12 @@ mod tests {
     fn a_silent_api_server_leaves_at_once_but_only_for_a_responsive_one() {
         assert_eq!(verdicts([healthy(), SILENT, healthy()]), "RSR");
         let slow = || Verdict::Slow("slow".to_owned());
-        assert_eq!([slow().readiness(true).is_ok(), slow().readiness(false).is_ok()], [false, true]);
+        assert_eq!([slow().readiness(true).passed(), slow().readiness(false).passed()], [false, true]);
     }
 
     #[test]
     fn other_failures_count_immediately() {
-        let dead = || Some(Err("connection refused".to_owned()));
+        let dead = || Some(ProbeOutcome::Failed("connection refused".to_owned()));
         for bad in [
             failing(&["etcd", "shutdown"]),
             responds(HealthResponse::Other(401)),

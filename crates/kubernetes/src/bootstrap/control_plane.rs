@@ -8,7 +8,7 @@ use std::time::Duration;
 use base_names::files;
 use base_telemetry::error_chain;
 use base_wait::Backoff;
-use net::health::{State, StatusRegistry};
+use net::health::{ProbeOutcome, State, StatusRegistry};
 use pki_certificates::PublishedGenerations;
 use supervisor_runtime::Context;
 use tokio::time::{Instant, sleep};
@@ -157,10 +157,10 @@ struct Last {
 }
 
 impl Last {
-    fn readiness(&self) -> Result<(), String> {
+    fn readiness(&self) -> ProbeOutcome {
         match self.good {
-            Some(good) if good.elapsed() <= READY_FOR => Ok(()),
-            _ => Err(self.error.clone()),
+            Some(good) if good.elapsed() <= READY_FOR => ProbeOutcome::Passed,
+            _ => ProbeOutcome::Failed(self.error.clone()),
         }
     }
 }
@@ -170,7 +170,7 @@ fn succeeded(last: &RefCell<Last>, registry: &StatusRegistry, outcomes: &[Outcom
     last.good = Some(Instant::now());
     last.error.clear();
     registry.enter(State::Running, &format!("all {} objects are reconciled", outcomes.len()));
-    registry.readiness(Ok(()));
+    registry.readiness(ProbeOutcome::Passed);
 }
 
 #[cfg(test)]
@@ -204,11 +204,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_successful_round_keeps_the_service_ready_for_thirty_seconds() {
         let mut last = Last { good: None, error: "not yet".to_owned() };
-        assert_eq!(last.readiness(), Err("not yet".to_owned()));
+        assert_eq!(last.readiness(), ProbeOutcome::Failed("not yet".to_owned()));
         last.good = Some(Instant::now());
         tokio::time::advance(Duration::from_secs(30)).await;
-        assert_eq!(last.readiness(), Ok(()));
+        assert_eq!(last.readiness(), ProbeOutcome::Passed);
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert!(last.readiness().is_err());
+        assert!(!last.readiness().passed());
     }
 }

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use base_wait::{CheckResult, Condition};
-use net::health::StatusRegistry;
+use net::health::{ProbeOutcome, StatusRegistry};
 use net::proxy::ProxyWatch;
 use net::tls::TlsFiles;
 use supervisor_flags::Release;
@@ -57,9 +57,9 @@ impl Condition for ReadyApiServer<'_> {
             Some(response) => response,
             None => request.await,
         };
-        match response.healthy() {
-            Ok(()) => CheckResult::Met(()),
-            Err(why) => CheckResult::NotYet(why),
+        match response.outcome() {
+            ProbeOutcome::Passed => CheckResult::Met(()),
+            ProbeOutcome::Failed(why) => CheckResult::NotYet(why),
         }
     }
 
@@ -106,25 +106,31 @@ impl Condition for NewEnoughApiServers<'_> {
     }
 }
 
-/// Checks that at least one API server is serving and not shutting down. The error is the last
+/// Checks that at least one API server is serving and not shutting down. A failure has the last
 /// response. etcd checks are excluded, because an etcd outage may be brief. An API server that
 /// denies the request may still accept the release of a Lease.
-pub(crate) async fn any_remains(servers: &ServingApiServers, files: &TlsFiles) -> Result<(), String> {
+pub(crate) async fn any_remains(servers: &ServingApiServers, files: &TlsFiles) -> ProbeOutcome {
+    let servers = match servers.list().await {
+        Ok(servers) => servers,
+        Err(error) => return ProbeOutcome::Failed(base_telemetry::error_chain(&error)),
+    };
     let mut responses = JoinSet::new();
-    for server in servers.list().await.map_err(|error| base_telemetry::error_chain(&error))? {
-        let client =
-            server.client(files, REQUEST_TIMEOUT).map_err(|error| base_telemetry::error_chain(&error))?;
+    for server in servers {
+        let client = match server.client(files, REQUEST_TIMEOUT) {
+            Ok(client) => client,
+            Err(error) => return ProbeOutcome::Failed(base_telemetry::error_chain(&error)),
+        };
         let url = format!("{}/readyz?exclude=etcd&exclude=etcd-readiness", server.url());
         responses.spawn(async move {
             match get_health(&client, &url).await {
-                HealthResponse::Other(403) => Ok(()),
-                response => response.healthy(),
+                HealthResponse::Other(403) => ProbeOutcome::Passed,
+                response => response.outcome(),
             }
         });
     }
-    let mut last = Err("there are no API servers".to_owned());
-    while let (Err(_), Some(response)) = (&last, responses.join_next().await) {
-        last = response.unwrap_or_else(|error| Err(error.to_string()));
+    let mut last = ProbeOutcome::Failed("there are no API servers".to_owned());
+    while let (ProbeOutcome::Failed(_), Some(response)) = (&last, responses.join_next().await) {
+        last = response.unwrap_or_else(|error| ProbeOutcome::Failed(error.to_string()));
     }
     last
 }

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::path::Path;
 use std::time::Duration;
 
+use net::health::ProbeOutcome;
 use supervisor_runtime::lifecycle::Health;
 use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
 use tokio::time::Instant;
@@ -50,22 +51,22 @@ impl Probes {
 
     /// Polls the child once.
     pub(crate) async fn poll(&self) -> Health {
-        let (began, healthy) = (Instant::now(), Health { alive: Ok(()), ready: Ok(()) });
+        let began = Instant::now();
         if self.passed.get().is_some_and(|at| at.elapsed() < REUSE_FOR) {
-            return healthy;
+            return Health::PASSED;
         }
         let health = if self.passed.take().is_some() { self.confirm().await } else { self.probe().await };
-        self.passed.set((health == healthy).then_some(began));
+        self.passed.set((health == Health::PASSED).then_some(began));
         health
     }
 
     /// Checks with one request that the child is still healthy.
     async fn confirm(&self) -> Health {
         match self.readiness.as_ref().unwrap_or(&self.liveness).poll(HEALTHY_WAIT).await {
-            Some(HealthResponse::Healthy) => Health { alive: Ok(()), ready: Ok(()) },
+            Some(HealthResponse::Healthy) => Health::PASSED,
             Some(_) => self.probe().await,
             // The next poll waits for the same request, and decides about readiness.
-            None => Health { alive: slow().healthy(), ready: Ok(()) },
+            None => Health { alive: slow().outcome(), ready: ProbeOutcome::Passed },
         }
     }
 
@@ -73,7 +74,7 @@ impl Probes {
         let liveness = async { self.liveness.poll(PROBE_WAIT).await.unwrap_or_else(slow) };
         let readiness = async { Some(self.readiness.as_ref()?.poll(PROBE_WAIT).await.unwrap_or_else(slow)) };
         let (alive, ready) = tokio::join!(liveness, readiness);
-        Health { alive: is_alive(&alive), ready: ready.as_ref().unwrap_or(&alive).healthy() }
+        Health { alive: is_alive(&alive), ready: ready.as_ref().unwrap_or(&alive).outcome() }
     }
 }
 
@@ -82,9 +83,11 @@ fn slow() -> HealthResponse {
 }
 
 /// Informers stay unsynced while the hosted cluster's RBAC denies a list. A restart would not help.
-fn is_alive(response: &HealthResponse) -> Result<(), String> {
+fn is_alive(response: &HealthResponse) -> ProbeOutcome {
     match response {
-        HealthResponse::Failing(checks) if checks.iter().all(|check| check == "informer-sync") => Ok(()),
-        response => response.healthy(),
+        HealthResponse::Failing(checks) if checks.iter().all(|check| check == "informer-sync") => {
+            ProbeOutcome::Passed
+        }
+        response => response.outcome(),
     }
 }

@@ -120,7 +120,7 @@ fn backend_state(
 #[cfg(test)]
 mod tests {
     use base_names::Component;
-    use net::health::StatusRegistry;
+    use net::health::{ProbeOutcome, StatusRegistry};
 
     use super::*;
 
@@ -148,7 +148,7 @@ mod tests {
         let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
         let of = |response| backend_state(&response, false, Some(&registry.document()));
         registry.enter(State::Running, "ready");
-        registry.readiness(Ok(()));
+        registry.readiness(ProbeOutcome::Passed);
         assert_eq!(of(HealthResponse::Other(403)), BackendState::Serving);
         assert_eq!(of(HealthResponse::TimedOut), BackendState::Serving);
         registry.signal(|it| it.slow = true);

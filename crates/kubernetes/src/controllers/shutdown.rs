@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use net::health::ProbeOutcome;
 use tokio::time::sleep;
 
 /// Delay before the first check. With healthy API servers, the release takes milliseconds.
@@ -10,10 +11,10 @@ const INITIAL_DELAY: Duration = Duration::from_millis(1500);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the reason once `check` finds no API server that keeps serving.
-pub(crate) async fn no_api_server_remains(mut check: impl AsyncFnMut() -> Result<(), String>) -> String {
+pub(crate) async fn no_api_server_remains(mut check: impl AsyncFnMut() -> ProbeOutcome) -> String {
     sleep(INITIAL_DELAY).await;
     loop {
-        if let Err(why) = check().await {
+        if let ProbeOutcome::Failed(why) = check().await {
             return why;
         }
         sleep(POLL_INTERVAL).await;
@@ -30,7 +31,7 @@ mod tests {
     async fn a_full_shutdown_is_detected_at_the_first_check() {
         let began = Instant::now();
         assert_eq!(
-            no_api_server_remains(async || Err("failed check: shutdown".to_owned())).await,
+            no_api_server_remains(async || ProbeOutcome::Failed("failed check: shutdown".to_owned())).await,
             "failed check: shutdown"
         );
         assert_eq!(began.elapsed(), INITIAL_DELAY);
@@ -43,7 +44,11 @@ mod tests {
         let check = async || {
             // The API server is also slow.
             sleep(Duration::from_secs(2)).await;
-            if began.elapsed() < stops_after { Ok(()) } else { Err("request timed out".to_owned()) }
+            if began.elapsed() < stops_after {
+                ProbeOutcome::Passed
+            } else {
+                ProbeOutcome::Failed("request timed out".to_owned())
+            }
         };
         no_api_server_remains(check).await;
         assert!(began.elapsed() >= stops_after);

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use net::health::HealthClientError;
 use supervisor_runtime::probes::body::lines_starting_with;
-use supervisor_runtime::probes::health::describe_request_error;
 use tokio::time::Instant;
 
 /// The lifecycle allows 1.4 s per poll, and a poll makes up to two requests.
@@ -43,10 +42,10 @@ impl AgentCounter {
         })
     }
 
-    /// Returns the number of connected agents, or why the server does not respond.
-    pub(crate) async fn poll(&self) -> Result<u32, String> {
+    /// Returns the number of connected agents. Fails if the server does not respond.
+    pub(crate) async fn poll(&self) -> Result<u32, reqwest::Error> {
         // /readyz changes with the first and the last agent, but ignores agents without identifiers.
-        let ready = self.get("readyz").await.map_err(|error| describe_request_error(&error))?.is_some();
+        let ready = self.get("readyz").await?.is_some();
         let last = self.last.get().filter(|last| last.ready == ready);
         if last.is_none_or(|last| last.at.elapsed() >= SCRAPE_INTERVAL)
             && let Ok(Some(metrics)) = self.get("metrics").await

@@ -12,12 +12,13 @@ use base_names::environment::NO_PROXY;
 use base_names::{Component, ports};
 use base_wait::{CheckResult, Condition, Pace, Progress, Silent, wait_for};
 use futures_util::future::join_all;
-use net::health::{HealthClient, State};
+use net::health::{HealthClient, ProbeOutcome, State};
 use pki_certificates::kubeconfig::{CredentialPaths, Server, render_with_files};
 use pki_certificates::{Authority, Profile};
 use supervisor_flags::{KonnectivityFlags, TlsServerFiles, client_go_environment, konnectivity_server};
 use supervisor_runtime::config::Config;
 use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
+use supervisor_runtime::probes::health::describe_request_error;
 use supervisor_runtime::probes::preflight::{
     BinaryError, UpstreamBinary, local_address, retry_while_disk_full, wait_for_port,
 };
@@ -179,7 +180,13 @@ impl Supervised for Konnectivity {
     }
 
     async fn health(&self) -> Health {
-        let responds = self.counter.poll().await.map(|agents| self.set_agents(agents));
+        let responds = match self.counter.poll().await {
+            Ok(agents) => {
+                self.set_agents(agents);
+                ProbeOutcome::Passed
+            }
+            Err(error) => ProbeOutcome::Failed(describe_request_error(&error)),
+        };
         Health { alive: responds.clone(), ready: responds }
     }
 

@@ -90,19 +90,6 @@ pub struct CertificateStatus {
     pub last_failure: Option<String>,
 }
 
-impl CertificateStatus {
-    pub(crate) fn check_validity(&self, now: OffsetDateTime) -> Result<(), String> {
-        let Self { profile, not_before, not_after, .. } = self;
-        if (not_before..not_after).contains(&&now) {
-            return Ok(());
-        }
-        let what = if now < *not_before { "is not valid yet" } else { "has expired" };
-        Err(format!(
-            "certificate {profile} {what} by this machine's clock; correct the clock, or check why renewal fails"
-        ))
-    }
-}
-
 /// The certificates of one CA that an instance uses, identified by their fingerprints.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

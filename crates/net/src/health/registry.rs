@@ -12,7 +12,9 @@ use tokio::time::Instant;
 use crate::health::document::{
     AuthorityInUse, BackupStatus, CertificateStatus, RotationStatus, Signals, State, StatusDocument,
 };
+use crate::health::outcome::ProbeOutcome;
 use crate::health::problem::{Effect, OnWait, Problem};
+use crate::health::validity::ValidityError;
 
 /// A readiness result that is older than this counts as not ready. Low power adds [`SLOW_INTERVAL`].
 pub(crate) const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
@@ -47,7 +49,7 @@ struct Inner {
     healthy_since: Option<Instant>,
     low_power: bool,
     checks_slowly: watch::Sender<bool>,
-    alive: Result<(), String>,
+    alive: ProbeOutcome,
     is_asleep: watch::Sender<bool>,
     /// When the instance left `Asleep`, until the wake has succeeded or failed.
     woken_at: Option<Instant>,
@@ -122,7 +124,7 @@ impl StatusRegistry {
             healthy_since: None,
             low_power: false,
             checks_slowly: watch::Sender::new(false),
-            alive: Ok(()),
+            alive: ProbeOutcome::Passed,
             is_asleep: watch::Sender::new(false),
             woken_at: None,
         };
@@ -175,9 +177,9 @@ impl StatusRegistry {
     }
 
     /// Records the result of a readiness probe, and logs it if readiness has changed.
-    pub fn readiness(&self, result: Result<(), String>) {
+    pub fn readiness(&self, result: ProbeOutcome) {
         let mut inner = self.lock();
-        let ready = result.is_ok();
+        let ready = result.passed();
         let StatusDocument { state, signals, .. } = &inner.document;
         let is_healthy = ready && *state == State::Running && !signals.slow && !signals.suspects_etcd;
         let delay = if inner.update_pace(is_healthy) { SLOW_INTERVAL } else { Duration::ZERO };
@@ -187,7 +189,7 @@ impl StatusRegistry {
         if ready && inner.document.last_observation.as_ref() == Some(&inner.document.not_ready_reason) {
             inner.document.last_observation = None;
         }
-        let reason = result.err().unwrap_or_default();
+        let reason = result.into_failure().unwrap_or_default();
         let changed = inner.document.ready != ready;
         inner.document.ready = ready;
         inner.document.not_ready_reason.clone_from(&reason);
@@ -197,8 +199,8 @@ impl StatusRegistry {
         }
     }
 
-    /// Records whether the supervisor can still manage its child. An error fails `/livez`.
-    pub fn liveness(&self, result: Result<(), String>) {
+    /// Records whether the supervisor can still manage its child. `/livez` reports the result.
+    pub fn liveness(&self, result: ProbeOutcome) {
         self.lock().alive = result;
     }
 
@@ -230,7 +232,7 @@ impl StatusRegistry {
 
     /// Checks that the certificate of `profile` is valid by the local clock. An unknown profile
     /// passes.
-    pub fn check_validity(&self, profile: &str) -> Result<(), String> {
+    pub fn check_validity(&self, profile: &str) -> Result<(), ValidityError> {
         let inner = self.lock();
         let leaf = inner.document.certificates.iter().find(|leaf| leaf.profile == profile);
         leaf.map_or(Ok(()), |leaf| leaf.check_validity(OffsetDateTime::now_utc()))
@@ -336,7 +338,7 @@ impl StatusRegistry {
             let now = OffsetDateTime::now_utc();
             let valid = document.certificates.iter().try_for_each(|leaf| leaf.check_validity(now));
             document.ready = valid.is_ok();
-            document.not_ready_reason = valid.err().unwrap_or_default();
+            document.not_ready_reason = valid.err().map(|error| error.to_string()).unwrap_or_default();
         }
         document
     }
@@ -373,7 +375,7 @@ impl StatusRegistry {
     }
 
     /// Returns the result that `/livez` reports.
-    pub fn alive(&self) -> Result<(), String> {
+    pub fn alive(&self) -> ProbeOutcome {
         self.lock().alive.clone()
     }
 
@@ -403,14 +405,14 @@ mod tests {
 
         registry.enter(State::Running, "ready");
         registry.observed("failed check: etcd");
-        registry.readiness(Err("failed check: etcd".to_owned()));
+        registry.readiness(ProbeOutcome::Failed("failed check: etcd".to_owned()));
         assert_eq!(seen(&registry).unwrap(), "failed check: etcd");
-        registry.readiness(Ok(()));
+        registry.readiness(ProbeOutcome::Passed);
         assert_eq!(seen(&registry), None, "the child is ready again");
 
         registry.enter(State::Restarting, "delaying SIGTERM, waiting for a quorum");
         registry.observed("2 of 3 members");
-        registry.readiness(Ok(()));
+        registry.readiness(ProbeOutcome::Passed);
         assert_eq!(seen(&registry).unwrap(), "2 of 3 members", "the child is ready while the restart waits");
     }
 
@@ -419,7 +421,7 @@ mod tests {
         let (began, mut interval) = (Instant::now(), Duration::ZERO);
         while began.elapsed() < SLOW_AFTER * 2 {
             let probed = Instant::now();
-            registry.readiness(Ok(()));
+            registry.readiness(ProbeOutcome::Passed);
             registry.next_check(Duration::from_secs(1)).await;
             assert!(registry.document().ready);
             interval = probed.elapsed();
@@ -433,12 +435,12 @@ mod tests {
         registry.enter(State::Running, "ready");
         assert_eq!(settled_interval(&registry).await, Duration::from_secs(1));
         let disturbances: [fn(&StatusRegistry); 4] = [
-            |it| it.readiness(Err("failed".to_owned())),
+            |it| it.readiness(ProbeOutcome::Failed("failed".to_owned())),
             |it| it.enter(State::Draining, "stop requested"),
             |it| it.set_low_power(false),
             |it| {
                 it.signal(|it| it.suspects_etcd = true);
-                it.readiness(Ok(()));
+                it.readiness(ProbeOutcome::Passed);
             },
         ];
         for disturb in disturbances {
@@ -466,7 +468,7 @@ mod tests {
         use serde_json::{Value, json};
         let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
         registry.enter(State::Running, "ready");
-        registry.readiness(Ok(()));
+        registry.readiness(ProbeOutcome::Passed);
         let read = |signals: Option<Value>| {
             let mut fields = json!(registry.document()).as_object().unwrap().clone();
             fields.remove("signals");
@@ -536,7 +538,7 @@ mod tests {
     fn a_slow_instance_still_serves() {
         let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
         registry.enter(State::Running, "ready");
-        registry.readiness(Ok(()));
+        registry.readiness(ProbeOutcome::Passed);
         assert!(registry.document().is_responsive());
         registry.signal(|it| it.slow = true);
         assert!(registry.document().is_serving() && !registry.document().is_responsive());

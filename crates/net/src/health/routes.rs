@@ -4,7 +4,7 @@
 use http::{Method, StatusCode};
 
 use crate::health::document::StatusDocument;
-use crate::health::{StatusRegistry, metrics};
+use crate::health::{ProbeOutcome, StatusRegistry, metrics};
 use crate::http::{Request, Response, respond};
 
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -35,16 +35,20 @@ pub(crate) fn route(registry: &StatusRegistry, request: &Request) -> Response {
     }
 }
 
-fn readiness(document: &StatusDocument) -> Result<(), String> {
-    if document.ready { Ok(()) } else { Err(format!("{}: {}", document.state, document.not_ready_reason)) }
+fn readiness(document: &StatusDocument) -> ProbeOutcome {
+    if document.ready {
+        ProbeOutcome::Passed
+    } else {
+        ProbeOutcome::Failed(format!("{}: {}", document.state, document.not_ready_reason))
+    }
 }
 
 /// Renders one named check in the format of the healthz package of k8s.io/apiserver.
-fn probe_response(endpoint: &str, check: &str, result: Result<(), String>, query: &str) -> Response {
+fn probe_response(endpoint: &str, check: &str, result: ProbeOutcome, query: &str) -> Response {
     let verbose = query.split('&').any(|pair| pair == "verbose" || pair.starts_with("verbose="));
     let excluded = query.split('&').any(|pair| pair.strip_prefix("exclude=") == Some(check));
     match result {
-        Err(reason) if !excluded => {
+        ProbeOutcome::Failed(reason) if !excluded => {
             let body = format!("[-]{check} failed: {reason}\n{endpoint} check failed\n");
             respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, body)
         }
@@ -97,7 +101,7 @@ mod tests {
     async fn readiness_expires_after_two_seconds() {
         let registry = registry();
         registry.enter(State::Running, "ready");
-        registry.readiness(Ok(()));
+        registry.readiness(ProbeOutcome::Passed);
         assert_eq!(get(&registry, "/readyz", Some("verbose")).status(), StatusCode::OK);
         tokio::time::advance(Duration::from_millis(2001)).await;
         assert_eq!(get(&registry, "/readyz", None).status(), StatusCode::SERVICE_UNAVAILABLE);
@@ -106,7 +110,7 @@ mod tests {
     #[tokio::test]
     async fn an_unkillable_child_fails_liveness() {
         let registry = registry();
-        registry.liveness(Err("the child cannot be killed".to_owned()));
+        registry.liveness(ProbeOutcome::Failed("the child cannot be killed".to_owned()));
         assert_eq!(get(&registry, "/livez", None).status(), StatusCode::SERVICE_UNAVAILABLE);
     }
 

@@ -100,7 +100,7 @@ async fn serve_directories(
             if let Ok(true) = published {
                 tracing::warn!(directory = %publish.display(), "restored modified trust bundles");
             }
-            registry.readiness(published.map(drop).map_err(|error| base_telemetry::error_chain(&error)));
+            registry.readiness(published.map(drop).into());
             registry.next_check(CHECK_INTERVAL).await;
         }
     };

@@ -15,7 +15,7 @@ use base_process::{InstalledSignals, Signal, Signals};
 use base_wait::{Progress, Silent};
 use clap::Parser;
 use misbehaving_child::{SupervisorArguments, probe, until_exists};
-use net::health::StatusRegistry;
+use net::health::{ProbeOutcome, StatusRegistry};
 use supervisor_runtime::lifecycle::{
     ChildCommand, ChildExit, CleanExits, Configuration, Health, PrepareError, RestartReason, Supervised,
     Timings,
@@ -114,12 +114,15 @@ impl Supervised for TestComponent<'_> {
 
     async fn health(&self) -> Health {
         let Some(socket) = &self.arguments.child_socket else {
-            return Health { alive: Ok(()), ready: Ok(()) };
+            return Health::PASSED;
         };
         match probe(socket).await {
-            Ok(answer) if answer == "ready" => Health { alive: Ok(()), ready: Ok(()) },
-            Ok(answer) => Health { alive: Ok(()), ready: Err(answer) },
-            Err(error) => Health { alive: Err(error.to_string()), ready: Err(error.to_string()) },
+            Ok(answer) if answer == "ready" => Health::PASSED,
+            Ok(answer) => Health { alive: ProbeOutcome::Passed, ready: ProbeOutcome::Failed(answer) },
+            Err(error) => Health {
+                alive: ProbeOutcome::Failed(error.to_string()),
+                ready: ProbeOutcome::Failed(error.to_string()),
+            },
         }
     }
 
@@ -156,7 +159,7 @@ async fn write_status(path: PathBuf, registry: StatusRegistry) {
     loop {
         ticks.tick().await;
         let Ok(document) = serde_json::to_vec(&registry.document()) else { continue };
-        let liveness = registry.alive().err().unwrap_or_default();
+        let liveness = registry.alive().into_failure().unwrap_or_default();
         for (path, content) in [(&path, document), (&path.with_extension("liveness"), liveness.into_bytes())]
         {
             let file = OpenOptions::new().write(true).create(true).truncate(true).open(&unfinished);

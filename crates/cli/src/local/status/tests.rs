@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base_names::Component;
 use base_process::ProcessIdentity;
-use net::health::{CertificateStatus, HealthServer, ReloadBehavior, State, StatusRegistry};
+use net::health::{CertificateStatus, HealthServer, ProbeOutcome, ReloadBehavior, State, StatusRegistry};
 use tempfile::TempDir;
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
@@ -39,7 +39,7 @@ async fn fake_supervisor(registry: StatusRegistry) -> std::net::SocketAddr {
 fn leading_etcd() -> StatusRegistry {
     let registry = StatusRegistry::new("etcd-0", Component::Etcd, "0.1.0");
     registry.enter(State::Running, "serves");
-    registry.readiness(Ok(()));
+    registry.readiness(ProbeOutcome::Passed);
     registry.child(Some(4711));
     registry.signal(|it| it.leader = Some(true));
     registry.certificate(CertificateStatus {

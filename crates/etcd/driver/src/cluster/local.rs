@@ -23,6 +23,17 @@ const CALL_METRICS: [&str; 2] = ["grpc_server_started_total{", "grpc_server_hand
 /// The largest response is `/metrics`, at about 150 KB.
 const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 
+/// etcd's `/livez` has not passed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LivezError {
+    #[error(transparent)]
+    Client(#[from] EtcdError),
+    #[error("/livez")]
+    Request(#[from] reqwest::Error),
+    #[error("/livez returned {0}")]
+    Status(u16),
+}
+
 /// The etcd that this supervisor runs.
 pub(crate) struct LocalEtcd {
     client_url: String,
@@ -76,13 +87,9 @@ impl LocalEtcd {
     }
 
     /// Probes etcd's `/livez`, which needs no quorum once the member has been ready.
-    pub(crate) async fn livez(&self) -> Result<(), String> {
-        let clients = self.clients().await.map_err(|error| error.to_string())?;
-        match clients.http.get(&self.livez_url).send().await {
-            Ok(response) if response.status().is_success() => Ok(()),
-            Ok(response) => Err(format!("/livez returned {}", response.status().as_u16())),
-            Err(error) => Err(format!("/livez: {}", base_telemetry::error_chain(&error))),
-        }
+    pub(crate) async fn livez(&self) -> Result<(), LivezError> {
+        let status = self.clients().await?.http.get(&self.livez_url).send().await?.status();
+        if status.is_success() { Ok(()) } else { Err(LivezError::Status(status.as_u16())) }
     }
 
     /// Whether etcd's metrics report a defragmentation, which blocks all reads and `/livez`.

@@ -248,7 +248,7 @@ fn peer_state(name: String, document: Option<&StatusDocument>) -> PeerState {
 mod tests {
     use base_names::Component;
     use etcd_planner::{LocalState, ShutdownDecision, plan_shutdown};
-    use net::health::StatusRegistry;
+    use net::health::{ProbeOutcome, StatusRegistry};
 
     use super::*;
 
@@ -261,7 +261,7 @@ mod tests {
         };
         registry.child(Some(1));
         registry.enter(State::Restarting, "delaying shutdown");
-        registry.readiness(Ok(()));
+        registry.readiness(ProbeOutcome::Passed);
         assert_eq!(state(), (true, PeerIntent::Restarts));
         registry.enter(State::Restarting, "SIGTERM sent");
         assert_eq!(state(), (false, PeerIntent::Restarts));
@@ -282,7 +282,7 @@ mod tests {
         };
         registry.child(Some(1));
         registry.enter(State::Draining, "delaying shutdown");
-        registry.readiness(Ok(()));
+        registry.readiness(ProbeOutcome::Passed);
         assert!(etcd_0_may_stop(), "etcd-2 waits until etcd-0 is back");
         registry.enter(State::Draining, "SIGTERM sent");
         assert!(!etcd_0_may_stop());

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use net::health::{Problem, Reason, StatusRegistry};
+use net::health::{ProbeOutcome, Problem, Reason, StatusRegistry};
 
 /// The latest result of each task.
 #[derive(Debug)]
@@ -52,8 +52,8 @@ impl Reports {
         self.registry.failure(task, problem);
     }
 
-    /// Whether the replica is ready. The error is the reason shown on `/readyz`.
-    pub(super) fn readiness(&self) -> Result<(), String> {
+    /// Whether the replica is ready.
+    pub(super) fn readiness(&self) -> ProbeOutcome {
         let last = self.last.borrow();
         let errors: Vec<String> = last
             .iter()
@@ -61,8 +61,12 @@ impl Reports {
             .filter_map(|(task, report)| Some(format!("{task}: {}", report.error.as_ref()?)))
             .collect();
         if !errors.is_empty() {
-            return Err(errors.join("; "));
+            return ProbeOutcome::Failed(errors.join("; "));
         }
-        if last.contains_key("trust") { Ok(()) } else { Err("trust: not checked yet".to_owned()) }
+        if last.contains_key("trust") {
+            ProbeOutcome::Passed
+        } else {
+            ProbeOutcome::Failed("trust: not checked yet".to_owned())
+        }
     }
 }

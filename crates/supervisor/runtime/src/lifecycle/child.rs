@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_wait::Progress;
-use net::health::{State, StatusRegistry};
+use net::health::{ProbeOutcome, State, StatusRegistry};
 use pki_certificates::Usage;
 
 use crate::Credentials;
@@ -42,10 +42,8 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
         // child rejects their certificates (ADR 28).
         let certificates = self.credentials.certificates.iter().map(|(profile, _)| profile);
         let mut serving = certificates.filter(|profile| profile.row().usages.contains(&Usage::Server));
-        Health {
-            alive,
-            ready: serving.try_for_each(|profile| self.registry.check_validity(profile.name())).and(ready),
-        }
+        let valid = serving.try_for_each(|profile| self.registry.check_validity(profile.name()));
+        Health { alive, ready: ProbeOutcome::from(valid).and(ready) }
     }
 
     async fn can_restart(&self) -> Result<(), String> {

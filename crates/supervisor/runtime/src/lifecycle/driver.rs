@@ -14,7 +14,7 @@ use base_names::environment;
 use base_process::{Child, ChildExit, Output, Relay, Signal, Signals, Spawn, SpawnError, kill_orphans};
 use base_telemetry::error_chain;
 use base_wait::Progress;
-use net::health::{LAST_CRASH_DETAIL, OutOfMemory, State, StatusRegistry};
+use net::health::{LAST_CRASH_DETAIL, OutOfMemory, ProbeOutcome, State, StatusRegistry};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -216,12 +216,12 @@ impl<'a, S: Supervised> Driver<'a, S> {
             ready = match &observation {
                 Observation::Probed(health) => Some(health.ready.clone()),
                 Observation::ProbeTimedOut => {
-                    Some(Err(format!("no answer within {:?}", self.configuration.timings.probe_timeout)))
+                    let limit = self.configuration.timings.probe_timeout;
+                    Some(ProbeOutcome::Failed(format!("no answer within {limit:?}")))
                 }
                 _ => None,
             };
-            self.probe_passed =
-                matches!(observation, Observation::Probed(Health { alive: Ok(()), ready: Ok(()) }));
+            self.probe_passed = observation == Observation::Probed(Health::PASSED);
             if self.probe_passed
                 && self.survived_kills.is_some_and(|(_, at)| at.elapsed() >= KILL_COUNT_INTERVAL)
             {
@@ -324,7 +324,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                     self.cleanup.cancel();
                 }
                 Action::FailLiveness(after) => self.fail_liveness(after),
-                Action::RestoreLiveness => self.reporter.registry.liveness(Ok(())),
+                Action::RestoreLiveness => self.reporter.registry.liveness(ProbeOutcome::Passed),
                 Action::EnterState(state, reason) => self.reporter.enter(state, &reason),
                 Action::Exit { code, reason } => {
                     let (restarts, last_exit) = (self.restarts, self.last_exit);
@@ -447,7 +447,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             after.as_secs_f32()
         );
         tracing::error!(pid, ?after, "the child survived SIGKILL; failing /livez");
-        self.reporter.registry.liveness(Err(why));
+        self.reporter.registry.liveness(ProbeOutcome::Failed(why));
     }
 
     /// Schedules the next probe. The interval runs from start to start, and probes never overlap.
@@ -473,10 +473,10 @@ impl<'a, S: Supervised> Driver<'a, S> {
         }
     }
 
-    fn report_readiness(&self, ready: Result<(), String>) {
+    fn report_readiness(&self, ready: ProbeOutcome) {
         // Skip the result if the actions just began to terminate the child.
         if self.machine.probe_interval(self.began.elapsed()).is_some() {
-            if let Err(why) = &ready {
+            if let ProbeOutcome::Failed(why) = &ready {
                 self.reporter.registry.observed(why);
             }
             self.reporter.registry.readiness(ready);

@@ -11,7 +11,7 @@ mod tests;
 use std::time::Duration;
 
 use base_process::ChildExit;
-use net::health::State;
+use net::health::{ProbeOutcome, State};
 
 use self::crashes::Crashes;
 use crate::lifecycle::exit::{EXIT_CODE_CONFIG, describe, exit_code};
@@ -224,7 +224,8 @@ impl Machine {
             Observation::SpawnFailed(failure) => self.spawn_failed(now, failure),
             Observation::Probed(health) => self.probed(now, health),
             Observation::ProbeTimedOut => {
-                let timed_out = || Err(format!("no answer within {:?}", self.timings.probe_timeout));
+                let timed_out =
+                    || ProbeOutcome::Failed(format!("no answer within {:?}", self.timings.probe_timeout));
                 self.probed(now, Health { alive: timed_out(), ready: timed_out() });
             }
             Observation::ChildExited(exit) => self.exited(now, exit),
@@ -392,16 +393,16 @@ impl Machine {
     fn probed(&mut self, now: Duration, health: Health) {
         match &mut self.phase {
             Phase::Starting { spawned, last_alive } => {
-                if health.alive.is_ok() {
+                if health.alive.passed() {
                     *last_alive = now;
                 }
-                if health.ready.is_ok() {
-                    let failing = health.alive.is_err().then_some(Failing { since: now, times: 1 });
+                if health.ready.passed() {
+                    let failing = (!health.alive.passed()).then_some(Failing { since: now, times: 1 });
                     self.phase = Phase::Running { spawned: *spawned, failing };
                     self.enter(State::Running, "ready");
                 }
             }
-            Phase::Thawing { spawned, .. } if health.ready.is_ok() => {
+            Phase::Thawing { spawned, .. } if health.ready.passed() => {
                 self.phase = Phase::Running { spawned: *spawned, failing: None };
                 self.enter(State::Running, "ready");
             }
@@ -409,7 +410,7 @@ impl Machine {
             Phase::Delaying { .. } if self.stop_requested => {}
             Phase::Running { spawned, failing }
             | Phase::Delaying { spawned, failing, was_ready: true, .. } => {
-                let Err(why) = health.alive else {
+                let ProbeOutcome::Failed(why) = health.alive else {
                     *failing = None;
                     return;
                 };

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base_process::ChildExit;
 use base_wait::Progress;
+use net::health::ProbeOutcome;
 
 /// The command that starts the child.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,14 +22,19 @@ pub struct ChildCommand {
     pub environment: BTreeMap<String, String>,
 }
 
-/// The result of one health probe. The errors are status texts.
+/// The result of one health probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Health {
     /// The child's liveness. By default, three failures in a row that span 30s mean that it is
     /// hung.
-    pub alive: Result<(), String>,
+    pub alive: ProbeOutcome,
     /// The child's readiness.
-    pub ready: Result<(), String>,
+    pub ready: ProbeOutcome,
+}
+
+impl Health {
+    /// The child is alive and ready.
+    pub const PASSED: Self = Self { alive: ProbeOutcome::Passed, ready: ProbeOutcome::Passed };
 }
 
 /// The child cannot start with these settings. The supervisor exits with code 78 (`EX_CONFIG`).

@@ -280,7 +280,7 @@ mod tests {
 
     use base_fs::FileLock;
     use base_process::ChildExit;
-    use net::health::ReloadBehavior;
+    use net::health::{ProbeOutcome, ReloadBehavior};
     use pki_certificates::{Authority, Changed, FileRestartLock};
 
     use super::*;
@@ -367,7 +367,7 @@ mod tests {
         let is = |state, pid, ready: bool| {
             registry.enter(state, "test");
             registry.child(pid);
-            registry.readiness(if ready { Ok(()) } else { Err("no".into()) });
+            registry.readiness(if ready { ProbeOutcome::Passed } else { ProbeOutcome::Failed("no".into()) });
             registry.document()
         };
         let mut tracker = RestartTracker { before: Some(1), began: false };
@@ -404,7 +404,7 @@ mod tests {
         let pending = PendingRestart::by(&BUNDLE).unwrap();
         for (later, leads, may) in [(0, false, true), (0, true, false), (7, true, false), (1, true, true)] {
             tokio::time::advance(Duration::from_secs(later)).await;
-            registry.readiness(Ok(()));
+            registry.readiness(ProbeOutcome::Passed);
             registry.signal(|it| it.leader = Some(leads));
             assert_eq!(
                 restarter.allowed(&pending, &mut monitor).await.is_ok(),
@@ -425,7 +425,7 @@ mod tests {
         let restarter = restarter(directory.path(), lock_file.clone(), &registry);
         let (sender, changed) = mpsc::channel(1);
         let (restarts, mut requests) = mpsc::channel::<RestartReason>(1);
-        let status = async |readiness: Result<(), String>, pending: &str| {
+        let status = async |readiness: ProbeOutcome, pending: &str| {
             let status = async {
                 while registry.document().details.get(RESTART_DETAIL).map(String::as_str) != Some(pending) {
                     registry.readiness(readiness.clone());
@@ -438,14 +438,18 @@ mod tests {
         let test = async {
             let guard = FileLock::acquire(&lock_file).unwrap();
             sender.send(BUNDLE).await.unwrap();
-            status(Ok(()), "to load the trust bundle etcd.crt, waiting: no other replica is ready").await;
+            status(
+                ProbeOutcome::Passed,
+                "to load the trust bundle etcd.crt, waiting: no other replica is ready",
+            )
+            .await;
             // The child is unready, so only the lock delays the restart.
             let waiting_for_lock = format!(
                 "to load the trust bundle etcd.crt, waiting: the restart lock {}: process {} is restarting its child",
                 lock_file.display(),
                 std::process::id()
             );
-            status(Err("test".to_owned()), &waiting_for_lock).await;
+            status(ProbeOutcome::Failed("test".to_owned()), &waiting_for_lock).await;
             drop(guard);
             let restart = requests.recv().await.unwrap();
             assert_eq!(restart.0, "to load the trust bundle etcd.crt");
@@ -470,7 +474,7 @@ mod tests {
         let is_pending = async |state, pid| {
             registry.enter(state, "test");
             registry.child(Some(pid));
-            registry.readiness(Ok(()));
+            registry.readiness(ProbeOutcome::Passed);
             tokio::time::sleep(2 * POLL_INTERVAL).await;
             registry.document().signals.restart_pending
         };

@@ -1,8 +1,8 @@
 //! Tests of the file source without a child. The e2e module `standalone` has real ones.
 
 use base_names::Component;
-use net::health::AuthorityInUse;
 use net::health::ReloadBehavior::{NeedsRestart, Reloads};
+use net::health::{AuthorityInUse, ProbeOutcome};
 use pki_certificates::provided::{token_public_key, trust_anchor};
 use pki_certificates::{Profile, RequiredKeys, SharedKeySet, bundle_fingerprints};
 use proptest::prelude::*;
@@ -58,7 +58,7 @@ fn become_ready(source: &FileSource) -> String {
     let bundle = source.copies(Changed::Bundle(Authority::EtcdPeer)).concat();
     let trusted = bundle_fingerprints(bundle.as_bytes()).unwrap();
     source.registry.authority("files/etcd-peer", AuthorityInUse { trusted, signed_by: Vec::new() });
-    source.registry.readiness(Ok(()));
+    source.registry.readiness(ProbeOutcome::Passed);
     bundle
 }
 
@@ -85,7 +85,7 @@ async fn a_replaced_ca_is_trusted_for_one_overlap() {
         assert_eq!(offer(&mut source, &new), with_both(&old));
         assert!(source.registry.document().rejected_files.is_empty() && !source.restart_is_overdue.get());
         tokio::time::advance(OVERLAP / 4).await;
-        source.registry.readiness(Ok(()));
+        source.registry.readiness(ProbeOutcome::Passed);
         source.poll(false);
         assert!(source.restart_is_overdue.get());
         become_ready(&source);
@@ -164,9 +164,9 @@ async fn an_unrelated_key_stays_rejected_during_a_long_outage() {
         OVERLAP,
         StatusRegistry::new("a", Component::KubeApiserver, "1"),
     );
-    source.registry.readiness(Ok(()));
+    source.registry.readiness(ProbeOutcome::Passed);
     assert!(offer(&mut source, &first).contains(&first[2]));
-    source.registry.readiness(Err("etcd is down".to_owned()));
+    source.registry.readiness(ProbeOutcome::Failed("etcd is down".to_owned()));
     tokio::time::advance(PROTECTED_FOR).await;
     assert!(offer(&mut source, &second).contains(&first[2]));
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base_process::ChildExit;
-use net::health::State;
+use net::health::{ProbeOutcome, State};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -126,7 +126,10 @@ impl World {
                 self.freeze = Freeze::Thawing;
             }
             Action::EnterState(State::Running, _) if self.freeze == Freeze::Thawing => {
-                assert!(matches!(self.observed, Some(Observation::Probed(Health { ready: Ok(()), .. }))));
+                assert!(matches!(
+                    self.observed,
+                    Some(Observation::Probed(Health { ready: ProbeOutcome::Passed, .. }))
+                ));
                 self.freeze = Freeze::No;
             }
             Action::SendTerminate | Action::BeginDelay => assert_eq!(self.freeze, Freeze::No),
@@ -266,8 +269,8 @@ fn exit() -> impl Strategy<Value = ChildExit> {
 
 fn health() -> impl Strategy<Value = Health> {
     (any::<bool>(), any::<bool>()).prop_map(|(alive, ready)| Health {
-        alive: if alive { Ok(()) } else { Err("no".into()) },
-        ready: if ready { Ok(()) } else { Err("no".into()) },
+        alive: if alive { ProbeOutcome::Passed } else { ProbeOutcome::Failed("no".into()) },
+        ready: if ready { ProbeOutcome::Passed } else { ProbeOutcome::Failed("no".into()) },
     })
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base_process::ChildExit;
-use net::health::State;
+use net::health::{ProbeOutcome, State};
 
 use super::{Action, Machine, Observation, SpawnFailure};
 use crate::lifecycle::{CleanExits, Health, Timings};
@@ -38,11 +38,14 @@ fn draining(at: Duration) -> Machine {
 }
 
 fn healthy() -> Observation {
-    Observation::Probed(Health { alive: Ok(()), ready: Ok(()) })
+    Observation::Probed(Health::PASSED)
 }
 
 fn alive_but_unready() -> Observation {
-    Observation::Probed(Health { alive: Ok(()), ready: Err("still loading".into()) })
+    Observation::Probed(Health {
+        alive: ProbeOutcome::Passed,
+        ready: ProbeOutcome::Failed("still loading".into()),
+    })
 }
 
 fn states(actions: &[Action]) -> Vec<State> {

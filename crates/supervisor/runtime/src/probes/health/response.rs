@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use net::health::ProbeOutcome;
+
 /// The response of a Kubernetes or etcd health endpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HealthResponse {
@@ -43,11 +45,11 @@ impl HealthResponse {
         matches!(self, Self::Other(403 | 429))
     }
 
-    /// Returns `Ok` if all checks passed, or a status message.
-    pub fn healthy(&self) -> Result<(), String> {
+    /// Returns the outcome of a probe that requires all checks to pass.
+    pub fn outcome(&self) -> ProbeOutcome {
         match self {
-            Self::Healthy => Ok(()),
-            other => Err(other.to_string()),
+            Self::Healthy => ProbeOutcome::Passed,
+            other => ProbeOutcome::Failed(other.to_string()),
         }
     }
 }
@@ -82,7 +84,7 @@ mod tests {
         let response = HealthResponse::parse(500, body);
         assert_eq!(response, HealthResponse::Failing(vec!["etcd".into(), "shutdown".into()]));
         assert_eq!(response.to_string(), "failed checks: etcd, shutdown");
-        assert!(response.healthy().is_err());
+        assert!(!response.outcome().passed());
     }
 
     #[test]
