@@ -11,7 +11,7 @@ use base_process::ChildExit;
 use base_wait::{Progress, Silent};
 use supervisor_runtime::channel::{self, RESTORE_SOCKET};
 use supervisor_runtime::config::Config;
-use supervisor_runtime::lifecycle::{ChildCommand, Health, PrepareError, Supervised};
+use supervisor_runtime::lifecycle::{ChildCommand, Health, PrepareError, RestartCheck, Supervised};
 use supervisor_runtime::probes::preflight::{UpstreamBinary, wait_for_port};
 use supervisor_runtime::{Context, Credentials, RuntimeError, SupervisedComponent};
 use tokio::task::JoinSet;
@@ -197,7 +197,7 @@ impl Supervised for EtcdSupervisor {
         Box::pin(health::probe(&self.member, &self.child())).await
     }
 
-    async fn can_restart(&self) -> Result<(), String> {
+    async fn can_restart(&self) -> RestartCheck {
         Box::pin(shutdown::check_restart(&self.member, &self.child())).await
     }
 

@@ -9,7 +9,9 @@ use std::time::Duration;
 use base_wait::{Pace, Progress, Silent, wait_for};
 use net::health::HealthClient;
 use pki_certificates::{Authority, Profile};
-use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
+use supervisor_runtime::lifecycle::{
+    ChildCommand, ChildExit, Health, PrepareError, RestartCheck, Supervised,
+};
 use supervisor_runtime::probes::health::HealthProbe;
 use supervisor_runtime::probes::preflight::{UpstreamBinary, local_address, wait_for_port};
 use supervisor_runtime::{Context, RuntimeError};
@@ -74,9 +76,12 @@ impl Supervised for Adopted {
         self.probes.poll().await.0
     }
 
-    async fn can_restart(&self) -> Result<(), String> {
+    async fn can_restart(&self) -> RestartCheck {
         // Without etcd, the next child would not start, and the other replicas may be unknown.
-        self.etcd.read().await.map(drop)
+        match self.etcd.read().await {
+            Ok(_) => RestartCheck::Allowed,
+            Err(why) => RestartCheck::Wait(why),
+        }
     }
 
     async fn delay_shutdown(&self, _progress: &dyn Progress) {}

@@ -2,7 +2,6 @@
 //! would not repair etcd, and all API servers would restart together. No I/O.
 
 use net::health::ProbeOutcome;
-
 use supervisor_runtime::probes::health::HealthResponse;
 
 /// Returns whether the API server itself is alive. Post-start hooks are ignored, because a hook

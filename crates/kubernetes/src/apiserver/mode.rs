@@ -4,7 +4,7 @@ use base_names::Component;
 use base_wait::Progress;
 use supervisor_runtime::config::Config;
 use supervisor_runtime::lifecycle::{
-    ChildCommand, ChildExit, Configuration, Health, PrepareError, Supervised,
+    ChildCommand, ChildExit, Configuration, Health, PrepareError, RestartCheck, Supervised,
 };
 use supervisor_runtime::{Context, Credentials, FileInput, RuntimeError, SupervisedComponent};
 
@@ -73,7 +73,7 @@ impl Supervised for Mode<Apiserver, Adopted> {
         delegate!(self.health())
     }
 
-    async fn can_restart(&self) -> Result<(), String> {
+    async fn can_restart(&self) -> RestartCheck {
         delegate!(self.can_restart())
     }
 

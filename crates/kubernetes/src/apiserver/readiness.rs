@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use net::health::ProbeOutcome;
-
 use supervisor_runtime::probes::health::HealthResponse;
 
 use crate::apiserver::liveness::is_etcd_check;

@@ -121,7 +121,7 @@ impl Upgrades {
         }
     }
 
-    async fn check_version(&self, own: KubernetesVersion) -> Result<(), String> {
+    async fn check_version(&self, own: KubernetesVersion) -> CheckResult<()> {
         let declared = supervisor_flags::skew::declared_version(own, self.declared);
         if declared != supervisor_flags::skew::SkewCheck::Allowed {
             return report_skew(declared, &self.registry, &self.events);
@@ -133,14 +133,16 @@ impl Upgrades {
             Ok(record) => record,
             Err(why) if known => {
                 tracing::info!(why, "starting a version that was allowed before");
-                return Ok(());
+                return CheckResult::Met(());
             }
-            Err(why) => return Err(why),
+            Err(why) => return CheckResult::NotYet(why),
         };
         let skew = supervisor_flags::skew::api_server(own, record, &serving.versions);
-        report_skew(skew, &self.registry, &self.events)?;
-        self.note(own);
-        Ok(())
+        let result = report_skew(skew, &self.registry, &self.events);
+        if result == CheckResult::Met(()) {
+            self.note(own);
+        }
+        result
     }
 
     /// Checks that no API server of an older minor version is left. An unready one counts, because
@@ -227,10 +229,7 @@ impl Condition for Allowed<'_> {
     }
 
     async fn check(&mut self) -> CheckResult<()> {
-        match self.upgrades.check_version(self.own).await {
-            Ok(()) => CheckResult::Met(()),
-            Err(why) => CheckResult::NotYet(why),
-        }
+        self.upgrades.check_version(self.own).await
     }
 }
 
@@ -259,6 +258,13 @@ mod tests {
         }
     }
 
+    async fn reason_to_wait(upgrades: &Upgrades, version: &str) -> String {
+        match upgrades.check_version(version.parse().unwrap()).await {
+            CheckResult::NotYet(why) => why,
+            CheckResult::Met(()) => panic!("{version} may start"),
+        }
+    }
+
     fn release(text: &str) -> Release {
         Release::parse(text).unwrap()
     }
@@ -267,20 +273,20 @@ mod tests {
     async fn an_image_cannot_start_an_upgrade_that_the_values_do_not_name() {
         let directory = tempfile::tempdir().unwrap();
         let upgrades = Upgrades { declared: Some(release("1.37.2")), ..upgrades(&directory) };
-        let why = upgrades.check_version("1.38.0".parse().unwrap()).await.unwrap_err();
+        let why = reason_to_wait(&upgrades, "1.38.0").await;
         assert!(why.contains("kubernetesVersion is 1.37.2"), "{why}");
-        assert_eq!(upgrades.check_version("1.37.3".parse().unwrap()).await, Ok(()));
+        assert_eq!(upgrades.check_version("1.37.3".parse().unwrap()).await, CheckResult::Met(()));
     }
 
     #[tokio::test]
     async fn the_record_applies_as_soon_as_it_is_written() {
         let directory = tempfile::tempdir().unwrap();
         let upgrades = upgrades(&directory);
-        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, Ok(()));
+        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
         upgrades.record.as_ref().unwrap().raise(release("1.37.2")).await.unwrap();
-        let why = upgrades.check_version("1.36.3".parse().unwrap()).await.unwrap_err();
+        let why = reason_to_wait(&upgrades, "1.36.3").await;
         assert!(why.contains("have run 1.37.2"), "{why}");
-        assert_eq!(upgrades.check_version("1.37.0".parse().unwrap()).await, Ok(()));
+        assert_eq!(upgrades.check_version("1.37.0".parse().unwrap()).await, CheckResult::Met(()));
         let status = upgrades.registry.document().details;
         assert_eq!(status.get(RECORD_DETAIL).unwrap(), "all API servers have run 1.37.2");
     }
@@ -289,10 +295,10 @@ mod tests {
     async fn without_a_readable_record_only_a_previously_allowed_version_starts() {
         let directory = tempfile::tempdir().unwrap();
         let upgrades = upgrades(&directory);
-        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, Ok(()));
+        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
         write_private(&directory.path().join("record"), b"damaged").unwrap();
-        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, Ok(()));
-        let why = upgrades.check_version("1.37.2".parse().unwrap()).await.unwrap_err();
+        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
+        let why = reason_to_wait(&upgrades, "1.37.2").await;
         assert!(why.contains("not a valid version record"), "{why}");
     }
 

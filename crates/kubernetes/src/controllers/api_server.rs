@@ -102,7 +102,7 @@ impl Condition for NewEnoughApiServers<'_> {
             Err(error) => return CheckResult::NotYet(base_telemetry::error_chain(&error)),
         };
         let skew = supervisor_flags::skew::controller(self.own, &serving);
-        report_skew(skew, self.registry, self.events).map_or_else(CheckResult::NotYet, CheckResult::Met)
+        report_skew(skew, self.registry, self.events)
     }
 }
 

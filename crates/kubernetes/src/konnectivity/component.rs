@@ -159,7 +159,10 @@ impl Condition for Takeover<'_> {
 
     async fn check(&mut self) -> CheckResult<()> {
         let others = self.0.other_servers().await;
-        can_take_over(self.0.agents.get(), &others).map_or_else(CheckResult::NotYet, CheckResult::Met)
+        match can_take_over(self.0.agents.get(), &others) {
+            Ok(()) => CheckResult::Met(()),
+            Err(why) => CheckResult::NotYet(why.to_string()),
+        }
     }
 }
 

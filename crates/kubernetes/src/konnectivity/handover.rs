@@ -27,14 +27,23 @@ impl Schedule {
     }
 }
 
+/// Why no other server can take over yet.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NoSuccessor {
+    #[error("no other konnectivity server is running")]
+    NoServer,
+    #[error("this server has {own} agents, and no other has more than {best}")]
+    TooFewAgents { own: u32, best: u32 },
+}
+
 /// Checks that one of the `others` can take over from a server with `own` agents. `others` holds the
-/// agent count of each server that is not stopping. The error is a status text.
-pub(crate) fn can_take_over(own: u32, others: &[u32]) -> Result<(), String> {
+/// agent count of each server that is not stopping.
+pub(crate) fn can_take_over(own: u32, others: &[u32]) -> Result<(), NoSuccessor> {
     match others.iter().max() {
         _ if own == 0 => Ok(()),
-        None => Err("no other konnectivity server is running".to_owned()),
+        None => Err(NoSuccessor::NoServer),
         Some(&best) if u64::from(best) * 100 >= u64::from(own) * TAKEOVER_PERCENT => Ok(()),
-        Some(best) => Err(format!("this server has {own} agents, and no other has more than {best}")),
+        Some(&best) => Err(NoSuccessor::TooFewAgents { own, best }),
     }
 }
 

@@ -15,5 +15,5 @@ pub use driver::{Configuration, ExitReport, RestartReason, run};
 pub(crate) use exit::EXIT_CODE_INTERRUPTED;
 pub use exit::{CleanExits, EXIT_CODE_CONFIG};
 pub use last_error::LastError;
-pub use supervised::{ChildCommand, Health, PrepareError, Supervised};
+pub use supervised::{ChildCommand, Health, PrepareError, RestartCheck, Supervised};
 pub use timings::Timings;

@@ -8,6 +8,7 @@ use etcd_planner::{
     plan_leave, plan_shutdown_step,
 };
 use supervisor_runtime::PauseOrder;
+use supervisor_runtime::lifecycle::RestartCheck;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::child::Child;
@@ -20,14 +21,17 @@ const NEW_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a delayed shutdown checks for a scale-down or an uninstall.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Checks whether etcd can restart now without breaking the quorum. The error gives the reason.
-pub(crate) async fn check_restart(member: &Member, child: &Child) -> Result<(), String> {
+/// Checks whether etcd can restart now without breaking the quorum.
+pub(crate) async fn check_restart(member: &Member, child: &Child) -> RestartCheck {
     // The quorum of an abandoned cluster must not be protected.
     if child.abandoned.get() {
-        return Ok(());
+        return RestartCheck::Allowed;
     }
     let (local, peers) = tokio::join!(local_state(member, child), member.peers.states());
-    etcd_planner::check_restart(local, &peers).map_err(|risk| risk.to_string())
+    match etcd_planner::check_restart(local, &peers) {
+        Ok(()) => RestartCheck::Allowed,
+        Err(risk) => RestartCheck::Wait(risk.to_string()),
+    }
 }
 
 /// Returns when etcd may be sent SIGTERM.

@@ -45,7 +45,7 @@ impl Condition for Compatible<'_> {
             Err(error) => return CheckResult::NotYet(error_chain(&error)),
         };
         let skew = check_skew(self.version, stored, async || peers_version(self.member).await).await;
-        report_skew(skew, &self.member.status, self.events).map_or_else(CheckResult::NotYet, CheckResult::Met)
+        report_skew(skew, &self.member.status, self.events)
     }
 }
 

@@ -13,7 +13,7 @@ use crate::Credentials;
 use crate::credentials::loaded::Loaded;
 use crate::lifecycle::memory_limit::MemoryLimit;
 use crate::lifecycle::no_proxy::bypass_proxy;
-use crate::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
+use crate::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, RestartCheck, Supervised};
 
 #[derive(Debug)]
 pub(crate) struct ManagedChild<S> {
@@ -46,7 +46,7 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
         Health { alive, ready: ProbeOutcome::from(valid).and(ready) }
     }
 
-    async fn can_restart(&self) -> Result<(), String> {
+    async fn can_restart(&self) -> RestartCheck {
         self.component.can_restart().await
     }
 

@@ -37,6 +37,15 @@ impl Health {
     pub const PASSED: Self = Self { alive: ProbeOutcome::Passed, ready: ProbeOutcome::Passed };
 }
 
+/// Whether the control plane can do without the child for the duration of a restart.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RestartCheck {
+    /// The child may restart now.
+    Allowed,
+    /// The restart has to wait. The status shows this reason.
+    Wait(String),
+}
+
 /// The child cannot start with these settings. The supervisor exits with code 78 (`EX_CONFIG`).
 #[derive(Debug, thiserror::Error)]
 #[error("{what}; {remedy}")]
@@ -62,13 +71,12 @@ pub trait Supervised {
     /// Probes the running child once. The driver applies the timeout.
     fn health(&self) -> impl Future<Output = Health>;
 
-    /// Checks that the control plane can do without the child for the duration of a restart, or
-    /// returns the reason why not.
+    /// Checks whether the control plane can do without the child for the duration of a restart.
     ///
     /// Called before an optional restart is requested. [`Supervised::delay_shutdown`] checks again
     /// when the restart begins.
-    fn can_restart(&self) -> impl Future<Output = Result<(), String>> {
-        std::future::ready(Ok(()))
+    fn can_restart(&self) -> impl Future<Output = RestartCheck> {
+        std::future::ready(RestartCheck::Allowed)
     }
 
     /// Returns how long a leader lets the other replicas restart first, if it cannot query their

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 
 use crate::Paths;
 use crate::lifecycle::memory_limit::MemoryLimit;
-use crate::lifecycle::{RestartReason, Supervised};
+use crate::lifecycle::{RestartCheck, RestartReason, Supervised};
 use crate::replicas::restart::lock::{AnyRestartLock, RestartGuard};
 use crate::replicas::restart::peers::{PeerMonitor, PeerState, Replicas, Trusted};
 use crate::replicas::restart::pending::PendingRestart;
@@ -38,7 +38,7 @@ const MAX_LEADER_WAIT: Duration = Duration::from_secs(300);
 #[derive(Debug, Clone)]
 struct LocalState {
     /// The component's own check. For example, etcd cannot restart while the others lack a quorum.
-    can_restart: Result<(), String>,
+    can_restart: RestartCheck,
     /// Whether the child is ready.
     ready: bool,
     /// Whether the child leads and still waits for outdated replicas.
@@ -50,7 +50,9 @@ struct LocalState {
 /// Returns whether a pending restart may proceed, or the reason to wait. There is no deadline,
 /// because an old CA or key is retired only when no instance uses it.
 fn may_restart(own: LocalState, others: PeerState) -> Result<(), String> {
-    own.can_restart.map_err(|why| format!("this replica is needed: {why}"))?;
+    if let RestartCheck::Wait(why) = own.can_restart {
+        return Err(format!("this replica is needed: {why}"));
+    }
     // Restarting an unready child costs nothing and may repair it.
     if !own.ready {
         return Ok(());
@@ -300,9 +302,9 @@ mod tests {
             std::future::pending().await
         }
 
-        async fn can_restart(&self) -> Result<(), String> {
+        async fn can_restart(&self) -> RestartCheck {
             tokio::time::sleep(self.check_duration).await;
-            Ok(())
+            RestartCheck::Allowed
         }
 
         fn leader_restart_delay(&self) -> Duration {
@@ -314,8 +316,12 @@ mod tests {
         async fn on_exit(&self, _: ChildExit, _: bool) {}
     }
 
-    const SERVES: LocalState =
-        LocalState { can_restart: Ok(()), ready: true, defers_to_peers: false, in_leader_delay: false };
+    const SERVES: LocalState = LocalState {
+        can_restart: RestartCheck::Allowed,
+        ready: true,
+        defers_to_peers: false,
+        in_leader_delay: false,
+    };
     const LEADS: LocalState = LocalState { defers_to_peers: true, ..SERVES };
     const READY: PeerState = PeerState::SomeReady { outdated: false };
     const OUTDATED: PeerState = PeerState::SomeReady { outdated: true };
@@ -356,7 +362,10 @@ mod tests {
 
     #[test]
     fn a_replica_that_the_quorum_needs_does_not_restart() {
-        let own = LocalState { can_restart: Err("1 of the 2 members needed would remain".into()), ..SERVES };
+        let own = LocalState {
+            can_restart: RestartCheck::Wait("1 of the 2 members needed would remain".into()),
+            ..SERVES
+        };
         let why = may_restart(own, READY).unwrap_err();
         assert_eq!(why, "this replica is needed: 1 of the 2 members needed would remain");
     }
