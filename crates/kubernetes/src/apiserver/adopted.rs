@@ -80,14 +80,14 @@ impl Supervised for Adopted {
         // Without etcd, the next child would not start, and the other replicas may be unknown.
         match self.etcd.read().await {
             Ok(_) => RestartCheck::Allowed,
-            Err(why) => RestartCheck::Wait(why),
+            Err(error) => RestartCheck::Wait(error.to_string()),
         }
     }
 
     async fn delay_shutdown(&self, _progress: &dyn Progress) {}
 
     async fn shutdown_is_futile(&self) -> String {
-        no_quorum(self.flags.shutdown_delay, async || self.etcd.read().await.map(drop)).await
+        no_quorum(self.flags.shutdown_delay, async || self.etcd.read().await.map(drop).into()).await
     }
 
     async fn on_exit(&self, _exit: ChildExit, _stopping: bool) {}

@@ -219,7 +219,8 @@ impl Apiserver {
             return Ok(());
         }
         let read = tokio::time::timeout(PROBE_WAIT, self.etcd.read()).await;
-        self.serving.set(Some(read.map_err(|_elapsed| "etcd is slow to respond".to_owned())??));
+        let read = read.map_err(|_elapsed| "etcd is slow to respond".to_owned())?;
+        self.serving.set(Some(read.map_err(|error| error.to_string())?));
         self.replace_if_outdated()
     }
 
@@ -323,7 +324,7 @@ impl Supervised for Apiserver {
     async fn delay_shutdown(&self, _progress: &dyn Progress) {}
 
     async fn shutdown_is_futile(&self) -> String {
-        no_quorum(self.configuration.shutdown_delay, async || self.etcd.read().await.map(drop)).await
+        no_quorum(self.configuration.shutdown_delay, async || self.etcd.read().await.map(drop).into()).await
     }
 
     async fn until_sleep(&self) -> String {

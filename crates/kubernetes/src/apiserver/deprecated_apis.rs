@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_telemetry::error_chain;
 use net::health::{Problem, Reason, StatusRegistry};
 use net::tls::TlsFiles;
 use supervisor_runtime::Context;
@@ -64,7 +65,9 @@ impl DeprecatedApis {
         let task = tokio::task::spawn_local(async move {
             match scrape(&url, &identity, &[METRIC]).await {
                 Ok(lines) => registry.problem("deprecatedAPIs", in_use(&requested.borrow_mut().add(&lines))),
-                Err(why) => tracing::warn!(why, "cannot check for requests to deprecated APIs"),
+                Err(error) => {
+                    tracing::warn!(why = error_chain(&error), "cannot check for requests to deprecated APIs");
+                }
             }
         });
         self.in_progress.replace(Some(AbortOnDropHandle::new(task)));

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use net::health::ProbeOutcome;
 use tokio::time::{sleep, timeout};
 
 /// Time without a quorum after which the drain is futile. An election takes one to two seconds.
@@ -13,12 +14,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// Never returns before `delay` has passed. Until then, Services may still send clients here, and
 /// they should wait for etcd instead of being refused.
-pub(crate) async fn no_quorum(delay: Duration, mut read: impl AsyncFnMut() -> Result<(), String>) -> String {
+pub(crate) async fn no_quorum(delay: Duration, mut read: impl AsyncFnMut() -> ProbeOutcome) -> String {
     sleep(delay.saturating_sub(NO_QUORUM_TIMEOUT)).await;
     loop {
         let mut why = "request timed out".to_owned();
         let responded = async {
-            while let Err(seen) = read().await {
+            while let ProbeOutcome::Failed(seen) = read().await {
                 why = seen;
                 sleep(POLL_INTERVAL).await;
             }
@@ -42,7 +43,7 @@ mod tests {
     async fn slow_reads_still_count_as_a_quorum() {
         let slow = async || {
             sleep(Duration::from_secs(4)).await;
-            Ok(())
+            ProbeOutcome::Passed
         };
         timeout(Duration::from_secs(80), no_quorum(Duration::ZERO, slow)).await.unwrap_err();
     }
@@ -50,14 +51,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_shutdown_delay_is_never_cut_short() {
         let (began, delay) = (Instant::now(), Duration::from_secs(30));
-        no_quorum(delay, async || Err("no leader".to_owned())).await;
+        no_quorum(delay, async || ProbeOutcome::Failed("no leader".to_owned())).await;
         assert_eq!(began.elapsed(), delay);
     }
 
     #[tokio::test(start_paused = true)]
     async fn ten_seconds_without_quorum_are_enough() {
         let began = Instant::now();
-        let why = no_quorum(Duration::ZERO, async || Err("connection refused".to_owned())).await;
+        let why =
+            no_quorum(Duration::ZERO, async || ProbeOutcome::Failed("connection refused".to_owned())).await;
         assert_eq!(why, "etcd has had no quorum for 10s (connection refused)");
         assert!((10..13).contains(&began.elapsed().as_secs()));
     }
@@ -76,7 +78,11 @@ mod tests {
         let reads = Cell::new(0);
         let flapping = async || {
             reads.set(reads.get() + 1);
-            if reads.get() % 8 == 0 && reads.get() < 40 { Ok(()) } else { Err("no leader".to_owned()) }
+            if reads.get() % 8 == 0 && reads.get() < 40 {
+                ProbeOutcome::Passed
+            } else {
+                ProbeOutcome::Failed("no leader".to_owned())
+            }
         };
         no_quorum(Duration::ZERO, flapping).await;
         assert!(began.elapsed().as_secs() >= 40);

@@ -17,6 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base_telemetry::error_chain;
 use net::health::StatusRegistry;
 use pki_certificates::{Authority, Profile};
 use serde_json::json;
@@ -183,7 +184,7 @@ impl Router {
                     () = self.servers.until_lost(server) => Ok(()),
                 }
             }
-            Err(why) => reject(&mut client, &why).await,
+            Err(error) => reject(&mut client, &error_chain(&error)).await,
         }
     }
 }

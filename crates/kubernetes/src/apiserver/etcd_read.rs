@@ -13,7 +13,7 @@ use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp};
 use net::health::StatusRegistry;
 use net::proxy::ProxyWatch;
 use net::tls::TlsFiles;
-use tokio::task::{JoinSet, spawn_local};
+use tokio::task::{JoinError, JoinSet, spawn_local};
 use tokio_util::task::AbortOnDropHandle;
 
 /// Poll interval for the cluster ID, which changes only when an operator runs a recovery.
@@ -37,8 +37,8 @@ pub(crate) enum EtcdError {
     Request(#[from] etcd_client::Error),
     #[error("etcd's response has no header")]
     NoHeader,
-    #[error("{0}")]
-    NoMember(String),
+    #[error(transparent)]
+    NoMember(#[from] NoMemberResponds),
     #[error(
         "etcd.external.prefix is not known to hold this control plane's data; see the API servers' status"
     )]
@@ -48,6 +48,26 @@ pub(crate) enum EtcdError {
          kine, check its log, and delete objects that have control characters in their names"
     )]
     Inconsistent(String),
+}
+
+/// The read has failed at every endpoint. The message lists all failures.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", list_failures(.0))]
+pub(crate) struct NoMemberResponds(Vec<FailedRead>);
+
+#[derive(Debug, thiserror::Error)]
+enum FailedRead {
+    #[error("{endpoint}: {cause}")]
+    Request { endpoint: String, cause: Box<EtcdError> },
+    #[error(transparent)]
+    Task(JoinError),
+}
+
+/// The list is sorted, so that the status does not change with the order of the responses.
+fn list_failures(failures: &[FailedRead]) -> String {
+    let mut messages: Vec<String> = failures.iter().map(ToString::to_string).collect();
+    messages.sort();
+    messages.join("; ")
 }
 
 /// etcd, as the API server reaches it.
@@ -75,28 +95,28 @@ impl EtcdQuorum {
         if self.endpoints.len() == 1 {
             return Ok(self.endpoints.clone());
         }
-        Ok(vec![self.first_response().await.map_err(EtcdError::NoMember)?.0])
+        Ok(vec![self.first_response().await?.0])
     }
 
     pub(crate) async fn client(&self) -> Result<etcd_client::Client, EtcdError> {
         Ok(etcd_client(&self.working_endpoints().await?, &self.files).await?)
     }
 
-    pub(crate) async fn read(&self) -> Result<EtcdCluster, String> {
+    pub(crate) async fn read(&self) -> Result<EtcdCluster, NoMemberResponds> {
         self.first_response().await.map(|(_, cluster)| cluster)
     }
 
-    /// Reads from all endpoints and returns the first success, or a status message with all
-    /// failures. Clients are new each time, because certificates may have been renewed.
-    pub(crate) async fn first_response(&self) -> Result<(String, EtcdCluster), String> {
+    /// Reads from all endpoints and returns the first success. Clients are new each time, because
+    /// certificates may have been renewed.
+    pub(crate) async fn first_response(&self) -> Result<(String, EtcdCluster), NoMemberResponds> {
         let mut reads = JoinSet::new();
         for endpoint in &self.endpoints {
             let (endpoint, files, prefix) = (endpoint.clone(), self.files.clone(), self.prefix.clone());
             reads.spawn(async move {
-                read_from(&endpoint, &files, &prefix)
-                    .await
-                    .map_err(|why| format!("{endpoint}: {why}"))
-                    .map(|it| (endpoint, it))
+                match read_from(&endpoint, &files, &prefix).await {
+                    Ok(cluster) => Ok((endpoint, cluster)),
+                    Err(cause) => Err(FailedRead::Request { endpoint, cause: Box::new(cause) }),
+                }
             });
         }
         let mut failures = Vec::new();
@@ -104,11 +124,10 @@ impl EtcdQuorum {
             match finished {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(failure)) => failures.push(failure),
-                Err(error) => failures.push(error.to_string()),
+                Err(error) => failures.push(FailedRead::Task(error)),
             }
         }
-        failures.sort();
-        Err(failures.join("; "))
+        Err(NoMemberResponds(failures))
     }
 
     /// Keeps `serving` updated with the responding cluster until the handle is dropped. Must be
@@ -184,7 +203,7 @@ impl Condition for EtcdQuorum {
         }
         match self.read().await {
             Ok(cluster) => CheckResult::Met(cluster),
-            Err(why) => CheckResult::NotYet(why),
+            Err(error) => CheckResult::NotYet(error.to_string()),
         }
     }
 

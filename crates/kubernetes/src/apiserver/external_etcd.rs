@@ -149,7 +149,7 @@ impl ExternalEtcd {
         };
         // With a changed prefix, etcd would report only a missing permission.
         claim.iter().try_for_each(|it| it.check_prefix(self.prefix()))?;
-        let (endpoint, cluster) = self.etcd.first_response().await.map_err(Problem::Etcd)?;
+        let (endpoint, cluster) = self.etcd.first_response().await?;
         let is_kine = cluster == EtcdCluster::KINE;
         if is_kine && self.is_shared {
             return Err(Conflict::SharedKine.into());

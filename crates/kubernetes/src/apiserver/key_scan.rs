@@ -124,7 +124,9 @@ async fn current_kms_key(url: &str, context: &Context) -> Result<Option<String>,
         return Ok(None);
     }
     let identity = context.paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::Cluster);
-    let metrics = scrape(url, &identity, &[KMS_KEY_METRIC]).await?;
+    let metrics = scrape(url, &identity, &[KMS_KEY_METRIC])
+        .await
+        .map_err(|error| base_telemetry::error_chain(&error))?;
     let name = KMS_KEY_METRIC.trim_end_matches('{');
     let hash = newest_key_hash(&metrics).ok_or_else(|| format!("it lacks the metric {name}"))?;
     Ok(Some(hash.to_owned()))

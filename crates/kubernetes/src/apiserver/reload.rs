@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_telemetry::error_chain;
 use net::health::{Problem, Reason, StatusRegistry};
 use net::tls::TlsFiles;
 use supervisor_runtime::PodEvents;
@@ -110,7 +111,7 @@ impl ReloadTracker {
         let task = tokio::task::spawn_local(async move {
             match scrape(&url, &identity, &[ENCRYPTION_METRIC, AUTHENTICATION_METRIC]).await {
                 Ok(metrics) => state.apply_metrics(&metrics, &files, keys),
-                Err(why) => state.scrape_failed(keys, &why),
+                Err(error) => state.scrape_failed(keys, &error_chain(&error)),
             }
         });
         *self.in_progress.borrow_mut() = Some(task.abort_handle());

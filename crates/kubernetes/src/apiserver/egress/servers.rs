@@ -36,9 +36,21 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(12);
 const REPLACEMENT_INTERVAL: Duration = Duration::from_millis(250);
 /// A name in every serving certificate. The front-proxy CA signs for no other server.
 const SERVER_NAME: &str = "localhost";
-const NO_AGENT: &str =
-    "no konnectivity agent is connected; check the nodes and the konnectivity-agent Pods in kube-system";
-const NO_SERVER: &str = "no konnectivity server is reachable; run `pilothouse status`";
+
+/// No tunnel can be opened. kube-apiserver passes the message on to its client.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TunnelError {
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error("no konnectivity server is reachable; run `pilothouse status`")]
+    NoServer,
+    #[error(
+        "no konnectivity agent is connected; check the nodes and the konnectivity-agent Pods in kube-system"
+    )]
+    NoAgent,
+    #[error("a konnectivity agent cannot connect to it ({status})")]
+    Destination { status: String },
+}
 
 /// The konnectivity servers of a control plane.
 pub(super) struct Servers {
@@ -68,26 +80,26 @@ impl Servers {
     }
 
     /// Returns a tunnel to `target` and the server that carries it. A server that fails or has no
-    /// agent is skipped. The error is a message for kube-apiserver's client.
-    pub(super) async fn open(&self, target: &str) -> Result<(SocketAddr, TlsStream<TcpStream>), String> {
-        let connector = self.connector().await.map_err(|error| error_chain(&error))?;
+    /// agent is skipped.
+    pub(super) async fn open(&self, target: &str) -> Result<(SocketAddr, TlsStream<TcpStream>), TunnelError> {
+        let connector = self.connector().await?;
         let sequence = self.sequence.replace(self.sequence.get().wrapping_add(1));
-        let (mut tried, mut why) = (Vec::new(), NO_SERVER);
+        let (mut tried, mut why) = (Vec::new(), TunnelError::NoServer);
         while let Some((server, stream)) = self.balancer.connect(sequence, &mut tried).await {
             match request(&connector, stream, target).await {
                 Ok((status, tunnel)) if status.starts_with("200") => return Ok((server, tunnel)),
                 // A server without agents answers 500 in 0.36.0, and 503 in 0.37.2.
-                Ok((status, _)) if status.starts_with("500") || status.starts_with("503") => why = NO_AGENT,
-                // The destination is at fault, so another server would only double the delay.
-                Ok((status, _)) => {
-                    return Err(format!("a konnectivity agent cannot connect to it ({status})"));
+                Ok((status, _)) if status.starts_with("500") || status.starts_with("503") => {
+                    why = TunnelError::NoAgent;
                 }
+                // The destination is at fault, so another server would only double the delay.
+                Ok((status, _)) => return Err(TunnelError::Destination { status }),
                 Err(error) => {
                     tracing::warn!(%server, %error, "cannot open a tunnel through a konnectivity server");
                 }
             }
         }
-        Err(why.to_owned())
+        Err(why)
     }
 
     /// Resolves when `server` is draining and another server is serving.

@@ -117,15 +117,20 @@ struct ManifestKeys {
     namespace: Option<String>,
 }
 
+/// A source of manifests names no location, or several.
+#[derive(Debug, thiserror::Error)]
+#[error("set exactly one of configMap, secret and directory")]
+struct NotOneLocation;
+
 impl TryFrom<ManifestKeys> for ManifestSource {
-    type Error = &'static str;
+    type Error = NotOneLocation;
 
     fn try_from(keys: ManifestKeys) -> Result<Self, Self::Error> {
         let location = match (keys.config_map, keys.secret, keys.directory) {
             (Some(name), None, None) => ManifestLocation::ConfigMap(name),
             (None, Some(name), None) => ManifestLocation::Secret(name),
             (None, None, Some(path)) => ManifestLocation::Directory(path),
-            _ => return Err("set exactly one of configMap, secret and directory"),
+            _ => return Err(NotOneLocation),
         };
         Ok(Self { location, namespace: keys.namespace.filter(|it| !it.is_empty()) })
     }
