@@ -17,6 +17,7 @@ mod http_client;
 mod layout;
 mod listing;
 mod objects;
+mod open_error;
 mod plan;
 mod resolve;
 pub mod retention;

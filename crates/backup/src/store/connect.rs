@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base_telemetry::error_chain;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
@@ -16,6 +15,7 @@ use url::Url;
 
 use crate::store::StoreUrl;
 use crate::store::http_client::Client;
+use crate::store::open_error::OpenError;
 use crate::store::store_url::{Location, Provider};
 
 /// Largest credential, in bytes. A Google service account key has about 2 KiB.
@@ -46,13 +46,13 @@ impl StoreConfig {
 }
 
 /// Reads the credentials and creates a client. Sends no request.
-pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, String> {
+pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, OpenError> {
     let (provider, bucket, prefix, options) = match &config.url.location {
         Location::Directory(path) if !path.is_dir() => {
-            return Err("the directory does not exist; create it or correct the path".to_owned());
+            return Err(OpenError::NoDirectory);
         }
         Location::Directory(path) => {
-            let directory = LocalFileSystem::new_with_prefix(path).map_err(|error| error.to_string())?;
+            let directory = LocalFileSystem::new_with_prefix(path).map_err(OpenError::Provider)?;
             return Ok(Arc::new(directory.with_fsync(true)));
         }
         Location::Bucket { provider, bucket, prefix, options } => (provider, bucket, prefix, options),
@@ -71,9 +71,8 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Stri
         ($builder:expr) => {{
             let mut builder = $builder.with_http_connector(client).with_retry(retry);
             for (name, value) in settings {
-                let key = name.to_ascii_lowercase().parse().map_err(|_| {
-                    format!("{name} is not a credential of this provider; rename or remove it")
-                })?;
+                let key =
+                    name.to_ascii_lowercase().parse().map_err(|_| OpenError::UnknownCredential(name))?;
                 builder = builder.with_config(key, value);
             }
             builder
@@ -98,21 +97,19 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Stri
 fn prefixed(
     store: object_store::Result<impl ObjectStore>,
     prefix: &str,
-) -> Result<Arc<dyn ObjectStore>, String> {
-    Ok(Arc::new(PrefixStore::new(store.map_err(|error| error.to_string())?, prefix)))
+) -> Result<Arc<dyn ObjectStore>, OpenError> {
+    Ok(Arc::new(PrefixStore::new(store.map_err(OpenError::Provider)?, prefix)))
 }
 
 /// For virtual-hosted requests, `object_store` expects the bucket in the endpoint's host name.
-fn with_s3_bucket(builder: AmazonS3Builder, bucket: &str) -> Result<AmazonS3Builder, String> {
+fn with_s3_bucket(builder: AmazonS3Builder, bucket: &str) -> Result<AmazonS3Builder, OpenError> {
     let builder = builder.with_bucket_name(bucket);
     let setting = |key| builder.get_config_value(&key);
     let is_virtual = setting(AmazonS3ConfigKey::VirtualHostedStyleRequest)
         .is_some_and(|it| matches!(it.to_ascii_lowercase().as_str(), "true" | "1" | "on" | "yes" | "y"));
     let endpoint = setting(AmazonS3ConfigKey::S3Endpoint).or_else(|| setting(AmazonS3ConfigKey::Endpoint));
     let Some(endpoint) = endpoint.filter(|_| is_virtual) else { return Ok(builder) };
-    let endpoint = virtual_host(&endpoint, bucket).ok_or(
-        "virtual_hosted_style_request needs an endpoint with a DNS name; use one, or remove the option",
-    )?;
+    let endpoint = virtual_host(&endpoint, bucket).ok_or(OpenError::NoVirtualHost)?;
     Ok(builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint))
 }
 
@@ -125,8 +122,8 @@ fn virtual_host(endpoint: &str, bucket: &str) -> Option<String> {
 }
 
 /// Returns the name and content of each file.
-fn read_credentials(directory: &Path) -> Result<Vec<(String, String)>, String> {
-    let unreadable = |error| format!("cannot read the credentials in {}: {error}", directory.display());
+fn read_credentials(directory: &Path) -> Result<Vec<(String, String)>, OpenError> {
+    let unreadable = |error| OpenError::ListCredentials(directory.to_owned(), error);
     let mut credentials = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(unreadable)? {
         let entry = entry.map_err(unreadable)?;
@@ -135,17 +132,16 @@ fn read_credentials(directory: &Path) -> Result<Vec<(String, String)>, String> {
         if name.starts_with('.') {
             continue;
         }
-        let content =
-            base_fs::read_limited(&entry.path(), MAX_CREDENTIAL_SIZE).map_err(|error| error_chain(&error))?;
+        let content = base_fs::read_limited(&entry.path(), MAX_CREDENTIAL_SIZE)?;
         let value = String::from_utf8_lossy(&content).trim().to_owned();
         // All credentials but Google's JSON key are sent in HTTP headers.
         if value.is_empty() || !(value.starts_with('{') || value.chars().all(|it| it.is_ascii_graphic())) {
-            return Err(format!("{} must contain one line without spaces", entry.path().display()));
+            return Err(OpenError::MalformedCredential(entry.path()));
         }
         credentials.push((name, value));
     }
     if credentials.is_empty() {
-        return Err(format!("{} contains no credentials", directory.display()));
+        return Err(OpenError::NoCredentials(directory.to_owned()));
     }
     Ok(credentials)
 }

@@ -15,6 +15,7 @@ use rustls::ClientConfig;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
+use crate::store::open_error::OpenError;
 use crate::store::server_certificate::Verifier;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,14 +28,14 @@ pub(crate) struct Client(reqwest::Client);
 
 impl Client {
     /// Trusts Mozilla's roots and the certificates in `ca_file`. Honors `HTTPS_PROXY` and `NO_PROXY`.
-    pub(crate) fn new(ca_file: Option<&Path>) -> Result<Self, String> {
+    pub(crate) fn new(ca_file: Option<&Path>) -> Result<Self, OpenError> {
         let mut certificates = Vec::new();
         if let Some(path) = ca_file {
             certificates = CertificateDer::pem_file_iter(path)
                 .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-                .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+                .map_err(|error| OpenError::ReadCaFile(path.to_owned(), error))?;
             if certificates.is_empty() {
-                return Err(format!("{} contains no PEM certificate", path.display()));
+                return Err(OpenError::EmptyCaFile(path.to_owned()));
             }
         }
         let tls = ClientConfig::builder()
@@ -45,7 +46,7 @@ impl Client {
             .tls_backend_preconfigured(tls)
             .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(READ_TIMEOUT);
-        builder.build().map(Self).map_err(|error| error_chain(&error))
+        Ok(Self(builder.build()?))
     }
 }
 

@@ -79,7 +79,9 @@ impl Store {
         let url = config.url.clone();
         match crate::store::connect::connect(config) {
             Ok(objects) => Ok(Self { url, objects }),
-            Err(reason) => Err(StoreError::Open { url: url.to_string(), reason }),
+            Err(error) => {
+                Err(StoreError::Open { url: url.to_string(), reason: base_telemetry::error_chain(&error) })
+            }
         }
     }
 

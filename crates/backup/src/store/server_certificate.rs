@@ -12,6 +12,8 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
+use crate::store::open_error::OpenError;
+
 #[derive(Debug)]
 pub(crate) struct Verifier {
     chains: Arc<WebPkiServerVerifier>,
@@ -20,12 +22,12 @@ pub(crate) struct Verifier {
 
 impl Verifier {
     /// Trusts Mozilla's roots and `trusted`.
-    pub(crate) fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, String> {
+    pub(crate) fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, OpenError> {
         let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
         if let (0, 1..) = roots.add_parsable_certificates(trusted.iter().cloned()) {
-            return Err("the CA file contains no valid certificate".to_owned());
+            return Err(OpenError::InvalidCaFile);
         }
-        let chains = WebPkiServerVerifier::builder(roots.into()).build().map_err(|it| it.to_string())?;
+        let chains = WebPkiServerVerifier::builder(roots.into()).build()?;
         Ok(Self { chains, trusted })
     }
 }

@@ -1,0 +1,40 @@
+//! The reasons why the client of a store cannot be created.
+
+use std::io;
+use std::path::PathBuf;
+
+use base_fs::FileError;
+use rustls::client::VerifierBuilderError;
+use rustls_pki_types::pem;
+
+/// The directory, the credentials or the CA file cannot be used. The caller adds the store's URL.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OpenError {
+    #[error("the directory does not exist; create it or correct the path")]
+    NoDirectory,
+    #[error("cannot read the credentials in {}", .0.display())]
+    ListCredentials(PathBuf, #[source] io::Error),
+    #[error(transparent)]
+    ReadCredential(#[from] FileError),
+    #[error("{} must contain one line without spaces", .0.display())]
+    MalformedCredential(PathBuf),
+    #[error("{} contains no credentials", .0.display())]
+    NoCredentials(PathBuf),
+    #[error("{0} is not a credential of this provider; rename or remove it")]
+    UnknownCredential(String),
+    #[error("virtual_hosted_style_request needs an endpoint with a DNS name; use one, or remove the option")]
+    NoVirtualHost,
+    #[error("cannot read {}", .0.display())]
+    ReadCaFile(PathBuf, #[source] pem::Error),
+    #[error("{} contains no PEM certificate", .0.display())]
+    EmptyCaFile(PathBuf),
+    #[error("the CA file contains no valid certificate")]
+    InvalidCaFile,
+    #[error(transparent)]
+    Verifier(#[from] VerifierBuilderError),
+    #[error(transparent)]
+    HttpClient(#[from] reqwest::Error),
+    /// The cause is not a `source`, because the messages of `object_store` include their causes.
+    #[error("{0}")]
+    Provider(object_store::Error),
+}
