@@ -6,6 +6,7 @@
 mod admission;
 mod adopted;
 mod audit_policy;
+mod child;
 mod component;
 mod config_files;
 mod configuration;
@@ -13,6 +14,7 @@ mod deprecated_apis;
 mod direct_hosts;
 mod drain;
 mod egress;
+mod etcd_access;
 mod etcd_proxy;
 mod etcd_read;
 mod external_etcd;

@@ -3,8 +3,6 @@
 
 mod warm_up;
 
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::time::Duration;
 
 use base_telemetry::error_chain;
@@ -30,11 +28,12 @@ const LIST_WAIT: Duration = Duration::from_millis(100);
 /// The wait ends if all other API servers are slow for this long. One slow probe counts for 3 s.
 const MAX_SLOW_TIME: Duration = Duration::from_secs(6);
 
-/// The wait for admission policies after each start of the child.
+/// The wait for admission policies after the start of one child.
 #[derive(Debug)]
 pub(crate) struct Admission {
-    observer: Rc<Observer>,
-    wait: RefCell<Option<(Milestones, AbortOnDropHandle<()>)>>,
+    milestones: Milestones,
+    registry: StatusRegistry,
+    _task: AbortOnDropHandle<()>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -61,9 +60,10 @@ enum Others {
 }
 
 impl Admission {
-    /// Returns the wait for the API server at the URL `base`. `pods` names all supervisors. Unlike
+    /// Starts the wait for the API server at the URL `base`. `pods` names all supervisors. Unlike
     /// the context's replicas, it includes the old Pod during the rollout of a single replica.
-    pub(crate) fn new(
+    /// Must be called in a `LocalSet`.
+    pub(crate) fn start(
         base: &str,
         front_proxy: TlsFiles,
         pods: Option<ReplicaService>,
@@ -76,12 +76,7 @@ impl Admission {
         };
         let registry = context.registry.clone();
         let observer = Observer { base: base.to_owned(), front_proxy, replicas, supervisors, registry };
-        Self { observer: Rc::new(observer), wait: RefCell::default() }
-    }
-
-    /// Starts the wait for a new child. Must be called in a `LocalSet`.
-    pub(crate) fn child_starts(&self) {
-        let (observer, milestones) = (Rc::clone(&self.observer), Milestones::default());
+        let milestones = Milestones::default();
         let Milestones { child_ready, finished } = milestones.clone();
         let task = tokio::task::spawn_local(async move {
             // A waking instance is ready, and already has clients. An API server that is not
@@ -98,13 +93,12 @@ impl Admission {
             observer.registry.signal(|it| it.awaits_admission = false);
             finished.cancel();
         });
-        self.wait.replace(Some((milestones, AbortOnDropHandle::new(task))));
+        Self { milestones, registry: context.registry.clone(), _task: AbortOnDropHandle::new(task) }
     }
 
     /// Returns the readiness of the instance. Call this while the child is ready.
     pub(crate) async fn readiness(&self) -> ProbeOutcome {
-        let milestones = self.wait.borrow().as_ref().map(|(milestones, _)| milestones.clone());
-        let Some(Milestones { child_ready, finished }) = milestones else { return ProbeOutcome::Passed };
+        let Milestones { child_ready, finished } = &self.milestones;
         child_ready.cancel();
         match timeout(LIST_WAIT, finished.cancelled()).await {
             Ok(()) => ProbeOutcome::Passed,
@@ -112,6 +106,12 @@ impl Admission {
                 "admission policies need up to {PARAMETERS:?} to load; another API server is serving"
             )),
         }
+    }
+}
+
+impl Drop for Admission {
+    fn drop(&mut self) {
+        self.registry.signal(|it| it.awaits_admission = false);
     }
 }
 

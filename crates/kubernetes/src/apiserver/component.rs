@@ -10,11 +10,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_names::environment::NO_PROXY;
-use base_wait::{Pace, Progress, Silent, wait_for};
+use base_wait::{Progress, Silent};
 use net::health::{HealthClient, ProbeOutcome};
-use net::proxy::Proxy;
+use net::tls::TlsFiles;
 use pki_certificates::{Authority, Profile};
-use supervisor_flags::{Release, kube_apiserver};
+use supervisor_flags::{KubernetesVersion, Release, kube_apiserver};
 use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use supervisor_runtime::probes::health::HealthProbe;
 use supervisor_runtime::probes::preflight::{
@@ -25,67 +25,69 @@ use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::apiserver::admission::Admission;
-use crate::apiserver::config_files::{ConfigFiles, FileHashes, RenderError};
+use crate::apiserver::child::{Child, Inputs, Tasks};
+use crate::apiserver::config_files::{ConfigFiles, RenderError};
 use crate::apiserver::configuration::ApiserverConfiguration;
 use crate::apiserver::deprecated_apis::DeprecatedApis;
 use crate::apiserver::direct_hosts::direct_hosts;
 use crate::apiserver::drain::no_quorum;
 use crate::apiserver::egress::{Egress, Peers};
-use crate::apiserver::etcd_read::{EtcdCluster, EtcdQuorum};
-use crate::apiserver::external_etcd::ExternalEtcd;
+use crate::apiserver::etcd_access::EtcdAccess;
+use crate::apiserver::etcd_read::EtcdCluster;
 use crate::apiserver::first_start::FirstStart;
 use crate::apiserver::flags::{external_etcd_arguments, flags};
 use crate::apiserver::health::{PROBE_WAIT, Probes};
-use crate::apiserver::hibernation::Hibernator;
+use crate::apiserver::hibernation::{Hibernator, Sleep};
 use crate::apiserver::missing_keys::MissingKeys;
 use crate::apiserver::recorded_settings::RecordedApiServer;
 use crate::apiserver::reload::ReloadTracker;
-use crate::apiserver::upgrade::{Recording, Upgrades};
+use crate::apiserver::upgrade::Upgrades;
 use crate::apiserver::{audit_policy, key_scan, node_proxy};
 
-/// One kube-apiserver.
+/// Supervises one kube-apiserver. All fields except `child` last as long as the supervisor.
 #[derive(Debug)]
 pub struct Apiserver {
     configuration: ApiserverConfiguration,
     context: Context,
     binary: UpstreamBinary,
-    /// etcd, over the same path that the child uses.
-    etcd: EtcdQuorum,
-    external: Option<Rc<ExternalEtcd>>,
-    fence: Option<Fence>,
-    settings: Option<Rc<RecordedApiServer>>,
-    missing_keys: MissingKeys,
-    first_start: FirstStart,
+    etcd: EtcdAccess,
+    clients: Clients,
     config_files: ConfigFiles,
-    loaded: ReloadTracker,
-    deprecated: DeprecatedApis,
-    probes: Probes,
-    admission: Admission,
-    upgrades: Rc<Upgrades>,
-    recording: Recording,
+    checks: StartChecks,
+    monitors: Monitors,
     hibernator: Option<Hibernator>,
-    started_with: RefCell<Inputs>,
-    /// Whether the child has been frozen, and has not been ready since.
-    was_frozen: Cell<bool>,
-    /// The etcd cluster that responded when the child was prepared.
-    prepared_with: Cell<Option<EtcdCluster>>,
-    /// The etcd cluster that responded most recently.
-    serving: Rc<Cell<Option<EtcdCluster>>>,
-    _proxy: Option<Proxy>,
+    /// The current process, from the end of `prepare` until `on_exit`.
+    child: RefCell<Option<Rc<Child>>>,
     _egress: Option<Egress>,
     _node_proxy: Option<DropGuard>,
-    _key_scan: AbortOnDropHandle<()>,
-    _external_monitor: Option<AbortOnDropHandle<()>>,
-    /// Updates `serving` if there is no proxy to do so.
-    _cluster_id_poller: Option<AbortOnDropHandle<()>>,
 }
 
-/// Identifies the files that a running child reloads, and that a frozen one would miss.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Inputs {
-    configuration: FileHashes,
-    /// The validity period of each certificate.
-    certificates: Vec<[i64; 2]>,
+/// How the supervisor reaches its child and the other supervisors.
+#[derive(Debug)]
+struct Clients {
+    /// The URL of the child.
+    base: String,
+    front_proxy: TlsFiles,
+    supervisors: HealthClient,
+}
+
+/// The shared records and locks that can delay a start, in the order in which they are checked.
+#[derive(Debug)]
+struct StartChecks {
+    fence: Option<Fence>,
+    settings: Option<Rc<RecordedApiServer>>,
+    upgrades: Rc<Upgrades>,
+    first_start: FirstStart,
+}
+
+/// The reports on keys and APIs. They outlive a child, because a rotation or an operator also needs
+/// them while no child runs.
+#[derive(Debug)]
+struct Monitors {
+    loaded: ReloadTracker,
+    missing_keys: MissingKeys,
+    deprecated: DeprecatedApis,
+    _key_scan: AbortOnDropHandle<()>,
 }
 
 impl Apiserver {
@@ -93,14 +95,7 @@ impl Apiserver {
     /// if a proxy cannot be started.
     pub(crate) fn new(configuration: ApiserverConfiguration, context: Context) -> Result<Self, RuntimeError> {
         let paths = &context.paths;
-        let etcd_client = paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
-        let serving = Rc::default();
-        let external = Some(&context.config.etcd.external).filter(|it| it.is_enabled());
-        let proxy = match external {
-            // The child would verify the members' certificates for the proxy's address, 127.0.0.1.
-            Some(_) => None,
-            None => configuration.etcd.proxy(&etcd_client, Rc::clone(&serving), context.registry.clone())?,
-        };
+        let etcd = EtcdAccess::start(&configuration.etcd, &context)?;
         let front_proxy = paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::Cluster);
         let supervisors = HealthClient::new(SUPERVISOR_TIMEOUT)?;
         let base = format!(
@@ -121,111 +116,106 @@ impl Apiserver {
             registry: context.registry.clone(),
             events: context.events.clone(),
         };
-        let etcd = EtcdQuorum {
-            endpoints: proxy.as_ref().map_or_else(
-                || configuration.etcd.endpoints.clone(),
-                |proxy| vec![format!("https://{}", proxy.address())],
-            ),
-            proxy: proxy.as_ref().map(Proxy::watch),
-            display_name: configuration.etcd.to_string(),
-            files: etcd_client,
-            prefix: external.map(|it| format!("{}/", it.prefix())).unwrap_or_default(),
-        };
-        let external =
-            external.map(|_| ExternalEtcd::new(etcd.clone(), &context).map(Rc::new)).transpose()?;
         let own =
             std::net::SocketAddr::new(configuration.advertise_address, configuration.listen_address.port());
         let peers = Peers { name: configuration.api_server_supervisors.clone(), own };
         let hibernate =
-            |after| Hibernator::start(after, configuration.listen_address, etcd.clone(), &context);
+            |after| Hibernator::start(after, configuration.listen_address, etcd.quorum.clone(), &context);
         Ok(Self {
             hibernator: context.config.hibernation.after.map(hibernate).transpose()?,
             _egress: Egress::start(&configuration.egress, peers, paths, &context.registry)?,
             _node_proxy: node_proxy::start(configuration.listen_address, &context)?,
-            _key_scan: key_scan::start(
-                etcd.clone(),
-                external.clone(),
-                Rc::clone(&serving),
-                &base,
-                context.clone(),
-            ),
-            _external_monitor: external.clone().map(ExternalEtcd::monitor),
-            upgrades: Rc::new(upgrades),
-            recording: Recording::default(),
             binary: UpstreamBinary::new(context.child.program.clone()),
-            fence: record.map(|record| Fence::new(&context, record)).transpose()?,
-            settings: RecordedApiServer::new(etcd.clone(), &context)?,
-            missing_keys: MissingKeys::default(),
-            first_start: FirstStart::new(etcd.clone(), &context.instance),
-            _cluster_id_poller: proxy
-                .is_none()
-                .then(|| etcd.clone().poll_cluster_id(Rc::clone(&serving), context.registry.clone())),
-            admission: Admission::new(
-                &base,
-                front_proxy.clone(),
-                configuration.api_server_supervisors.clone(),
-                supervisors.clone(),
-                &context,
-            ),
-            probes: Probes::new(
-                &base,
-                |url| HealthProbe::privileged(url, front_proxy.clone()),
-                etcd.clone(),
-                supervisors,
-                &context,
-            ),
-            etcd,
-            external,
+            checks: StartChecks {
+                fence: record.map(|record| Fence::new(&context, record)).transpose()?,
+                settings: RecordedApiServer::new(etcd.quorum.clone(), &context)?,
+                upgrades: Rc::new(upgrades),
+                first_start: FirstStart::new(etcd.quorum.clone(), &context.instance),
+            },
+            monitors: Monitors {
+                loaded: ReloadTracker::new(
+                    &base,
+                    front_proxy.clone(),
+                    context.registry.clone(),
+                    context.events.clone(),
+                ),
+                missing_keys: MissingKeys::default(),
+                deprecated: DeprecatedApis::new(&base, front_proxy.clone(), &context),
+                _key_scan: key_scan::start(
+                    etcd.quorum.clone(),
+                    etcd.external.clone(),
+                    Rc::clone(&etcd.serving),
+                    &base,
+                    context.clone(),
+                ),
+            },
             config_files: ConfigFiles::new(paths, configuration.files()),
-            deprecated: DeprecatedApis::new(&base, front_proxy.clone(), &context),
-            loaded: ReloadTracker::new(&base, front_proxy, context.registry.clone(), context.events.clone()),
-            prepared_with: Cell::new(None),
-            started_with: RefCell::default(),
-            was_frozen: Cell::new(false),
-            serving,
-            _proxy: proxy,
+            clients: Clients { base, front_proxy, supervisors },
+            child: RefCell::default(),
+            etcd,
             configuration,
             context,
         })
     }
 
-    fn inputs(&self) -> Inputs {
-        let certificates = self.context.registry.document().certificates;
-        let periods =
-            certificates.iter().map(|it| [it.not_before.unix_timestamp(), it.not_after.unix_timestamp()]);
-        Inputs { configuration: self.config_files.files(), certificates: periods.collect() }
+    /// Creates the state of the child that is spawned next, and starts its tasks.
+    fn new_child(&self, cluster: EtcdCluster, version: KubernetesVersion) -> Child {
+        let Clients { base, front_proxy, supervisors } = &self.clients;
+        let probe = |url| HealthProbe::privileged(url, front_proxy.clone());
+        let pods = self.configuration.api_server_supervisors.clone();
+        let version_recording = Some(self.checks.upgrades.start_recording(version));
+        Child {
+            cluster,
+            started_with: Inputs::current(&self.config_files, &self.context.registry),
+            probes: Probes::new(base, probe, self.etcd.quorum.clone(), supervisors.clone(), &self.context),
+            admission: Admission::start(base, front_proxy.clone(), pods, supervisors.clone(), &self.context),
+            tasks: RefCell::new(Tasks { version_recording, ..Tasks::default() }),
+            freeze: Cell::new(None),
+        }
+    }
+
+    /// Returns the current child. Only `health` may keep it across an `await`, because the driver
+    /// cancels that hook at an exit. The hooks for sleep and wake continue.
+    fn child(&self) -> Option<Rc<Child>> {
+        self.child.borrow().clone()
     }
 
     /// A frozen child is kept only while a new one would start with the same inputs (ADR 82). Otherwise,
-    /// this requests its replacement, and fails with the reason.
-    fn replace_if_outdated(&self) -> Result<(), String> {
-        let why = if self.prepared_with.get() != self.serving.get() {
+    /// this requests its replacement, and returns the reason.
+    fn replace_if_outdated(&self, child: &Child) -> Option<&'static str> {
+        let registry = &self.context.registry;
+        let why = if self.etcd.has_replaced(child.cluster) {
             "etcd's cluster ID has changed"
-        } else if self.context.registry.document().signals.restart_pending
-            || self.inputs() != *self.started_with.borrow()
+        } else if registry.document().signals.restart_pending
+            || Inputs::current(&self.config_files, registry) != child.started_with
         {
             "its certificates, keys or settings have changed"
         } else {
-            return Ok(());
+            return None;
         };
         self.context.restart_requester.request(why);
-        Err(why.to_owned())
+        Some(why)
     }
 
     /// Checks that a child that was frozen may have clients again. The cluster ID is not polled
     /// during sleep.
-    async fn check_thawed(&self) -> Result<(), String> {
-        if !self.was_frozen.get() {
-            return Ok(());
+    async fn check_thawed(&self, child: &Child) -> ProbeOutcome {
+        if !child.was_frozen() {
+            return ProbeOutcome::Passed;
         }
-        let read = tokio::time::timeout(PROBE_WAIT, self.etcd.read()).await;
-        let read = read.map_err(|_elapsed| "etcd is slow to respond".to_owned())?;
-        self.serving.set(Some(read.map_err(|error| error.to_string())?));
-        self.replace_if_outdated()
+        match tokio::time::timeout(PROBE_WAIT, self.etcd.quorum.read()).await {
+            Ok(Ok(cluster)) => self.etcd.serving.set(Some(cluster)),
+            Ok(Err(error)) => return ProbeOutcome::Failed(error.to_string()),
+            Err(_elapsed) => return ProbeOutcome::Failed("etcd is slow to respond".to_owned()),
+        }
+        match self.replace_if_outdated(child) {
+            Some(why) => ProbeOutcome::Failed(why.to_owned()),
+            None => ProbeOutcome::Passed,
+        }
     }
 
     async fn validated(&self) -> Result<Validated, PrepareError> {
-        let flags = flags(&self.configuration, &self.etcd.endpoints, &self.context.paths);
+        let flags = flags(&self.configuration, &self.etcd.quorum.endpoints, &self.context.paths);
         let extra_arguments = &self.context.child.extra_arguments;
         let all = external_etcd_arguments(&self.context.config.etcd.external, extra_arguments);
         let render = |version| kube_apiserver(version, &flags, &all);
@@ -244,45 +234,37 @@ const ALLOWED_VERSION: &str = "allowed-version";
 
 impl Supervised for Apiserver {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
-        self.recording.end();
-        self.probes.reset();
+        // If the previous child could not be spawned, `on_exit` has not run.
+        self.child.take();
         audit_policy::check(&self.context.config, &self.context.child.extra_arguments)?;
         retry_while_disk_full(progress, || self.config_files.refresh(), RenderError::is_disk_full).await?;
-        let mut etcd = self.etcd.clone();
         let quorum = async {
-            if let Some(fence) = &self.fence {
+            if let Some(fence) = &self.checks.fence {
                 fence.until_open().await;
             }
-            Ok(match &self.external {
-                Some(external) => external.until_usable(progress).await,
-                None => wait_for(&mut etcd, Pace::EAGER, progress).await,
-            })
+            Ok(self.etcd.until_usable(progress).await)
         };
         let (validated, cluster) = tokio::try_join!(self.validated(), quorum)?;
-        self.prepared_with.set(Some(cluster));
-        self.serving.set(Some(cluster));
+        self.etcd.serving.set(Some(cluster));
         let version = validated.version;
         let allowed = async {
-            if let Some(settings) = &self.settings {
+            if let Some(settings) = &self.checks.settings {
                 settings.until_accepted().await;
             }
-            self.upgrades.until_allowed(version, progress).await;
+            self.checks.upgrades.until_allowed(version, progress).await;
         };
         tokio::select! {
             () = allowed => {}
-            () = self.loaded.follow(&self.config_files) => {}
+            () = self.monitors.loaded.follow(&self.config_files) => {}
         }
         wait_for_port(self.configuration.listen_address, progress).await?;
-        self.first_start.wait_for_lock(cluster, progress).await;
-        self.recording.begin(&self.upgrades, version);
+        self.checks.first_start.wait_for_lock(cluster, progress).await;
         // The keys may have changed during the waits.
         self.config_files.refresh_or_report(&self.context.registry);
-        self.loaded.child_starts(&self.config_files.files());
-        self.started_with.replace(self.inputs());
-        self.was_frozen.set(false);
-        self.missing_keys.child_starts(self.etcd.clone(), self.context.clone());
-        self.admission.child_starts();
-        let direct = direct_hosts(&self.etcd.endpoints, self.configuration.advertise_address);
+        self.monitors.loaded.child_starts(&self.config_files.files());
+        self.monitors.missing_keys.child_starts(self.etcd.quorum.clone(), self.context.clone());
+        self.child.replace(Some(Rc::new(self.new_child(cluster, version))));
+        let direct = direct_hosts(&self.etcd.quorum.endpoints, self.configuration.advertise_address);
         Ok(ChildCommand {
             program: self.context.child.program.clone(),
             arguments: validated.argv,
@@ -291,32 +273,35 @@ impl Supervised for Apiserver {
     }
 
     async fn health(&self) -> Health {
+        let Some(child) = self.child() else {
+            let absent = ProbeOutcome::Failed("no child is running".to_owned());
+            return Health { alive: absent.clone(), ready: absent };
+        };
         self.config_files.refresh_or_report(&self.context.registry);
-        self.loaded.poll(self.config_files.files());
-        if self.prepared_with.get() != self.serving.get() {
+        self.monitors.loaded.poll(self.config_files.files());
+        if self.etcd.has_replaced(child.cluster) {
             // The child's caches may hold objects that the new cluster never had, at revisions that
             // the new cluster will reuse.
             self.context.restart_requester.request("etcd's cluster ID has changed");
         }
-        let ((mut health, readyz), thawed) = tokio::join!(self.probes.poll(), Box::pin(self.check_thawed()));
-        if let Err(why) = thawed {
-            health.ready = ProbeOutcome::Failed(why);
-        }
-        if let (Some(response), Some(cluster)) = (&readyz, self.prepared_with.get()) {
-            self.first_start.observe(response, cluster);
-        }
-        if let (Some(hibernator), ProbeOutcome::Passed) = (&self.hibernator, &health.ready) {
-            // A starting API server accepts connections earlier, and responds with 403.
-            hibernator.gate.open();
+        let ((mut health, readyz), thawed) =
+            tokio::join!(child.probes.poll(), Box::pin(self.check_thawed(&child)));
+        health.ready = thawed.and(health.ready);
+        if let Some(response) = &readyz {
+            self.checks.first_start.observe(response, child.cluster);
         }
         if health.ready.passed() {
-            self.was_frozen.set(false);
-            self.missing_keys.child_is_ready();
-            self.deprecated.poll();
-            if let Some(settings) = &self.settings {
+            if let Some(hibernator) = &self.hibernator {
+                // A starting API server accepts connections earlier, and responds with 403.
+                hibernator.gate.open();
+            }
+            child.freeze.set(None);
+            self.monitors.missing_keys.child_is_ready();
+            self.monitors.deprecated.poll(&mut child.tasks.borrow_mut().deprecated_apis);
+            if let Some(settings) = &self.checks.settings {
                 settings.record();
             }
-            health.ready = self.admission.readiness().await;
+            health.ready = child.admission.readiness().await;
         }
         health
     }
@@ -324,40 +309,43 @@ impl Supervised for Apiserver {
     async fn delay_shutdown(&self, _progress: &dyn Progress) {}
 
     async fn shutdown_is_futile(&self) -> String {
-        no_quorum(self.configuration.shutdown_delay, async || self.etcd.read().await.map(drop).into()).await
+        no_quorum(self.configuration.shutdown_delay, async || self.etcd.quorum.read().await.map(drop).into())
+            .await
     }
 
     async fn until_sleep(&self) -> String {
         let Some(hibernator) = &self.hibernator else { return pending().await };
-        let why = hibernator.until_sleep(&self.recording).await;
-        // Nothing may connect to a frozen child, and no earlier response may count after the thaw.
-        self.recording.end();
-        self.deprecated.reset();
-        self.probes.reset();
-        self.was_frozen.set(hibernator.freezes());
-        why
+        let has_recorded_version = || self.child().is_some_and(|child| child.has_recorded_version());
+        let Sleep { reason, freeze } = hibernator.until_sleep(has_recorded_version).await;
+        if let Some(child) = self.child() {
+            child.fall_asleep(freeze);
+        }
+        reason
     }
 
     fn freezes(&self) -> bool {
-        self.was_frozen.get()
+        self.child().is_some_and(|child| child.was_frozen())
     }
 
     async fn until_wake(&self) -> String {
         let Some(hibernator) = &self.hibernator else { return pending().await };
+        let freeze = self.child().and_then(|child| child.freeze.get());
         // The old child has no clients, but its controllers write with the old keys until it exits.
         let follow_keys = async {
             while self.context.registry.document().pid.is_some() {
-                if self.was_frozen.get() {
+                if let Some(child) = self.child()
+                    && child.was_frozen()
+                {
                     self.config_files.refresh_or_report(&self.context.registry);
-                    let _is_current = self.replace_if_outdated();
+                    self.replace_if_outdated(&child);
                 }
                 self.context.registry.next_check(HIBERNATION_POLL_INTERVAL).await;
             }
-            self.loaded.follow(&self.config_files).await;
+            self.monitors.loaded.follow(&self.config_files).await;
             pending().await
         };
         tokio::select! {
-            why = hibernator.until_wake() => why,
+            why = hibernator.until_wake(freeze) => why,
             never = follow_keys => never,
         }
     }
@@ -366,7 +354,6 @@ impl Supervised for Apiserver {
         if let Some(hibernator) = &self.hibernator {
             hibernator.gate.close();
         }
-        self.recording.end();
-        self.deprecated.reset();
+        self.child.take();
     }
 }

@@ -1,6 +1,6 @@
 //! Reports the deprecated APIs that clients have requested since the supervisor started.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
@@ -31,9 +31,15 @@ pub(crate) struct DeprecatedApis {
     front_proxy: TlsFiles,
     registry: StatusRegistry,
     interval: Duration,
-    due: Cell<Option<Instant>>,
     requested: Rc<RefCell<Requested>>,
-    in_progress: RefCell<Option<AbortOnDropHandle<()>>>,
+}
+
+/// The scrapes since the child started or woke. A new schedule begins with a pause, so that no scrape
+/// competes with a start or a wake.
+#[derive(Debug, Default)]
+pub(crate) struct ScrapeSchedule {
+    due: Option<Instant>,
+    in_progress: Option<AbortOnDropHandle<()>>,
 }
 
 impl DeprecatedApis {
@@ -46,20 +52,17 @@ impl DeprecatedApis {
             registry: context.registry.clone(),
             // Sleep resets the metric, so a scrape has to fall between the last request and the sleep.
             interval: sleeps_after.map_or(MAX_INTERVAL, |it| (it.0 / 2).clamp(MIN_INTERVAL, MAX_INTERVAL)),
-            due: Cell::default(),
             requested: Rc::default(),
-            in_progress: RefCell::default(),
         }
     }
 
     /// Starts a scrape in the background if one is due. Call this while the child is ready.
-    pub(crate) fn poll(&self) {
+    pub(crate) fn poll(&self, schedule: &mut ScrapeSchedule) {
         let now = Instant::now();
-        match self.due.get() {
-            None => return self.due.set(Some(now + MIN_INTERVAL)),
-            Some(due) if now < due => return,
-            Some(_) => self.due.set(Some(now + self.interval)),
+        if now < *schedule.due.get_or_insert(now + MIN_INTERVAL) {
+            return;
         }
+        schedule.due = Some(now + self.interval);
         let (url, identity) = (self.url.clone(), self.front_proxy.clone());
         let (registry, requested) = (self.registry.clone(), Rc::clone(&self.requested));
         let task = tokio::task::spawn_local(async move {
@@ -70,13 +73,7 @@ impl DeprecatedApis {
                 }
             }
         });
-        self.in_progress.replace(Some(AbortOnDropHandle::new(task)));
-    }
-
-    /// Starts the schedule again, so that no scrape competes with a start or a wake.
-    pub(crate) fn reset(&self) {
-        self.due.set(None);
-        self.in_progress.take();
+        schedule.in_progress = Some(AbortOnDropHandle::new(task));
     }
 }
 

@@ -74,7 +74,7 @@ impl Probes {
         }
     }
 
-    /// Forgets the previous child.
+    /// Cancels all requests, and forgets their results and the signals that followed from them.
     pub(crate) fn reset(&self) {
         self.livez.reset();
         self.readyz.reset();
@@ -171,5 +171,11 @@ impl Probes {
                 sleep(PROBE_WAIT).await;
             }
         })));
+    }
+}
+
+impl Drop for Probes {
+    fn drop(&mut self) {
+        self.reset();
     }
 }

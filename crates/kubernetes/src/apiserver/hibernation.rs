@@ -24,7 +24,14 @@ use tokio_util::task::AbortOnDropHandle;
 use self::cron_jobs::CronJobs;
 use self::idleness::Idleness;
 use crate::apiserver::etcd_read::EtcdQuorum;
-use crate::apiserver::upgrade::Recording;
+
+/// The decision to sleep.
+#[derive(Debug)]
+pub(crate) struct Sleep {
+    pub(crate) reason: String,
+    /// The longest time for which the API server is frozen, or `None` if it is stopped instead.
+    pub(crate) freeze: Option<Duration>,
+}
 
 /// The hibernation of one API server.
 #[derive(Debug)]
@@ -41,8 +48,6 @@ pub(crate) struct Hibernator {
     /// The time since `began` at which `CronJobs` last prevented sleep, and the reason.
     last_cron_jobs: RefCell<(Duration, String)>,
     freeze_for: Duration,
-    /// The length of the latest freeze, or zero if the API server was stopped instead.
-    freeze: Cell<Duration>,
     _compaction: Option<AbortOnDropHandle<()>>,
 }
 
@@ -75,17 +80,16 @@ impl Hibernator {
             last_unready: Cell::default(),
             version_is_recorded: Cell::new(false),
             freeze_for: context.config.hibernation.freeze_for.map_or(Duration::ZERO, |it| it.0),
-            freeze: Cell::default(),
             _compaction: compaction::start(etcd.clone(), context),
             cron_jobs: CronJobs::new(etcd, &context.child.extra_arguments),
             last_cron_jobs: RefCell::default(),
         })
     }
 
-    /// Resolves with a reason once all API servers are idle. From then on, clients are held.
-    pub(crate) async fn until_sleep(&self, recording: &Recording) -> String {
+    /// Resolves once all API servers are idle. From then on, clients are held.
+    pub(crate) async fn until_sleep(&self, has_recorded_version: impl Fn() -> bool) -> Sleep {
         loop {
-            self.version_is_recorded.set(self.version_is_recorded.get() || recording.is_finished());
+            self.version_is_recorded.set(self.version_is_recorded.get() || has_recorded_version());
             // Before the report, because the controllers stop as soon as all replicas are idle.
             if self.need().is_none() && !self.registry.document().signals.idle {
                 self.check_cron_jobs().await;
@@ -99,24 +103,21 @@ impl Hibernator {
             self.report();
             if self.idleness.borrow_mut().may_sleep(self.began.elapsed(), all_are_idle) {
                 self.gate.close();
-                self.freeze
-                    .set(self.idleness.borrow_mut().fall_asleep(self.began.elapsed(), self.freeze_for));
-                return "there are no clients; the next connection wakes the control plane".to_owned();
+                let freeze = self.idleness.borrow_mut().fall_asleep(self.began.elapsed(), self.freeze_for);
+                return Sleep {
+                    reason: "there are no clients; the next connection wakes the control plane".to_owned(),
+                    freeze: (!freeze.is_zero()).then_some(freeze),
+                };
             }
             base_wait::next_tick(HIBERNATION_POLL_INTERVAL).await;
         }
     }
 
-    /// Returns whether the sleep that has just begun is a freeze.
-    pub(crate) fn freezes(&self) -> bool {
-        !self.freeze.get().is_zero()
-    }
-
     /// Resolves with a reason once this replica has a client, or another one has woken. Also resolves
-    /// at the end of a freeze. The replica then stays idle, and sleeps again after a few seconds.
-    pub(crate) async fn until_wake(&self) -> String {
+    /// at the end of `freeze`. The replica then stays idle, and sleeps again after a few seconds.
+    pub(crate) async fn until_wake(&self, freeze: Option<Duration>) -> String {
         let is_still_frozen = async {
-            tokio::time::sleep(self.freeze.get()).await;
+            tokio::time::sleep(freeze.unwrap_or_default()).await;
             self.registry.document().signals.frozen
         };
         let why = tokio::select! {

@@ -2,7 +2,6 @@
 //! servers run one version. A rejected version is reported and waits. It does not terminate the
 //! supervisor.
 
-use std::cell::RefCell;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
@@ -49,28 +48,12 @@ pub(crate) struct Upgrades {
     pub(crate) events: PodEvents,
 }
 
-/// The background task that updates the record while the child runs.
-#[derive(Debug, Default)]
-pub(crate) struct Recording(RefCell<Option<AbortOnDropHandle<()>>>);
-
-impl Recording {
-    /// Starts or restarts the task. Must be called in a `LocalSet`.
-    pub(crate) fn begin(&self, upgrades: &Rc<Upgrades>, own: KubernetesVersion) {
-        let recording = tokio::task::spawn_local(Rc::clone(upgrades).update_record(own));
-        *self.0.borrow_mut() = Some(AbortOnDropHandle::new(recording));
-    }
-
-    /// Returns whether the task has found the record to be at least this version.
-    pub(crate) fn is_finished(&self) -> bool {
-        self.0.borrow().as_ref().is_some_and(AbortOnDropHandle::is_finished)
-    }
-
-    pub(crate) fn end(&self) {
-        self.0.borrow_mut().take();
-    }
-}
-
 impl Upgrades {
+    /// Starts a task that finishes once the record covers `own`. Must be called in a `LocalSet`.
+    pub(crate) fn start_recording(self: &Rc<Self>, own: KubernetesVersion) -> AbortOnDropHandle<()> {
+        AbortOnDropHandle::new(tokio::task::spawn_local(Rc::clone(self).update_record(own)))
+    }
+
     /// Waits until the version `own` may start.
     pub(crate) async fn until_allowed(&self, own: KubernetesVersion, progress: &dyn Progress) {
         self.registry.signal(|it| {

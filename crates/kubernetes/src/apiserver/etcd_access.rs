@@ -1,0 +1,76 @@
+//! Connects an API server to etcd, and tracks which etcd cluster responds.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use base_wait::{Pace, Progress, wait_for};
+use net::proxy::Proxy;
+use pki_certificates::{Authority, Profile};
+use supervisor_runtime::{Context, RuntimeError};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::apiserver::etcd_proxy::EtcdMembers;
+use crate::apiserver::etcd_read::{EtcdCluster, EtcdQuorum};
+use crate::apiserver::external_etcd::ExternalEtcd;
+
+/// The path to etcd, which the supervisor and all its children share.
+#[derive(Debug)]
+pub(crate) struct EtcdAccess {
+    pub(crate) quorum: EtcdQuorum,
+    pub(crate) external: Option<Rc<ExternalEtcd>>,
+    /// The etcd cluster that responded most recently.
+    pub(crate) serving: Rc<Cell<Option<EtcdCluster>>>,
+    _proxy: Option<Proxy>,
+    /// Updates `serving` if there is no proxy to do so.
+    _cluster_id_poller: Option<AbortOnDropHandle<()>>,
+    _external_monitor: Option<AbortOnDropHandle<()>>,
+}
+
+impl EtcdAccess {
+    /// Starts polling `members`. Must be called in a `LocalSet`. Fails if the proxy cannot be started.
+    pub(crate) fn start(members: &EtcdMembers, context: &Context) -> Result<Self, RuntimeError> {
+        let files = context.paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
+        let serving = Rc::default();
+        let external = Some(&context.config.etcd.external).filter(|it| it.is_enabled());
+        let proxy = match external {
+            // The child would verify the members' certificates for the proxy's address, 127.0.0.1.
+            Some(_) => None,
+            None => members.proxy(&files, Rc::clone(&serving), context.registry.clone())?,
+        };
+        let quorum = EtcdQuorum {
+            endpoints: proxy.as_ref().map_or_else(
+                || members.endpoints.clone(),
+                |proxy| vec![format!("https://{}", proxy.address())],
+            ),
+            proxy: proxy.as_ref().map(Proxy::watch),
+            display_name: members.to_string(),
+            files,
+            prefix: external.map(|it| format!("{}/", it.prefix())).unwrap_or_default(),
+        };
+        let external =
+            external.map(|_| ExternalEtcd::new(quorum.clone(), context).map(Rc::new)).transpose()?;
+        Ok(Self {
+            _external_monitor: external.clone().map(ExternalEtcd::monitor),
+            _cluster_id_poller: proxy
+                .is_none()
+                .then(|| quorum.clone().poll_cluster_id(Rc::clone(&serving), context.registry.clone())),
+            _proxy: proxy,
+            quorum,
+            external,
+            serving,
+        })
+    }
+
+    /// Waits until etcd has a quorum and, if it is external, passes its checks.
+    pub(crate) async fn until_usable(&self, progress: &dyn Progress) -> EtcdCluster {
+        match &self.external {
+            Some(external) => external.until_usable(progress).await,
+            None => wait_for(&mut self.quorum.clone(), Pace::EAGER, progress).await,
+        }
+    }
+
+    /// Returns whether the latest response came from another cluster than `cluster`.
+    pub(crate) fn has_replaced(&self, cluster: EtcdCluster) -> bool {
+        self.serving.get() != Some(cluster)
+    }
+}
