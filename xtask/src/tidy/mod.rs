@@ -13,6 +13,7 @@ mod packages;
 mod rust_source;
 mod supervisors;
 mod tree;
+mod typed_errors;
 mod values_file;
 
 use anyhow::{Result, bail};
@@ -23,12 +24,13 @@ pub(crate) use self::tree::{Tree, has_extension};
 use crate::cargo_metadata::Workspace;
 use crate::checkout;
 
-const TREE_RULES: [fn(&Tree) -> Vec<Finding>; 9] = [
+const TREE_RULES: [fn(&Tree) -> Vec<Finding>; 10] = [
     module_docs::check,
     links::check,
     file_names::check,
     import_cycles::check,
     no_io::check,
+    typed_errors::check,
     packages::check,
     local_paths::check,
     adr_numbers::check,
