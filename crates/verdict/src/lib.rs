@@ -14,6 +14,6 @@ mod verdict;
 pub use helm_test::check_release;
 pub use release::{Answer, Observation, component_of_pod, main_container, status_port};
 pub use remedy::{Cause, Installation};
-pub use row::{ControlPlaneStatus, InstanceStatus};
+pub use row::{ControlPlaneStatus, InstanceStatus, RowState};
 pub use table::{problem_list, table, table_for_terminal};
 pub use verdict::{Condition, ConditionType, Finding, Health, Report, Verdict};

@@ -1,6 +1,7 @@
 //! The status of one instance, merged with its supervisor's status document. No I/O.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 
 use base_names::Component;
@@ -88,6 +89,40 @@ impl ControlPlaneStatus {
     }
 }
 
+/// The state of a row. The table and the JSON output show it as one word.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub enum RowState {
+    /// The supervisor runs, but its health endpoints do not respond.
+    Unresponsive,
+    /// The process or Pod does not exist.
+    Absent,
+    /// Kubernetes has not started the Pod's main container yet.
+    Pending,
+    /// The Pod is being deleted.
+    Terminating,
+    /// The Pod's node has stopped reporting.
+    NodeLost,
+    /// The row stands for a workload whose rollout is incomplete.
+    Updating,
+    /// The supervisor responds, and reports this state.
+    #[serde(untagged)]
+    Reported(State),
+    /// Kubernetes' reason why the Pod does not run, such as `CrashLoopBackOff`. The text is only for
+    /// display. [`InstanceStatus::cause`] classifies it.
+    #[serde(untagged)]
+    Kubernetes(String),
+}
+
+impl fmt::Display for RowState {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Reported(state) => write!(formatter, "{state}"),
+            Self::Kubernetes(reason) => formatter.write_str(reason),
+            other => write!(formatter, "{other:?}"),
+        }
+    }
+}
+
 /// One instance, as printed by `pilothouse status -o json`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -96,9 +131,8 @@ pub struct InstanceStatus {
     pub name: String,
     /// The component that the instance runs.
     pub component: Component,
-    /// The supervisor's state, `Unresponsive` or `Absent`. For a Pod that is not running, this can
-    /// also be a Kubernetes reason such as `CrashLoopBackOff`.
-    pub state: String,
+    /// The supervisor's state, or why the supervisor reports none.
+    pub state: RowState,
     /// Whether the instance is ready.
     pub ready: bool,
     /// The reason for the state, or for not being ready.
@@ -163,13 +197,13 @@ impl InstanceStatus {
     pub fn new(
         name: impl Into<String>,
         component: Component,
-        state: impl Into<String>,
+        state: RowState,
         reason: impl Into<String>,
     ) -> Self {
         Self {
             name: name.into(),
             component,
-            state: state.into(),
+            state,
             ready: false,
             reason: reason.into(),
             cause: Cause::Exited,
@@ -215,8 +249,10 @@ impl InstanceStatus {
         format!("{}{seen}{crash}", self.reason)
     }
 
-    pub(crate) fn is_in(&self, state: State) -> bool {
-        self.state == state.to_string()
+    /// Returns whether the supervisor responds and reports `state`.
+    #[must_use]
+    pub fn is_in(&self, state: State) -> bool {
+        self.state == RowState::Reported(state)
     }
 
     pub(crate) fn admin_number(&self) -> Option<u64> {
@@ -237,7 +273,7 @@ impl InstanceStatus {
             || matches!(document.state, State::Restarting | State::Draining | State::Stopped);
         let reported = Self {
             cause: if has_exited { Cause::Exited } else { Cause::Waiting },
-            state: document.state.to_string(),
+            state: RowState::Reported(document.state),
             ready: document.ready,
             reason,
             since: Some(document.since),
@@ -262,5 +298,22 @@ impl InstanceStatus {
         }
         // Readiness probes check only reads. The observation of an earlier wait is unrelated.
         Self { ready: false, reason: "etcd rejects writes".to_owned(), last_observation: None, ..reported }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_is_the_same_word_in_the_table_and_in_json() {
+        for (state, word) in [
+            (RowState::NodeLost, "NodeLost"),
+            (RowState::Reported(State::Asleep), "Asleep"),
+            (RowState::Kubernetes("Evicted".to_owned()), "Evicted"),
+        ] {
+            assert_eq!(state.to_string(), word);
+            assert_eq!(serde_json::json!(state), word);
+        }
     }
 }

@@ -160,7 +160,7 @@ fn cells(status: &InstanceStatus, now: OffsetDateTime) -> [String; 9] {
     );
     [
         status.name.clone(),
-        status.state.clone(),
+        status.state.to_string(),
         if status.ready { "yes" } else { "no" }.to_owned(),
         leader.to_owned(),
         restarts(status),

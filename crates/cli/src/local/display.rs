@@ -84,12 +84,13 @@ impl Row {
         let crash = status.unexplained_crash();
         let phase = if status.ready {
             Phase::Ready
-        } else if supervisor_exited || crash.is_some() || status.state == State::Restarting.to_string() {
+        } else if supervisor_exited || crash.is_some() || status.is_in(State::Restarting) {
             Phase::Failed
         } else {
             Phase::NotReady
         };
-        let detail = describe(&status.state, &status.reason, status.last_observation.as_deref(), crash);
+        let detail =
+            describe(&status.state.to_string(), &status.reason, status.last_observation.as_deref(), crash);
         Self { name: status.name.clone(), component: status.component, phase, detail }
     }
 
@@ -216,10 +217,24 @@ impl Tracked {
     }
 }
 
+/// The combined state of a component's instances.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ComponentState {
+    Starting,
+    Ready,
+    /// The component was ready before.
+    NotReady,
+    /// All instances keep running until `down` reaches their shutdown stage.
+    Queued,
+    Stopping,
+    Stopped,
+}
+
 /// The line of one component.
 #[derive(Default)]
 struct Line {
-    state: &'static str,
+    /// `None` until the line is first drawn.
+    state: Option<ComponentState>,
     text: String,
     bar: Option<ProgressBar>,
 }
@@ -282,7 +297,8 @@ impl<W: Write> Renderer<W> {
             let component = instances[0].row.component;
             let line = self.lines.entry(component).or_default();
             let previous = line.state;
-            (line.state, line.text) = summarize(instances, previous);
+            let (state, text) = summarize(instances, previous);
+            (line.state, line.text) = (Some(state), text);
             let mut relevant = instances.iter_mut().filter(|tracked| is_relevant(&tracked.row));
             if let Some(terminal) = &self.terminal {
                 if let Some(slow) = relevant.find(|tracked| tracked.needs_details(now)) {
@@ -298,7 +314,7 @@ impl<W: Write> Renderer<W> {
                     bar.tick();
                 }
             } else {
-                if line.state != previous && line.state != "running" {
+                if line.state != previous && state != ComponentState::Queued {
                     let _ = writeln!(self.output, "{component}: {}", line.text);
                 }
                 for report in relevant.filter_map(|tracked| tracked.take_report(now)) {
@@ -323,27 +339,26 @@ impl<W: Write> Renderer<W> {
 }
 
 /// Returns the state of a component and the text of its line.
-fn summarize(instances: &[Tracked], previous: &str) -> (&'static str, String) {
+fn summarize(instances: &[Tracked], previous: Option<ComponentState>) -> (ComponentState, String) {
     let count = |phase| instances.iter().filter(|tracked| tracked.row.phase == phase).count();
     let (ready, total) = (count(Phase::Ready), instances.len());
-    let state = if count(Phase::Stopped) == total {
-        "stopped"
+    if count(Phase::Stopped) == total {
+        (ComponentState::Stopped, "stopped".to_owned())
     } else if count(Phase::Queued) == total {
-        "running"
+        (ComponentState::Queued, "running".to_owned())
     } else if count(Phase::Stopped) + count(Phase::Stopping) + count(Phase::Queued) == total {
-        "stopping"
+        (ComponentState::Stopping, "stopping".to_owned())
     } else if ready == total {
-        return ("ready", format!("ready ({ready}/{total})"));
-    } else if matches!(previous, "ready" | "not ready") {
-        return ("not ready", format!("not ready ({ready}/{total} ready)"));
+        (ComponentState::Ready, format!("ready ({ready}/{total})"))
+    } else if matches!(previous, Some(ComponentState::Ready | ComponentState::NotReady)) {
+        (ComponentState::NotReady, format!("not ready ({ready}/{total} ready)"))
     } else {
-        "starting"
-    };
-    (state, state.to_owned())
+        (ComponentState::Starting, "starting".to_owned())
+    }
 }
 
-fn mark(state: &str, busy: &'static str) -> &'static str {
-    if matches!(state, "ready" | "stopped") { "✔" } else { busy }
+fn mark(state: Option<ComponentState>, busy: &'static str) -> &'static str {
+    if matches!(state, Some(ComponentState::Ready | ComponentState::Stopped)) { "✔" } else { busy }
 }
 
 #[cfg(test)]

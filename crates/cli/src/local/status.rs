@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use net::health::{HealthClient, HealthClientError, StatusDocument};
 use time::OffsetDateTime;
 use tokio::task::JoinSet;
-use verdict::InstanceStatus;
+use verdict::{InstanceStatus, RowState};
 
 use crate::local::log_files;
 use crate::local::paths::{SELF, StatePaths};
@@ -67,11 +67,12 @@ fn status(
 ) -> InstanceStatus {
     let running = pid_file.filter(|file| file.is_running());
     let (state, reason) = match (running, up_is_running) {
-        (Some(_), _) => ("Unresponsive", "its health endpoints do not respond".to_owned()),
-        (None, true) => ("Absent", restarting_reason(&instance.name, paths)),
-        (None, false) => {
-            ("Absent", format!("the control plane is not running; start it with `{}`", paths.command("up")))
-        }
+        (Some(_), _) => (RowState::Unresponsive, "its health endpoints do not respond".to_owned()),
+        (None, true) => (RowState::Absent, restarting_reason(&instance.name, paths)),
+        (None, false) => (
+            RowState::Absent,
+            format!("the control plane is not running; start it with `{}`", paths.command("up")),
+        ),
     };
     let known = InstanceStatus {
         supervisor_pid: running.map(|file| file.process.pid),

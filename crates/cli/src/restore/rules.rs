@@ -5,7 +5,7 @@ use std::time::Duration;
 use etcd_api::in_place::{COMMIT_TIMEOUT, MemberState};
 use net::health::Reason;
 use supervisor_flags::Release;
-use verdict::InstanceStatus;
+use verdict::{InstanceStatus, RowState};
 
 /// Why a restore is not allowed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -85,7 +85,7 @@ pub(super) fn has_switched(states: &[MemberState], id: &str, waited: Duration) -
 
 /// Checks that an instance can be stopped, and that its replacement can start.
 pub(super) fn check_restart(instance: &InstanceStatus) -> Result<(), Rejection> {
-    if instance.node.is_some() && instance.state == "Unresponsive" {
+    if instance.node.is_some() && instance.state == RowState::Unresponsive {
         Err(Rejection::Unresponsive(instance.name.clone()))
     } else if instance.problems.iter().any(|problem| problem.reason == Reason::ConfigurationNotLoaded) {
         Err(Rejection::CannotRestart(instance.name.clone()))

@@ -7,6 +7,7 @@ use time::OffsetDateTime;
 
 use super::fields::{condition, main_container, main_status, name_of, node, since, timestamp};
 use crate::remedy::{Cause, Installation};
+use crate::row::RowState;
 
 /// `EX_CONFIG`, with which a Pilothouse process rejects its settings.
 const EXIT_CODE_CONFIG: i32 = 78;
@@ -75,7 +76,7 @@ pub(super) fn in_an_init_container(pod: &Pod) -> Option<PodState> {
     Some(match running {
         Some(running) => PodState::new(
             Cause::Preparing,
-            "Pending",
+            RowState::Pending,
             format!("init container {} is running", unfinished.name),
             running.started_at.as_ref().and_then(timestamp),
         ),
@@ -96,7 +97,7 @@ pub(super) fn in_its_container(pod: &Pod) -> Option<PodState> {
         Some(status) => not_running(pod, status, "container"),
         None => Some(PodState::new(
             Cause::Preparing,
-            "Pending",
+            RowState::Pending,
             format!("the kubelet on {} has not started the Pod yet", node(pod)),
             condition(pod, "PodScheduled").and_then(since),
         )),
@@ -112,7 +113,7 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
         let word = terminated.reason.clone().unwrap_or_else(|| "Error".to_owned());
         return Some(PodState::new(
             Cause::Exited,
-            word,
+            RowState::Kubernetes(word),
             text,
             terminated.finished_at.as_ref().and_then(timestamp),
         ));
@@ -125,7 +126,7 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
             node(pod),
             name_of(&pod.metadata)
         );
-        return Some(PodState::new(Cause::Preparing, "Pending", text, since_not_ready));
+        return Some(PodState::new(Cause::Preparing, RowState::Pending, text, since_not_ready));
     }
     let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
     let text = match (last, waiting.message) {
@@ -140,7 +141,7 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
         _ if last.is_some() => Cause::Exited,
         _ => Cause::Kubelet,
     };
-    Some(PodState::new(cause, word, text, since))
+    Some(PodState::new(cause, RowState::Kubernetes(word), text, since))
 }
 
 /// Describes a container's exit.
@@ -156,7 +157,7 @@ pub(super) fn describe_exit(terminated: &ContainerStateTerminated) -> String {
 /// A Pod's state according to Kubernetes.
 pub(super) struct PodState {
     pub(super) cause: Cause,
-    pub(super) state: String,
+    pub(super) state: RowState,
     pub(super) reason: String,
     pub(super) since: Option<OffsetDateTime>,
 }
@@ -164,10 +165,10 @@ pub(super) struct PodState {
 impl PodState {
     pub(super) fn new(
         cause: Cause,
-        state: impl Into<String>,
+        state: RowState,
         reason: impl Into<String>,
         since: Option<OffsetDateTime>,
     ) -> Self {
-        Self { cause, state: state.into(), reason: reason.into(), since }
+        Self { cause, state, reason: reason.into(), since }
     }
 }

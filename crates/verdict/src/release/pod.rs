@@ -13,7 +13,7 @@ use super::fields::{
     condition, health_port, main_container, main_status, name_of, node, since, status, timestamp,
 };
 use crate::remedy::Cause;
-use crate::row::InstanceStatus;
+use crate::row::{InstanceStatus, RowState};
 
 /// How long a Pod may outlast its grace period. A kubelet confirms a termination within seconds.
 const DELETION_MARGIN: Duration = Duration::seconds(30);
@@ -96,7 +96,7 @@ fn pod_state(pod: &Pod, component: Component, failure: Option<String>, now: Offs
             let began = began.and_then(|running| running.started_at.as_ref()).and_then(timestamp);
             PodState::new(
                 Cause::Waiting,
-                "Unresponsive",
+                RowState::Unresponsive,
                 format!("its health endpoints do not respond: {failure}"),
                 began,
             )
@@ -118,7 +118,7 @@ fn terminating(pod: &Pod, now: OffsetDateTime) -> Option<PodState> {
     } else {
         "is being deleted".to_owned()
     };
-    Some(PodState::new(Cause::Terminating, "Terminating", reason, Some(due - grace)))
+    Some(PodState::new(Cause::Terminating, RowState::Terminating, reason, Some(due - grace)))
 }
 
 fn finished(pod: &Pod) -> Option<PodState> {
@@ -128,7 +128,7 @@ fn finished(pod: &Pod) -> Option<PodState> {
     let phase = status.phase.clone().unwrap_or_default();
     Some(PodState::new(
         Cause::Kubelet,
-        status.reason.clone().unwrap_or(phase),
+        RowState::Kubernetes(status.reason.clone().unwrap_or(phase)),
         reported.unwrap_or_else(|| "has terminated".to_owned()),
         terminated.and_then(|terminated| timestamp(terminated.finished_at.as_ref()?)),
     ))
@@ -143,7 +143,7 @@ fn unscheduled(pod: &Pod) -> Option<PodState> {
     let reason = scheduled.and_then(|condition| condition.message.clone());
     Some(PodState::new(
         if state.is_some() { Cause::Unschedulable } else { Cause::Preparing },
-        state.unwrap_or_else(|| "Pending".to_owned()),
+        state.map_or(RowState::Pending, RowState::Kubernetes),
         reason.unwrap_or_else(|| "not scheduled yet".to_owned()),
         scheduled.and_then(since),
     ))
@@ -158,7 +158,7 @@ fn on_lost_node(pod: &Pod, component: Component) -> Option<PodState> {
         "another Pod will replace this one soon"
     };
     let reason = format!("{} has stopped reporting; {consequence}", node(pod));
-    Some(PodState::new(Cause::NodeLost, "NodeLost", reason, since(lost)))
+    Some(PodState::new(Cause::NodeLost, RowState::NodeLost, reason, since(lost)))
 }
 
 /// Detects a lost node by the mark of the node controller: the Pod is not ready, has no reason, and

@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use super::fields::{component_of, name_of};
 use super::pod;
 use crate::remedy::Cause;
-use crate::row::InstanceStatus;
+use crate::row::{InstanceStatus, RowState};
 
 /// Limits the rows of a StatefulSet, whose owner can set any replica count.
 const MAX_MISSING: usize = 100;
@@ -128,7 +128,7 @@ impl Workload {
         names
             .filter(|name| !exists(name))
             .take(MAX_MISSING)
-            .map(|name| self.row(&name, Cause::Missing, "Absent", &reason))
+            .map(|name| self.row(&name, Cause::Missing, RowState::Absent, &reason))
             .collect()
     }
 
@@ -140,7 +140,7 @@ impl Workload {
             return Vec::new();
         }
         let reason = format!("{missing} of {} Pods are missing; {}", self.desired, self.hint());
-        vec![self.row(&self.name, Cause::Missing, "Absent", &reason)]
+        vec![self.row(&self.name, Cause::Missing, RowState::Absent, &reason)]
     }
 
     /// Returns a row if some Pods are outdated or the controller has not observed the latest spec.
@@ -162,10 +162,10 @@ impl Workload {
             return None;
         };
         let reason = self.blocked_by.iter().fold(reason, |reason, blocked_by| reason + "; " + blocked_by);
-        Some(self.row(&self.name, Cause::Rollout, "Updating", &reason))
+        Some(self.row(&self.name, Cause::Rollout, RowState::Updating, &reason))
     }
 
-    fn row(&self, name: &str, cause: Cause, state: &str, reason: &str) -> InstanceStatus {
+    fn row(&self, name: &str, cause: Cause, state: RowState, reason: &str) -> InstanceStatus {
         let cause = if self.is_rejected && self.observed { Cause::PodRejected } else { cause };
         InstanceStatus { cause, ..InstanceStatus::new(name, self.component, state, reason) }
     }

@@ -6,6 +6,7 @@ use base_names::Component;
 use net::health::{CertificateStatus, ReloadBehavior, Signals, StatusDocument};
 
 use super::*;
+use crate::row::RowState;
 
 fn table(instances: &[InstanceStatus], now: OffsetDateTime) -> String {
     let status = ControlPlaneStatus {
@@ -62,7 +63,7 @@ fn rows() -> [InstanceStatus; 3] {
         signals: Signals::default(),
         ..leading_etcd()
     };
-    let row = |name, component, reason| InstanceStatus::new(name, component, "Absent", reason);
+    let row = |name, component, reason| InstanceStatus::new(name, component, RowState::Absent, reason);
     [
         row("etcd-0", Component::Etcd, "").reported_by(leading_etcd(), now()),
         row("kube-apiserver-0", Component::KubeApiserver, "").reported_by(waiting, now()),
@@ -106,8 +107,9 @@ fn the_readme_shows_the_current_format() {
         ("kube-apiserver-0", running(Component::KubeApiserver, None)),
         ("kube-scheduler-0", restarted),
     ];
-    let rows =
-        rows.map(|(name, it)| InstanceStatus::new(name, it.component, "Absent", "").reported_by(it, now()));
+    let rows = rows.map(|(name, it)| {
+        InstanceStatus::new(name, it.component, RowState::Absent, "").reported_by(it, now())
+    });
     let table = table(&rows, now());
     assert!(include_str!("../../../../README.md").contains(&table), "put this into README.md:\n{table}");
 }
@@ -126,7 +128,7 @@ fn what_prevents_sleep_is_shown_only_while_the_api_server_runs() {
     let table_in = |state| {
         let details = [(HIBERNATION_DETAIL.to_owned(), "a client".to_owned())].into();
         let document = StatusDocument { state, details, ..leading_etcd() };
-        let row = InstanceStatus::new("api", Component::KubeApiserver, "Absent", "");
+        let row = InstanceStatus::new("api", Component::KubeApiserver, RowState::Absent, "");
         table(&[row.reported_by(document, now())], now())
     };
     assert!(table_in(State::Running).contains("api is awake: a client"));
@@ -136,7 +138,8 @@ fn what_prevents_sleep_is_shown_only_while_the_api_server_runs() {
 proptest::proptest! {
     #[test]
     fn any_text_fits_and_has_no_control_characters(text in "([a-zä\x07\x1b\t\n]{1,30} ){0,60}") {
-        let mut row = InstanceStatus::new("etcd-0", Component::Etcd, "Waiting", &text);
+        let state = RowState::Reported(State::Waiting);
+        let mut row = InstanceStatus::new("etcd-0", Component::Etcd, state, &text);
         row.last_observation = Some(format!("also {text}"));
         row.problems.push(net::health::Problem { remedy: text.clone(), ..net::health::Problem::rejected(&text) });
         let table = table(&[row], now());

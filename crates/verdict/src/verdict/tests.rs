@@ -12,6 +12,7 @@ use pki_certificates::{PublishedGenerations, RotationTarget};
 use proptest::prelude::*;
 
 use super::*;
+use crate::row::RowState;
 
 const START: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
 const NOW: OffsetDateTime = START.saturating_add(time::Duration::HOUR);
@@ -36,7 +37,7 @@ fn plane(is_asleep: bool, change: impl Fn(&mut StatusDocument)) -> ControlPlaneS
             (component == ClusterBootstrap).then_some(NodeCount { ready: nodes, total: nodes });
         it.signals.agents = (component == Konnectivity).then_some(u32::from(!is_asleep));
         change(&mut it);
-        InstanceStatus::new(component.name(), component, "Absent", "").reported_by(it, NOW)
+        InstanceStatus::new(component.name(), component, RowState::Absent, "").reported_by(it, NOW)
     };
     ControlPlaneStatus {
         instances: Component::ALL.map(row).into(),
@@ -286,7 +287,8 @@ proptest! {
     ) {
         let mut status = plane(is_asleep, |_| ());
         for (index, (component, [ready, superseded])) in rows.iter().copied().enumerate() {
-            let row = InstanceStatus::new(format!("pod-{index}"), Component::ALL[component], "Starting", "");
+            let state = RowState::Reported(State::Starting);
+            let row = InstanceStatus::new(format!("pod-{index}"), Component::ALL[component], state, "");
             status.instances.push(InstanceStatus { ready, superseded, ..row });
         }
         let verdict = Verdict::of(&status, NOW);

@@ -93,16 +93,15 @@ async fn responding_hung_and_absent_supervisors_are_distinguished_in_time() {
                 .await
                 .unwrap()
                 .unwrap();
-            let states: Vec<_> =
-                statuses.iter().map(|status| (status.state.as_str(), status.ready)).collect();
+            let states: Vec<_> = statuses.iter().map(|status| (status.state.clone(), status.ready)).collect();
             assert_eq!(
                 states,
                 [
-                    ("Running", true),
-                    ("Absent", false),
-                    ("Waiting", false),
-                    ("Unresponsive", false),
-                    ("Absent", false)
+                    (RowState::Reported(State::Running), true),
+                    (RowState::Absent, false),
+                    (RowState::Reported(State::Waiting), false),
+                    (RowState::Unresponsive, false),
+                    (RowState::Absent, false)
                 ]
             );
             assert_eq!(statuses[0].leader, Some(true));
@@ -149,11 +148,11 @@ async fn another_control_plane_on_the_same_ports_is_ignored() {
                 proxy: Vec::new(),
                 server: String::new(),
             };
-            assert_eq!(collect_status(&plan, &paths).await.unwrap()[0].state, "Absent");
+            assert_eq!(collect_status(&plan, &paths).await.unwrap()[0].state, RowState::Absent);
             // A killed control plane leaves its pid files behind.
             let own = ProcessIdentity::own().unwrap();
             let other = ProcessIdentity { pid: own.pid + 1, ..own.clone() };
-            for (process, state) in [(other, "Absent"), (own, "Running")] {
+            for (process, state) in [(other, RowState::Absent), (own, RowState::Reported(State::Running))] {
                 PidFile { process, restarts: 0, ready: false }.write(&paths, "etcd-0").unwrap();
                 assert_eq!(collect_status(&plan, &paths).await.unwrap()[0].state, state);
             }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use time::macros::datetime;
 
 use super::cluster::{Cluster, NOW, container, document};
+use crate::row::RowState;
 
 const ETCD: &str = "demo-etcd-1";
 const API_SERVER: &str = "demo-kube-apiserver-5c4b-aaaaa";
@@ -47,7 +48,7 @@ fn a_waiting_supervisor_provides_the_reason() {
     cluster.answers.insert(API_SERVER.to_owned(), Ok(waiting));
     cluster.pods.get_mut(API_SERVER).unwrap()["status"]["containerStatuses"][1]["restartCount"] = json!(3);
     let row = cluster.row(API_SERVER);
-    assert_eq!((row.state.as_str(), row.ready), ("Waiting", false));
+    assert_eq!((row.state.clone(), row.ready), (RowState::Reported(State::Waiting), false));
     assert_eq!(row.reason, "waiting for a linearizable read");
     assert_eq!(row.last_observation.as_deref(), Some("connection refused"));
     assert_eq!(row.supervisor_restarts, 3);
@@ -73,7 +74,7 @@ fn state_and_reason(status: Value) -> (String, String) {
     cluster.silence(API_SERVER, status);
     let row = cluster.row(API_SERVER);
     assert!(!row.ready);
-    (row.state, row.reason)
+    (row.state.to_string(), row.reason)
 }
 
 fn with_container(state: &Value) -> Value {
@@ -93,7 +94,7 @@ fn an_unschedulable_pod_shows_the_schedulers_message() {
     );
     cluster.pods.get_mut(API_SERVER).unwrap()["spec"]["nodeName"] = Value::Null;
     let row = cluster.row(API_SERVER);
-    assert_eq!(row.state, "Unschedulable");
+    assert_eq!(row.state, RowState::Kubernetes("Unschedulable".into()));
     assert_eq!(row.reason, "0/3 nodes are available: 3 Insufficient cpu.");
     assert_eq!(row.since, Some(datetime!(2026-11-23 01:58:00 UTC)));
     assert_eq!((row.node, row.endpoint), (None, None));
@@ -137,7 +138,7 @@ fn a_crash_loop_shows_the_last_exit_instead_of_the_backoff() {
     }});
     cluster.silence(API_SERVER, status);
     let row = cluster.row(API_SERVER);
-    assert_eq!(row.state, "CrashLoopBackOff");
+    assert_eq!(row.state, RowState::Kubernetes("CrashLoopBackOff".into()));
     assert_eq!(
         row.reason,
         "container kube-apiserver exited with code 78: the flag --etcd-servers is the supervisor's"
@@ -182,7 +183,7 @@ fn a_running_sidecar_does_not_count_as_a_pending_init_container() {
     cluster.pods.get_mut(API_SERVER).unwrap()["status"]["initContainerStatuses"] = json!([sidecar]);
     cluster.answers.insert(API_SERVER.to_owned(), Err("connection refused".to_owned()));
     let row = cluster.row(API_SERVER);
-    assert_eq!(row.state, "Unresponsive");
+    assert_eq!(row.state, RowState::Unresponsive);
     assert_eq!(row.reason, "its health endpoints do not respond: connection refused");
     assert_eq!(row.since, Some(datetime!(2026-11-23 01:30:00 UTC)));
 }
@@ -199,7 +200,7 @@ fn a_lost_node_is_reported_with_its_consequence() {
     lose_node(&mut cluster, ETCD);
     lose_node(&mut cluster, API_SERVER);
     let etcd = cluster.row(ETCD);
-    assert_eq!(etcd.state, "NodeLost");
+    assert_eq!(etcd.state, RowState::NodeLost);
     assert!(
         etcd.reason.starts_with("node node-1 has stopped reporting; the Pod's volume"),
         "{}",
@@ -237,7 +238,7 @@ fn a_terminating_pod_on_a_lost_node_shows_both_facts() {
     cluster.pods.get_mut(API_SERVER).unwrap()["metadata"]["deletionTimestamp"] =
         json!("2026-11-23T02:01:00Z");
     let row = cluster.row(API_SERVER);
-    assert_eq!(row.state, "Terminating");
+    assert_eq!(row.state, RowState::Terminating);
     assert_eq!(row.reason, "is being deleted, and node node-1 has stopped reporting");
 }
 
@@ -246,7 +247,7 @@ fn a_node_that_answers_but_does_not_report_makes_its_pods_unready() {
     let mut cluster = Cluster::healthy();
     cluster.pods.get_mut(ETCD).unwrap()["status"]["conditions"][1]["status"] = json!("False");
     let row = cluster.row(ETCD);
-    assert_eq!((row.state.as_str(), row.ready), ("Running", false));
+    assert_eq!((row.state.clone(), row.ready), (RowState::Reported(State::Running), false));
     assert!(row.reason.contains("has stopped reporting"), "{}", row.reason);
 }
 
@@ -274,7 +275,7 @@ fn a_terminating_pod_is_never_ready() {
     metadata["deletionTimestamp"] = json!("2026-11-23T02:01:00Z");
     metadata["deletionGracePeriodSeconds"] = json!(120);
     let row = cluster.row(ETCD);
-    assert_eq!((row.state.as_str(), row.ready), ("Running", false));
+    assert_eq!((row.state.clone(), row.ready), (RowState::Reported(State::Running), false));
     assert_eq!(row.reason, "is being deleted");
 
     let mut draining = document(ETCD, Component::Etcd);
@@ -285,7 +286,7 @@ fn a_terminating_pod_is_never_ready() {
 
     cluster.answers.remove(ETCD);
     let row = cluster.row(ETCD);
-    assert_eq!((row.state.as_str(), row.reason.as_str()), ("Terminating", "is being deleted"));
+    assert_eq!((row.state.clone(), row.reason.as_str()), (RowState::Terminating, "is being deleted"));
     assert_eq!(row.since, Some(datetime!(2026-11-23 01:59:00 UTC)));
 }
 
@@ -295,7 +296,7 @@ fn an_unconfirmed_deletion_names_the_remedy() {
     cluster.pods.get_mut(ETCD).unwrap()["metadata"]["deletionTimestamp"] = json!("2026-11-23T01:59:00Z");
     cluster.answers.remove(ETCD);
     let row = cluster.row(ETCD);
-    assert_eq!(row.state, "Terminating");
+    assert_eq!(row.state, RowState::Terminating);
     assert!(row.reason.contains("node.kubernetes.io/out-of-service"), "{}", row.reason);
 }
 
@@ -307,8 +308,8 @@ fn an_evicted_pod_is_shown_until_it_is_replaced() {
     cluster.silence(API_SERVER, evicted);
     let row = cluster.row(API_SERVER);
     assert_eq!(
-        (row.state.as_str(), row.reason.as_str()),
-        ("Evicted", "The node was low on resource: memory.")
+        (row.state.clone(), row.reason.as_str()),
+        (RowState::Kubernetes("Evicted".into()), "The node was low on resource: memory.")
     );
     cluster.add("demo-kube-apiserver-5c4b-ccccc", Component::KubeApiserver);
     assert!(cluster.rows().iter().all(|row| row.ready && row.name != API_SERVER));
@@ -383,7 +384,7 @@ proptest! {
             cluster.answers.insert(ETCD.to_owned(), answer);
         }
         let row = cluster.row(ETCD);
-        prop_assert!(!row.state.is_empty() && !row.reason.is_empty(), "{row:?}");
+        prop_assert!(!row.state.to_string().is_empty() && !row.reason.is_empty(), "{row:?}");
         let agreed = answer == Some(true) && ready.as_deref() == Some("True") && !terminating;
         prop_assert_eq!(row.ready, agreed);
         prop_assert!(row.since.is_none_or(|since| since <= NOW));

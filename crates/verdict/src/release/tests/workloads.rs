@@ -4,6 +4,7 @@ use base_names::Component;
 use serde_json::json;
 
 use super::cluster::{Cluster, NOW, workload};
+use crate::row::RowState;
 use crate::verdict::{Health, Verdict};
 
 #[test]
@@ -11,7 +12,7 @@ fn a_missing_member_has_a_row_with_its_name() {
     let mut cluster = Cluster::healthy();
     cluster.pods.remove("demo-etcd-1");
     let row = cluster.row("demo-etcd-1");
-    assert_eq!((row.state.as_str(), row.ready, row.component), ("Absent", false, Component::Etcd));
+    assert_eq!((row.state.clone(), row.ready, row.component), (RowState::Absent, false, Component::Etcd));
     assert_eq!(row.reason, "the Pod does not exist yet; see `kubectl describe statefulset demo-etcd`");
     assert_eq!(cluster.rows().len(), 5);
 }
@@ -40,7 +41,7 @@ fn missing_pods_of_a_deployment_share_a_row_that_says_how_many_and_why() {
     let mut cluster = Cluster::healthy();
     cluster.pods.retain(|name, _| !name.starts_with("demo-kube-apiserver"));
     let row = cluster.row("demo-kube-apiserver");
-    assert_eq!(row.state, "Absent");
+    assert_eq!(row.state, RowState::Absent);
     assert_eq!(row.reason, "2 of 2 Pods are missing; see `kubectl describe deployment demo-kube-apiserver`");
     cluster.deployments[0]["status"]["conditions"] = json!([{
         "type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
@@ -63,7 +64,7 @@ fn a_rollout_is_unfinished_while_old_pods_exist() {
     let mut cluster = Cluster::healthy();
     cluster.stateful_sets[0]["status"]["updatedReplicas"] = json!(1);
     let row = cluster.row("demo-etcd");
-    assert_eq!((row.state.as_str(), row.ready), ("Updating", false));
+    assert_eq!((row.state.clone(), row.ready), (RowState::Updating, false));
     assert_eq!(row.reason, "2 of 3 Pods are not updated yet");
     let leader = cluster.answers.get_mut("demo-etcd-2").unwrap().as_mut().unwrap();
     leader.details.insert("update".into(), "1 of 3 members at revision x; next demo-etcd-0".into());

@@ -112,7 +112,7 @@ async fn an_unreachable_pod_is_a_row_and_not_an_error() {
             .await;
     let rows = rows.unwrap();
     assert_eq!(rows.len(), 1);
-    assert_eq!(rows[0].state, "Unresponsive");
+    assert_eq!(rows[0].state, verdict::RowState::Unresponsive);
     assert!(rows[0].reason.contains("500"), "{}", rows[0].reason);
     let rows =
         collect(|path, _| if path.ends_with("/portforward") { error_response(HANGS) } else { of_pods(path) })
