@@ -18,9 +18,9 @@ mod validity;
 
 pub use client::{HealthClient, HealthClientError};
 pub use document::{
-    ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, HIBERNATION_DETAIL, LAST_CRASH_DETAIL,
-    NodeCount, NodeOutage, NodesOnOldAuthority, OutOfMemory, RESTART_DETAIL, ReloadBehavior, RotationStatus,
-    Signals, State, StatusDocument,
+    ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, HIBERNATION_DETAIL, KeySet,
+    LAST_CRASH_DETAIL, NodeCount, NodeOutage, NodesOnOldAuthority, OutOfMemory, RESTART_DETAIL,
+    ReloadBehavior, RotationPhase, RotationStatus, Signals, State, StatusDocument,
 };
 pub use outcome::ProbeOutcome;
 pub use problem::{Effect, OnWait, Problem, Reason};

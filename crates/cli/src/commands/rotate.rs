@@ -41,7 +41,7 @@ impl Target {
         let mut current = None;
         for authority in status.of(Component::CertificateAuthority) {
             let rotation =
-                authority.rotations.iter().find(|it| keys.is_some_and(|keys| it.key_set == keys.name()));
+                authority.rotations.iter().find(|it| keys.is_some_and(|keys| it.key_set == keys.key_set()));
             if let Some(it) = rotation.filter(|it| it.in_progress).cloned() {
                 return Err(RotateError::InProgress { stage: it.stage, waiting_for: it.waiting_for }.into());
             }

@@ -80,7 +80,7 @@ pub(crate) async fn rotate(
         }
         rotations = document.rotations;
     }
-    let rotation = rotations.into_iter().find(|rotation| rotation.key_set == target.name());
+    let rotation = rotations.into_iter().find(|rotation| rotation.key_set == target.key_set());
     let rotation = rotation.ok_or_else(|| RotateError::Unsupported { target, paths: paths.clone() })?;
     if rotation.in_progress {
         return Err(RotateError::InProgress { stage: rotation.stage, waiting_for: rotation.waiting_for });
@@ -141,7 +141,7 @@ mod tests {
         let registry = StatusRegistry::new("certificate-authority-0", Component::CertificateAuthority, "0");
         registry.rotation(RotationStatus {
             phase: None,
-            key_set: RotationTarget::Encryption.name().to_owned(),
+            key_set: RotationTarget::Encryption.key_set(),
             key: 7,
             generation: 1,
             in_progress: false,

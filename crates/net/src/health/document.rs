@@ -101,12 +101,47 @@ pub struct AuthorityInUse {
     pub signed_by: Vec<String>,
 }
 
+/// The keys that a rotation replaces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum KeySet {
+    /// The keys that sign service account tokens.
+    ServiceAccount,
+    /// The keys that encrypt Secrets in etcd.
+    Encryption,
+    /// All CAs, which rotate together.
+    CertificateAuthorities,
+    /// A key set that only a newer version of Pilothouse knows.
+    #[serde(other)]
+    Unknown,
+}
+
+/// The stage of a rotation. "Key" also means a CA here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RotationPhase {
+    /// One key is in use.
+    Settled,
+    /// The new key is trusted, and the old key is in use.
+    Introduced,
+    /// The new CA signs only for nodes.
+    Rejoining,
+    /// Instances switch to the new key.
+    Used,
+    /// No instance uses the old key.
+    Retiring,
+    /// The old CA has left the trust bundle.
+    Dropped,
+    /// A stage that only a newer version of Pilothouse knows. `inProgress` still applies.
+    #[serde(other)]
+    Unknown,
+}
+
 /// The progress of the rotation of one shared key set, or of the CAs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RotationStatus {
-    /// The name of the key set.
-    pub key_set: String,
+    /// The keys that are rotated.
+    pub key_set: KeySet,
     /// The sequence number of the key that currently signs or encrypts, as in
     /// `certificateAuthority.rotation`. This is not the same counter as `generation`.
     pub key: u64,
@@ -114,11 +149,9 @@ pub struct RotationStatus {
     pub generation: u64,
     /// Whether a new key is requested or an old key is still present.
     pub in_progress: bool,
-    /// The current stage: `Settled` (one key), `Introduced` (the new key is trusted), `Rejoining` (the new
-    /// CA signs for nodes), `Used` (instances switch to the new key), `Retiring` (no instance uses the old
-    /// key) or `Dropped` (the old CA has left the bundle).
+    /// The current stage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub phase: Option<String>,
+    pub phase: Option<RotationPhase>,
     /// A description of the current stage.
     pub stage: String,
     /// The instances or the event that the rotation is waiting for. Omitted if it is not waiting.

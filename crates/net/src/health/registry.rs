@@ -499,6 +499,22 @@ mod tests {
         assert!(document.is_responsive() && document.trusted("etcd").is_some());
     }
 
+    #[test]
+    fn a_rotation_of_a_newer_version_still_parses() {
+        use crate::health::{KeySet, RotationPhase};
+
+        for (key_set, phase, expected) in [
+            ("service-account", "Used", (KeySet::ServiceAccount, Some(RotationPhase::Used))),
+            ("added-later", "AddedLater", (KeySet::Unknown, Some(RotationPhase::Unknown))),
+        ] {
+            let written = serde_json::json!({
+                "keySet": key_set, "phase": phase, "key": 1, "generation": 2, "inProgress": true, "stage": "",
+            });
+            let rotation: RotationStatus = serde_json::from_value(written).unwrap();
+            assert_eq!((rotation.key_set, rotation.phase), expected);
+        }
+    }
+
     /// Other releases read these names and types. A change other than an addition needs a new version.
     #[test]
     fn version_1_of_the_signals_is_stable() {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use net::health::KeySet;
 use serde::{Deserialize, Serialize};
 
 use crate::SharedKeySet;
@@ -29,6 +30,16 @@ impl RotationTarget {
             Self::ServiceAccount => SharedKeySet::ServiceAccount.name(),
             Self::Encryption => SharedKeySet::Encryption.name(),
             Self::CertificateAuthorities => "certificate-authorities",
+        }
+    }
+
+    /// The key set under which `/statusz` reports the rotation.
+    #[must_use]
+    pub const fn key_set(self) -> KeySet {
+        match self {
+            Self::ServiceAccount => KeySet::ServiceAccount,
+            Self::Encryption => KeySet::Encryption,
+            Self::CertificateAuthorities => KeySet::CertificateAuthorities,
         }
     }
 

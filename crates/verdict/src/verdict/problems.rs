@@ -206,7 +206,7 @@ fn has_settled(status: &ControlPlaneStatus, component: Component, now: OffsetDat
 /// Describes a rotation that runs, or that the certificate authority has yet to notice.
 fn rotation(status: &ControlPlaneStatus, target: RotationTarget) -> Option<Problem> {
     let reports = status.instances.iter().flat_map(|it| &it.rotations);
-    let mut reports = reports.filter(|it| it.key_set == target.name());
+    let mut reports = reports.filter(|it| it.key_set == target.key_set());
     let rotation = reports.find(|it| it.in_progress || it.key < status.requested.of(target))?;
     let awaited = rotation.waiting_for.as_deref().unwrap_or("the next stage");
     let message = format!("rotation of the {}: {}; waiting for {awaited}", target.plural(), rotation.stage);

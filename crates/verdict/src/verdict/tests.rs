@@ -78,7 +78,7 @@ fn unrenewed(renew_at: OffsetDateTime) -> CertificateStatus {
 }
 
 fn rotation(key: u64, in_progress: bool) -> RotationStatus {
-    let key_set = RotationTarget::Encryption.name().to_owned();
+    let key_set = RotationTarget::Encryption.key_set();
     RotationStatus {
         key_set,
         key,

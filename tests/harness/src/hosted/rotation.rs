@@ -68,7 +68,7 @@ pub async fn until_rotated(
             let reported =
                 plane.document(&authority).await.map(|document| document.rotations).unwrap_or_default();
             if let Some(reported) =
-                reported.iter().find(|it| it.key_set == what.name() && (it.key != key || it.in_progress))
+                reported.iter().find(|it| it.key_set == what.key_set() && (it.key != key || it.in_progress))
             {
                 return Err(format!("{reported:?}"));
             }

@@ -479,11 +479,11 @@ impl<P: RotationBackend> Rotations<P> {
             None => format!("{}: {stage}", target.plural()),
         };
         self.registry.rotation(RotationStatus {
-            key_set: target.name().to_owned(),
+            key_set: target.key_set(),
             key: position.in_use(),
             generation: position.generation,
             in_progress,
-            phase: Some(position.stage.phase().to_owned()),
+            phase: Some(position.stage.phase()),
             stage,
             waiting_for,
         });
@@ -495,12 +495,11 @@ impl<P: RotationBackend> Rotations<P> {
         if !first || in_progress {
             tracing::info!(generation = position.generation, "{line}");
         }
-        let in_progress: Vec<String> = (self.registry.document().rotations.into_iter())
+        let in_progress: Vec<_> = (self.registry.document().rotations.into_iter())
             .filter(|rotation| rotation.in_progress)
             .map(|rotation| rotation.key_set)
             .collect();
-        let rotations =
-            last_logged.iter().filter(|(target, _)| in_progress.iter().any(|name| name == target.name()));
+        let rotations = last_logged.iter().filter(|(target, _)| in_progress.contains(&target.key_set()));
         let rotations = rotations.map(|(_, line)| line.as_str());
         let reason =
             std::iter::once(self.idle_reason.as_str()).chain(rotations).collect::<Vec<_>>().join("; ");

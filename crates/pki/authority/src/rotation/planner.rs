@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use base_names::Component;
+use net::health::RotationPhase;
 use pki_certificates::{RotationTarget, SharedKeySet, may_request_keys};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
@@ -35,15 +36,15 @@ pub(crate) enum Stage {
 }
 
 impl Stage {
-    /// The name of the stage in `/statusz`.
-    pub(crate) fn phase(self) -> &'static str {
+    /// The stage as `/statusz` reports it.
+    pub(crate) fn phase(self) -> RotationPhase {
         match self {
-            Self::Settled => "Settled",
-            Self::Introduced => "Introduced",
-            Self::Rejoining => "Rejoining",
-            Self::Used => "Used",
-            Self::Retiring => "Retiring",
-            Self::Dropped => "Dropped",
+            Self::Settled => RotationPhase::Settled,
+            Self::Introduced => RotationPhase::Introduced,
+            Self::Rejoining => RotationPhase::Rejoining,
+            Self::Used => RotationPhase::Used,
+            Self::Retiring => RotationPhase::Retiring,
+            Self::Dropped => RotationPhase::Dropped,
         }
     }
 }
