@@ -98,7 +98,7 @@ pub use readme::{readme_block, repository_root};
 pub use replica::Replica;
 pub use rounds::rounds;
 pub use size::{fill_etcd, memory_mib};
-pub use status::{Instance, Phase, Rotation, Status, Verdict, status_rows};
+pub use status::{Health, Instance, Phase, Rotation, RowState, Status, Verdict, status_rows};
 pub use store_server::StoreServer;
 pub use tls_secrets::{TestCa, TlsSecret};
 pub use upstream_calls::UpstreamCalls;

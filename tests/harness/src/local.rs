@@ -25,7 +25,7 @@ use crate::environment::{binary, binary_for, component, components};
 use crate::leftovers::{assert_no_processes_left, processes_of};
 use crate::nobody::Nobody;
 use crate::ports::free_port;
-use crate::status::{Instance, Rotation, Verdict, status_rows};
+use crate::status::{Health, Instance, Rotation, RowState, Verdict, status_rows};
 use crate::wait::eventually;
 use crate::{Plane as _, Values};
 
@@ -219,7 +219,7 @@ impl LocalPlane {
         eventually(what, timeout, async || {
             let (code, output, error) = self.command(&["status", "-o", "json"]).await;
             let verdict: Verdict = serde_json::from_str(&output).map_err(|_| error)?;
-            let is_unhealthy = ["Degraded", "Unavailable"].contains(&verdict.health.as_str());
+            let is_unhealthy = [Health::Degraded, Health::Unavailable].contains(&verdict.health);
             assert_eq!(code, if is_unhealthy { 3 } else { 0 }, "{verdict:?}");
             if wanted(&verdict) { Ok(verdict) } else { Err(format!("{verdict:?}")) }
         })
@@ -280,7 +280,7 @@ impl LocalPlane {
             for before in before {
                 let now = all.iter().find(|now| now.name == before.name).expect("the instance still exists");
                 // The row of an unresponsive supervisor has no child pid and no restart count.
-                if [before, now].iter().all(|it| it.state != "Unresponsive") {
+                if [before, now].iter().all(|it| it.state != RowState::Unresponsive) {
                     assert_eq!(processes(now), processes(before), "{} restarted: {now:?}", now.name);
                 }
                 ready &= now.ready;

@@ -3,10 +3,12 @@
 //! Tests have their own types for it, so that they notice a renamed field.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 
 use base_names::Component;
 use net::health::{Problem, Reason};
+use pki_certificates::RotationTarget;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -50,11 +52,12 @@ impl Status {
         let always_awake = [Component::Etcd, Component::CertificateAuthority, Component::EtcdBackup];
         let is_as_expected = |row: &Instance| {
             let can_sleep = always_awake.iter().all(|component| component.name() != row.component);
-            row.ready && can_sleep == (row.state == "Asleep" && (row.pid.is_none() || row.signals.frozen))
+            row.ready
+                && can_sleep == (row.state == RowState::Asleep && (row.pid.is_none() || row.signals.frozen))
         };
         match self.rows.iter().find(|row| !is_as_expected(row)) {
             Some(row) => Err(format!("{} is {}: {} {:?}", row.name, row.state, row.reason, row.details)),
-            None if self.verdict.health == "Asleep" => Ok(()),
+            None if self.verdict.health == Health::Asleep => Ok(()),
             None => Err(format!("{:?} {}", self.verdict, self.errors)),
         }
     }
@@ -78,7 +81,8 @@ impl Status {
     pub fn rotations(&self) -> BTreeMap<String, Rotation> {
         let mut furthest_behind: BTreeMap<String, Rotation> = BTreeMap::new();
         for reported in self.rows.iter().flat_map(|row| &row.rotations) {
-            let known = furthest_behind.entry(reported.key_set.clone()).or_insert_with(|| reported.clone());
+            let known =
+                furthest_behind.entry(reported.key_set.to_string()).or_insert_with(|| reported.clone());
             if (reported.generation, !reported.in_progress) < (known.generation, !known.in_progress) {
                 *known = reported.clone();
             }
@@ -103,7 +107,7 @@ pub struct Instance {
     /// The component's name.
     pub component: String,
     /// The supervisor's state.
-    pub state: String,
+    pub state: RowState,
     /// The reason for that state.
     pub reason: String,
     /// The latest result of the check that the supervisor is waiting for.
@@ -149,6 +153,46 @@ pub struct Instance {
     pub backup: Option<net::health::BackupStatus>,
 }
 
+/// The state of a row: the supervisor's own, or why the supervisor reports none.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[expect(missing_docs, reason = "`net::health::State` and `verdict::RowState` describe each state")]
+pub enum RowState {
+    Bootstrapping,
+    Waiting,
+    Starting,
+    Running,
+    Restarting,
+    Asleep,
+    Draining,
+    Stopped,
+    Unresponsive,
+    Absent,
+    Pending,
+    Terminating,
+    NodeLost,
+    Updating,
+    /// A reason from Kubernetes, such as `CrashLoopBackOff`.
+    #[serde(untagged)]
+    Kubernetes(String),
+}
+
+impl RowState {
+    /// Returns whether Kubernetes gives a reason that contains `text`.
+    #[must_use]
+    pub fn has_kubernetes_reason(&self, text: &str) -> bool {
+        matches!(self, Self::Kubernetes(reason) if reason.contains(text))
+    }
+}
+
+impl fmt::Display for RowState {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Kubernetes(reason) => formatter.write_str(reason),
+            other => write!(formatter, "{other:?}"),
+        }
+    }
+}
+
 fn empty_if_null<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
@@ -158,7 +202,7 @@ fn empty_if_null<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<St
 #[serde(rename_all = "camelCase")]
 pub struct Rotation {
     /// The key set that is rotated.
-    pub key_set: String,
+    pub key_set: RotationTarget,
     /// The number of the key or CA that is in use.
     pub key: u64,
     /// The generation that is being distributed.
@@ -186,11 +230,26 @@ pub enum Phase {
     Dropped,
 }
 
+/// The conditions in one word. docs/reference/conditions.md describes them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[expect(missing_docs, reason = "the reference describes each word")]
+pub enum Health {
+    Paused,
+    Unavailable,
+    Degraded,
+    Progressing,
+    Asleep,
+    Ready,
+    /// The command printed no verdict.
+    #[default]
+    Missing,
+}
+
 /// The health of a control plane.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct Verdict {
     /// The conditions in one word, such as `Degraded`.
-    pub health: String,
+    pub health: Health,
     /// All problems.
     pub problems: Vec<Problem>,
 }
@@ -206,7 +265,7 @@ impl Verdict {
     #[must_use]
     pub fn is_degraded_by(&self, reason: Reason, text: &str) -> bool {
         let degrades = |problem: &Problem| problem.effect == net::health::Effect::Degraded;
-        self.health == "Degraded" && self.find(reason, text).is_some_and(degrades)
+        self.health == Health::Degraded && self.find(reason, text).is_some_and(degrades)
     }
 }
 

@@ -9,7 +9,7 @@ use kube::api::{Api, PostParams};
 use net::health::{Problem, Reason};
 use serde_json::json;
 use test_harness::hosted::{HostedPlane, Release, Tenant, TestNodes, with_release_on};
-use test_harness::{Status, eventually, with_slow_polling};
+use test_harness::{Health, Status, eventually, with_slow_polling};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -36,7 +36,7 @@ async fn the_status_names_memory_evictions_quotas_and_an_incomplete_backup() {
             release.change(&["--set=paused=true"]).await;
             release.wait().await.unwrap();
             let status = Status::of(release, tenant.kubeconfig()).await;
-            assert_eq!((status.code, status.verdict.health.as_str()), (0, "Paused"), "{}", status.output);
+            assert_eq!((status.code, status.verdict.health), (0, Health::Paused), "{}", status.output);
 
             tenant.kubectl(&["get", "configmap/demo-pause-record"]).await.unwrap();
             release.change(&["--set=paused=false,backup.url=/read-only"]).await;

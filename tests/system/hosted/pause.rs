@@ -11,7 +11,7 @@ use kube::api::{ObjectMeta, PostParams};
 use management_cluster::{HUB_ADDRESS, values_for_workers};
 use test_harness::hosted::samples::PORT;
 use test_harness::hosted::{Helm, Move, Release, Tenant, TestNodes, Workers, helm_binary, with_workers_of};
-use test_harness::{Backups, Minio, NetworkNamespace, Status, client};
+use test_harness::{Backups, Health, Minio, NetworkNamespace, Status, client};
 use tokio::time::{Instant, sleep};
 
 const VALUES: [&str; 4] = [
@@ -51,7 +51,7 @@ async fn a_pause_backs_up_the_last_write_and_workloads_keep_serving() {
         let last = Box::pin(pause_during_writes(workers)).await;
         assert!(release.pods().await.is_empty());
         let status = Status::of(&release, tenant.kubeconfig()).await;
-        assert_eq!((status.code, status.verdict.health.as_str()), (0, "Paused"), "{}", status.errors);
+        assert_eq!((status.code, status.verdict.health), (0, Health::Paused), "{}", status.errors);
         let tested = release.test().await;
         assert!(tested.succeeded, "{}{}", tested.output, tested.errors);
         let (backups, network) = (Backups::at(minio.url("demo")), NetworkNamespace::outside(&nodes.cluster));

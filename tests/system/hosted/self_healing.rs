@@ -10,7 +10,7 @@ use base_names::Component;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::api::{Api, DeleteParams};
 use test_harness::hosted::{COMPONENTS, HostedPlane, PodView, Release, Tenant, node_of, with_release};
-use test_harness::{Instance, Load, Status, assert_no_failures, eventually};
+use test_harness::{Instance, Load, RowState, Status, assert_no_failures, eventually};
 use test_load::Report;
 use tokio::time::Instant;
 
@@ -255,7 +255,7 @@ async fn status_names_the_dead_node(plane: &HostedPlane<'_>, tenant: &Tenant, vi
     let node = format!("node-{victim}");
     eventually("status names the dead node", READY_TIMEOUT, async || {
         let status = Status::of(plane.release, tenant.kubeconfig()).await;
-        let there = |row: &&Instance| row.node.as_deref() == Some(&node) && row.state == "NodeLost";
+        let there = |row: &&Instance| row.node.as_deref() == Some(&node) && row.state == RowState::NodeLost;
         let message = format!("node {node} has stopped reporting");
         let reported =
             status.rows.iter().filter(there).any(|row| !row.ready && row.reason.starts_with(&message));

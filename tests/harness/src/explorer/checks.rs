@@ -16,7 +16,7 @@ use pki_certificates::RotationTarget;
 use serde_json::{Value, json};
 
 use super::model::{Credential, Model, Rejection};
-use crate::{Credentials, Plane, Status, check_encrypted_with};
+use crate::{Credentials, Health, Plane, Status, check_encrypted_with};
 
 const ACCOUNT: &str = "explorer";
 /// Longer than any run.
@@ -196,9 +196,11 @@ pub(super) fn verdict(status: &Status, rejection: Rejection, expected: &[Reason]
     let verdict = &status.verdict;
     let is_harmless =
         |problem: &Problem| problem.effect == Effect::Notice || expected.contains(&problem.reason);
-    let is_ready = match verdict.health.as_str() {
-        "Ready" | "Asleep" => status.code == 0,
-        "Degraded" | "Progressing" => !expected.is_empty() && verdict.problems.iter().all(is_harmless),
+    let is_ready = match verdict.health {
+        Health::Ready | Health::Asleep => status.code == 0,
+        Health::Degraded | Health::Progressing => {
+            !expected.is_empty() && verdict.problems.iter().all(is_harmless)
+        }
         _ => false,
     };
     let is_rejected = [Reason::ChangeRejected, Reason::UpdateBlocked]

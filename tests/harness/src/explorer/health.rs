@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::Health;
+
 /// How long the verdict may be behind. A hung API server fails its readiness probe within 15 s, and one
 /// comparison can take another 10 s while requests time out.
 const MAX_DISAGREEMENT: Duration = Duration::from_secs(30);
@@ -20,13 +22,12 @@ pub(super) struct HealthMonitor {
 }
 
 impl HealthMonitor {
-    /// `health` is the verdict in one word. It is empty if the command gave none.
-    pub(super) fn observe(&mut self, now: Duration, health: &str, client: &Result<(), String>) {
-        if health.is_empty() {
+    pub(super) fn observe(&mut self, now: Duration, health: Health, client: &Result<(), String>) {
+        if health == Health::Missing {
             return;
         }
         let is_served = client.is_ok();
-        let is_called_available = !["Unavailable", "Paused"].contains(&health);
+        let is_called_available = ![Health::Unavailable, Health::Paused].contains(&health);
         if is_called_available == is_served {
             self.agreed_outages += u32::from(!is_called_available);
             self.disagreement = None;
@@ -37,7 +38,7 @@ impl HealthMonitor {
         let lasted = now.saturating_sub(since);
         if lasted > MAX_DISAGREEMENT {
             self.violation.get_or_insert(format!(
-                "the verdict was {health} for {lasted:.0?}, but a write gave {client:?}"
+                "the verdict was {health:?} for {lasted:.0?}, but a write gave {client:?}"
             ));
         }
     }
@@ -48,25 +49,25 @@ mod tests {
     use super::*;
 
     /// Observes once every 20 s.
-    fn violation(observations: &[(&str, bool)]) -> bool {
+    fn violation(observations: &[(Health, bool)]) -> bool {
         let mut monitor = HealthMonitor::default();
         for (index, (health, is_served)) in (0..).zip(observations) {
             let client = if *is_served { Ok(()) } else { Err("timeout".to_owned()) };
-            monitor.observe(Duration::from_secs(20 * index), health, &client);
+            monitor.observe(Duration::from_secs(20 * index), *health, &client);
         }
         monitor.violation.is_some()
     }
 
     #[test]
     fn only_a_lasting_disagreement_is_a_violation() {
-        for wrong in [("Ready", false), ("Degraded", false), ("Unavailable", true)] {
-            assert!(violation(&[wrong, wrong, wrong, ("Ready", true)]));
-            assert!(violation(&[wrong, ("", false), wrong]));
-            assert!(!violation(&[wrong, wrong, ("Ready", true), wrong, wrong]));
+        for wrong in [(Health::Ready, false), (Health::Degraded, false), (Health::Unavailable, true)] {
+            assert!(violation(&[wrong, wrong, wrong, (Health::Ready, true)]));
+            assert!(violation(&[wrong, (Health::Missing, false), wrong]));
+            assert!(!violation(&[wrong, wrong, (Health::Ready, true), wrong, wrong]));
         }
-        assert!(!violation(&[("Ready", false), ("Ready", false), ("Unavailable", true)]));
-        assert!(!violation(&[("Unavailable", false); 5]));
-        assert!(!violation(&[("Paused", false); 5]));
-        assert!(!violation(&[("", false); 5]));
+        assert!(!violation(&[(Health::Ready, false), (Health::Ready, false), (Health::Unavailable, true)]));
+        assert!(!violation(&[(Health::Unavailable, false); 5]));
+        assert!(!violation(&[(Health::Paused, false); 5]));
+        assert!(!violation(&[(Health::Missing, false); 5]));
     }
 }

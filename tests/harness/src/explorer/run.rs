@@ -355,7 +355,7 @@ async fn monitor_health(plane: &impl Plane, monitor: &mut HealthMonitor) {
         let observe = async { tokio::join!(plane.status(), timeout(WRITE_TIMEOUT, checks::write(plane))) };
         if let Ok((status, written)) = AssertUnwindSafe(Box::pin(observe)).catch_unwind().await {
             let written = written.unwrap_or_else(|_| Err("timeout".to_owned()));
-            monitor.observe(began.elapsed(), &status.verdict.health, &written);
+            monitor.observe(began.elapsed(), status.verdict.health, &written);
         }
         sleep(HEALTH_INTERVAL).await;
     }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::{HostedPlane, PodView, Upgrade, node_of};
 use crate::plane::{CHANGE_TIMEOUT, SETTLE_TIMEOUT};
-use crate::{Change, Plane as _, Settled, Values, components, eventually, values};
+use crate::{Change, Health, Plane as _, Settled, Values, components, eventually, values};
 
 /// The number of etcd members before and after [`Change::ScaleEtcd`].
 const MEMBERS: usize = 3;
@@ -43,7 +43,7 @@ pub(super) async fn apply(plane: &HostedPlane<'_>, change: &Change) {
         Change::Pause => {
             set(plane, json!({"paused": true})).await;
             assert_eq!(plane.until_settled(CHANGE_TIMEOUT).await, Settled::Complete);
-            assert_eq!(plane.status().await.verdict.health, "Paused");
+            assert_eq!(plane.status().await.verdict.health, Health::Paused);
             assert_eq!(plane.release.pods().await, []);
             plane.release.roll_back().await;
         }

@@ -5,7 +5,7 @@ use net::health::Reason;
 use tempfile::TempDir;
 use test_harness::hosted::gateway::SmallCluster;
 use test_harness::hosted::{Tenant, TestNodes, WORKER_TIMEOUT};
-use test_harness::{Status, eventually, with_slow_polling};
+use test_harness::{RowState, Status, eventually, with_slow_polling};
 
 const SECRET: &str = "demo-kubeconfig-ci";
 const GRANTS: &str =
@@ -36,9 +36,9 @@ async fn a_kubeconfig_has_only_its_roles_and_is_renewed_and_revoked() {
         println!("granted and repaired");
 
         // Otherwise the leaked kubeconfig would work for a moment after it has woken the API server.
-        until_bootstrap(cluster, "asleep").await;
+        until_bootstrap(cluster, RowState::Asleep).await;
         cluster.tenant.kubectl(&["delete", "secret", SECRET]).await.unwrap();
-        until_bootstrap(cluster, "running").await;
+        until_bootstrap(cluster, RowState::Running).await;
         let current = mount(cluster).await;
         for line in [VIEW, EDIT] {
             until_access(cluster, &current, line, true).await;
@@ -101,11 +101,11 @@ async fn until_access(cluster: &SmallCluster<'_>, secret: &TempDir, line: &str, 
 }
 
 /// Waits for a state in cluster-bootstrap's row of `pilothouse status`, which wakes nothing.
-async fn until_bootstrap(cluster: &SmallCluster<'_>, text: &str) {
-    eventually(&format!("cluster-bootstrap reports {text}"), WORKER_TIMEOUT, async || {
+async fn until_bootstrap(cluster: &SmallCluster<'_>, state: RowState) {
+    eventually(&format!("cluster-bootstrap reports {state}"), WORKER_TIMEOUT, async || {
         let rows = Status::of(&cluster.release(), cluster.tenant.kubeconfig()).await.rows;
         let row = rows.into_iter().find(|row| row.component == "cluster-bootstrap");
-        let is_found = row.as_ref().is_some_and(|it| it.state.eq_ignore_ascii_case(text));
+        let is_found = row.as_ref().is_some_and(|it| it.state == state);
         if is_found { Ok(()) } else { Err(row) }
     })
     .await;

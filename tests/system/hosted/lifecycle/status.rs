@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::DeleteParams;
 use serde_json::json;
 use test_harness::hosted::{Helm, Release, Tenant, chart};
-use test_harness::{Instance, Status, eventually};
+use test_harness::{Health, Instance, RowState, Status, eventually};
 use tokio::time::Instant;
 
 use super::{HA_PODS, READY_TIMEOUT};
@@ -37,13 +37,13 @@ async fn until_all_ready(tenant: &Tenant, release: &Release<'_>, timeout: Durati
             let leads = |row: &&Instance| row.component == component && row.leader == Some(true);
             status.rows.iter().filter(leads).count()
         });
-        let healthy = status.code == READY && status.verdict.health == "Ready" && leaders == [1; 3];
+        let healthy = status.code == READY && status.verdict.health == Health::Ready && leaders == [1; 3];
         if healthy { Ok(status) } else { Err((status.code, leaders, status.not_ready(), status.errors)) }
     })
     .await;
     assert_eq!(status.rows.len(), HA_PODS, "{}", status.output);
     for row in &status.rows {
-        assert!(row.ready && row.state == "Running" && row.node.is_some(), "{row:?}");
+        assert!(row.ready && row.state == RowState::Running && row.node.is_some(), "{row:?}");
     }
     let members: Vec<&Instance> = status.rows.iter().filter(|row| row.component == "etcd").collect();
     for (ordinal, row) in members.iter().enumerate() {
@@ -88,7 +88,10 @@ async fn check_missing_image(tenant: &Tenant, helm: &Helm, release: &Release<'_>
     let status = eventually("status names the image, and the old replicas serve", TIMEOUT, async || {
         let status = Status::of(release, tenant.kubeconfig()).await;
         let names_it = |reason: &str| reason.contains("127.0.0.1:1/none:v");
-        let reported = status.rows.iter().any(|row| row.state.contains("ImagePull") && names_it(&row.reason));
+        let reported = status
+            .rows
+            .iter()
+            .any(|row| row.state.has_kubernetes_reason("ImagePull") && names_it(&row.reason));
         let serves = |row: &&Instance| row.component == "kube-apiserver" && row.ready;
         let serving = status.rows.iter().filter(serves).count();
         if reported && serving == 2 { Ok(status) } else { Err((status.code, serving, status.not_ready())) }
@@ -97,7 +100,7 @@ async fn check_missing_image(tenant: &Tenant, helm: &Helm, release: &Release<'_>
     println!("an image that does not exist: {:#?}", status.not_ready());
     assert_eq!(status.code, NOT_READY);
     let change = status.row("demo-kube-apiserver").expect("the Deployment has a row");
-    assert_eq!((change.state.as_str(), change.ready), ("Updating", false), "{change:?}");
+    assert_eq!((&change.state, change.ready), (&RowState::Updating, false), "{change:?}");
     helm.succeeds(&["rollback", release.name(), "--namespace", release.namespace()], TIMEOUT).await;
     until_all_ready(tenant, release, READY_TIMEOUT).await;
 }

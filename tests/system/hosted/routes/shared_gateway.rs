@@ -6,7 +6,7 @@ use management_cluster::{HOSTED_API, ManagementCluster, Worker};
 use serde_json::json;
 use test_harness::hosted::gateway::{CURL, NFTABLES, PORT, SmallCluster, host_names, routed, start_traefik};
 use test_harness::hosted::{Release, Tenant, TestNodes, WORKER_TIMEOUT, chart};
-use test_harness::{Status, eventually, with_slow_polling};
+use test_harness::{Health, Status, eventually, with_slow_polling};
 
 use crate::hosted::routes::flannel;
 
@@ -101,7 +101,7 @@ async fn a_second_claim_is_reported(red: &SmallCluster<'_>, blue: &SmallCluster<
                     return Err(status.not_ready());
                 }
                 if let Some(problem) = taken {
-                    assert_eq!((status.code, status.verdict.health.as_str()), (3, "Degraded"));
+                    assert_eq!((status.code, status.verdict.health), (3, Health::Degraded));
                     found.push(format!(
                         "{}: {}: {}",
                         cluster.tenant.namespace(),

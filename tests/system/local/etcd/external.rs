@@ -11,8 +11,8 @@ use net::tls::TlsFiles;
 use pki_certificates::RotationTarget::Encryption;
 use tempfile::TempDir;
 use test_harness::{
-    LocalPlane, Plane, SMALLEST, TestCa, client, component, create_secret, eventually, free_port, has_secret,
-    with_slow_polling,
+    Health, LocalPlane, Plane, SMALLEST, TestCa, client, component, create_secret, eventually, free_port,
+    has_secret, with_slow_polling,
 };
 
 use crate::local::log_of;
@@ -97,8 +97,9 @@ pub(super) async fn until_blocked(plane: &LocalPlane, text: &str) -> String {
 }
 
 pub(super) async fn until_unavailable(plane: &LocalPlane, reason: Reason, text: &str) {
-    let verdict = plane
-        .until_verdict(text, TIMEOUT, |it| it.health == "Unavailable" && it.find(reason, text).is_some());
+    let verdict = plane.until_verdict(text, TIMEOUT, |it| {
+        it.health == Health::Unavailable && it.find(reason, text).is_some()
+    });
     println!("{:?}", verdict.await);
 }
 
@@ -291,7 +292,7 @@ async fn a_full_or_dead_etcd_makes_a_sleeping_control_plane_unavailable() {
         let mut member = AlarmOptions::new();
         member.with_member(alarm.member_id());
         root.alarm(AlarmAction::Deactivate, AlarmType::Nospace, Some(member)).await.unwrap();
-        plane.until_verdict("etcd has recovered", TIMEOUT, |it| it.health == "Asleep").await;
+        plane.until_verdict("etcd has recovered", TIMEOUT, |it| it.health == Health::Asleep).await;
 
         root.delete("/a/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
         until_unavailable(&plane, Reason::EtcdDataLost, "no longer has the owner key").await;

@@ -9,8 +9,8 @@ use net::tls::TlsFiles;
 use pki_certificates::RotationTarget::Encryption;
 use tempfile::TempDir;
 use test_harness::{
-    LocalPlane, Nobody, Plane, SMALLEST, TestCa, client, create_secret, eventually, free_port, has_secret,
-    kine, output_of, postgresql_tool, with_slow_polling,
+    Health, LocalPlane, Nobody, Plane, SMALLEST, TestCa, client, create_secret, eventually, free_port,
+    has_secret, kine, output_of, postgresql_tool, with_slow_polling,
 };
 
 use super::external::{until_blocked, until_rotation_waits_for, until_unavailable};
@@ -171,7 +171,7 @@ async fn a_read_only_database_makes_the_control_plane_unavailable() {
         set_read_only(true).await;
         until_unavailable(&plane, Reason::EtcdRejectsWrites, "read-only").await;
         set_read_only(false).await;
-        plane.until_verdict("writes succeed again", TIMEOUT, |it| it.health == "Ready").await;
+        plane.until_verdict("writes succeed again", TIMEOUT, |it| it.health == Health::Ready).await;
         plane.stop().await;
         store.run("pg_ctl", &["stop", "--mode=immediate"]).await.unwrap();
     }))

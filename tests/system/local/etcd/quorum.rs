@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use test_harness::{
-    Frozen, Instance, LocalPlane, SMALLEST, Writer, client, create_namespace, eventually, processes_of,
-    send_signal,
+    Frozen, Instance, LocalPlane, RowState, SMALLEST, Writer, client, create_namespace, eventually,
+    processes_of, send_signal,
 };
 use tokio::time::Instant;
 
@@ -111,7 +111,7 @@ async fn no_child_is_started_without_a_quorum(plane: &LocalPlane) {
     send_signal(server.pid.unwrap(), Signal::SIGKILL);
     let waits = |now: &Instance| {
         now.name == server.name
-            && now.state == "Waiting"
+            && now.state == RowState::Waiting
             && now.reason.starts_with("a linearizable read from etcd at ")
             && now.last_observation.is_some()
     };

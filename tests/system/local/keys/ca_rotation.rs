@@ -9,7 +9,7 @@ use base_process::{Spawn, capture};
 use net::tls::TlsFiles;
 use pki_certificates::Authority;
 use serde_json::Value;
-use test_harness::{Fault, Instance, LocalPlane, Phase, Plane as _, Writer, binary};
+use test_harness::{Fault, Instance, LocalPlane, Phase, Plane as _, RowState, Writer, binary};
 
 use crate::scenarios::ca_rotation::{Before, assert_is_new_ca, kill_at_every_stage};
 
@@ -117,7 +117,7 @@ impl Members {
                     self.leaders.push(etcd.name.clone());
                 }
             }
-            if etcd.state == "Running" {
+            if etcd.state == RowState::Running {
                 seen.1 = etcd.leader == Some(true);
             }
         }

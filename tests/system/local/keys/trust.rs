@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_harness::{Instance, LocalPlane, binary};
+use test_harness::{Instance, LocalPlane, RowState, binary};
 use test_load::{Disruption, Settings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -37,7 +37,8 @@ async fn a_new_bundle_restarts_one_replica_at_a_time() {
             for component in readers {
                 // Judge by state: a running etcd member is briefly unready during a leadership
                 // transfer, and a slow response on a busy machine is not a restart.
-                let restarts = |it: &&Instance| !["Running", "Unresponsive"].contains(&&*it.state);
+                let restarts =
+                    |it: &&Instance| ![RowState::Running, RowState::Unresponsive].contains(&it.state);
                 let away = now.iter().filter(|it| it.component == component).filter(restarts).count();
                 assert!(away <= 1, "more than one {component} is down: {now:#?}");
             }

@@ -6,7 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use base_process::{ChildExit, Output, Signal, Spawn};
-use test_harness::{LocalPlane, SMALLEST, assert_no_processes_left, binary, client, components, eventually};
+use test_harness::{
+    LocalPlane, RowState, SMALLEST, assert_no_processes_left, binary, client, components, eventually,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_detached_control_plane_is_ready_at_once_and_down_removes_all_of_it() {
@@ -23,7 +25,7 @@ async fn a_detached_control_plane_is_ready_at_once_and_down_removes_all_of_it() 
     // An instance in these states has been ready. On a busy machine, it may be briefly
     // unresponsive.
     let now = plane.instances().await.unwrap();
-    assert!(now.iter().all(|it| ["Running", "Unresponsive"].contains(&&*it.state)), "{now:#?}");
+    assert!(now.iter().all(|it| [RowState::Running, RowState::Unresponsive].contains(&it.state)), "{now:#?}");
     plane.until_ready(Duration::from_secs(30)).await;
     client(&plane.kubeconfig()).await.apiserver_version().await.unwrap();
     let (code, printed, error) = plane.command(&["kubeconfig"]).await;

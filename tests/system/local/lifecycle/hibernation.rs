@@ -8,8 +8,9 @@ use futures_util::future::join_all;
 use pki_certificates::RotationTarget;
 use tempfile::TempDir;
 use test_harness::{
-    Backups, Change, Frozen, Instance, LocalPlane, Plane as _, SMALLEST, client, component, create_secret,
-    eventually, has_secret, kill_if_running, median, repository_root, rounds, with_slow_polling,
+    Backups, Change, Frozen, Instance, LocalPlane, Plane as _, RowState, SMALLEST, client, component,
+    create_secret, eventually, has_secret, kill_if_running, median, repository_root, rounds,
+    with_slow_polling,
 };
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -34,7 +35,7 @@ async fn every_request_wakes_it_and_succeeds() {
         let is_early = round % 3 == 2;
         if is_early {
             let is_stopping =
-                |it: &Instance| it.name == API_SERVER && it.state == "Asleep" && it.pid.is_some();
+                |it: &Instance| it.name == API_SERVER && it.state == RowState::Asleep && it.pid.is_some();
             plane.until("the API server is falling asleep", TIMEOUT, |all| all.iter().any(is_stopping)).await;
         } else {
             plane.until_asleep(TIMEOUT).await;
@@ -80,7 +81,7 @@ async fn a_cron_job_keeps_it_awake_and_runs() {
     // Without a client, past the next full minute.
     let began = Instant::now();
     let has_waited = |all: &[Instance]| {
-        assert!(all.iter().all(|it| it.name != API_SERVER || it.state != "Asleep"), "{all:#?}");
+        assert!(all.iter().all(|it| it.name != API_SERVER || it.state != RowState::Asleep), "{all:#?}");
         began.elapsed() > Duration::from_secs(75)
     };
     with_slow_polling(plane.until("the run is due", TIMEOUT, has_waited)).await;
@@ -144,14 +145,14 @@ async fn only_clients_and_rotations_keep_it_awake() {
     let watch = nodes.watch(&kube::api::WatchParams::default(), "0").await.unwrap();
     let is_idle = |it: &Instance| it.signals.idle;
     plane.until("the other API server is idle", TIMEOUT, |all| all.iter().any(is_idle)).await;
-    through_a_renewal(&plane, |it| it.state == "Running").await;
+    through_a_renewal(&plane, |it| it.state == RowState::Running).await;
     let revision = create_secret(&admin, "default", "last").await;
     drop((watch, nodes, admin));
 
     let all = plane.until_asleep(TIMEOUT).await.rows;
     let backup = all.iter().find_map(|it| it.backup.clone()).unwrap();
     assert!(backup.latest_revision >= Some(revision.unsigned_abs()), "{backup:?}");
-    through_a_renewal(&plane, |it| it.state == "Asleep").await;
+    through_a_renewal(&plane, |it| it.state == RowState::Asleep).await;
     let (code, table, _) = plane.command(&["status"]).await;
     assert!(code == 0 && table.starts_with("Asleep: "), "{table}");
 
@@ -183,7 +184,7 @@ async fn a_frozen_api_server_is_thawed_unless_it_is_outdated_or_dead() {
 
     // Like the OOM killer.
     kill_if_running(first);
-    let is_gone = |it: &Instance| it.name == API_SERVER && it.state == "Asleep" && it.pid.is_none();
+    let is_gone = |it: &Instance| it.name == API_SERVER && it.state == RowState::Asleep && it.pid.is_none();
     plane.until("it sleeps without a child", TIMEOUT, |all| all.iter().any(is_gone)).await;
     user.read(0).await.unwrap();
     let second = until_frozen(&plane, Some(first)).await;
@@ -207,7 +208,7 @@ async fn a_freeze_ends_in_a_stop_and_etcd_is_compacted_without_an_api_server() {
     let has_stopped = |all: &[Instance]| {
         let woke = |it: &Instance| it.component == "kube-controller-manager" && it.pid.is_some();
         assert!(!all.iter().any(woke), "{all:#?}");
-        all.iter().any(|it| it.name == API_SERVER && it.state == "Asleep" && it.pid.is_none())
+        all.iter().any(|it| it.name == API_SERVER && it.state == RowState::Asleep && it.pid.is_none())
     };
     plane.until("the API server has stopped", TIMEOUT, has_stopped).await;
 
@@ -281,7 +282,7 @@ async fn through_a_renewal(plane: &LocalPlane, holds: impl Fn(&Instance) -> bool
         drop(TcpStream::connect(("127.0.0.1", plane.port())).await.unwrap());
         for instance in plane.instances().await?.iter().filter(|it| SLEEPERS.contains(&it.component.as_str()))
         {
-            assert!(holds(instance) || instance.state == "Unresponsive", "{instance:#?}");
+            assert!(holds(instance) || instance.state == RowState::Unresponsive, "{instance:#?}");
         }
         let certificates =
             supervisor.status(&endpoint).await.map_err(|error| error.to_string())?.certificates;

@@ -13,7 +13,8 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use net::health::Reason;
 use test_harness::{
-    LocalPlane, SMALLEST, Verdict, client, components, create_namespace, eventually, older_components,
+    LocalPlane, RowState, SMALLEST, Verdict, client, components, create_namespace, eventually,
+    older_components,
 };
 use tokio::time::Instant;
 
@@ -212,7 +213,7 @@ async fn rejected(plane: &LocalPlane, component: &str, words: &[&str]) {
             let mut those = instances.iter().filter(|instance| instance.component == component);
             those.all(|instance| {
                 let seen = instance.last_observation.as_deref().unwrap_or_default();
-                instance.state == "Waiting" && words.iter().all(|word| seen.contains(word))
+                instance.state == RowState::Waiting && words.iter().all(|word| seen.contains(word))
             })
         })
         .await;

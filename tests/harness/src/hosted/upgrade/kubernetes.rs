@@ -6,9 +6,9 @@ use tokio::time::Instant;
 
 use super::milestones::Milestones;
 use super::{CONTROLLERS, TIMEOUT, Upgrade, kubernetes_version, last_observation, print_row, series};
-use crate::eventually;
 use crate::load::assert_no_disruption;
 use crate::{Instance, Status};
+use crate::{RowState, eventually};
 
 /// A version for which no image exists.
 const MISSING_VERSION: &str = "1.37.99";
@@ -21,7 +21,7 @@ impl Upgrade<'_> {
         self.set(&[&format!("--set=kubernetesVersion={MISSING_VERSION}")]).await;
         for component in [Component::KubeApiserver, Component::KubeControllerManager] {
             let row = self.row_of(component, "the image is missing", |row| {
-                row.state.contains("Image") && row.reason.contains(MISSING_VERSION)
+                row.state.has_kubernetes_reason("Image") && row.reason.contains(MISSING_VERSION)
             });
             print_row(&row.await);
         }
@@ -31,7 +31,7 @@ impl Upgrade<'_> {
         self.set(&["--set=apiServer.extraArgs={--no-such-flag}"]).await;
         let row = self
             .row_of(Component::KubeApiserver, "the flag is rejected", |row| {
-                row.state == "Stopped" && row.reason.contains("unknown flag: --no-such-flag")
+                row.state == RowState::Stopped && row.reason.contains("unknown flag: --no-such-flag")
             })
             .await;
         print_row(&row);
@@ -80,7 +80,8 @@ impl Upgrade<'_> {
         self.pause(true).await;
         for component in CONTROLLERS {
             let row = self.row_of(component, "controllers wait for API servers", |row| {
-                row.state == "Waiting" && last_observation(row).contains("upgrade all API servers first")
+                row.state == RowState::Waiting
+                    && last_observation(row).contains("upgrade all API servers first")
             });
             print_row(&row.await);
         }
@@ -159,7 +160,8 @@ impl Upgrade<'_> {
     pub(super) async fn until_rejected(&self, component: Component, words: &[&str]) -> Instance {
         let row = self
             .row_of(component, "the version is rejected", |row| {
-                row.state == "Waiting" && words.iter().all(|word| last_observation(row).contains(word))
+                row.state == RowState::Waiting
+                    && words.iter().all(|word| last_observation(row).contains(word))
             })
             .await;
         print_row(&row);

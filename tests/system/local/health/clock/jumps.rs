@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Namespace, ServiceAccount};
 use kube::api::Api;
-use test_harness::{Instance, LocalPlane, ProcessClock, client, create_namespace, eventually, open_process};
+use test_harness::{
+    Instance, LocalPlane, ProcessClock, RowState, client, create_namespace, eventually, open_process,
+};
 use time::OffsetDateTime;
 
 const API_SERVER: &str = "kube-apiserver-0";
@@ -52,7 +54,8 @@ async fn a_leader_steps_aside(plane: &LocalPlane, seconds: i32) {
     eventually("the controllers work", TIMEOUT, async || accounts.get("default").await).await;
     let _wrong = shift_clocks(&leader, seconds).await;
     eventually("the standby leads", BEFORE_LEASE_EXPIRY, async || leader_but(&leader.name).await).await;
-    let waits = |it: &Instance| it.name == leader.name && it.state == "Waiting" && saw(it, "certificate");
+    let waits =
+        |it: &Instance| it.name == leader.name && it.state == RowState::Waiting && saw(it, "certificate");
     plane.until("the old leader waits and reports why", TIMEOUT, |all| all.iter().any(waits)).await;
 }
 

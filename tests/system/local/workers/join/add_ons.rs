@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, ListParams};
 use net::health::Reason;
 use serde_json::{Value, json};
-use test_harness::{LocalPlane, SMALLEST, client, eventually};
+use test_harness::{Health, LocalPlane, SMALLEST, client, eventually};
 
 use super::objects::{create, get, patch, until_field};
 use super::{ADDRESS, NETWORK, TIMEOUT, in_own_network, restart_with, until_degraded};
@@ -115,7 +115,7 @@ async fn a_joining_node_is_progress_until_its_kubelet_stops_reporting() {
             parts.iter().all(|part| it.find(Reason::NodesJoining, part).is_some())
         })
         .await;
-    assert_eq!(joining.health, "Progressing", "{joining:?}");
+    assert_eq!(joining.health, Health::Progressing, "{joining:?}");
     plane
         .until_verdict("the join has failed", 3 * TIMEOUT, |it| {
             it.is_degraded_by(Reason::NodesNotReady, "Node new")
@@ -187,7 +187,7 @@ async fn manifests_apply_once_per_change_and_bad_ones_block_nothing() {
         &format!("{valid}---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: last}}}}"),
     );
     until_field(admin, "/api/v1/namespaces/default/configmaps/last", "/kind", "ConfigMap").await;
-    plane.until_verdict("the manifests are applied", TIMEOUT, |it| it.health == "Ready").await;
+    plane.until_verdict("the manifests are applied", TIMEOUT, |it| it.health == Health::Ready).await;
     assert_eq!(get(admin, API).await["data"]["host"], "edited");
     write("network.yaml", &valid.replace("HOST", "PORT"));
     until_field(admin, API, "/data/host", plane.port().to_string()).await;

@@ -5,7 +5,7 @@ use std::path::Path;
 use base_names::bindings::FIELD_MANAGER;
 use net::health::Reason;
 use serde_json::{Value, json};
-use test_harness::{LocalPlane, SMALLEST, client, components, eventually, memory_mib, shell};
+use test_harness::{Health, LocalPlane, SMALLEST, client, components, eventually, memory_mib, shell};
 
 use super::objects::{create, get, patch, until_field};
 use super::{NETWORK, TIMEOUT, in_own_network, restart_with, until_degraded};
@@ -74,7 +74,7 @@ async fn calico_and_a_bundle_apply_as_shipped_within_the_memory_limit() {
     let sources = format!("--set-json=manifests={sources}");
     let plane = LocalPlane::ready(&[&SMALLEST[..], &[&sources]].concat()).await;
     let admin = &client(&plane.kubeconfig()).await;
-    plane.until_verdict("the manifests are applied", TIMEOUT, |it| it.health == "Ready").await;
+    plane.until_verdict("the manifests are applied", TIMEOUT, |it| it.health == Health::Ready).await;
     assert_eq!(get(admin, SHOP).await["metadata"]["labels"]["level"], "high");
     let job = get(admin, "/apis/batch/v1/namespaces/shop/jobs/setup").await;
     assert_eq!(job["spec"]["template"]["spec"]["containers"][1]["image"], "setup:1");
