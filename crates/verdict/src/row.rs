@@ -230,15 +230,17 @@ impl InstanceStatus {
         }
     }
 
+    /// Returns whether the child has crashed, and the next child is waiting or starting.
+    #[must_use]
+    pub fn is_starting_after_crash(&self) -> bool {
+        self.signals.crashed && (self.is_in(State::Waiting) || self.is_in(State::Starting))
+    }
+
     /// Returns the child's last crash while the next child is starting. Before that, the reason has
     /// the crash.
     #[must_use]
     pub fn unexplained_crash(&self) -> Option<&str> {
-        let is_starting = [State::Waiting, State::Starting].into_iter().any(|it| self.is_in(it));
-        self.details
-            .get(LAST_CRASH_DETAIL)
-            .map(String::as_str)
-            .filter(|_| self.signals.crashed && is_starting)
+        self.details.get(LAST_CRASH_DETAIL).map(String::as_str).filter(|_| self.is_starting_after_crash())
     }
 
     /// Returns the reason with all that is known about its cause.

@@ -55,17 +55,15 @@ impl Row {
     pub(crate) fn from_view(instance: &Instance, view: &View) -> Self {
         let document = view.document.as_ref();
         let starting = document.filter(|it| matches!(it.state, State::Waiting | State::Starting));
-        let crash = starting
-            .filter(|it| it.signals.crashed)
-            .and_then(|it| it.details.get(LAST_CRASH_DETAIL))
-            .map(String::as_str);
+        let crashed = starting.filter(|it| it.signals.crashed);
+        let crash = crashed.and_then(|it| it.details.get(LAST_CRASH_DETAIL)).map(String::as_str);
         let phase = match view.process {
             Process::BackingOff { .. } => Phase::Failed,
             Process::Stopping { .. } => Phase::Stopping,
             Process::Stopped => Phase::Stopped,
             _ if view.ready => Phase::Ready,
             _ if document.is_some_and(|document| document.state == State::Restarting) => Phase::Failed,
-            _ if crash.is_some() => Phase::Failed,
+            _ if crashed.is_some() => Phase::Failed,
             _ => Phase::NotReady,
         };
         let detail = match (&view.process, document) {
@@ -84,7 +82,7 @@ impl Row {
         let crash = status.unexplained_crash();
         let phase = if status.ready {
             Phase::Ready
-        } else if supervisor_exited || crash.is_some() || status.is_in(State::Restarting) {
+        } else if supervisor_exited || status.is_starting_after_crash() || status.is_in(State::Restarting) {
             Phase::Failed
         } else {
             Phase::NotReady

@@ -59,8 +59,12 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartR
         check_interval: policy.map(|policy| IDLE_INTERVAL.min(policy.stable_period)),
         next_check: now,
         status: line("defragmentation", "defragmentation"),
-        no_space: line(ALARM_DETAIL, "etcd exceeded its quota and rejects writes").warning(),
-        corrupt: line(ALARM_DETAIL, "the members' data differs and etcd rejects writes").warning(),
+        no_space: line(ALARM_DETAIL, "etcd exceeded its quota and rejects writes")
+            .warning()
+            .with_signal(|it, is_set| (it.rejects_writes, it.exceeds_quota) = (is_set, is_set)),
+        corrupt: line(ALARM_DETAIL, "the members' data differs and etcd rejects writes")
+            .warning()
+            .with_signal(|it, is_set| it.rejects_writes = is_set),
         last_error: None,
         may_be_interrupted: true,
         scan: None,

@@ -1,6 +1,6 @@
 //! Details and problems in `/statusz` that last only as long as the task that reports them.
 
-use net::health::{Problem, StatusRegistry};
+use net::health::{Problem, Signals, StatusRegistry};
 
 /// Clears the problem of a check when dropped.
 pub(crate) struct ProblemGuard {
@@ -30,17 +30,31 @@ pub(crate) struct StatusLine {
     key: &'static str,
     log_message: &'static str,
     is_warning: bool,
+    signal: Option<fn(&mut Signals, bool)>,
     text: String,
 }
 
 impl StatusLine {
     pub(crate) fn new(registry: &StatusRegistry, key: &'static str, log_message: &'static str) -> Self {
-        Self { registry: registry.clone(), key, log_message, is_warning: false, text: String::new() }
+        Self {
+            registry: registry.clone(),
+            key,
+            log_message,
+            is_warning: false,
+            signal: None,
+            text: String::new(),
+        }
     }
 
     /// Logs changes as warnings.
     pub(crate) fn warning(mut self) -> Self {
         self.is_warning = true;
+        self
+    }
+
+    /// Keeps signals in step with the line. `update` receives whether the line has a text.
+    pub(crate) fn with_signal(mut self, update: fn(&mut Signals, bool)) -> Self {
+        self.signal = Some(update);
         self
     }
 
@@ -50,8 +64,8 @@ impl StatusLine {
             return;
         }
         self.registry.detail(self.key, text);
-        if self.key == net::health::ALARM_DETAIL {
-            self.registry.signal(|it| it.rejects_writes = !text.is_empty());
+        if let Some(update) = self.signal {
+            self.registry.signal(|signals| update(signals, !text.is_empty()));
         }
         if !text.is_empty() && self.is_warning {
             tracing::warn!(status = text, "{}", self.log_message);
@@ -85,7 +99,8 @@ mod tests {
     #[test]
     fn dropping_removes_the_detail() {
         let registry = StatusRegistry::new("etcd-0", Component::Etcd, "1");
-        let mut alarm = StatusLine::new(&registry, "alarm", "etcd rejects writes").warning();
+        let mut alarm = StatusLine::new(&registry, "alarm", "etcd rejects writes")
+            .with_signal(|it, is_set| it.rejects_writes = is_set);
         alarm.set("NOSPACE");
         assert_eq!(registry.document().details["alarm"], "NOSPACE");
         assert!(registry.document().signals.rejects_writes);

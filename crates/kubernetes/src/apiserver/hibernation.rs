@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use net::health::{HIBERNATION_DETAIL, State, StatusRegistry};
 use net::proxy::Gate;
-use pki_certificates::PublishedGenerations;
 use supervisor_runtime::config::Period;
 use supervisor_runtime::probes::preflight::local_address;
 use supervisor_runtime::{Activity, Context, HIBERNATION_POLL_INTERVAL, Hibernation, RuntimeError};
@@ -162,7 +161,7 @@ impl Hibernator {
             (now, format!("open connections: {}; {}", clients.connections, self.last_client()))
         } else if clients.any() {
             (now, "another component needs it for a start or a rotation".to_owned())
-        } else if status.details.contains_key(PublishedGenerations::SCAN_DETAIL) {
+        } else if status.signals.scans_for_old_key {
             (now, "a rotation waits until no object needs the old encryption key".to_owned())
         } else if !self.version_is_recorded.get() {
             (now, "not all API servers have run this version yet".to_owned())

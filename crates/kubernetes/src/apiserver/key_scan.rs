@@ -53,7 +53,10 @@ pub(crate) fn start(
     let metrics = format!("{base}/metrics");
     AbortOnDropHandle::new(tokio::task::spawn_local(async move {
         let registry = &context.registry;
-        let report = |text: &str| registry.detail(PublishedGenerations::SCAN_DETAIL, text);
+        let report = |text: &str| {
+            registry.detail(PublishedGenerations::SCAN_DETAIL, text);
+            registry.signal(|it| it.scans_for_old_key = !text.is_empty());
+        };
         let (mut scan, mut subject) = (None, None);
         let (mut kms_key, mut kms_key_due) = (None, Instant::now());
         loop {

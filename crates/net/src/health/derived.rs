@@ -71,7 +71,7 @@ impl StatusDocument {
 
     fn alarm(&self) -> Option<Problem> {
         let alarm = self.details.get(ALARM_DETAIL).map_or("an alarm is raised", String::as_str);
-        let remedy = if alarm.starts_with("NOSPACE") {
+        let remedy = if self.signals.exceeds_quota {
             "if the alarm does not clear by itself, delete objects, or increase etcd.quota and keep \
              etcd's memory limit at four times the quota"
         } else {

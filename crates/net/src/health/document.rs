@@ -289,6 +289,9 @@ pub struct Signals {
     pub claims_restart: bool,
     /// Whether an alarm makes etcd reject writes. Only the leader reports it.
     pub rejects_writes: bool,
+    /// Whether that alarm is `NOSPACE`. Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub exceeds_quota: bool,
     /// The number of etcd members, including learners. Valid only while `leader` is true.
     pub members: Option<usize>,
     /// The number of voting etcd members. Valid only while `leader` is true.
@@ -305,6 +308,10 @@ pub struct Signals {
     pub suspects_etcd: bool,
     /// Whether a new API server must get no clients yet, because its admission policies may not work.
     pub awaits_admission: bool,
+    /// Whether a rotation waits for this API server's scan of etcd for objects that need the old
+    /// encryption key. Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub scans_for_old_key: bool,
     /// Whether hibernation is on and nothing keeps this API server awake.
     pub idle: bool,
     /// Whether the child is frozen. The state is `Asleep`, and `pid` is set.
