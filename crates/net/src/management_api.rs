@@ -11,6 +11,7 @@ mod event;
 mod evict;
 mod follow;
 mod object;
+mod pod;
 mod service;
 
 pub use access::{ManagementAccess, ManagementApi};
@@ -20,4 +21,5 @@ pub use event::{PodReference, create_warning_event};
 pub use evict::{Evicted, evict};
 pub use follow::{Followed, follow};
 pub use object::{Creation, Object, create_only, find, list, merge_patch, replace};
+pub use pod::PodExt;
 pub use service::load_balancer;

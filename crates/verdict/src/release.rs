@@ -13,6 +13,7 @@ use base_names::{Component, labels};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Pod};
 use net::health::{Problem, Reason};
+use net::management_api::PodExt as _;
 use time::OffsetDateTime;
 
 pub use self::fields::main_container;
@@ -86,7 +87,7 @@ impl Observation {
         self.is_paused()
             && has_run
             && self.workloads().any(|it| it.component == Component::EtcdBackup)
-            && self.pods_of(Component::EtcdBackup).all(pod::is_finished)
+            && self.pods_of(Component::EtcdBackup).all(Pod::is_finished)
     }
 
     fn incomplete_backup(&self) -> Option<Problem> {
@@ -138,7 +139,7 @@ fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
         let desired: usize = workloads.iter().map(|workload| workload.desired()).sum();
         for pod in &pods {
             // An evicted Pod stays in the API, but is irrelevant once it has been replaced.
-            if !pod::is_finished(pod) || alive < desired {
+            if !pod.is_finished() || alive < desired {
                 let answer = answers.remove(name_of(&pod.metadata));
                 let is_current = pod::is_alive(pod) && workloads.iter().any(|it| it.has_template_of(pod));
                 let mut row =

@@ -6,6 +6,7 @@ use base_names::{Component, ReleaseObjects, labels};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
+use net::management_api::PodExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -33,7 +34,7 @@ impl PortForward {
         let selected = ListParams::default().labels(&labels::selector(&objects, &[component]));
         let action = format!("list pods in namespace {}", management.namespace);
         let listed = request(&action, access.timeout, pods.list(&selected)).await?;
-        let Some(pod) = listed.items.iter().find(|pod| is_serving(pod)) else {
+        let Some(pod) = listed.items.iter().find(|pod| pod.is_in_service()) else {
             return Err(AccessError::NotReady { component, release: access.release.to_string() });
         };
         let (name, port) = (pod.name_any(), client_port(pod).unwrap_or(default_port));
@@ -76,10 +77,4 @@ fn client_port(pod: &Pod) -> Option<u16> {
     let mut declared = containers.flat_map(|container| container.ports.iter().flatten());
     let https = declared.find(|port| port.name.as_deref() == Some("https"));
     https.and_then(|port| port.container_port.try_into().ok())
-}
-
-fn is_serving(pod: &Pod) -> bool {
-    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    pod.metadata.deletion_timestamp.is_none()
-        && conditions.any(|it| it.type_ == "Ready" && it.status == "True")
 }

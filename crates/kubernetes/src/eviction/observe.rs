@@ -8,6 +8,7 @@ use base_names::{Component, labels, ports};
 use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use net::health::{HealthClient, State};
+use net::management_api::PodExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -23,9 +24,9 @@ pub(crate) fn health_url(address: IpAddr) -> String {
 
 /// Returns `None` for a Pod that is no component. [`probe`] sets the health.
 pub(crate) fn replica(pod: Pod) -> Option<Replica> {
+    let in_service = pod.is_in_service();
     let (mut pod_labels, status) = (pod.metadata.labels?, pod.status?);
     let terminating = pod.metadata.deletion_timestamp.is_some();
-    let is_ready = status.conditions.iter().flatten().any(|it| it.type_ == "Ready" && it.status == "True");
     Some(Replica {
         name: pod.metadata.name?,
         uid: pod.metadata.uid?,
@@ -33,7 +34,7 @@ pub(crate) fn replica(pod: Pod) -> Option<Replica> {
         revision: pod_labels.remove("pod-template-hash").unwrap_or_default(),
         node: pod.spec?.node_name,
         addresses: status.pod_ips.iter().flatten().filter_map(|it| it.ip.parse().ok()).collect(),
-        in_service: is_ready && !terminating,
+        in_service,
         terminating,
         health: Health::Unreachable,
     })

@@ -3,9 +3,10 @@
 use base_names::Component;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use net::health::{OutOfMemory, Problem, Reason};
+use net::management_api::PodExt as _;
 use time::OffsetDateTime;
 
-use super::fields::{condition, main_container, main_status, name_of, node, since, timestamp};
+use super::fields::{main_container, main_status, name_of, node, since, timestamp};
 use crate::remedy::{Cause, Installation};
 use crate::row::RowState;
 
@@ -99,7 +100,7 @@ pub(super) fn in_its_container(pod: &Pod) -> Option<PodState> {
             Cause::Preparing,
             RowState::Pending,
             format!("the kubelet on {} has not started the Pod yet", node(pod)),
-            condition(pod, "PodScheduled").and_then(since),
+            pod.condition("PodScheduled").and_then(since),
         )),
     }
 }
@@ -107,7 +108,7 @@ pub(super) fn in_its_container(pod: &Pod) -> Option<PodState> {
 /// Explains why a container is not running.
 fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<PodState> {
     let state = container.state.clone().unwrap_or_default();
-    let since_not_ready = condition(pod, "Ready").and_then(since);
+    let since_not_ready = pod.condition("Ready").and_then(since);
     if let Some(terminated) = state.terminated {
         let text = format!("{kind} {} {}", container.name, describe_exit(&terminated));
         let word = terminated.reason.clone().unwrap_or_else(|| "Error".to_owned());

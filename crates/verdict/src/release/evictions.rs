@@ -4,10 +4,11 @@
 
 use base_names::Component;
 use k8s_openapi::api::core::v1::{Event, Pod};
+use net::management_api::PodExt as _;
 use time::{Duration, OffsetDateTime};
 
 use super::fields::{name_of, since, timestamp};
-use super::pod::{is_alive, is_finished};
+use super::pod::is_alive;
 
 /// How long an eviction stays a problem. A node keeps a pressure condition for 5 minutes.
 const REPORTED_FOR: Duration = Duration::minutes(10);
@@ -38,7 +39,7 @@ pub(super) fn is_new(pod: &Pod, now: OffsetDateTime) -> bool {
 /// the change may have removed the cause.
 fn of_finished_pod<'a>(pod: &'a Pod, all: &[&Pod]) -> Option<(OffsetDateTime, &'a str)> {
     let status =
-        pod.status.as_ref().filter(|it| is_finished(pod) && it.reason.as_deref() == Some(EVICTED))?;
+        pod.status.as_ref().filter(|it| pod.is_finished() && it.reason.as_deref() == Some(EVICTED))?;
     let created = created(pod)?;
     // A Pod that the kubelet did not admit has no conditions.
     let at = status.conditions.iter().flatten().filter_map(since).max().unwrap_or(created);

@@ -42,10 +42,6 @@ pub(super) fn status(pod: &Pod) -> Option<&PodStatus> {
     pod.status.as_ref()
 }
 
-pub(super) fn condition<'pod>(pod: &'pod Pod, kind: &str) -> Option<&'pod PodCondition> {
-    status(pod)?.conditions.iter().flatten().find(|condition| condition.type_ == kind)
-}
-
 pub(super) fn since(condition: &PodCondition) -> Option<OffsetDateTime> {
     timestamp(condition.last_transition_time.as_ref()?)
 }

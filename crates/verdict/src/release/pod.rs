@@ -6,12 +6,11 @@
 use base_names::Component;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use net::health::StatusDocument;
+use net::management_api::PodExt as _;
 use time::{Duration, OffsetDateTime};
 
 use super::container::{PodState, describe_exit, in_an_init_container, in_its_container, rejection};
-use super::fields::{
-    condition, health_port, main_container, main_status, name_of, node, since, status, timestamp,
-};
+use super::fields::{health_port, main_container, main_status, name_of, node, since, status, timestamp};
 use crate::remedy::Cause;
 use crate::row::{InstanceStatus, RowState};
 
@@ -54,13 +53,7 @@ pub(super) fn row(
 
 /// Returns whether the Pod is neither finished nor terminating.
 pub(super) fn is_alive(pod: &Pod) -> bool {
-    !is_finished(pod) && pod.metadata.deletion_timestamp.is_none()
-}
-
-/// Returns whether the Pod has finished permanently, for example after an eviction.
-pub(super) fn is_finished(pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    matches!(phase, Some("Failed" | "Succeeded"))
+    !pod.is_finished() && pod.metadata.deletion_timestamp.is_none()
 }
 
 /// Returns whether the kubelet reports the main container as running.
@@ -74,10 +67,10 @@ fn unready_reason(pod: &Pod, component: Component, now: OffsetDateTime) -> Optio
     if let Some(pod_state) = kubernetes {
         return Some((pod_state.cause, pod_state.reason));
     }
-    let ready = condition(pod, "Ready");
-    if ready.is_some_and(|ready| ready.status == "True") {
+    if pod.is_ready() {
         return None;
     }
+    let ready = pod.condition("Ready");
     let reason = ready.and_then(|ready| ready.message.as_deref()).unwrap_or("not probed yet");
     Some((Cause::Preparing, format!("the supervisor is ready, but the Pod is not: {reason}")))
 }
@@ -122,7 +115,7 @@ fn terminating(pod: &Pod, now: OffsetDateTime) -> Option<PodState> {
 }
 
 fn finished(pod: &Pod) -> Option<PodState> {
-    let status = pod.status.as_ref().filter(|_| is_finished(pod))?;
+    let status = pod.status.as_ref().filter(|_| pod.is_finished())?;
     let terminated = main_status(pod).and_then(|status| status.state.as_ref()?.terminated.as_ref());
     let reported = status.message.clone().or_else(|| terminated.map(describe_exit));
     let phase = status.phase.clone().unwrap_or_default();
@@ -138,7 +131,7 @@ fn unscheduled(pod: &Pod) -> Option<PodState> {
     if pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some()) {
         return None;
     }
-    let scheduled = condition(pod, "PodScheduled");
+    let scheduled = pod.condition("PodScheduled");
     let state = scheduled.and_then(|condition| condition.reason.clone());
     let reason = scheduled.and_then(|condition| condition.message.clone());
     Some(PodState::new(
@@ -164,8 +157,8 @@ fn on_lost_node(pod: &Pod, component: Component) -> Option<PodState> {
 /// Detects a lost node by the mark of the node controller: the Pod is not ready, has no reason, and
 /// its containers are ready. A kubelet never reports that combination.
 fn lost_node_condition(pod: &Pod) -> Option<&PodCondition> {
-    condition(pod, "ContainersReady").filter(|containers| containers.status == "True")?;
-    condition(pod, "Ready").filter(|ready| ready.status != "True" && ready.reason.is_none())
+    pod.condition("ContainersReady").filter(|containers| containers.status == "True")?;
+    pod.condition("Ready").filter(|ready| ready.status != "True" && ready.reason.is_none())
 }
 
 fn endpoint(pod: &Pod) -> Option<String> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base_names::ports;
 use k8s_openapi::api::core::v1::Pod;
+use net::management_api::PodExt as _;
 use pki_certificates::SubjectAltName;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -44,13 +45,8 @@ pub(super) async fn check_name(
 ///
 /// This uses Pods instead of DNS, where a failed lookup looks the same as having no API server.
 pub(super) fn serving(pods: &[Pod]) -> Vec<SocketAddr> {
-    let is_ready = |pod: &&Pod| {
-        let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        pod.metadata.deletion_timestamp.is_none()
-            && conditions.into_iter().any(|known| known.type_ == "Ready" && known.status == "True")
-    };
     let address = |pod: &Pod| pod.status.as_ref()?.pod_ip.as_ref()?.parse::<IpAddr>().ok();
-    let addresses = pods.iter().filter(is_ready).filter_map(address);
+    let addresses = pods.iter().filter(|pod| pod.is_in_service()).filter_map(address);
     addresses.map(|address| SocketAddr::new(address, ports::KUBE_APISERVER)).collect()
 }
 

@@ -12,7 +12,7 @@ use base_names::{Component, labels, ports};
 use base_wait::Backoff;
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use net::management_api::{find, list, replace};
+use net::management_api::{PodExt as _, find, list, replace};
 use pki_certificates::{DesiredKeys, PublishedGenerations, RotationTarget};
 use time::OffsetDateTime;
 use tokio::sync::Notify;
@@ -259,9 +259,7 @@ fn component_of(pod: &Pod) -> Option<Component> {
 /// Whether a Pod may be using older keys. A Pod that has never run fetches current keys at startup.
 fn may_hold_keys(pod: &Pod) -> bool {
     let status = pod.status.as_ref();
-    let ended = status
-        .and_then(|status| status.phase.as_deref())
-        .is_some_and(|phase| ["Succeeded", "Failed"].contains(&phase));
+    let ended = pod.is_finished();
     let containers = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
     let ran = containers.iter().any(|container| {
         let state = container.state.as_ref();

@@ -13,7 +13,7 @@ use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, jitter, wait_for};
 use k8s_openapi::api::core::v1::Pod;
 use net::health::{Problem, Reason, State, StatusRegistry};
-use net::management_api::{ManagementApi, list};
+use net::management_api::{ManagementApi, PodExt as _, list};
 use pki_certificates::SubjectAltName;
 use tokio::sync::watch;
 
@@ -141,7 +141,7 @@ impl Condition for &SettingsOwner {
 
 /// Returns the settings of each component's oldest ready Pod.
 fn running_settings(mut pods: Vec<Pod>) -> RecordedSettings {
-    pods.retain(is_ready);
+    pods.retain(Pod::is_ready);
     pods.sort_by(|one, other| one.metadata.creation_timestamp.cmp(&other.metadata.creation_timestamp));
     let settings_of = |component: Component| {
         let runs = |pod: &&Pod| {
@@ -166,11 +166,6 @@ fn running_settings(mut pods: Vec<Pod>) -> RecordedSettings {
         record.cloud_cluster_name = cloud_cluster_name(&config, &arguments);
     }
     record
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 #[cfg(test)]
