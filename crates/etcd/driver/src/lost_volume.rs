@@ -8,13 +8,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use etcd_planner::{PeerIntent, Placement, VolumeEvidence, VolumeVerdict};
+use k8s_openapi::api::core::v1::Pod;
 use net::health::{Problem, Reason};
-use net::management_api::{Followed, ManagementApi, ManagementError, delete_claim, evict, find, follow};
+use net::management_api::{
+    Followed, ManagementApi, ManagementError, PodExt as _, delete_claim, evict, find, follow,
+};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::child::Child;
-use crate::cluster::objects::Pod;
 use crate::cluster::{KnownMember, REQUEST_TIMEOUT, count_voters};
 use crate::member::Member;
 use crate::status_line::ProblemGuard;
@@ -69,7 +71,7 @@ impl Absent {
                 let pod = if let Followed::Present(pod) = event { pod } else { Box::default() };
                 shared.borrow_mut().observe(placement(&pod), since.elapsed());
             };
-            follow::<Pod>(&api, &name, observe).await;
+            Box::pin(follow::<Pod>(&api, &name, observe)).await;
         });
         Self { evidence, since, _watch: watch }
     }
@@ -124,13 +126,15 @@ async fn serving_voters(member: &Member, absent: &str) -> Option<(usize, usize)>
 }
 
 fn placement(pod: &Pod) -> Placement<'_> {
-    let condition = |kind: &str| pod.status.conditions.iter().find(|condition| condition.kind == kind);
-    if condition("DisruptionTarget").is_some_and(|it| it.status == "True" && it.reason == "DeletionByPodGC") {
+    let disruption = pod.condition("DisruptionTarget").filter(|it| it.status == "True");
+    if disruption.is_some_and(|it| it.reason.as_deref() == Some("DeletionByPodGC")) {
         return Placement::NodeDeleted;
     }
-    match condition("PodScheduled") {
+    match pod.condition("PodScheduled") {
         Some(it) if it.status == "True" => Placement::Scheduled,
-        Some(it) if it.reason == "Unschedulable" => Placement::Unschedulable(&it.message),
+        Some(it) if it.reason.as_deref() == Some("Unschedulable") => {
+            Placement::Unschedulable(it.message.as_deref().unwrap_or_default())
+        }
         _ => Placement::Unknown,
     }
 }

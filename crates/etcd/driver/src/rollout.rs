@@ -14,16 +14,19 @@ use etcd_planner::{
     EvictionReason, EvictionTarget, ListedMember, PeerIntent, PodState, RolloutMember, RolloutPlanner,
     RolloutView,
 };
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use net::health::{Problem, Reason};
-use net::management_api::{Evicted, delete_pod, evict, find, follow, list};
+use net::management_api::{Evicted, PodExt as _, delete_pod, evict, find, follow, list};
 use supervisor_flags::Release;
 use supervisor_flags::skew::{self, SkewCheck};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::child::Child;
-use crate::cluster::objects::{Job, Pod, StatefulSet};
+use crate::cluster::objects::{is_ephemeral, template_quota, template_version};
 use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
 use crate::member::Member;
 use crate::membership::remove_surplus;
@@ -254,7 +257,7 @@ impl Rollout<'_> {
             pod: pods.get(&known.name).map_or(PodState::Missing, pod_state),
             votes: listed.iter().any(|listed| known.is(listed) && listed.started && !listed.learner),
             serves: serving.contains(&known.name),
-            ephemeral: pods.get(&known.name).is_some_and(|pod| pod.spec.is_ephemeral(&member.volume.data())),
+            ephemeral: pods.get(&known.name).is_some_and(|pod| is_ephemeral(pod, &member.volume.data())),
         };
         let view = RolloutView {
             me: member.name.clone(),
@@ -281,7 +284,7 @@ impl Rollout<'_> {
 
     /// Returns why the only member must keep its Pod, if the StatefulSet names a preflight Job.
     async fn check_replacement(&mut self, object: &StatefulSet, version: Option<Release>) -> Option<String> {
-        let (api, name) = (&self.set.api, object.annotation(labels::PREFLIGHT_JOB)?);
+        let (api, name) = (&self.set.api, object.annotations().get(labels::PREFLIGHT_JOB)?.as_str());
         let release = format!("{}={}", labels::INSTANCE, object.labels().get(labels::INSTANCE)?);
         self.held_since.take_if(|(job, _)| job != name);
         let waited = self.held_since.get_or_insert_with(|| (name.to_owned(), Instant::now())).1.elapsed();
@@ -347,7 +350,7 @@ fn update_blocked(pod: &str) -> Problem {
 /// are in bytes.
 fn quota_rejection(set: &StatefulSet, running_quota: u64, database: u64) -> Option<Problem> {
     const MEBIBYTE: u64 = 1 << 20;
-    let next = set.spec.template.spec.quota()?.0;
+    let next = template_quota(set)?.0;
     (next < running_quota && next <= database).then(|| {
         let (next, running, database) =
             (next / MEBIBYTE, running_quota / MEBIBYTE, database.div_ceil(MEBIBYTE));
@@ -364,7 +367,7 @@ fn quota_rejection(set: &StatefulSet, running_quota: u64, database: u64) -> Opti
 /// A Pod with a rejected version would not start. That stops a single member for good, and etcd
 /// converts its data for a downgrade only while all members run.
 fn version_rejection(set: &StatefulSet, cluster: Option<Release>) -> Option<Problem> {
-    match skew::etcd_member(set.etcd_version()?, cluster) {
+    match skew::etcd_member(template_version(set)?, cluster) {
         SkewCheck::Rejected(why) => Some(Problem::rejected(&why)),
         SkewCheck::Allowed | SkewCheck::Wait(_) => None,
     }
@@ -372,25 +375,27 @@ fn version_rejection(set: &StatefulSet, cluster: Option<Release>) -> Option<Prob
 
 /// With any other strategy, Kubernetes updates the Pods itself.
 fn uses_on_delete(set: &StatefulSet) -> bool {
-    set.spec.update_strategy.kind == "OnDelete"
+    set.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.type_.as_deref()) == Some("OnDelete")
 }
 
 /// The revision that Pods should have, once the StatefulSet controller has observed the latest
 /// spec.
 fn update_revision(set: &StatefulSet) -> Option<String> {
-    let StatefulSet { metadata, status, .. } = set;
-    let observed = status.observed_generation? >= metadata.generation?;
-    (observed && !status.update_revision.is_empty()).then(|| status.update_revision.clone())
+    let status = set.status.as_ref()?;
+    let observed = status.observed_generation? >= set.metadata.generation?;
+    status.update_revision.clone().filter(|revision| observed && !revision.is_empty())
 }
 
 /// Uses the controller's counts, which saves reading the Pods.
 fn all_updated(set: &StatefulSet, desired: usize) -> bool {
-    let count = |count: Option<i32>| count.and_then(|count| usize::try_from(count).ok());
-    count(set.status.updated_replicas) == Some(desired) && count(set.status.replicas) == Some(desired)
+    let is_desired = |count: i32| usize::try_from(count) == Ok(desired);
+    set.status
+        .as_ref()
+        .is_some_and(|it| is_desired(it.replicas) && it.updated_replicas.is_some_and(is_desired))
 }
 
 fn pod_state(pod: &Pod) -> PodState {
-    let Pod { metadata, status, .. } = pod;
+    let metadata = &pod.metadata;
     if metadata.deletion_timestamp.is_some() {
         return PodState::Terminating;
     }
@@ -402,7 +407,7 @@ fn pod_state(pod: &Pod) -> PodState {
             .find_map(|labels| labels.get(REVISION_LABEL))
             .cloned()
             .unwrap_or_default(),
-        ready: status.is_ready(),
+        ready: pod.is_ready(),
     }
 }
 
@@ -495,9 +500,9 @@ mod tests {
             ],
         }}))
         .unwrap();
-        assert!(!pod.spec.is_ephemeral("/data/etcd".as_ref()));
+        assert!(!is_ephemeral(&pod, "/data/etcd".as_ref()));
         for directory in ["/data/scratch/etcd", "/generic", "/database"] {
-            assert!(pod.spec.is_ephemeral(directory.as_ref()), "{directory}");
+            assert!(is_ephemeral(&pod, directory.as_ref()), "{directory}");
         }
     }
 
@@ -510,7 +515,7 @@ mod tests {
         .unwrap();
         let present = |ready| PodState::Present { uid: "u".into(), revision: "demo-etcd-1".into(), ready };
         assert_eq!(pod_state(&pod), present(false));
-        pod.status.conditions[1].status = "True".into();
+        pod.status.as_mut().unwrap().conditions.as_mut().unwrap()[1].status = "True".into();
         assert_eq!(pod_state(&pod), present(true));
         pod.metadata.deletion_timestamp = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(
             k8s_openapi::jiff::Timestamp::UNIX_EPOCH,

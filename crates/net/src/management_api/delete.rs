@@ -2,7 +2,6 @@
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, Preconditions};
-use kube::core::Request;
 
 use crate::management_api::object::with_timeout;
 use crate::management_api::{ManagementApi, ManagementError, Object};
@@ -22,16 +21,11 @@ pub async fn delete_pod(api: &ManagementApi, name: &str, uid: &str) -> Result<()
     }
 }
 
-/// `Api::delete` would add a parser for `K` to the binary.
 async fn delete<K: Object>(
     api: &ManagementApi,
     name: &str,
     options: &DeleteParams,
 ) -> Result<(), ManagementError> {
-    let objects = Request::new(K::url_path(&(), Some(api.namespace())));
-    let call = async {
-        let request = objects.delete(name, options).map_err(kube::Error::BuildRequest)?;
-        api.client().request_text(request).await
-    };
-    with_timeout::<K, _>("delete", api, name, call).await.map(drop)
+    let objects = api.objects::<K>();
+    with_timeout::<K, _>("delete", api, name, objects.delete(name, options)).await.map(drop)
 }

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use base_names::ports;
 use etcd_planner::{DesiredMember, ListedMember};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
 use net::management_api::{ManagementApi, ManagementError, find};
 use serde::{Deserialize, Serialize};
 use supervisor_runtime::RuntimeError;
@@ -16,7 +18,6 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::access::AccessDenials;
-use super::objects::{Pod, StatefulSet};
 
 /// How long a member with data waits for an unreachable management API before it starts anyway.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -167,8 +168,9 @@ fn scale(set: Option<&StatefulSet>) -> Scale {
     let number = |number: Option<i32>, otherwise| {
         number.map_or(otherwise, |number| u32::try_from(number).unwrap_or_default())
     };
-    let first = number(set.spec.ordinals.as_ref().and_then(|ordinals| ordinals.start), 0);
-    match number(set.spec.replicas, 1) {
+    let spec = set.spec.as_ref();
+    let first = number(spec.and_then(|spec| spec.ordinals.as_ref()?.start), 0);
+    match number(spec.and_then(|spec| spec.replicas), 1) {
         0 => Scale::Nothing("it has 0 replicas"),
         size => Scale::Pods(first..first.saturating_add(size)),
     }
@@ -395,6 +397,7 @@ mod tests {
 
     use etcd_planner::MemberId;
     use http::StatusCode;
+    use k8s_openapi::api::apps::v1::{StatefulSetOrdinals, StatefulSetSpec};
     use net::http::{Limits, Request, respond, serve};
     use net::management_api::ManagementAccess;
     use proptest::prelude::*;
@@ -404,12 +407,11 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::cluster::objects::{Ordinals, SetSpec};
 
     fn set_of(replicas: Option<i32>, start: Option<i32>) -> StatefulSet {
-        let ordinals = start.map(|start| Ordinals { start: Some(start) });
-        let spec = SetSpec { replicas, ordinals, ..SetSpec::default() };
-        StatefulSet { spec, ..StatefulSet::default() }
+        let ordinals = start.map(|start| StatefulSetOrdinals { start: Some(start) });
+        let spec = StatefulSetSpec { replicas, ordinals, ..StatefulSetSpec::default() };
+        StatefulSet { spec: Some(spec), ..StatefulSet::default() }
     }
 
     #[test]

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{ListedMember, MemberId, Removal, SurplusMember, SurplusView, plan_removal};
+use k8s_openapi::api::core::v1::Pod;
 use net::management_api::find;
 
-use crate::cluster::objects::Pod;
 use crate::cluster::{KnownMember, StatefulSetMembers, count_voters};
 use crate::member::Member;
 use crate::status_line::StatusLine;

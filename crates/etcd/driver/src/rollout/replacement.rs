@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use base_names::{Component, labels};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Pod};
 use net::health::{Problem, Reason};
+use net::management_api::PodExt as _;
 use supervisor_flags::Release;
 use supervisor_flags::skew::{self, SkewCheck};
-
-use crate::cluster::objects::{Job, Pod};
 
 /// Time after which a wait is reported as a problem. It allows for an image pull.
 const NORMAL_WAIT: Duration = Duration::from_mins(1);
@@ -63,10 +64,10 @@ pub(super) fn check(job: Option<&Job>, pods: &[Pod], cluster: Option<Release>) -
     let name = job.metadata.name.as_deref().unwrap_or_default();
     // An evicted Pod stays in the API next to its successor.
     let current = || {
-        pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none() && pod.status.phase != "Failed")
+        pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none() && pod.phase() != Some("Failed"))
     };
     let preflight = current().find(|pod| has_label(pod, JOB_LABEL, name));
-    if job.status.succeeded == 0 {
+    if job.status.as_ref().and_then(|status| status.succeeded).unwrap_or(0) == 0 {
         return Err(preflight.map_or(Obstacle::NoPod, why_unfinished));
     }
     if let Some(version) = preflight.and_then(reported_version)
@@ -77,9 +78,9 @@ pub(super) fn check(job: Option<&Job>, pods: &[Pod], cluster: Option<Release>) -
     // A new Pod that stays unready also reveals a wrong value that all components share.
     let authorities: Vec<_> = current()
         .filter(|pod| has_label(pod, labels::COMPONENT, Component::CertificateAuthority.name()))
-        .filter(|pod| pod.status.phase != "Succeeded")
+        .filter(|pod| pod.phase() != Some("Succeeded"))
         .collect();
-    if authorities.is_empty() || !authorities.iter().all(|pod| pod.status.is_ready()) {
+    if authorities.is_empty() || !authorities.iter().all(|pod| pod.is_ready()) {
         return Err(Obstacle::AuthorityNotReady);
     }
     Ok(())
@@ -91,26 +92,36 @@ fn has_label(pod: &Pod, key: &str, value: &str) -> bool {
 
 /// The version of the binary, which can differ from the image's tag and from `etcd.version`.
 fn reported_version(pod: &Pod) -> Option<Release> {
-    let mut exits = pod.status.container_statuses.iter().filter_map(|it| it.state.terminated.as_ref());
+    let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
+    let mut exits = containers.iter().filter_map(|it| terminated(it.state.as_ref()));
     exits.find_map(|exit| Release::parse(exit.message.as_ref()?).ok())
 }
 
-fn why_unfinished(Pod { status, .. }: &Pod) -> Obstacle {
-    if let Some(it) = status.conditions.iter().find(|it| it.kind == "PodScheduled" && it.status == "False") {
-        return Obstacle::Unschedulable(it.message.clone());
+fn terminated(state: Option<&ContainerState>) -> Option<&ContainerStateTerminated> {
+    state?.terminated.as_ref()
+}
+
+fn why_unfinished(pod: &Pod) -> Obstacle {
+    if let Some(unscheduled) = pod.condition("PodScheduled").filter(|it| it.status == "False") {
+        return Obstacle::Unschedulable(unscheduled.message.clone().unwrap_or_default());
     }
-    let containers = || status.init_container_statuses.iter().chain(&status.container_statuses);
+    let containers = || {
+        pod.status
+            .iter()
+            .flat_map(|it| it.init_container_statuses.iter().chain(&it.container_statuses).flatten())
+    };
     let mut exits =
-        containers().filter_map(|it| it.state.terminated.as_ref().or(it.last_state.terminated.as_ref()));
+        containers().filter_map(|it| terminated(it.state.as_ref()).or(terminated(it.last_state.as_ref())));
     if let Some(exit) = exits.find(|exit| exit.exit_code != 0) {
         // The message is the end of the log. After an out-of-memory kill, the log does not have the cause.
         let reason = exit.reason.as_deref().unwrap_or_default();
         let last_line = exit.message.as_deref().and_then(|log| log.trim_end().lines().next_back());
         return Obstacle::Failed(last_line.filter(|_| reason != "OOMKilled").unwrap_or(reason).to_owned());
     }
-    let waiting =
-        containers().find_map(|it| it.state.waiting.clone()).and_then(|it| it.message.or(it.reason));
-    Obstacle::Unfinished(waiting.unwrap_or_else(|| status.phase.clone()))
+    let waiting = containers()
+        .find_map(|it| it.state.as_ref()?.waiting.clone())
+        .and_then(|it| it.message.or(it.reason));
+    Obstacle::Unfinished(waiting.unwrap_or_else(|| pod.phase().unwrap_or_default().to_owned()))
 }
 
 #[cfg(test)]

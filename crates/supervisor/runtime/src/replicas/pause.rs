@@ -5,11 +5,9 @@ use std::time::Duration;
 use base_names::{Component, ReleaseObjects, labels};
 use base_wait::Progress;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::{Metadata, NamespaceResourceScope, Resource};
+use k8s_openapi::api::core::v1::Pod;
 use kube::core::{ObjectMeta, PartialObjectMeta};
-use net::management_api::{ManagementApi, ManagementError, find, list};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use net::management_api::{ManagementApi, ManagementError, PodExt as _, find, list};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::Config;
@@ -61,7 +59,7 @@ impl PauseOrder {
             Err(error) => (error.is_forbidden() || error.is_unauthorized()).then_some(false),
         };
         let blocker = async || match Box::pin(list::<Pod>(api, &selector)).await {
-            Ok(pods) => pods.into_iter().find(Pod::may_run).and_then(|pod| pod.metadata.name),
+            Ok(pods) => pods.into_iter().find(|pod| !pod.is_finished()).and_then(|pod| pod.metadata.name),
             Err(error) => Some(error.summary()),
         };
         Box::pin(wait_in_pause(self.timeout(), is_paused, blocker, progress)).await
@@ -120,42 +118,6 @@ async fn wait_in_pause(
     timeout(limit.saturating_sub(started.elapsed()), wait).await.unwrap_or_else(|_elapsed| {
         tracing::warn!(timeout = ?limit, "the Pods that stop first in a pause may still run; stopping anyway");
 false })
-}
-
-/// The full `k8s-openapi` type would add the parsers for every field of a Pod to the binary.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Pod {
-    metadata: ObjectMeta,
-    status: Value,
-}
-
-impl Pod {
-    /// An evicted Pod stays in the API.
-    fn may_run(&self) -> bool {
-        !matches!(self.status["phase"].as_str(), Some("Succeeded" | "Failed"))
-    }
-}
-
-impl Resource for Pod {
-    const API_VERSION: &'static str = "v1";
-    const GROUP: &'static str = "";
-    const KIND: &'static str = "Pod";
-    const VERSION: &'static str = "v1";
-    const URL_PATH_SEGMENT: &'static str = "pods";
-    type Scope = NamespaceResourceScope;
-}
-
-impl Metadata for Pod {
-    type Ty = ObjectMeta;
-
-    fn metadata(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-
-    fn metadata_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
-    }
 }
 
 #[cfg(test)]
