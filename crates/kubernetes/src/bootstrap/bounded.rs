@@ -4,6 +4,7 @@
 
 mod projection;
 
+use std::fmt;
 use std::io::{self, BufReader, Cursor, Read};
 use std::pin::pin;
 
@@ -181,9 +182,26 @@ pub(crate) fn one_line(text: &str) -> String {
     start.chain(GAP.chars()).chain(characters().skip(length - END)).collect()
 }
 
-/// Returns the status message for a failed request.
-pub(crate) fn failed(action: &str, error: Error) -> String {
-    one_line(&format!("cannot {action}: {}", error_chain(kube_cause(error).as_ref())))
+/// A request to the hosted cluster has failed.
+///
+/// The message includes all causes, as [`one_line`]. They are not exposed as a source, because a
+/// tenant's webhook can choose their text, and `error_chain` would print it in full.
+#[derive(Debug, thiserror::Error)]
+pub(crate) struct RequestError {
+    action: String,
+    cause: Box<dyn std::error::Error + Send + Sync>,
+}
+
+impl fmt::Display for RequestError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let message = format!("cannot {}: {}", self.action, error_chain(self.cause.as_ref()));
+        formatter.write_str(&one_line(&message))
+    }
+}
+
+/// Returns the error of a failed request. `action` completes the phrase "cannot".
+pub(crate) fn failed(action: &str, error: Error) -> RequestError {
+    RequestError { action: action.to_owned(), cause: kube_cause(error) }
 }
 
 pub(crate) fn service_error(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
@@ -281,12 +299,20 @@ mod tests {
             let (client, fields) = (net::tls::limit_responses(client), Projection::new(&["b"], 1024));
             assert_eq!(get(&client, "/large", &fields).await.unwrap().unwrap().text("/b"), "read");
             for (path, expected) in [("/string", "too long"), ("/error", "length limit")] {
-                let message = failed(path, get(&client, path, &fields).await.unwrap_err());
+                let message = failed(path, get(&client, path, &fields).await.unwrap_err()).to_string();
                 assert!(message.contains(expected), "{message}");
             }
             let list = Query::new("/list", ListParams::default(), fields).all(&client, &mut drop).await;
-            assert!(failed("list", list.unwrap_err()).contains("more items"));
+            assert!(failed("list", list.unwrap_err()).to_string().contains("more items"));
         })
         .await;
+    }
+
+    #[test]
+    fn the_chain_of_a_failed_request_is_one_bounded_line() {
+        let chain = |cause: &str| error_chain(&failed("list", service_error(cause)));
+        assert_eq!(chain("denied"), "cannot list: denied");
+        let long = chain(&"x\n".repeat(MAX_MESSAGE));
+        assert!(long.len() == MAX_MESSAGE && !long.contains('\n'), "{long}");
     }
 }

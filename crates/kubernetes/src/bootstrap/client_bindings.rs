@@ -6,6 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use base_names::ReleaseObjects;
+use base_telemetry::error_chain;
 use base_wait::Backoff;
 use futures_util::future::join_all;
 use http::Method;
@@ -13,11 +14,12 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
 use kube::api::{ListParams, WatchParams};
 use net::management_api::{Followed, ManagementApi, follow};
+use net::tls::TlsError;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use self::plan::{LABEL, Plan, Secrets};
-use crate::bootstrap::bounded::{self, Projection, Query, failed, next_change, one_line};
+use crate::bootstrap::bounded::{self, Projection, Query, RequestError, failed, next_change, one_line};
 use crate::bootstrap::checks::{BINDINGS, REVOCATIONS};
 use crate::bootstrap::nodes::support::NodeSupport;
 use crate::bootstrap::reconcile::FIELD_MANAGER;
@@ -99,11 +101,10 @@ impl<'a> ClientBindings<'a> {
         let mut backoff = Backoff::new(MIN_PAUSE, MAX_BACKOFF);
         loop {
             let round = timeout(ROUND_TIMEOUT, self.round()).await;
-            let round =
-                round.unwrap_or_else(|_| Err("the update of the kubeconfigs' bindings timed out".to_owned()));
+            let round = round.unwrap_or(Err(RoundError::Timeout));
             // The main loop reports API servers that are starting or down.
             if round.is_ok() || self.support.registry.document().is_responsive() {
-                self.report(round.as_ref().err().map_or("", String::as_str));
+                self.report(&round.as_ref().err().map(|error| error_chain(error)).unwrap_or_default());
             }
             let Ok((client, versions)) = round else {
                 let _elapsed = timeout(backoff.next_delay(), self.changed.notified()).await;
@@ -135,7 +136,7 @@ impl<'a> ClientBindings<'a> {
     }
 
     /// Returns the resource versions at which both lists were correct.
-    async fn round(&self) -> Result<(Client, [String; 2]), String> {
+    async fn round(&self) -> Result<(Client, [String; 2]), RoundError> {
         let client = self.support.watching_client()?;
         let secrets = self.secrets.borrow().clone();
         let unlisted = |error| failed("list the bindings of the kubeconfigs", error);
@@ -148,9 +149,7 @@ impl<'a> ClientBindings<'a> {
         self.is_pending.set(plan.revokes() || *self.secrets.borrow() != secrets);
         let Some(path) = plan.first() else { return Ok((client, versions)) };
         written?;
-        Err(one_line(&format!(
-            "a change to {path} had no effect; check its finalizers and the admission webhooks"
-        )))
+        Err(RoundError::NoEffect { path: one_line(path) })
     }
 
     async fn plan(&self, client: &Client, secrets: &Secrets) -> kube::Result<(Plan, [String; 2])> {
@@ -166,8 +165,21 @@ impl<'a> ClientBindings<'a> {
     }
 }
 
+/// Why a round has not brought the bindings up to date.
+#[derive(Debug, thiserror::Error)]
+enum RoundError {
+    #[error(transparent)]
+    Client(#[from] TlsError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("a change to {path} had no effect; check its finalizers and the admission webhooks")]
+    NoEffect { path: String },
+    #[error("the update of the kubeconfigs' bindings timed out")]
+    Timeout,
+}
+
 /// Tries every change, and returns the first failure.
-async fn write(client: &Client, plan: &Plan) -> Result<(), String> {
+async fn write(client: &Client, plan: &Plan) -> Result<(), RequestError> {
     let send = async |method, path: &str, content_type, body| {
         bounded::write(client, bounded::request(method, path, content_type, body)?).await
     };

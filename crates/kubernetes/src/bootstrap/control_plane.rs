@@ -53,7 +53,7 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
         let admin_kubeconfig = PublishedGenerations::parse(&generations).admin_kubeconfig;
         let objects = HostedObjects {
             // Without an address the endpoints stay as they are.
-            api_server_addresses: addresses.clone().unwrap_or_default(),
+            api_server_addresses: addresses.as_ref().cloned().unwrap_or_default(),
             api_server_port: config.advertise.endpoints.port,
             anonymous_issuer_discovery: config.api_server.anonymous_issuer_discovery,
             cloud_accounts: if cloud.enabled { cloud.service_accounts.clone() } else { Vec::new() },
@@ -112,7 +112,7 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
                     }
                     continue;
                 }
-                (Ok(_), Err(lacking)) => (lacking, true),
+                (Ok(_), Err(lacking)) => (error_chain(&lacking), true),
                 (Err(error), _) => (one_line(&error_chain(&error)), error.is_rejection()),
             };
             let changed = last.borrow().error != failure;

@@ -42,7 +42,7 @@ pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, 
         {
             let result = timeout(STEP_TIMEOUT, removal.step(&client, live.as_ref())).await;
             let problem = match result.unwrap_or_else(|elapsed| Err(service_error(elapsed))) {
-                Err(error) => failed(&format!("replace ConfigMap kube-system/{NAME}"), error),
+                Err(error) => failed(&format!("replace ConfigMap kube-system/{NAME}"), error).to_string(),
                 Ok(false) => format!("ConfigMap kube-system/{NAME} is not replaced yet"),
                 Ok(true) => {
                     registry.key_generation(PublishedGenerations::RETIRED_AUTHORITY, removal.number);

@@ -27,6 +27,13 @@ pub(crate) struct WatchedService {
     addresses: RefCell<Option<Vec<HostPort>>>,
 }
 
+/// The Service is missing, has not been read yet, or waits for its load balancer.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("nodes cannot connect until Service {service} has an address")]
+pub(crate) struct NoAddress {
+    service: String,
+}
+
 impl Advertised {
     /// Returns a fixed address, or none.
     #[must_use]
@@ -53,12 +60,12 @@ impl Advertised {
         self.given.is_some() || self.service.is_some()
     }
 
-    /// Returns the address, `None` if none is configured, or a status message.
-    pub(crate) fn address(&self) -> Result<Option<HostPort>, String> {
+    /// Returns the address, or `None` if none is configured.
+    pub(crate) fn address(&self) -> Result<Option<HostPort>, NoAddress> {
         let (None, Some(service)) = (&self.given, &self.service) else { return Ok(self.given.clone()) };
         match service.addresses.borrow().iter().flatten().next() {
             Some(address) => Ok(Some(address.clone())),
-            None => Err(format!("nodes cannot connect until Service {} has an address", service.name)),
+            None => Err(NoAddress { service: service.name.clone() }),
         }
     }
 

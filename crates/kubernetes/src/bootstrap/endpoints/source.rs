@@ -14,6 +14,29 @@ use super::objects::ApiServerAddress;
 /// A lookup that times out is retried in the next round.
 const DNS_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The source has no address. `service` is `NAMESPACE/NAME`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AddressError {
+    #[error("no address for the API servers")]
+    Names(#[source] ResolveError),
+    #[error("no address for Service {service}")]
+    LoadBalancer { service: String, source: ResolveError },
+    /// The Service has never had an address. `status` is what its watch has last seen.
+    #[error("no address for Service {service}: {status}")]
+    Service { service: String, status: String },
+}
+
+/// DNS names do not resolve to an address that Pods can reach.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ResolveError {
+    #[error("{name} does not resolve")]
+    Lookup { name: String, source: std::io::Error },
+    #[error("DNS lookup of {name} timed out after {DNS_TIMEOUT:?}")]
+    Timeout { name: String },
+    #[error("{} has no usable address", names.join(", "))]
+    Unusable { names: Vec<String> },
+}
+
 /// The source of the addresses.
 pub(crate) enum EndpointSource {
     /// Fixed addresses. If empty, the endpoints are left alone.
@@ -56,13 +79,11 @@ impl EndpointSource {
         }
     }
 
-    /// Returns the current addresses, or a status message.
-    pub(crate) async fn addresses(&self) -> Result<Vec<ApiServerAddress>, String> {
+    /// Returns the current addresses.
+    pub(crate) async fn addresses(&self) -> Result<Vec<ApiServerAddress>, AddressError> {
         match self {
             Self::Given(addresses) => Ok(addresses.clone()),
-            Self::Named(names) => {
-                resolved(names).await.map_err(|why| format!("no address for the API servers: {why}"))
-            }
+            Self::Named(names) => resolved(names).await.map_err(AddressError::Names),
             Self::Service(service) => service.addresses().await,
         }
     }
@@ -103,14 +124,15 @@ impl EndpointService {
         .await;
     }
 
-    async fn addresses(&self) -> Result<Vec<ApiServerAddress>, String> {
+    async fn addresses(&self) -> Result<Vec<ApiServerAddress>, AddressError> {
         let Seen { reached, status } = self.seen.borrow().clone();
-        let lacking =
-            |why: &str| format!("no address for Service {}/{}: {why}", self.api.namespace(), self.name);
+        let service = format!("{}/{}", self.api.namespace(), self.name);
         match reached {
             Some(Reached::At(addresses)) => Ok(addresses),
-            Some(Reached::By(names)) => resolved(&names).await.map_err(|why| lacking(&why)),
-            None => Err(lacking(&status)),
+            Some(Reached::By(names)) => {
+                resolved(&names).await.map_err(|source| AddressError::LoadBalancer { service, source })
+            }
+            None => Err(AddressError::Service { service, status }),
         }
     }
 }
@@ -172,7 +194,7 @@ fn reached(service: &Service) -> Result<Reached, String> {
 
 /// Resolves names, because endpoints can hold only IP addresses. The cluster IP is not an
 /// alternative: workers outside the management cluster cannot reach it.
-async fn resolved(names: &[String]) -> Result<Vec<ApiServerAddress>, String> {
+async fn resolved(names: &[String]) -> Result<Vec<ApiServerAddress>, ResolveError> {
     let mut addresses: Vec<ApiServerAddress> = Vec::new();
     for name in names {
         let found = tokio::time::timeout(DNS_TIMEOUT, tokio::net::lookup_host((name.as_str(), 0))).await;
@@ -182,17 +204,13 @@ async fn resolved(names: &[String]) -> Result<Vec<ApiServerAddress>, String> {
                     found.filter_map(|address| address.ip().to_string().parse::<ApiServerAddress>().ok()),
                 );
             }
-            Ok(Err(error)) => return Err(format!("{name} does not resolve: {error}")),
-            Err(_elapsed) => return Err(format!("DNS lookup of {name} timed out after {DNS_TIMEOUT:?}")),
+            Ok(Err(source)) => return Err(ResolveError::Lookup { name: name.clone(), source }),
+            Err(_elapsed) => return Err(ResolveError::Timeout { name: name.clone() }),
         }
     }
     addresses.sort();
     addresses.dedup();
-    if addresses.is_empty() {
-        Err(format!("{} has no usable address", names.join(", ")))
-    } else {
-        Ok(addresses)
-    }
+    if addresses.is_empty() { Err(ResolveError::Unusable { names: names.to_vec() }) } else { Ok(addresses) }
 }
 
 fn joined(texts: impl Iterator<Item = String>) -> String {
@@ -253,8 +271,8 @@ mod tests {
         let known = ["192.0.2.7", "192.0.2.7", "2001:db8::7"];
         let expected: Vec<ApiServerAddress> =
             ["192.0.2.7", "2001:db8::7"].map(|address| address.parse().unwrap()).into();
-        assert_eq!(of(&known).await, Ok(expected));
-        let why = of(&["127.0.0.1"]).await.unwrap_err();
+        assert_eq!(of(&known).await.unwrap(), expected);
+        let why = base_telemetry::error_chain(&of(&["127.0.0.1"]).await.unwrap_err());
         assert!(why.contains("127.0.0.1 has no usable address"), "{why}");
     }
 

@@ -5,7 +5,7 @@ use kube::api::ListParams;
 use net::health::Signals;
 use serde_json::Value;
 
-use crate::bootstrap::bounded::{self, Projected, Projection, Query, failed, one_line};
+use crate::bootstrap::bounded::{self, Projected, Projection, Query, RequestError, failed, one_line};
 use crate::bootstrap::reconcile::desired::{Desired, Resource};
 
 const MAX_OBJECT_BYTES: usize = 64 * 1024;
@@ -21,7 +21,11 @@ pub(super) struct Unready {
 }
 
 /// Checks the workloads in `list`. `signals` has the node counts.
-pub(super) async fn check(client: &Client, list: &[Desired], signals: &Signals) -> Result<Unready, String> {
+pub(super) async fn check(
+    client: &Client,
+    list: &[Desired],
+    signals: &Signals,
+) -> Result<Unready, RequestError> {
     let fields = Projection::new(&["spec.replicas", "status"], MAX_OBJECT_BYTES);
     let mut unready = Unready::default();
     let all_are_new = signals.nodes.is_some_and(|nodes| nodes.total == signals.new_nodes);

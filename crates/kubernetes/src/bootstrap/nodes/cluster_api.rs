@@ -92,7 +92,9 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
             }
             backoff.reset();
             let spec = live.and_then(|_| cluster.borrow().clone());
-            let checked = spec.and_then(|spec| contract::check_cluster(name, &spec, &address));
+            let checked = spec.and_then(|spec| {
+                contract::check_cluster(name, &spec, &address).map_err(|mistake| mistake.to_string())
+            });
             CLUSTER_API.report(&support.registry, &checked.err().unwrap_or_default());
         }
     };

@@ -10,20 +10,24 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use base_telemetry::error_chain;
 use base_wait::Backoff;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use kube::Client;
+use net::tls::TlsError;
 use serde_json::json;
 use supervisor_runtime::config::HostPort;
 use supervisor_runtime::config::nodes::ManifestSource;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::document::Definition;
+use self::document::{Definition, DocumentError};
 use self::files::{Catalog, Listing};
 use super::support::{NodeSupport, Shared, first_of};
-use crate::bootstrap::bounded::{self, APPLY, Projection, failed, object_path, one_line, request};
+use crate::bootstrap::bounded::{
+    self, APPLY, Projection, RequestError, failed, object_path, one_line, request,
+};
 use crate::bootstrap::checks;
 use crate::bootstrap::reconcile::desired::{Desired, short_hash};
 use crate::bootstrap::reconcile::{self, FIELD_MANAGER, MANIFESTS_MANAGER};
@@ -43,6 +47,39 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// For the hash of each applied text, the hash of the object's identity.
 type Record = BTreeMap<String, String>;
+
+/// Why a round cannot apply any object.
+#[derive(Debug, thiserror::Error)]
+enum RoundError {
+    #[error(transparent)]
+    Client(#[from] TlsError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("cannot read the manifests")]
+    Load(#[source] tokio::task::JoinError),
+}
+
+/// Why one object is not applied.
+#[derive(Debug, thiserror::Error)]
+enum ApplyError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Document(#[from] DocumentError),
+    #[error(
+        "the cluster has no kind {kind} in {api_version}; correct it, or add its CustomResourceDefinition"
+    )]
+    UnknownKind { kind: String, api_version: String },
+    #[error("{kind} {name} may have fields in an unreadable manifest; correct that first")]
+    PartlyUnreadable { kind: String, name: String },
+    #[error("Pilothouse manages {fields} of {kind} {name}; use the values, or disable the add-on")]
+    Managed { fields: String, kind: String, name: String },
+    #[error("cannot {action}: {field} is immutable; delete the object in the hosted cluster, or rename it")]
+    Immutable { action: String, field: String },
+    /// The API server's message is dropped, because it can quote a secret.
+    #[error("cannot {action}: status {code}; see why with `kubectl apply --server-side --dry-run=server`")]
+    Redacted { action: String, code: u16 },
+}
 
 /// The files that the last round has read. They outlast a sleep, unlike [`run`].
 #[derive(Default)]
@@ -90,7 +127,7 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
         let others = managed.iter().map(Desired::path).filter(|it| is_complete && !defined.contains(it));
         shared.without_manifest.replace(others.collect());
         last_read.catalog.replace(catalog);
-        let problems = result.unwrap_or_else(|problem| vec![problem]);
+        let problems = result.unwrap_or_else(|error| vec![error_chain(&error)]);
         let message = match problems.split_at_checked(MAX_REPORTED) {
             Some((first, others)) => first_of(&[first.join(" | ")], others.len() + 1),
             None => problems.join(" | "),
@@ -121,7 +158,7 @@ async fn round(
     managed: &[Desired],
     catalog: &mut Catalog,
     unrecorded: &mut Option<Record>,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, RoundError> {
     let client = &support.watching_client()?;
     let stored =
         read_record(client).await.map_err(|error| failed("read the record of applied manifests", error))?;
@@ -133,7 +170,7 @@ async fn round(
         *catalog = Catalog::default();
         let (listing, address) = inputs.clone();
         let load = tokio::task::spawn_blocking(move || Catalog::load(&listing, address.as_ref()));
-        *catalog = load.await.map_err(|error| format!("cannot read the manifests: {error}"))?;
+        *catalog = load.await.map_err(RoundError::Load)?;
     }
 
     let mut problems = catalog.problems.clone();
@@ -160,7 +197,7 @@ async fn round(
             "data": { "applied": STANDARD.encode(json!(record).to_string()) },
         });
         if let Err(error) = send(client, &record_path(), secret.to_string()).await {
-            problems.push(failed("write the record of applied manifests", error));
+            problems.push(failed("write the record of applied manifests", error).to_string());
             *unrecorded = Some(record);
         }
     }
@@ -208,15 +245,13 @@ struct Applier<'a> {
 
 impl Applier<'_> {
     /// Applies the object of `definition`, together with its other definitions.
-    async fn apply(&mut self, definition: &Definition) -> Result<(), String> {
+    async fn apply(&mut self, definition: &Definition) -> Result<(), ApplyError> {
         let (client, Definition { api_version, kind, name, .. }) = (self.client, definition);
         let action = format!("apply {kind} {name}");
         let failure = |error| failed(&action, error);
         let resources = within(bounded::resources(client, api_version)).await.map_err(failure)?;
         let resource = resources.iter().find(|it| it["kind"] == *kind).ok_or_else(|| {
-            format!(
-                "the cluster has no kind {kind} in {api_version}; correct it, or add its CustomResourceDefinition"
-            )
+            ApplyError::UnknownKind { kind: kind.clone(), api_version: api_version.clone() }
         })?;
         let is_namespaced = resource["namespaced"] == true;
         let identity = definition.identity(is_namespaced);
@@ -231,9 +266,7 @@ impl Applier<'_> {
         let recorded: BTreeSet<_> =
             self.record.iter().filter(|(_, it)| **it == object).map(|(hash, _)| hash).collect();
         if recorded.len() > 1 && !recorded.is_subset(&current) && !self.catalog.problems.is_empty() {
-            return Err(format!(
-                "{kind} {name} may have fields in an unreadable manifest; correct that first"
-            ));
+            return Err(ApplyError::PartlyUnreadable { kind: kind.clone(), name: name.clone() });
         }
         let body = document::combine(&parts)?;
         let is_secret = kind == "Secret" || parts.iter().any(|it| it.origin.is_secret);
@@ -249,10 +282,8 @@ impl Applier<'_> {
             };
             if !conflicts.reverted.is_empty() {
                 self.record.retain(|_, it| *it != object);
-                return Err(one_line(&format!(
-                    "Pilothouse manages {} of {kind} {name}; use the values, or disable the add-on",
-                    conflicts.reverted.join(", ")
-                )));
+                let fields = one_line(&conflicts.reverted.join(", "));
+                return Err(ApplyError::Managed { fields, kind: kind.clone(), name: name.clone() });
             }
             // A Pod without this manifest removes its fields, for example the old Pod during a rollout.
             if is_applied && !conflicts.with_tenant {
@@ -286,19 +317,13 @@ impl Applier<'_> {
 }
 
 /// Describes a failed write. The API server quotes invalid values, which can be long or secret.
-fn rejected(action: &str, error: kube::Error, is_secret: bool) -> String {
-    let kube::Error::Api(status) = &error else { return failed(action, error) };
+fn rejected(action: &str, error: kube::Error, is_secret: bool) -> ApplyError {
+    let kube::Error::Api(status) = &error else { return failed(action, error).into() };
     let mut causes = status.details.iter().flat_map(|details| &details.causes);
     match causes.find(|cause| cause.message.contains("is immutable")) {
-        Some(cause) => one_line(&format!(
-            "cannot {action}: {} is immutable; delete the object in the hosted cluster, or rename it",
-            cause.field
-        )),
-        None if is_secret => format!(
-            "cannot {action}: status {}; see why with `kubectl apply --server-side --dry-run=server`",
-            status.code
-        ),
-        None => failed(action, error),
+        Some(cause) => ApplyError::Immutable { action: action.to_owned(), field: one_line(&cause.field) },
+        None if is_secret => ApplyError::Redacted { action: action.to_owned(), code: status.code },
+        None => failed(action, error).into(),
     }
 }
 

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base_names::labels::NODE_AUTHORITY;
+use base_telemetry::error_chain;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::Client;
 use kube::api::{ListParams, WatchParams};
 use net::health::{NodeCount, NodesOnOldAuthority};
+use net::tls::TlsError;
 use pki_certificates::identities::NODE_USER_PREFIX;
 use pki_certificates::{CertificateInfo, bundle_fingerprints};
 use serde_json::json;
@@ -18,10 +20,13 @@ use tokio::time::{Instant, sleep, timeout};
 use super::node::{self, NODES, Node, names};
 use super::pending::{Claims, Pending, Sample};
 use super::recorder::Recorder;
-use super::serving_policy::{Policy, Request};
-use super::support::{NodeSupport, Shared, first_of};
+use super::serving_policy::{Objection, Policy, Request};
+use super::signing_request::InvalidRequest;
+use super::support::{BundleError, NodeSupport, Shared, first_of};
 use super::tunnel_webhooks;
-use crate::bootstrap::bounded::{self, Projected, Projection, Query, failed, object_path, one_line};
+use crate::bootstrap::bounded::{
+    self, Projected, Projection, Query, RequestError, failed, object_path, one_line,
+};
 use crate::bootstrap::checks;
 use crate::bootstrap::events::Warning;
 
@@ -35,6 +40,32 @@ const MAX_PAUSE: Duration = Duration::from_secs(60);
 const PASS_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many Nodes get an Event about their version.
 const MAX_NODE_EVENTS: usize = 100;
+
+/// Why a pass has no current view of the nodes.
+#[derive(Debug, thiserror::Error)]
+enum PassError {
+    #[error(transparent)]
+    Bundle(#[from] BundleError),
+    #[error(transparent)]
+    Client(#[from] TlsError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Nodes(#[from] node::ListError),
+    #[error("checking the nodes took longer than {PASS_TIMEOUT:?}")]
+    Timeout,
+}
+
+/// Why a request for a serving certificate stays pending.
+#[derive(Debug, thiserror::Error)]
+enum NotApproved {
+    #[error(transparent)]
+    Invalid(InvalidRequest),
+    #[error("the control plane's own addresses are not known yet")]
+    AddressesUnknown,
+    #[error(transparent)]
+    Policy(Objection),
+}
 
 pub(crate) struct NodeMonitor<'a> {
     support: &'a NodeSupport,
@@ -53,8 +84,7 @@ impl<'a> NodeMonitor<'a> {
         let mut pause = MIN_PAUSE;
         loop {
             let started = Instant::now();
-            let timed_out = |_elapsed| Err(format!("checking the nodes took longer than {PASS_TIMEOUT:?}"));
-            let passed = timeout(PASS_TIMEOUT, self.pass()).await.unwrap_or_else(timed_out);
+            let passed = timeout(PASS_TIMEOUT, self.pass()).await.unwrap_or(Err(PassError::Timeout));
             // While many nodes join, spend at most half of the time on passes. A watch can also end at once.
             sleep(started.elapsed().clamp(MIN_PAUSE / 4, MIN_PAUSE * 5)).await;
             let request_changed = async {
@@ -67,7 +97,8 @@ impl<'a> NodeMonitor<'a> {
                 }
             };
             let registry = &self.support.registry;
-            checks::NODE_MONITOR.report(registry, passed.as_ref().err().map_or("", String::as_str));
+            let failure = passed.as_ref().err().map(|error| error_chain(error));
+            checks::NODE_MONITOR.report(registry, &failure.unwrap_or_default());
             if passed.is_err() {
                 // An outdated report could let a CA rotation continue, or show dead nodes as ready.
                 registry.signal(|it| (it.nodes_on_old_authority, it.nodes) = (None, None));
@@ -93,7 +124,7 @@ impl<'a> NodeMonitor<'a> {
     }
 
     /// Returns the client, and the resource version from which to watch the requests.
-    async fn pass(&mut self) -> Result<(Client, String), String> {
+    async fn pass(&mut self) -> Result<(Client, String), PassError> {
         let NodeSupport { registry, settings, .. } = self.support;
         let bundle = self.support.bundle()?;
         let authorities = bundle_fingerprints(bundle.as_bytes()).unwrap_or_default();
@@ -112,10 +143,11 @@ impl<'a> NodeMonitor<'a> {
         let mut events = self.check_versions(&nodes);
         for (object, request) in &pending {
             let name = one_line(object.text("/metadata/name"));
-            match request.as_ref().map_err(String::clone).and_then(|it| self.check(it, &nodes)) {
-                Ok(()) => problems.extend(approve(&client, object).await.err()),
+            let request = request.as_ref().map_err(|invalid| NotApproved::Invalid(*invalid));
+            match request.and_then(|it| self.check(it, &nodes)) {
+                Ok(()) => problems.extend(approve(&client, object).await.err().map(|it| it.to_string())),
                 Err(reason) => {
-                    let reason = one_line(&reason);
+                    let reason = one_line(&reason.to_string());
                     problems.push(format!("CertificateSigningRequest {name:.63} is not approved: {reason}"));
                     events.push(not_approved(object, &reason));
                 }
@@ -133,7 +165,7 @@ impl<'a> NodeMonitor<'a> {
             list(&client, CLIENT_SIGNER, fields, &mut add).await?;
             for node in rejoined {
                 if let Err(problem) = mark(&client, node, ca).await {
-                    problems.push(problem);
+                    problems.push(problem.to_string());
                     on_old_ca.push(node);
                 }
             }
@@ -149,7 +181,7 @@ impl<'a> NodeMonitor<'a> {
     }
 
     /// Reports the Nodes' readiness. Returns them with only the addresses that matter to `pending`.
-    async fn list_nodes(&self, client: &Client, pending: &[Pending]) -> Result<Vec<Node>, String> {
+    async fn list_nodes(&self, client: &Client, pending: &[Pending]) -> Result<Vec<Node>, node::ListError> {
         let (mut nodes, mut claims) = (Vec::new(), Claims::new(pending));
         let (mut first_unready, mut first_joining, now) = (None, None, time::OffsetDateTime::now_utc());
         let mut add = |mut node: Node| {
@@ -174,15 +206,15 @@ impl<'a> NodeMonitor<'a> {
         Ok(nodes)
     }
 
-    fn check(&self, request: &Request, nodes: &[Node]) -> Result<(), String> {
+    fn check(&self, request: &Request, nodes: &[Node]) -> Result<(), NotApproved> {
         let NodeSupport { network, settings, join, tunnel, reserved_names, .. } = self.support;
         let (Some(join), Some(tunnel)) = (join.hosts(), tunnel.hosts()) else {
-            return Err("the control plane's own addresses are not known yet".to_owned());
+            return Err(NotApproved::AddressesUnknown);
         };
         let mut reserved = reserved_names.clone();
         reserved.extend(join.iter().chain(&tunnel).map(ToString::to_string));
         let policy = Policy { network, settings: &settings.nodes.serving_certificates, reserved: &reserved };
-        policy.check(request, nodes).map_err(|objection| objection.to_string())
+        policy.check(request, nodes).map_err(NotApproved::Policy)
     }
 
     /// Neither kubeadm nor the API server stops a kubelet that is one minor version ahead.
@@ -242,7 +274,7 @@ fn not_approved(request: &Projected, reason: &str) -> Warning {
     }
 }
 
-async fn approve(client: &Client, request: &Projected) -> Result<(), String> {
+async fn approve(client: &Client, request: &Projected) -> Result<(), RequestError> {
     let name = request.text("/metadata/name");
     let patch = json!({
         // Approve only the object that was checked, not a replacement with the same name.
@@ -265,7 +297,7 @@ async fn approve(client: &Client, request: &Projected) -> Result<(), String> {
 }
 
 /// Records on the Node that it has the new CA, because its request is deleted after an hour.
-async fn mark(client: &Client, node: &Node, new_ca: &str) -> Result<(), String> {
+async fn mark(client: &Client, node: &Node, new_ca: &str) -> Result<(), RequestError> {
     let patch = json!({ "metadata": { "annotations": { NODE_AUTHORITY: new_ca } } });
     let written = bounded::patch(client, &format!("{NODES}/{}", node.name), &patch).await;
     written.map_err(|error| failed(&format!("annotate Node {}", node.name), error))?;
@@ -279,7 +311,7 @@ async fn list(
     signer: &str,
     fields: Projection,
     each: &mut dyn FnMut(Projected),
-) -> Result<String, String> {
+) -> Result<String, RequestError> {
     let query = Query::new(REQUESTS, ListParams::default().fields(signer), fields);
     query.all(client, each).await.map_err(|error| failed("list the CertificateSigningRequests", error))
 }

@@ -10,7 +10,7 @@ use supervisor_flags::Release;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::bootstrap::bounded::{Projected, Projection, Query, failed, one_line};
+use crate::bootstrap::bounded::{Projected, Projection, Query, RequestError, failed, one_line};
 
 pub(crate) const NODES: &str = "/api/v1/nodes";
 /// The key of the taint on a Node that the outage guard has kept ready.
@@ -48,8 +48,17 @@ pub(crate) struct Node {
     pub(crate) pod_cidrs: Vec<IpNet>,
 }
 
-/// Passes all Nodes to `each`. The error is a status message.
-pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> Result<(), String> {
+/// The list of Nodes is incomplete.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ListError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("the cluster has more than {MAX_NODES} Nodes; delete the unused ones")]
+    TooMany,
+}
+
+/// Passes all Nodes to `each`.
+pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> Result<(), ListError> {
     #[rustfmt::skip]
     let paths = [
         "metadata.name", "metadata.uid", "status.conditions.type", "status.conditions.status",
@@ -71,7 +80,7 @@ pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> R
     };
     query.all(client, &mut add).await.map_err(|error| failed("list the Nodes", error))?;
     if count > MAX_NODES {
-        return Err(format!("the cluster has more than {MAX_NODES} Nodes; delete the unused ones"));
+        return Err(ListError::TooMany);
     }
     Ok(())
 }

@@ -10,19 +10,21 @@ mod taint;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use base_telemetry::error_chain;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use kube::api::ListParams;
+use net::tls::TlsError;
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::planner::{Lease, Planner};
 use super::node::{self, MAX_NODES, Node};
 use super::support::{NodeSupport, Shared};
-use crate::bootstrap::bounded::{self, Projected, Projection, Query, failed};
+use crate::bootstrap::bounded::{self, Projected, Projection, Query, RequestError, failed};
 use crate::bootstrap::checks;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
@@ -42,6 +44,21 @@ const NODES_INTERVAL: Duration = Duration::from_secs(30);
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Renews 5,000 Leases in 10 s if a write takes 30 ms.
 const CONCURRENT_WRITES: usize = 16;
+
+/// Why a poll may have left Nodes unguarded.
+#[derive(Debug, thiserror::Error)]
+enum PollError {
+    #[error(transparent)]
+    Client(#[from] TlsError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Nodes(#[from] node::ListError),
+    #[error("kube-node-lease has more than {MAX_NODES} Leases; delete the unused ones")]
+    TooManyLeases,
+    #[error("checking the nodes' Leases took longer than {POLL_TIMEOUT:?}")]
+    Timeout,
+}
 
 struct Guard<'a> {
     support: &'a NodeSupport,
@@ -78,15 +95,13 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
     }
     loop {
         let started = Instant::now();
-        let timed_out =
-            |_elapsed| Err(format!("checking the nodes' Leases took longer than {POLL_TIMEOUT:?}"));
-        let result = timeout(POLL_TIMEOUT, guard.poll()).await.unwrap_or_else(timed_out);
+        let result = timeout(POLL_TIMEOUT, guard.poll()).await.unwrap_or(Err(PollError::Timeout));
         // Until the first response, the reconcile loop reports the API server.
         let failure =
             result.as_ref().err().filter(|_| guard.observed > observed || observed.elapsed() > IDLE_INTERVAL);
         checks::OUTAGE_GUARD.report(
             &support.registry,
-            &failure.map(|it| format!("the outage guard fails: {it}")).unwrap_or_default(),
+            &failure.map(|it| format!("the outage guard fails: {}", error_chain(it))).unwrap_or_default(),
         );
         if result.is_err() {
             support.registry.signal(|it| it.node_outage.iter_mut().for_each(|outage| outage.guarded = 0));
@@ -97,7 +112,7 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
 
 impl Guard<'_> {
     /// Returns the time until the next poll.
-    async fn poll(&mut self) -> Result<Duration, String> {
+    async fn poll(&mut self) -> Result<Duration, PollError> {
         let client = &self.support.client(None)?;
         let leases = list_leases(client).await?;
         let interval = if leases.len() < 2 { IDLE_INTERVAL } else { POLL_INTERVAL };
@@ -127,7 +142,9 @@ impl Guard<'_> {
         // The next poll continues after a timeout.
         let _ = timeout(SIDE_TASK_TIMEOUT, self.update_taints(client)).await;
         self.probe_address().await;
-        written.and(listed).map(|()| interval)
+        written?;
+        listed?;
+        Ok(interval)
     }
 
     async fn probe_address(&mut self) {
@@ -169,7 +186,7 @@ impl Guard<'_> {
     }
 
     /// Removes the taints from before the guard was turned off. Returns whether none is left.
-    async fn remove_taints(&mut self) -> Result<bool, String> {
+    async fn remove_taints(&mut self) -> Result<bool, PollError> {
         let client = &self.support.client(None)?;
         self.refresh_nodes(client).await?;
         self.update_taints(client).await;
@@ -177,7 +194,7 @@ impl Guard<'_> {
     }
 
     /// Nodes are much larger than Leases, so they are read only at the start and while heartbeats are missing.
-    async fn refresh_nodes(&mut self, client: &Client) -> Result<(), String> {
+    async fn refresh_nodes(&mut self, client: &Client) -> Result<(), node::ListError> {
         let unresponsive: Vec<String> = self.planner.unresponsive().cloned().collect();
         let is_current = self.listed.as_ref().is_some_and(|(at, before)| {
             let is_due =
@@ -201,7 +218,7 @@ impl Guard<'_> {
     }
 }
 
-async fn list_leases(client: &Client) -> Result<BTreeMap<String, Lease>, String> {
+async fn list_leases(client: &Client) -> Result<BTreeMap<String, Lease>, PollError> {
     let paths = ["metadata.name", "metadata.resourceVersion", "spec.renewTime", "spec.leaseDurationSeconds"];
     let fields = Projection::new(&paths, 8192)
         .with_fields_of(&json!({"metadata": {"annotations": {GUARDED_FOR: "", ADDRESS_WORKED: ""}}}));
@@ -213,7 +230,7 @@ async fn list_leases(client: &Client) -> Result<BTreeMap<String, Lease>, String>
     let query = Query::new(LEASES, ListParams::default().limit(500), fields);
     query.all(client, &mut add).await.map_err(|error| failed("list the nodes' Leases", error))?;
     if leases.len() > MAX_NODES {
-        return Err(format!("kube-node-lease has more than {MAX_NODES} Leases; delete the unused ones"));
+        return Err(PollError::TooManyLeases);
     }
     Ok(leases)
 }
@@ -234,7 +251,7 @@ fn parse(object: &Projected, now: Timestamp) -> Option<Lease> {
 }
 
 /// Every write must advance `renewTime`. After any other write, Kubernetes 1.37 keeps a dead node ready.
-async fn renew(client: &Client, name: &str, lease: &Lease) -> Result<(), String> {
+async fn renew(client: &Client, name: &str, lease: &Lease) -> Result<(), RequestError> {
     let Ok(renewed) = Timestamp::from_microsecond(lease.renewed + 1) else { return Ok(()) };
     let patch = json!({
         "metadata": {

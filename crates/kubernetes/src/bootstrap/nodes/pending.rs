@@ -11,7 +11,7 @@ use pki_certificates::identities::NODE_USER_PREFIX;
 
 use super::node::Node;
 use super::serving_policy::{Request, normalized};
-use super::signing_request::SigningRequest;
+use super::signing_request::{InvalidRequest, SigningRequest};
 use crate::bootstrap::bounded::{Projected, Projection};
 
 /// A pass checks the newest requests of this many users, chosen at random.
@@ -31,7 +31,7 @@ pub(super) struct Sample {
 }
 
 /// A request's object, and its content or the reason why it has none.
-pub(super) type Pending = (Projected, Result<Request, String>);
+pub(super) type Pending = (Projected, Result<Request, InvalidRequest>);
 
 /// Reduces the addresses of Nodes to those that decide about some requests.
 pub(super) struct Claims(BTreeMap<String, Claim>);
@@ -79,9 +79,9 @@ impl Sample {
     }
 }
 
-fn content(object: &Projected) -> Result<Request, String> {
+fn content(object: &Projected) -> Result<Request, InvalidRequest> {
     if !object.is_complete {
-        return Err("the request is too large for a kubelet's".to_owned());
+        return Err(InvalidRequest::TooLarge);
     }
     let texts =
         |pointer| object.items(pointer).iter().filter_map(|it| Some(it.as_str()?.to_owned())).collect();
@@ -90,7 +90,7 @@ fn content(object: &Projected) -> Result<Request, String> {
         user: object.text("/spec/username").to_owned(),
         groups: texts("/spec/groups"),
         usages: texts("/spec/usages"),
-        content: SigningRequest::parse(&pem).map_err(|why| format!("the request {why}"))?,
+        content: SigningRequest::parse(&pem)?,
     })
 }
 

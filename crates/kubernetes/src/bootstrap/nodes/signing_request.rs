@@ -21,16 +21,37 @@ pub(crate) struct SigningRequest {
     pub(crate) names: Vec<SubjectAltName>,
 }
 
+/// How a request differs from those that a kubelet sends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum InvalidRequest {
+    #[error("the request is too large for a kubelet's")]
+    TooLarge,
+    #[error("the request is not a single PEM certificate request")]
+    Malformed,
+    #[error("the request has an invalid or unsupported signature")]
+    Signature,
+    #[error("the request must have a subject with exactly one common name and one organization")]
+    Subject,
+    #[error("the request has an attribute other than extensions")]
+    OtherAttribute,
+    #[error("the request has several attributes")]
+    SeveralAttributes,
+    #[error("the request has a name that is neither a DNS name nor an IP address")]
+    OtherName,
+    #[error("the request has an extension other than the subject alternative names")]
+    OtherExtension,
+}
+
 impl SigningRequest {
-    /// The error completes the phrase "the request".
-    pub(crate) fn parse(pem: &[u8]) -> Result<Self, &'static str> {
-        const MALFORMED: &str = "is not a single PEM certificate request";
-        let blocks: Vec<Pem> = Pem::iter_from_buffer(pem).collect::<Result<_, _>>().map_err(|_| MALFORMED)?;
-        let [block] = blocks.as_slice() else { return Err(MALFORMED) };
+    /// Parses a request and verifies its signature.
+    pub(crate) fn parse(pem: &[u8]) -> Result<Self, InvalidRequest> {
+        let blocks: Vec<Pem> =
+            Pem::iter_from_buffer(pem).collect::<Result<_, _>>().map_err(|_| InvalidRequest::Malformed)?;
+        let [block] = blocks.as_slice() else { return Err(InvalidRequest::Malformed) };
         let Ok(([], request)) = X509CertificationRequest::from_der(&block.contents) else {
-            return Err(MALFORMED);
+            return Err(InvalidRequest::Malformed);
         };
-        request.verify_signature().map_err(|_| "has an invalid or unsupported signature")?;
+        request.verify_signature().map_err(|_| InvalidRequest::Signature)?;
         let info = &request.certification_request_info;
         let subject = &info.subject;
         let common_name = subject.iter_common_name().next().and_then(|name| name.as_str().ok());
@@ -38,23 +59,23 @@ impl SigningRequest {
         let (Some(common_name), Some(organization), 2) =
             (common_name, organization, subject.iter_attributes().count())
         else {
-            return Err("must have a subject with exactly one common name and one organization");
+            return Err(InvalidRequest::Subject);
         };
         let extensions = match info.attributes() {
             [] => &[][..],
             [attribute] => match attribute.parsed_attribute() {
                 ParsedCriAttribute::ExtensionRequest(requested) => &requested.extensions,
-                _ => return Err("has an attribute other than extensions"),
+                _ => return Err(InvalidRequest::OtherAttribute),
             },
-            _ => return Err("has several attributes"),
+            _ => return Err(InvalidRequest::SeveralAttributes),
         };
         let names = match extensions.iter().map(X509Extension::parsed_extension).collect::<Vec<_>>()[..] {
             [] => Vec::new(),
             [ParsedExtension::SubjectAlternativeName(names)] => {
                 let names = names.general_names.iter().map(name).collect::<Option<_>>();
-                names.ok_or("has a name that is neither a DNS name nor an IP address")?
+                names.ok_or(InvalidRequest::OtherName)?
             }
-            _ => return Err("has an extension other than the subject alternative names"),
+            _ => return Err(InvalidRequest::OtherExtension),
         };
         Ok(Self { common_name: common_name.to_owned(), organization: organization.to_owned(), names })
     }
@@ -91,7 +112,7 @@ mod tests {
         parameters.serialize_request(&KeyPair::generate().unwrap()).unwrap().der().to_vec()
     }
 
-    fn parse(der: &[u8]) -> Result<SigningRequest, &'static str> {
+    fn parse(der: &[u8]) -> Result<SigningRequest, InvalidRequest> {
         let body = base64::engine::general_purpose::STANDARD.encode(der);
         let pem = format!("-----BEGIN CERTIFICATE REQUEST-----\n{body}\n-----END CERTIFICATE REQUEST-----\n");
         SigningRequest::parse(pem.as_bytes())
@@ -109,7 +130,7 @@ mod tests {
         let uri = der(|it| it.subject_alt_names.push(SanType::URI("spiffe://x".try_into().unwrap())));
         let usage = der(|it| it.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth));
         for (request, expected) in [(unit, "subject"), (uri, "neither"), (usage, "extension")] {
-            assert!(parse(&request).unwrap_err().contains(expected), "{expected}");
+            assert!(parse(&request).unwrap_err().to_string().contains(expected), "{expected}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,10 +14,10 @@ use futures_util::future::Fuse;
 use k8s_openapi::apimachinery::pkg::version::Info;
 use net::health::StatusRegistry;
 use net::management_api::ManagementApi;
-use net::tls::{TlsFiles, kubernetes_client, watching_client};
+use net::tls::{TlsError, TlsFiles, kubernetes_client, watching_client};
 use pki_certificates::fingerprints_without_parents;
 use serde_json::json;
-use supervisor_flags::Release;
+use supervisor_flags::{Release, VersionError};
 use supervisor_runtime::SettingsWriter;
 use supervisor_runtime::config::{Config, HostPort};
 use supervisor_runtime::records::{NotAVersion, StoreError, VersionRecord};
@@ -27,13 +28,13 @@ use super::addon_health::{self, Unready};
 use super::dns_budget;
 use super::kubeadm::CLUSTER_INFO;
 use super::tunnel_webhooks;
-use crate::bootstrap::bounded::{self, Projection, failed, one_line};
+use crate::bootstrap::bounded::{self, Projection, RequestError, failed, one_line};
 use crate::bootstrap::checks;
-use crate::bootstrap::endpoints::advertised::Advertised;
+use crate::bootstrap::endpoints::advertised::{Advertised, NoAddress};
 use crate::bootstrap::node_inputs::{Network, NodeObjects};
-use crate::bootstrap::reconcile::Reconciler;
 use crate::bootstrap::reconcile::desired::{Desired, short_hash};
 use crate::bootstrap::reconcile::drift::Drift;
+use crate::bootstrap::reconcile::{ReconcileError, Reconciler};
 
 /// How often the inputs are compared. They are files and watched objects, so this sends no request.
 const INPUT_INTERVAL: Duration = Duration::from_secs(5);
@@ -45,6 +46,45 @@ const MAX_BACKOFF: Duration = Duration::from_secs(8);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Memory for the CA bundle in `kube-root-ca.crt`.
 const MAX_BUNDLE_BYTES: usize = 256 * 1024;
+
+/// The file with the cluster CA bundle cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read {}", path.display())]
+pub(crate) struct BundleError {
+    path: PathBuf,
+    source: std::io::Error,
+}
+
+/// Why the objects for nodes cannot be applied or checked.
+#[derive(Debug, thiserror::Error)]
+enum RoundError {
+    #[error(transparent)]
+    Bundle(#[from] BundleError),
+    #[error(transparent)]
+    Client(#[from] TlsError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("the API server did not respond within {LOOKUP_TIMEOUT:?}")]
+    Timeout,
+    #[error("cannot read the version record from the management cluster")]
+    UnreadVersionRecord,
+    #[error("cannot use the version record")]
+    UnusableVersionRecord(#[source] NotAVersion),
+    #[error(transparent)]
+    Version(VersionError),
+    #[error(transparent)]
+    NoAddress(#[from] NoAddress),
+    #[error(
+        "the join address {host} is not in the API servers' certificate; add it to apiServer.certSANs, \
+         and allow a minute for the renewal"
+    )]
+    NotInCertificate { host: String },
+    #[error("the Service subnet has no tenth address for DNS, which kubeadm needs")]
+    NoDnsAddress,
+    /// The causes are shortened and part of the message, because a tenant's webhook can choose them.
+    #[error("{}", one_line(&error_chain(.0)))]
+    Apply(ReconcileError),
+}
 
 /// Lets nodes join, runs their add-ons, and approves their serving certificates.
 pub(crate) struct NodeSupport {
@@ -155,9 +195,9 @@ struct RoundState {
 
 impl NodeSupport {
     /// Returns the cluster CA bundle as PEM.
-    pub(crate) fn bundle(&self) -> Result<String, String> {
+    pub(crate) fn bundle(&self) -> Result<String, BundleError> {
         let path = &self.identity.authority;
-        std::fs::read_to_string(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+        std::fs::read_to_string(path).map_err(|source| BundleError { path: path.clone(), source })
     }
 
     pub(super) async fn watch_version(&self, shared: &Shared) {
@@ -179,7 +219,7 @@ impl NodeSupport {
                     INPUT_INTERVAL
                 }
                 Err(failure) => {
-                    checks::NODE_OBJECTS.report(&self.registry, &failure);
+                    checks::NODE_OBJECTS.report(&self.registry, &error_chain(&failure));
                     backoff.next_delay()
                 }
             };
@@ -208,12 +248,12 @@ impl NodeSupport {
             return;
         }
         let signals = self.registry.document().signals;
-        let check = async { addon_health::check(&self.client(None)?, &state.objects, &signals).await };
+        let check = async { Ok(addon_health::check(&self.client(None)?, &state.objects, &signals).await?) };
         let result = with_timeout(check).await;
         let webhooks = with_timeout(Box::pin(async {
             let (client, minor) = (self.client(None)?, shared.version.get().map_or(0, Release::minor));
             let found = tunnel_webhooks::check(&client, &state.objects, minor).await;
-            found.map_err(|error| failed("check the admission webhooks", error))
+            Ok(found.map_err(|error| failed("check the admission webhooks", error))?)
         }))
         .await;
         // The last node can leave during the check.
@@ -222,7 +262,7 @@ impl NodeSupport {
         }
         match webhooks {
             Ok(problem) => self.registry.problem(tunnel_webhooks::CHECK, problem),
-            Err(why) => tracing::warn!("{why}"),
+            Err(why) => tracing::warn!("{}", error_chain(&why)),
         }
         let is_ready = result.as_ref().is_ok_and(|unready| *unready == Unready::default());
         state.addons_due = if is_ready { None } else { Some(Instant::now() + UNREADY_INTERVAL) };
@@ -232,7 +272,7 @@ impl NodeSupport {
                 checks::DNS.report(&self.registry, &dns);
                 checks::ADDONS.report(&self.registry, &others.join("; "));
             }
-            Err(failure) => checks::ADDONS.report(&self.registry, &failure),
+            Err(failure) => checks::ADDONS.report(&self.registry, &error_chain(&failure)),
         }
     }
 
@@ -240,13 +280,13 @@ impl NodeSupport {
         self.registry.document().signals.nodes.is_some_and(|nodes| nodes.total > 0)
     }
 
-    /// Applies the objects if they or the inputs have changed. The error is a status message.
+    /// Applies the objects if they or the inputs have changed.
     async fn round(
         &self,
         reconciler: &Reconciler,
         shared: &Shared,
         state: &mut RoundState,
-    ) -> Result<(), String> {
+    ) -> Result<(), RoundError> {
         let version = with_timeout(self.version(shared)).await?;
         let bundle = self.bundle()?;
         let previous_version = shared.version.replace(Some(version));
@@ -272,7 +312,7 @@ impl NodeSupport {
             version,
             bundle: &state.bundle,
             pod_bundle_hash: state.pod_bundle_hash.clone(),
-            join_address: join_address.clone().unwrap_or_default(),
+            join_address: join_address.as_ref().cloned().unwrap_or_default(),
             dns_budget_blocks: state.dns_budget_blocks,
             tunnel: self.tunnel.is_configured(),
             tunnel_address: tunnel_address.clone().unwrap_or_default(),
@@ -289,7 +329,7 @@ impl NodeSupport {
         }
 
         if self.network.dns_address().is_none() {
-            return Err("the Service subnet has no tenth address for DNS, which kubeadm needs".to_owned());
+            return Err(RoundError::NoDnsAddress);
         }
         join_address?;
         tunnel_address?;
@@ -302,15 +342,15 @@ impl NodeSupport {
             return;
         }
         let failure = |error| failed("check the disruption budget of CoreDNS", error);
-        let check = async { dns_budget::would_block(&self.client(None)?).await.map_err(failure) };
+        let check = async { Ok(dns_budget::would_block(&self.client(None)?).await.map_err(failure)?) };
         match with_timeout(Box::pin(check)).await {
             Ok(blocks) => state.dns_budget_blocks = blocks,
-            Err(why) => tracing::debug!("{why}"),
+            Err(why) => tracing::debug!("{}", error_chain(&why)),
         }
     }
 
     /// Reads the bundle for Pods until it has caught up with this process's own.
-    async fn update_pod_bundle_hash(&self, state: &mut RoundState) -> Result<(), String> {
+    async fn update_pod_bundle_hash(&self, state: &mut RoundState) -> Result<(), RoundError> {
         if state.pod_bundle_hash != bundle_hash(&state.bundle) {
             let pod_bundle = with_timeout(self.pod_bundle(&state.bundle)).await?;
             state.pod_bundle_hash = bundle_hash(&pod_bundle);
@@ -319,7 +359,7 @@ impl NodeSupport {
     }
 
     /// Returns the version that all API servers have reached.
-    async fn version(&self, shared: &Shared) -> Result<Release, String> {
+    async fn version(&self, shared: &Shared) -> Result<Release, RoundError> {
         let recorded = match &self.version_record {
             Some(record) if record.is_remote() => shared.recorded_version.get(),
             Some(record) => RecordedVersion::of(record.read().await),
@@ -327,28 +367,24 @@ impl NodeSupport {
         };
         match recorded {
             RecordedVersion::At(version) => Ok(version),
-            RecordedVersion::NewerFormat => {
-                Err(format!("cannot use the version record: {}", NotAVersion::Newer))
-            }
-            RecordedVersion::Unread => {
-                Err("cannot read the version record from the management cluster".to_owned())
-            }
+            RecordedVersion::NewerFormat => Err(RoundError::UnusableVersionRecord(NotAVersion::Newer)),
+            RecordedVersion::Unread => Err(RoundError::UnreadVersionRecord),
             // The record appears shortly after the first start, when all API servers are equal.
             RecordedVersion::Missing => {
                 let info = self.api_server_version().await?;
                 Release::served(&info.git_version, info.emulation_minor.as_deref())
-                    .map_err(|error| error.to_string())
+                    .map_err(RoundError::Version)
             }
         }
     }
 
-    async fn api_server_version(&self) -> Result<Info, String> {
-        self.client(None)?.apiserver_version().await.map_err(|error| failed("get /version", error))
+    async fn api_server_version(&self) -> Result<Info, RoundError> {
+        Ok(self.client(None)?.apiserver_version().await.map_err(|error| failed("get /version", error))?)
     }
 
     /// Returns the join address once an API server's certificate covers it. A wrong address would
     /// reach every kube-proxy, and disconnect it.
-    async fn join_address(&self, state: &mut RoundState) -> Result<Option<HostPort>, String> {
+    async fn join_address(&self, state: &mut RoundState) -> Result<Option<HostPort>, RoundError> {
         let Some(address) = self.join.address()? else { return Ok(None) };
         if state.verified_address.as_ref() != Some(&address) {
             let host = address.host.to_string();
@@ -356,10 +392,7 @@ impl NodeSupport {
                 // Distinguish a wrong name from an outage.
                 self.api_server_version().await?;
                 tracing::debug!(host, error = error_chain(&error), "cannot verify the join address");
-                return Err(format!(
-                    "the join address {host} is not in the API servers' certificate; add it to \
-                     apiServer.certSANs, and allow a minute for the renewal"
-                ));
+                return Err(RoundError::NotInCertificate { host });
             }
             state.verified_address = Some(address.clone());
         }
@@ -368,7 +401,7 @@ impl NodeSupport {
 
     /// Returns the bundle that kube-controller-manager publishes for Pods. It lags behind `own`, and
     /// an add-on that restarted too early would keep the old bundle.
-    async fn pod_bundle(&self, own: &str) -> Result<String, String> {
+    async fn pod_bundle(&self, own: &str) -> Result<String, RoundError> {
         let fields = Projection::new(&[], MAX_BUNDLE_BYTES).with_fields_of(&json!({"data": {"ca.crt": ""}}));
         let path = "/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt";
         let found = bounded::get(&self.client(None)?, path, &fields).await;
@@ -378,12 +411,12 @@ impl NodeSupport {
     }
 
     /// Returns a client without a read timeout.
-    pub(crate) fn watching_client(&self) -> Result<kube::Client, String> {
-        watching_client(&self.server, &self.identity).map_err(|error| error_chain(&error))
+    pub(crate) fn watching_client(&self) -> Result<kube::Client, TlsError> {
+        watching_client(&self.server, &self.identity)
     }
 
-    pub(super) fn client(&self, server_name: Option<&str>) -> Result<kube::Client, String> {
-        kubernetes_client(&self.server, server_name, &self.identity).map_err(|error| error_chain(&error))
+    pub(super) fn client(&self, server_name: Option<&str>) -> Result<kube::Client, TlsError> {
+        kubernetes_client(&self.server, server_name, &self.identity)
     }
 }
 
@@ -393,7 +426,7 @@ async fn apply_objects(
     shared: &Shared,
     state: &mut RoundState,
     has_cluster_info: bool,
-) -> Result<(), String> {
+) -> Result<(), RoundError> {
     state.is_applied = false;
     state.addons_due = Some(Instant::now());
     state.drift = Some(Drift::from_now(reconciler, &state.objects).await);
@@ -406,7 +439,7 @@ async fn apply_objects(
         shared.published_bundle.replace(state.bundle.clone());
     }
     let others_result = reconciler.round(&others).await;
-    cluster_info_result.and(others_result).map_err(|error| one_line(&error_chain(&error)))?;
+    cluster_info_result.and(others_result).map_err(RoundError::Apply)?;
     state.is_applied = true;
     Ok(())
 }
@@ -419,9 +452,8 @@ pub(super) fn first_of(problems: &[String], count: usize) -> String {
     }
 }
 
-async fn with_timeout<T>(lookup: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    let timed_out = |_elapsed| Err(format!("the API server did not respond within {LOOKUP_TIMEOUT:?}"));
-    timeout(LOOKUP_TIMEOUT, lookup).await.unwrap_or_else(timed_out)
+async fn with_timeout<T>(lookup: impl Future<Output = Result<T, RoundError>>) -> Result<T, RoundError> {
+    timeout(LOOKUP_TIMEOUT, lookup).await.unwrap_or(Err(RoundError::Timeout))
 }
 
 /// Hashes the CAs, so that neither PEM formatting nor the parents that only Pods get count.

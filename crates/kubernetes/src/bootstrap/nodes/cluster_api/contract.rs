@@ -21,25 +21,39 @@ pub(super) fn status(version: Release) -> Value {
     })
 }
 
+/// A mistake in the spec of the Cluster `name`.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ClusterMistake {
+    #[error(
+        "Cluster {name} does not use this control plane; set spec.controlPlaneRef to {{apiGroup: {GROUP}, \
+         kind: {KIND}, name: {name}}}"
+    )]
+    OtherControlPlane { name: String },
+    #[error(
+        "Cluster {name} never becomes available, and its failed machines are not replaced; set \
+         spec.infrastructureRef"
+    )]
+    NoInfrastructure { name: String },
+    #[error(
+        "Cluster {name} gives new machines another address than the control plane's; set \
+         spec.controlPlaneEndpoint to {expected}"
+    )]
+    OtherEndpoint { name: String, expected: String },
+}
+
 /// Rejects the mistakes in a Cluster's spec that Cluster API accepts.
-pub(super) fn check_cluster(name: &str, spec: &Value, address: &HostPort) -> Result<(), String> {
+pub(super) fn check_cluster(name: &str, spec: &Value, address: &HostPort) -> Result<(), ClusterMistake> {
     let copied = &spec["controlPlaneEndpoint"];
-    let problem = if spec["controlPlaneRef"] != json!({ "apiGroup": GROUP, "kind": KIND, "name": name }) {
-        format!(
-            "does not use this control plane; set spec.controlPlaneRef to {{apiGroup: {GROUP}, kind: {KIND}, name: {name}}}"
-        )
+    let name = name.to_owned();
+    if spec["controlPlaneRef"] != json!({ "apiGroup": GROUP, "kind": KIND, "name": name }) {
+        Err(ClusterMistake::OtherControlPlane { name })
     } else if spec["infrastructureRef"].is_null() {
-        "never becomes available, and its failed machines are not replaced; set spec.infrastructureRef"
-            .to_owned()
+        Err(ClusterMistake::NoInfrastructure { name })
     } else if !copied.is_null() && *copied != endpoint(address) {
-        format!(
-            "gives new machines another address than the control plane's; set spec.controlPlaneEndpoint to {}",
-            endpoint(address)
-        )
+        Err(ClusterMistake::OtherEndpoint { name, expected: endpoint(address).to_string() })
     } else {
-        return Ok(());
-    };
-    Err(format!("Cluster {name} {problem}"))
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -55,7 +69,7 @@ mod tests {
             ("infrastructureRef", json!({ "name": "any" })),
             ("controlPlaneEndpoint", json!({ "host": "2001:db8::1", "port": 443 })),
         ] {
-            let message = check_cluster("demo", &spec, &address).unwrap_err();
+            let message = check_cluster("demo", &spec, &address).unwrap_err().to_string();
             assert!(message.contains(&format!("set spec.{field}")), "{message}");
             spec[field] = correct;
         }

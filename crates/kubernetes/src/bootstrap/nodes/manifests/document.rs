@@ -5,11 +5,27 @@ use std::borrow::Cow;
 use serde::de::IgnoredAny;
 use supervisor_runtime::config::HostPort;
 
-use super::yaml::Node;
+use super::yaml::{Node, YamlError};
 use crate::bootstrap::reconcile::desired::{Desired, short_hash};
 
 const HOST: &str = "${PILOTHOUSE_API_HOST}";
 const PORT: &str = "${PILOTHOUSE_API_PORT}";
+
+/// Why a document does not result in an object that can be applied.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DocumentError {
+    #[error("the API has no address for nodes yet; wait for the load balancer, or set nodes.joinAddress")]
+    NoAddress,
+    #[error(transparent)]
+    Yaml(#[from] YamlError),
+    #[error("an object is incomplete; set apiVersion, kind and metadata.name")]
+    Incomplete,
+    #[error(
+        "{object} has another value for {field} in {file}, line {line}, than in {earlier_files}; make the \
+         files agree"
+    )]
+    Conflict { object: String, field: String, file: String, line: usize, earlier_files: String },
+}
 
 /// Where a document comes from.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -74,18 +90,19 @@ fn first_document(text: &str) -> (usize, usize) {
 }
 
 /// Replaces the placeholders for the address at which nodes reach the API.
-pub(super) fn with_address<'a>(text: &'a str, address: Option<&HostPort>) -> Result<Cow<'a, str>, String> {
+pub(super) fn with_address<'a>(
+    text: &'a str,
+    address: Option<&HostPort>,
+) -> Result<Cow<'a, str>, DocumentError> {
     if !text.contains(HOST) && !text.contains(PORT) {
         return Ok(text.into());
     }
-    let address = address.ok_or(
-        "the API has no address for nodes yet; wait for the load balancer, or set nodes.joinAddress",
-    )?;
+    let address = address.ok_or(DocumentError::NoAddress)?;
     Ok(text.replace(HOST, &address.host.to_string()).replace(PORT, &address.port.to_string()).into())
 }
 
 /// Returns the object of a document, or the items of its list.
-pub(super) fn parse(text: &str, origin: &Origin, line: usize) -> Result<Vec<Definition>, String> {
+pub(super) fn parse(text: &str, origin: &Origin, line: usize) -> Result<Vec<Definition>, DocumentError> {
     let mut definitions = Vec::new();
     let mut pending = vec![(Node::parse(text, line)?, Some(text.trim_end()))];
     while let Some((mut node, own_text)) = pending.pop() {
@@ -105,7 +122,7 @@ pub(super) fn parse(text: &str, origin: &Origin, line: usize) -> Result<Vec<Defi
         } else if !node.is_null() {
             let name = node.text(&["metadata", "name"]);
             if [&api_version, &kind, &name].iter().any(|it| it.is_empty()) {
-                return Err("an object is incomplete; set apiVersion, kind and metadata.name".to_owned());
+                return Err(DocumentError::Incomplete);
             }
             let mut hash = own_text.map_or_else(|| short_hash(&node.to_string()), short_hash);
             let own_namespace = node.remove(&["metadata", "namespace"]).map(|it| it.text(&[]));
@@ -127,7 +144,7 @@ pub(super) fn parse(text: &str, origin: &Origin, line: usize) -> Result<Vec<Defi
 
 /// Returns one body with the fields of all definitions. Within a file, the last value wins as it
 /// does with `kubectl`. Different files must agree.
-pub(super) fn combine(definitions: &[&Definition]) -> Result<String, String> {
+pub(super) fn combine(definitions: &[&Definition]) -> Result<String, DocumentError> {
     if let [only] = definitions {
         return Ok(only.body.clone());
     }
@@ -142,11 +159,13 @@ pub(super) fn combine(definitions: &[&Definition]) -> Result<String, String> {
             let earlier = definitions.iter().take_while(|it| it.origin != *origin);
             let mut earlier: Vec<&str> = earlier.map(|it| it.origin.file.as_str()).collect();
             earlier.dedup();
-            return Err(format!(
-                "{kind} {name} has another value for {field} in {}, line {line}, than in {}; make the files agree",
-                origin.file,
-                earlier.join(" or ")
-            ));
+            return Err(DocumentError::Conflict {
+                object: format!("{kind} {name}"),
+                field,
+                file: origin.file.clone(),
+                line: *line,
+                earlier_files: earlier.join(" or "),
+            });
         }
     }
     Ok(combined.to_string())
@@ -212,7 +231,7 @@ mod tests {
         let with = |file, labels| combine(&[&of("first", "{a: 'x'}"), &of(file, labels)]);
         assert!(with("second", "null").unwrap().contains(r#"{a: "x",}"#));
         assert!(with("second", "{a: x, b: z}").unwrap().contains("{a: x,b: z,}"));
-        assert!(with("second", "{a: z}").unwrap_err().contains(".metadata.labels.a in second"));
+        assert!(with("second", "{a: z}").unwrap_err().to_string().contains(".metadata.labels.a in second"));
         assert!(with("first", "{a: z}").unwrap().contains("{a: z,}"));
     }
 }

@@ -27,8 +27,18 @@ pub(super) struct File {
     version: (Option<SystemTime>, u64, u64),
 }
 
+/// Why a source has no files.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum SourceError {
+    /// The cause is text, because listings are copied and compared to detect a change.
+    #[error("cannot read the manifests in {location}: {cause}")]
+    Unreadable { location: String, cause: String },
+    #[error("{location} is missing or empty; create it, or remove it from `manifests`")]
+    Empty { location: String },
+}
+
 /// For each source, its files or a problem.
-pub(super) type Listing = Vec<Result<Vec<File>, String>>;
+pub(super) type Listing = Vec<Result<Vec<File>, SourceError>>;
 
 /// The content of all files.
 #[derive(Default)]
@@ -45,7 +55,7 @@ impl Catalog {
     pub(super) fn load(listing: &Listing, address: Option<&HostPort>) -> Self {
         let mut catalog = Self {
             definitions: Vec::new(),
-            problems: listing.iter().filter_map(|it| it.as_ref().err().cloned()).collect(),
+            problems: listing.iter().filter_map(|it| it.as_ref().err().map(ToString::to_string)).collect(),
             inputs: Some((listing.clone(), address.cloned())),
         };
         for file in listing.iter().flatten().flatten() {
@@ -87,7 +97,7 @@ pub(super) fn list(sources: &[ManifestSource]) -> Listing {
     sources.iter().map(files).collect()
 }
 
-fn files(source: &ManifestSource) -> Result<Vec<File>, String> {
+fn files(source: &ManifestSource) -> Result<Vec<File>, SourceError> {
     let mounted =
         |kind: &str, name| (format!("{kind} {name}"), Path::new(MOUNTS).join(kind.to_lowercase()).join(name));
     let (location, directory) = match &source.location {
@@ -95,8 +105,9 @@ fn files(source: &ManifestSource) -> Result<Vec<File>, String> {
         ManifestLocation::Secret(name) => mounted("Secret", name),
         ManifestLocation::Directory(path) => (format!("directory {}", path.display()), path.clone()),
     };
-    let entries =
-        directory.read_dir().map_err(|error| format!("cannot read the manifests in {location}: {error}"))?;
+    let entries = directory
+        .read_dir()
+        .map_err(|error| SourceError::Unreadable { location: location.clone(), cause: error.to_string() })?;
     let file = |entry: std::fs::DirEntry| {
         // The kubelet keeps its own files under hidden names.
         let name = entry.file_name().into_string().ok().filter(|it| !it.starts_with('.'))?;
@@ -112,7 +123,7 @@ fn files(source: &ManifestSource) -> Result<Vec<File>, String> {
     let mut files: Vec<File> = entries.flatten().filter_map(file).collect();
     files.sort_by(|a, b| a.path.cmp(&b.path));
     if files.is_empty() {
-        return Err(format!("{location} is missing or empty; create it, or remove it from `manifests`"));
+        return Err(SourceError::Empty { location });
     }
     Ok(files)
 }

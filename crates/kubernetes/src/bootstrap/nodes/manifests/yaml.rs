@@ -15,7 +15,23 @@ const NODE_BYTES: usize = 2 * size_of::<Node>();
 const MAX_DEPTH: usize = 128;
 const NULL: &str = "null";
 const MERGE_KEY: &str = "<<";
-const INVALID: &str = "this is not valid YAML";
+
+/// A document cannot be parsed. `line` counts from the start of its file.
+#[derive(Debug, thiserror::Error)]
+#[error("{defect}; correct line {line}")]
+pub(super) struct YamlError {
+    defect: Defect,
+    line: usize,
+}
+
+/// What is wrong with a document. The parser's own error is dropped, because it can quote a secret.
+#[derive(Debug, thiserror::Error)]
+enum Defect {
+    #[error("this is not valid YAML")]
+    Invalid,
+    #[error("the document is too large or nested too deeply")]
+    TooLarge,
+}
 
 /// A YAML value. It displays in flow style, in which its scalars and keys are stored.
 #[derive(Debug, Clone)]
@@ -28,14 +44,14 @@ pub(super) enum Node {
 
 impl Node {
     /// Parses one document. Errors never quote the text, which can hold secrets.
-    pub(super) fn parse(text: &str, first_line: usize) -> Result<Self, String> {
+    pub(super) fn parse(text: &str, first_line: usize) -> Result<Self, YamlError> {
         let mut options = Options::default();
         options.emit_comments = false;
         let events = Parser::new_from_str_with_options(text, options);
         let mut reader = Reader { events, anchors: BTreeMap::new(), bytes: 0, line: 1 };
         match reader.node(0) {
             Ok(node) => Ok(node.unwrap_or_else(|| Self::Scalar(NULL.to_owned()))),
-            Err(why) => Err(format!("{why}; correct line {}", first_line + reader.line - 1)),
+            Err(defect) => Err(YamlError { defect, line: first_line + reader.line - 1 }),
         }
     }
 
@@ -138,11 +154,11 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     /// Returns the next node, or `None` at the end of a collection.
-    fn node(&mut self, depth: usize) -> Result<Option<Node>, &'static str> {
+    fn node(&mut self, depth: usize) -> Result<Option<Node>, Defect> {
         self.reserve(if depth > MAX_DEPTH { MAX_TREE_BYTES } else { NODE_BYTES })?;
-        let (event, span) = self.events.next().ok_or(INVALID)?.map_err(|error| {
+        let (event, span) = self.events.next().ok_or(Defect::Invalid)?.map_err(|error| {
             self.line = error.marker().line();
-            INVALID
+            Defect::Invalid
         })?;
         self.line = span.start.line();
         let anchor = event.anchor_id();
@@ -154,7 +170,7 @@ impl Reader<'_> {
                 Node::Scalar(text)
             }
             Event::Alias(anchor) => {
-                self.reserve(self.anchors.get(&anchor).ok_or(INVALID)?.bytes(depth))?;
+                self.reserve(self.anchors.get(&anchor).ok_or(Defect::Invalid)?.bytes(depth))?;
                 self.anchors[&anchor].clone()
             }
             Event::SequenceStart(..) => {
@@ -172,33 +188,31 @@ impl Reader<'_> {
     }
 
     /// The last value of a key wins. Unlike in the YAML specification, that can be a merged one.
-    fn map(&mut self, depth: usize) -> Result<Node, &'static str> {
+    fn map(&mut self, depth: usize) -> Result<Node, Defect> {
         let mut fields = BTreeMap::new();
         let mut set = |(key, value): (String, Node)| {
             fields.insert(unquoted(&key).to_owned(), (key, value));
         };
         while let Some(key) = self.node(depth)? {
-            let (Node::Scalar(key), Some(value)) = (key, self.node(depth)?) else { return Err(INVALID) };
+            let (Node::Scalar(key), Some(value)) = (key, self.node(depth)?) else {
+                return Err(Defect::Invalid);
+            };
             if key != MERGE_KEY {
                 set((key, value));
                 continue;
             }
             let maps = if let Node::List(maps) = value { maps } else { vec![value] };
             for map in maps.into_iter().rev() {
-                let Node::Map(merged) = map else { return Err(INVALID) };
+                let Node::Map(merged) = map else { return Err(Defect::Invalid) };
                 merged.into_iter().for_each(&mut set);
             }
         }
         Ok(Node::Map(fields.into_values().collect()))
     }
 
-    fn reserve(&mut self, bytes: usize) -> Result<(), &'static str> {
+    fn reserve(&mut self, bytes: usize) -> Result<(), Defect> {
         self.bytes += bytes;
-        if self.bytes > MAX_TREE_BYTES {
-            Err("the document is too large or nested too deeply")
-        } else {
-            Ok(())
-        }
+        if self.bytes > MAX_TREE_BYTES { Err(Defect::TooLarge) } else { Ok(()) }
     }
 }
 
@@ -268,13 +282,13 @@ mod tests {
     fn aliases_and_nesting_are_bounded() {
         let levels: Vec<_> = (0..40).map(|it| format!("- &a{} [*a{it}, *a{it}]\n", it + 1)).collect();
         for text in [format!("- &a0 x\n{}", levels.concat()), "- ".repeat(200)] {
-            assert!(Node::parse(&text, 1).unwrap_err().contains("too large"));
+            assert!(Node::parse(&text, 1).unwrap_err().to_string().contains("too large"));
         }
     }
 
     #[test]
     fn an_error_has_the_line_but_not_its_content() {
-        let error = Node::parse("kind: Secret\ndata: *hunter2\n", 10).unwrap_err();
+        let error = Node::parse("kind: Secret\ndata: *hunter2\n", 10).unwrap_err().to_string();
         assert_eq!(error, "this is not valid YAML; correct line 11");
     }
 }

@@ -6,14 +6,14 @@
 use kube::Client;
 use serde_json::json;
 
-use crate::bootstrap::bounded::{self, Projection, failed};
+use crate::bootstrap::bounded::{self, Projection, RequestError, failed};
 use crate::bootstrap::nodes::node::{GUARD_TAINT, NODES};
 
 /// Memory for the taints of one Node. It holds about 50.
 const MAX_TAINT_BYTES: usize = 64 * 1024;
 
 /// Adds or removes the taint. Returns false if the Node has changed meanwhile.
-pub(super) async fn set(client: &Client, name: &str, is_tainted: bool) -> Result<bool, String> {
+pub(super) async fn set(client: &Client, name: &str, is_tainted: bool) -> Result<bool, RequestError> {
     let path = format!("{NODES}/{name}");
     let describe = |error| failed(&format!("change the taints of Node {name}"), error);
     let fields = Projection::new(&["metadata.resourceVersion", "spec.taints"], MAX_TAINT_BYTES);

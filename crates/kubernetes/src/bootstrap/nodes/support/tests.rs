@@ -46,7 +46,8 @@ async fn round_without(rejected: &'static str) -> (String, bool) {
             reserved_names: Vec::new(),
         };
         let mut state = RoundState { verified_address: Some(address), ..RoundState::default() };
-        warning = support.round(&Reconciler::new(server, identity), &shared, &mut state).await.unwrap_err();
+        let error = support.round(&Reconciler::new(server, identity), &shared, &mut state).await.unwrap_err();
+        warning = error_chain(&error);
     }))
     .await;
     (warning, shared.published_bundle.take() == own.cert.pem())
