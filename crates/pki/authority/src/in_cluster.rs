@@ -44,7 +44,7 @@ use tokio_util::sync::CancellationToken;
 use self::addresses::{Addresses, load_balancer_names, reachable_names};
 use self::ownership::Owner;
 use self::readiness::Reports;
-use self::reconcile::{RESYNC_INTERVAL, Triggers, reconcile_forever};
+use self::reconcile::{RESYNC_INTERVAL, TaskError, Triggers, reconcile_forever};
 use self::release::{ClientSecret, LONGEST_RETRY, Release};
 use self::rotation_backend::{ClusterBackend, FRESH_FOR};
 use self::secret_store::{OpenedSecrets, SecretStore};
@@ -190,7 +190,7 @@ async fn self_check(release: &Release, callers: &ServiceAccountCallers, own_pod:
         let result = callers.self_check(own_pod).await;
         let failed = result.is_err();
         release.trust_version.suspend(failed);
-        release.reports.required("callers", result.map_err(|error| error.summary()));
+        release.reports.required("callers", result.map_err(TaskError::Authentication));
         if !failed {
             backoff.reset();
         }
@@ -387,7 +387,9 @@ impl Release {
         follow::<Service>(&self.api, &name, |seen| match seen {
             Followed::Present(service) => self.set_load_balancer(signer, load_balancer_names(&service)),
             Followed::Absent => self.set_load_balancer(signer, Vec::new()),
-            Followed::Unavailable(error) => self.reports.optional(LOAD_BALANCER_TASK, Err(error.summary())),
+            Followed::Unavailable(error) => {
+                self.reports.optional(LOAD_BALANCER_TASK, Err(TaskError::Watch(error)));
+            }
         })
         .await
     }

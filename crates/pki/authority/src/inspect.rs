@@ -6,7 +6,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_fs::read_limited;
+use base_fs::{FileError, read_limited};
 use base_names::files;
 use pki_certificates::{Authority, CertificateInfo, Profile, SubjectAltName, Usage, pem_blocks};
 use serde::Serialize;
@@ -61,10 +61,10 @@ pub fn inspect(state_directory: &Path) -> Result<Vec<InspectedCertificate>, Insp
     Ok(found.into_iter().map(|(file, pem)| describe(file, &pem, now)).collect())
 }
 
-fn describe(file: PathBuf, pem: &Result<Vec<u8>, String>, now: OffsetDateTime) -> InspectedCertificate {
+fn describe(file: PathBuf, pem: &Result<Vec<u8>, FileError>, now: OffsetDateTime) -> InspectedCertificate {
     let parsed = pem
         .as_ref()
-        .map_err(Clone::clone)
+        .map_err(ToString::to_string)
         .and_then(|pem| CertificateInfo::parse(pem, None, None).map_err(|error| error.to_string()));
     match parsed {
         Ok(info) => describe_certificate(file, info, now),
@@ -123,7 +123,7 @@ const MAX_FILE_SIZE: u64 = 256 * 1024;
 const DATA: &str = "data";
 
 /// A path relative to the root, with a PEM certificate or the problem to show in its row.
-type Found = (PathBuf, Result<Vec<u8>, String>);
+type Found = (PathBuf, Result<Vec<u8>, FileError>);
 
 /// Finds all certificates under `root`, sorted by path.
 fn find_certificates(root: &Path) -> io::Result<Vec<Found>> {
@@ -163,7 +163,7 @@ fn scan_file(root: &Path, path: &Path, found: &mut Vec<Found>) {
     let content = match read_limited(path, MAX_FILE_SIZE) {
         Ok(content) => content,
         Err(error) if error.is_not_found() => return,
-        Err(error) => return found.push((relative, Err(error.to_string()))),
+        Err(error) => return found.push((relative, Err(error))),
     };
     if is_certificate {
         return found.extend(split_bundle(&content).into_iter().map(|pem| (relative.clone(), Ok(pem))));
@@ -275,7 +275,7 @@ mod tests {
                 not_before: OffsetDateTime::UNIX_EPOCH,
                 not_after: OffsetDateTime::UNIX_EPOCH + time::Duration::days(3),
                 remaining_seconds,
-                ..describe("tls.crt".into(), &Err(String::new()), OffsetDateTime::UNIX_EPOCH)
+                ..describe("tls.crt".into(), &Ok(Vec::new()), OffsetDateTime::UNIX_EPOCH)
             };
             validity(&certificate)
         };

@@ -12,6 +12,15 @@ use x509_parser::parse_x509_certificate;
 /// The position of the issuer in a `TBSCertificate` of version 3 (RFC 5280, section 4.1).
 const ISSUER_FIELD: usize = 3;
 
+/// A test certificate cannot be signed, or a TLS client would reject it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VerifyError {
+    #[error(transparent)]
+    Sign(#[from] rcgen::Error),
+    #[error(transparent)]
+    Rejected(#[from] rustls::Error),
+}
+
 /// A CA's certificate and key.
 pub(crate) struct Issuer {
     /// The CA's certificate as DER.
@@ -72,11 +81,7 @@ impl Issuer {
 
     /// Signs a test certificate for `names`, and verifies it as a supervisor would if this CA had
     /// the name constraints of `constraining`.
-    pub(crate) fn verify(
-        &self,
-        constraining: &[u8],
-        names: &[SubjectAltName],
-    ) -> Result<(), Box<dyn std::error::Error>> {
+    pub(crate) fn verify(&self, constraining: &[u8], names: &[SubjectAltName]) -> Result<(), VerifyError> {
         let mut store = RootCertStore::empty();
         store.add(self.certificate.as_slice().into())?;
         store.add(constraining.into())?;

@@ -15,7 +15,7 @@ mod stored;
 mod transition;
 
 pub use driver::RotationSettings;
-pub(crate) use driver::{RotationBackend, Rotations, StoreError};
+pub(crate) use driver::{DesiredError, RotationBackend, Rotations, StoreError};
 pub(crate) use instance_status::InstanceStatus;
 pub(crate) use local_backend::LocalBackend;
 pub use local_backend::PlannedInstance;

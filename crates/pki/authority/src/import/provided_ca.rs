@@ -10,10 +10,11 @@ use pki_certificates::{
 use rcgen::{KeyPair, PublicKeyData as _};
 use rustls::pki_types::PrivateKeyDer;
 use time::OffsetDateTime;
+use x509_parser::error::X509Error;
 use x509_parser::parse_x509_certificate;
 use x509_parser::prelude::X509Certificate;
 
-use crate::issuer::{Issuer, to_pem};
+use crate::issuer::{Issuer, VerifyError, to_pem};
 
 /// Real chains have two or three certificates. The chain is copied into every namespace.
 const MAX_CHAIN: usize = 10;
@@ -36,6 +37,47 @@ impl ServedNames {
     }
 }
 
+/// Why a key file cannot be used. The message follows the file's name.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum KeyDefect {
+    #[error("it is not an unencrypted private key in PEM format")]
+    NotPem,
+    #[error(
+        "its type or size is not supported; use RSA with two primes and 2048 to 8192 bits, or ECDSA with \
+         P-256, P-384 or P-521"
+    )]
+    Unsupported,
+}
+
+/// Why a certificate file cannot be used. The message follows the file's name, and includes the cause.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CaDefect {
+    #[error("it has an invalid certificate: {0}")]
+    Malformed(x509_parser::nom::Err<X509Error>),
+    #[error("it expired on {0}; renew it first")]
+    Expired(time::Date),
+    #[error("it is not valid before {0}; check the clock")]
+    NotYetValid(OffsetDateTime),
+    #[error("it is not a CA certificate; it needs CA:TRUE and the key usage keyCertSign")]
+    NotACa,
+    #[error("its extended key usages lack serverAuth or clientAuth; issue it again with both")]
+    MissingUsage,
+    #[error("its chain has more than {MAX_CHAIN} certificates")]
+    ChainTooLong,
+    #[error(transparent)]
+    Issuer(rcgen::Error),
+    #[error(
+        "no certificate can be verified under {subject:?} ({cause}); use a CA without name constraints on \
+         directory names and without explicit curve parameters"
+    )]
+    Unverifiable { subject: String, cause: Box<VerifyError> },
+    #[error(
+        "the name constraints of {subject:?} forbid names of the control plane: {forbidden}; issue the CA \
+         again with the same key and without these constraints"
+    )]
+    ForbiddenNames { subject: String, forbidden: String },
+}
+
 /// A valid CA.
 pub(super) struct ProvidedCa {
     /// The certificate of the key, as PEM.
@@ -50,7 +92,7 @@ pub(super) struct ProvidedCa {
 
 /// Returns the first private key in `text`, and its PEM block. Like client-go, skips everything
 /// else, such as `EC PARAMETERS`.
-pub(super) fn private_key(text: &str) -> Result<(KeyPair, String), &'static str> {
+pub(super) fn private_key(text: &str) -> Result<(KeyPair, String), KeyDefect> {
     let labeled = |block: pem::Pem| {
         let label = match PrivateKeyDer::try_from(block.contents()).ok()? {
             PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
@@ -60,28 +102,23 @@ pub(super) fn private_key(text: &str) -> Result<(KeyPair, String), &'static str>
         Some(to_pem(label, block.contents()))
     };
     let pem = blocks(text).filter(|block| block.tag().ends_with("PRIVATE KEY")).find_map(labeled);
-    let pem = pem.ok_or("it is not an unencrypted private key in PEM format")?;
-    let key = KeyPair::from_pem(&pem).map_err(|_| {
-        "its type or size is not supported; use RSA with two primes and 2048 to 8192 bits, or ECDSA with \
-         P-256, P-384 or P-521"
-    })?;
+    let pem = pem.ok_or(KeyDefect::NotPem)?;
+    let key = KeyPair::from_pem(&pem).map_err(|_| KeyDefect::Unsupported)?;
     Ok((key, pem))
 }
 
 impl ProvidedCa {
     /// Finds the certificate of `key` and its parents in `text`, in any order. Returns `None` if
-    /// no certificate matches the key. The error is the defect and its remedy.
+    /// no certificate matches the key.
     pub(super) fn read(
         text: &str,
         key: KeyPair,
         names: &[SubjectAltName],
         now: OffsetDateTime,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, CaDefect> {
         let blocks: Vec<_> = blocks(text).filter(|block| block.tag() == "CERTIFICATE").collect();
         let parsed = blocks.iter().map(|block| parse_x509_certificate(block.contents()).map(|it| it.1));
-        let mut all = parsed
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| format!("it has an invalid certificate: {error}"))?;
+        let mut all = parsed.collect::<Result<Vec<_>, _>>().map_err(CaDefect::Malformed)?;
         // After a renewal, the file may still have the expired certificate.
         all.sort_by_key(|it| check_validity(it, now).is_err());
         let Some(own) = all.iter().find(|it| *it.public_key().subject_public_key.data == *key.der_bytes())
@@ -93,12 +130,12 @@ impl ProvidedCa {
         let (mut chain, mut last) = (vec![own], own);
         while let Some(parent) = all.iter().find(|it| is_parent(it, last) && !chain.contains(it)) {
             if chain.len() == MAX_CHAIN {
-                return Err(format!("its chain has more than {MAX_CHAIN} certificates"));
+                return Err(CaDefect::ChainTooLong);
             }
             chain.push(parent);
             last = parent;
         }
-        let issuer = Issuer::new(own.as_raw().to_vec(), key).map_err(|error| error.to_string())?;
+        let issuer = Issuer::new(own.as_raw().to_vec(), key).map_err(CaDefect::Issuer)?;
         chain.iter().try_for_each(|it| check_names(&issuer, it, names))?;
         let unrelated =
             all.iter().filter(|it| chain.iter().all(|known| known.public_key() != it.public_key()));
@@ -124,31 +161,30 @@ fn parent_name(certificate: &X509Certificate<'_>) -> Option<String> {
 /// The signature tells two roots of the same name apart. Only clients need to support its algorithm.
 fn is_parent(candidate: &X509Certificate<'_>, child: &X509Certificate<'_>) -> bool {
     parent_name(child) == Some(candidate.subject().to_string())
-        && child.verify_signature(Some(candidate.public_key()))
-            != Err(x509_parser::error::X509Error::SignatureVerificationError)
+        && child.verify_signature(Some(candidate.public_key())) != Err(X509Error::SignatureVerificationError)
 }
 
-fn check_validity(certificate: &X509Certificate<'_>, now: OffsetDateTime) -> Result<(), String> {
+fn check_validity(certificate: &X509Certificate<'_>, now: OffsetDateTime) -> Result<(), CaDefect> {
     let validity = certificate.validity();
     let (start, end) = (validity.not_before.to_datetime(), validity.not_after.to_datetime());
     if now >= end {
-        return Err(format!("it expired on {}; renew it first", end.date()));
+        return Err(CaDefect::Expired(end.date()));
     }
     if now < start {
-        return Err(format!("it is not valid before {start}; check the clock"));
+        return Err(CaDefect::NotYetValid(start));
     }
     Ok(())
 }
 
 /// Go applies a CA's extended key usages to every certificate that the CA signs.
-fn check_usages(own: &X509Certificate<'_>) -> Result<(), &'static str> {
+fn check_usages(own: &X509Certificate<'_>) -> Result<(), CaDefect> {
     let may_sign = own.key_usage().ok().flatten().is_none_or(|usage| usage.value.key_cert_sign());
     if !own.is_ca() || !may_sign {
-        return Err("it is not a CA certificate; it needs CA:TRUE and the key usage keyCertSign");
+        return Err(CaDefect::NotACa);
     }
     let usages = own.extended_key_usage().ok().flatten().map(|it| it.value);
     if usages.is_some_and(|it| !(it.any || it.server_auth && it.client_auth)) {
-        return Err("its extended key usages lack serverAuth or clientAuth; issue it again with both");
+        return Err(CaDefect::MissingUsage);
     }
     Ok(())
 }
@@ -157,18 +193,12 @@ fn check_names(
     issuer: &Issuer,
     constraining: &X509Certificate<'_>,
     names: &[SubjectAltName],
-) -> Result<(), String> {
+) -> Result<(), CaDefect> {
     let subject = constraining.subject().to_string();
-    issuer.verify(constraining.as_raw(), &[]).map_err(|error| {
-        format!(
-            "no certificate can be verified under {subject:?} ({error}); use a CA without name constraints on \
-             directory names and without explicit curve parameters"
-        )
-    })?;
-    issuer.forbidden_names(constraining.as_raw(), names).map_or(Ok(()), |forbidden| {
-        Err(format!(
-            "the name constraints of {subject:?} forbid names of the control plane: {forbidden}; issue the CA \
-             again with the same key and without these constraints"
-        ))
-    })
+    issuer
+        .verify(constraining.as_raw(), &[])
+        .map_err(|cause| CaDefect::Unverifiable { subject: subject.clone(), cause: Box::new(cause) })?;
+    issuer
+        .forbidden_names(constraining.as_raw(), names)
+        .map_or(Ok(()), |forbidden| Err(CaDefect::ForbiddenNames { subject, forbidden }))
 }

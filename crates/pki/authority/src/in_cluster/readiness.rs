@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use net::health::{ProbeOutcome, Problem, Reason, StatusRegistry};
 
+use super::reconcile::TaskError;
+
 /// The latest result of each task.
 #[derive(Debug)]
 pub(super) struct Reports {
@@ -24,19 +26,19 @@ impl Reports {
     }
 
     /// Records the result of a task that readiness depends on.
-    pub(super) fn required(&self, task: &str, outcome: Result<(), String>) {
+    pub(super) fn required(&self, task: &str, outcome: Result<(), TaskError>) {
         self.record(task, true, outcome);
         // Update immediately, because a starting control plane waits for readiness.
         self.registry.readiness(self.readiness());
     }
 
     /// Records the result of a task that does not affect readiness.
-    pub(super) fn optional(&self, task: &str, outcome: Result<(), String>) {
+    pub(super) fn optional(&self, task: &str, outcome: Result<(), TaskError>) {
         self.record(task, false, outcome);
     }
 
-    fn record(&self, task: &str, required: bool, outcome: Result<(), String>) {
-        let error = outcome.err();
+    fn record(&self, task: &str, required: bool, outcome: Result<(), TaskError>) {
+        let error = outcome.err().map(|error| error.to_string());
         let before =
             self.last.borrow_mut().insert(task.to_owned(), Report { required, error: error.clone() });
         let before = before.and_then(|report| report.error);

@@ -9,6 +9,8 @@ use net::management_api::{Followed, ManagementApi, ManagementError, Object, foll
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::authn::Unavailable;
+
 /// The resync interval. It catches missed events and certificates that become due.
 pub(super) const RESYNC_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Delay before the next pass after [`Reconciled::Requeue`].
@@ -47,6 +49,20 @@ pub(super) enum ReconcileError {
     Blocked(String),
 }
 
+/// A background task of a replica has failed. The message includes the causes.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TaskError {
+    /// An object cannot be read or updated.
+    #[error("{}", .0.summary())]
+    Reconcile(ReconcileError),
+    /// The callers' tokens cannot be verified.
+    #[error("{}", .0.summary())]
+    Authentication(Unavailable),
+    /// An object cannot be watched.
+    #[error("{}", .0.summary())]
+    Watch(ManagementError),
+}
+
 /// What starts a pass, besides a change of the object.
 pub(super) struct Triggers<'a> {
     pub(super) wake: &'a Notify,
@@ -62,7 +78,7 @@ pub(super) async fn reconcile_forever<K: Object>(
     name: &str,
     triggers: Triggers<'_>,
     on_version: impl Fn(Option<&str>),
-    report: impl Fn(Result<(), String>),
+    report: impl Fn(Result<(), TaskError>),
     reconcile: impl AsyncFn() -> Result<Reconciled, ReconcileError>,
 ) -> std::convert::Infallible {
     let changed = Notify::new();
@@ -85,16 +101,17 @@ pub(super) async fn reconcile_forever<K: Object>(
         let mut last_write = Instant::now();
         loop {
             let outcome = reconcile().await;
-            report(outcome.as_ref().map(drop).map_err(ReconcileError::summary));
-            let delay = match outcome {
-                Ok(Reconciled::Written) => {
+            let progress = outcome.as_ref().ok().copied();
+            report(outcome.map(drop).map_err(TaskError::Reconcile));
+            let delay = match progress {
+                Some(Reconciled::Written) => {
                     last_write = Instant::now();
                     tokio::time::sleep(writes.next_delay()).await;
                     continue;
                 }
-                Ok(Reconciled::UpToDate) => jitter(triggers.resync),
-                Ok(Reconciled::Requeue) => REQUEUE_DELAY,
-                Err(_reported) => {
+                Some(Reconciled::UpToDate) => jitter(triggers.resync),
+                Some(Reconciled::Requeue) => REQUEUE_DELAY,
+                None => {
                     tokio::time::sleep(failures.next_delay()).await;
                     continue;
                 }

@@ -12,19 +12,21 @@ use base_names::{Component, labels, ports};
 use base_wait::Backoff;
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use net::management_api::{PodExt as _, find, list, replace};
+use net::management_api::{ManagementError, PodExt as _, find, list, replace};
 use pki_certificates::{DesiredKeys, PublishedGenerations, RotationTarget};
 use time::OffsetDateTime;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::reconcile::ReconcileError;
+use super::reconcile::{ReconcileError, TaskError};
 use super::release::{LONGEST_RETRY, Release};
 use super::secret_contents::{Contents, Data, stored_data, without_manifest};
 use crate::AuthorityKeys;
 use crate::generate::{MANIFEST, STORED_SETS};
 use crate::key_set_id::KeySetId;
-use crate::rotation::{InstanceStatus, Position, RotationBackend, Stage, StoreError, StoredKeys};
+use crate::rotation::{
+    DesiredError, InstanceStatus, Position, RotationBackend, Stage, StoreError, StoredKeys,
+};
 
 /// The shortest time between two reads of the key Secrets.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,14 +60,14 @@ impl ClusterBackend {
 impl RotationBackend for ClusterBackend {
     const SETTLE: Duration = Duration::from_secs(30);
 
-    fn desired(&self) -> Result<DesiredKeys, String> {
+    fn desired(&self) -> Result<DesiredKeys, DesiredError> {
         if self.release.rolled_back.get() {
-            return Err(format!("ConfigMap {} and the Secrets to agree", self.release.objects.trust()));
+            return Err(DesiredError::RolledBack { trust: self.release.objects.trust() });
         }
         Ok(DesiredKeys::default())
     }
 
-    async fn instances(&self, target: RotationTarget) -> Result<Vec<InstanceStatus>, String> {
+    async fn instances(&self, target: RotationTarget) -> Result<Vec<InstanceStatus>, ManagementError> {
         let concerned: &[Component] = match target {
             RotationTarget::CertificateAuthorities => &Component::ALL,
             RotationTarget::ServiceAccount | RotationTarget::Encryption => &[
@@ -78,7 +80,7 @@ impl RotationBackend for ClusterBackend {
         let labels = labels::selector(&self.release.objects, concerned);
         let now = OffsetDateTime::now_utc().unix_timestamp();
         let mut statuses = Vec::new();
-        for pod in list::<Pod>(&self.release.api, &labels).await.map_err(|error| error.summary())? {
+        for pod in list::<Pod>(&self.release.api, &labels).await? {
             let Some(component) = component_of(&pod) else { continue };
             if !may_hold_keys(&pod) {
                 continue;
@@ -153,7 +155,7 @@ impl Release {
                 keys.refresh_due.notify_one();
             }
             // Failures affect readiness only once the keys are stale.
-            let outcome = if keys.are_stale() { refreshed.map_err(|error| error.summary()) } else { Ok(()) };
+            let outcome = if keys.are_stale() { refreshed.map_err(TaskError::Reconcile) } else { Ok(()) };
             self.reports.required("keys", outcome);
             tokio::time::sleep(backoff.next_delay()).await;
         }

@@ -4,6 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -77,17 +78,28 @@ pub(crate) enum StoreError {
     File(#[from] FileError),
 }
 
-/// Storage and instance discovery for rotations. A `String` error is a status line: it completes
-/// the phrase "waiting for" on `/statusz`.
+/// The requested key numbers cannot be used, so all rotations wait. The message completes the phrase
+/// "waiting for" on `/statusz`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DesiredError {
+    #[error("ConfigMap {trust} and the Secrets to agree")]
+    RolledBack { trust: String },
+    #[error("{} to be readable", path.display())]
+    Unreadable { path: PathBuf, source: FileError },
+    #[error("{} to be readable", path.display())]
+    Malformed { path: PathBuf, source: serde_json::Error },
+}
+
+/// Storage and instance discovery for rotations.
 pub(crate) trait RotationBackend {
     /// Minimum time between two stored stages, so that all replicas can read the first.
     const SETTLE: Duration;
 
     /// The key numbers that are requested in addition to those on the command line.
-    fn desired(&self) -> Result<DesiredKeys, String>;
+    fn desired(&self) -> Result<DesiredKeys, DesiredError>;
 
     /// Polls all instances that the rotation affects. The result may include other instances.
-    async fn instances(&self, target: RotationTarget) -> Result<Vec<InstanceStatus>, String>;
+    async fn instances(&self, target: RotationTarget) -> Result<Vec<InstanceStatus>, ManagementError>;
 
     /// Atomically replaces `before` with `after`. After an error, either version may be stored.
     async fn store(&self, id: KeySetId, before: &StoredKeys, after: &StoredKeys) -> Result<(), StoreError>;
@@ -98,7 +110,7 @@ pub(crate) trait RotationBackend {
 
 /// The instances as last polled for one rotation.
 struct LastPoll {
-    statuses: Result<Vec<InstanceStatus>, String>,
+    statuses: Result<Vec<InstanceStatus>, ManagementError>,
     schedule: PollSchedule,
 }
 
@@ -175,7 +187,7 @@ impl<P: RotationBackend> Rotations<P> {
                         let number = desired.of(target);
                         (number, self.advance(target, &position, number, now).await)
                     }
-                    Err(reason) => (0, Some(reason.clone())),
+                    Err(error) => (0, Some(error_chain(error))),
                 };
                 self.report(target, number, waiting_for);
             }
@@ -274,13 +286,13 @@ impl<P: RotationBackend> Rotations<P> {
         target: RotationTarget,
         position: &Position,
         desired: u64,
-        statuses: &Result<Vec<InstanceStatus>, String>,
+        statuses: &Result<Vec<InstanceStatus>, ManagementError>,
         now: Moment,
     ) -> Plan {
         let statuses = match statuses {
             Ok(statuses) => statuses,
-            Err(reason) => {
-                let step = Step::Wait(format!("the list of instances: {reason}"));
+            Err(error) => {
+                let step = Step::Wait(format!("the list of instances: {}", error.summary()));
                 return Plan { step, hidden: None, is_timer: false };
             }
         };

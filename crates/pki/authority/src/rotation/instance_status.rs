@@ -7,7 +7,7 @@ use net::health::{AuthorityInUse, StatusDocument};
 use pki_certificates::{Authority, PublishedGenerations, SharedKeySet};
 
 use super::nodes::Nodes;
-use super::planner::{Stage, Step};
+use super::planner::{Stage, Step, Unconfirmed};
 use crate::AuthorityKeys;
 use crate::key_set_id::KeySetId;
 use crate::keys::SigningAuthority;
@@ -18,7 +18,7 @@ pub(crate) struct InstanceStatus {
     pub(crate) name: String,
     pub(crate) component: Component,
     /// The instance's status document, or why it is unavailable.
-    answer: Result<StatusDocument, String>,
+    answer: Result<StatusDocument, Unconfirmed>,
 }
 
 /// Maximum length of a foreign name in a status message. Instance names are never longer.
@@ -32,9 +32,9 @@ impl InstanceStatus {
             Some(document) if document.name == name => Ok(document),
             Some(document) => {
                 let other: String = document.name.chars().take(MAX_NAME_LENGTH).collect();
-                Err(format!("{other:?} responds at its address"))
+                Err(Unconfirmed::OtherInstance { name: other })
             }
-            None => Err("no response".to_owned()),
+            None => Err(Unconfirmed::NoResponse),
         };
         Self { name, component, answer }
     }
@@ -53,10 +53,9 @@ impl InstanceStatus {
     }
 
     /// A document of another version confirms nothing, although the instance responds.
-    fn document(&self) -> Result<&StatusDocument, &str> {
-        let document = self.answer.as_ref().map_err(String::as_str)?;
-        let unknown = "its status has an unknown version; finish the upgrade of Pilothouse";
-        document.signals.are_known().then_some(document).ok_or(unknown)
+    fn document(&self) -> Result<&StatusDocument, Unconfirmed> {
+        let document = self.answer.as_ref().map_err(Unconfirmed::clone)?;
+        document.signals.are_known().then_some(document).ok_or(Unconfirmed::UnknownVersion)
     }
 
     fn document_of(&self, component: Component) -> Option<&StatusDocument> {
@@ -73,49 +72,48 @@ impl InstanceStatus {
     }
 
     /// Checks that the instance uses at least this generation. The error says what it uses instead.
-    pub(crate) fn has_keys(&self, set: SharedKeySet, generation: u64) -> Result<(), String> {
+    pub(crate) fn has_keys(&self, set: SharedKeySet, generation: u64) -> Result<(), Unconfirmed> {
         self.has_generation(set.name(), generation)
     }
 
     /// Checks that etcd-backup has stored the current CAs. Other instances always pass.
-    pub(crate) fn has_backed_up(&self, keys: &AuthorityKeys) -> Result<(), String> {
+    pub(crate) fn has_backed_up(&self, keys: &AuthorityKeys) -> Result<(), Unconfirmed> {
         if self.component != Component::EtcdBackup {
             return Ok(());
         }
         Authority::ALL.into_iter().map(KeySetId::Authority).try_for_each(|id| {
             let generation = keys.stored(id).map_or(1, |stored| stored.keys.generation);
             self.has_generation(&id.published_name(), generation)
-                .map_err(|found| format!("the {id} is not backed up: {found}"))
+                .map_err(|found| Unconfirmed::NotBackedUp { id, found: Box::new(found) })
         })
     }
 
-    fn has_generation(&self, name: &str, generation: u64) -> Result<(), String> {
+    fn has_generation(&self, name: &str, generation: u64) -> Result<(), Unconfirmed> {
         let document = self.document()?;
         match document.key_generations.get(name) {
             Some(known) if *known >= generation => Ok(()),
-            Some(known) => Err(format!("generation {known}")),
-            None => Err("no generation reported".to_owned()),
+            Some(known) => Err(Unconfirmed::OlderGeneration(*known)),
+            None => Err(Unconfirmed::NoGeneration),
         }
     }
 
     /// Checks that the instance trusts the published bundles, presents only certificates from the
     /// signing CAs, and signs with the current CA if it signs at all. The error says what differs.
-    pub(crate) fn has_authorities(&self, keys: &AuthorityKeys) -> Result<(), String> {
+    pub(crate) fn has_authorities(&self, keys: &AuthorityKeys) -> Result<(), Unconfirmed> {
         let document = self.document()?;
         if document.authorities.is_empty() {
-            return Err("no CAs reported".to_owned());
+            return Err(Unconfirmed::NoAuthorities);
         }
         for (name, in_use) in &document.authorities {
             let owner = name.split_once('/').map_or(name.as_str(), |(owner, _)| owner);
             let known = Authority::ALL.into_iter().find(|authority| authority.name() == owner);
             let Some(present) = known.and_then(|known| keys.authority(known)) else { continue };
-            check_in_use(in_use, &present).map_err(|reason| format!("{name}: {reason}"))?;
+            check_in_use(name, in_use, &present)?;
         }
         if self.component == Component::KubeControllerManager {
             let signing = SharedKeySet::ClusterSigning;
             let generation = keys.shared(signing).map_or(1, |keys| keys.generation);
-            self.has_keys(signing, generation)
-                .map_err(|_| "still signs certificate requests with the old CA".to_owned())?;
+            self.has_keys(signing, generation).map_err(|_| Unconfirmed::SignsWithOldAuthority)?;
         }
         Ok(())
     }
@@ -168,14 +166,14 @@ pub(crate) fn nodes(statuses: &[InstanceStatus], keys: &AuthorityKeys) -> Nodes 
 }
 
 /// Compares the bundle, ignoring order, and the signers.
-fn check_in_use(in_use: &AuthorityInUse, present: &SigningAuthority) -> Result<(), &'static str> {
+fn check_in_use(name: &str, in_use: &AuthorityInUse, present: &SigningAuthority) -> Result<(), Unconfirmed> {
     let trusted: BTreeSet<&String> = in_use.trusted.iter().collect();
     let published: BTreeSet<&String> = present.trusted.iter().collect();
     if !in_use.trusted.is_empty() && trusted != published {
-        return Err("an outdated trust bundle is in use");
+        return Err(Unconfirmed::OutdatedBundle { authority: name.to_owned() });
     }
     if in_use.signed_by.iter().any(|signer| *signer != present.fingerprint) {
-        return Err("certificates of another CA are in use");
+        return Err(Unconfirmed::OtherSigner { authority: name.to_owned() });
     }
     Ok(())
 }
@@ -225,7 +223,7 @@ mod tests {
         let message = || {
             let document = Some(registry.document());
             let status = InstanceStatus::new("kcm-0".into(), Component::KubeControllerManager, document);
-            status.has_authorities(&keys).err().unwrap_or_default()
+            status.has_authorities(&keys).err().map(|why| why.to_string()).unwrap_or_default()
         };
         let has = |trusted: &[String], signer: &String| {
             let in_use = AuthorityInUse { trusted: trusted.to_vec(), signed_by: vec![signer.clone()] };
@@ -264,7 +262,7 @@ mod tests {
         assert!(message().contains("unknown version"));
 
         let unresponsive = InstanceStatus::new("x".into(), Component::Etcd, None);
-        assert_eq!(unresponsive.has_authorities(&keys), Err("no response".to_owned()));
+        assert_eq!(unresponsive.has_authorities(&keys), Err(Unconfirmed::NoResponse));
     }
 
     #[test]
@@ -284,11 +282,12 @@ mod tests {
         assert_eq!(by(asked, Component::ClusterBootstrap).rewritten(), Some(2));
         for name in ["demo-kube-apiserver-7d4-9zz", "other-kube-apiserver-7d4-x2k", ""] {
             let foreign = by(name, Component::ClusterBootstrap);
-            let reason = Err(format!("{name:?} responds at its address"));
+            let reason = Err(Unconfirmed::OtherInstance { name: name.to_owned() });
             assert_eq!((foreign.has_keys(set, 2), foreign.has_authorities(&keys)), (reason.clone(), reason));
             assert_eq!(foreign.rewritten(), None);
         }
-        let truncated = by(&"x\n".repeat(500), Component::KubeApiserver).has_keys(set, 2).unwrap_err();
+        let truncated =
+            by(&"x\n".repeat(500), Component::KubeApiserver).has_keys(set, 2).unwrap_err().to_string();
         assert!(truncated.len() < 150 && !truncated.contains('\n'), "{truncated}");
     }
 }

@@ -9,12 +9,13 @@ use std::time::Duration;
 use base_fs::{read_limited, write_public};
 use base_names::{Component, files};
 use net::health::{AuthorityInUse, HealthClient, HealthClientError, StatusRegistry};
+use net::management_api::ManagementError;
 use pki_certificates::{
     Authority, CertificateInfo, DesiredKeys, PublishedGenerations, RotationTarget,
     fingerprints_without_parents,
 };
 
-use super::driver::{RotationBackend, StoreError};
+use super::driver::{DesiredError, RotationBackend, StoreError};
 use super::instance_status::InstanceStatus;
 use super::stored::StoredKeys;
 use crate::AuthorityKeys;
@@ -92,18 +93,18 @@ impl RotationBackend for LocalBackend {
     /// There are no other replicas.
     const SETTLE: Duration = Duration::ZERO;
 
-    fn desired(&self) -> Result<DesiredKeys, String> {
+    fn desired(&self) -> Result<DesiredKeys, DesiredError> {
         let Some(path) = &self.desired else { return Ok(DesiredKeys::default()) };
         match read_limited(path, MAX_FILE_SIZE) {
             Ok(content) => serde_json::from_slice(&content)
-                .map_err(|error| format!("{} to be readable: {error}", path.display())),
+                .map_err(|source| DesiredError::Malformed { path: path.clone(), source }),
             Err(error) if error.is_not_found() => Ok(DesiredKeys::default()),
-            Err(error) => Err(format!("{} to be readable: {error}", path.display())),
+            Err(source) => Err(DesiredError::Unreadable { path: path.clone(), source }),
         }
     }
 
     /// Polls all instances. The planner ignores those that the rotation does not affect.
-    async fn instances(&self, target: RotationTarget) -> Result<Vec<InstanceStatus>, String> {
+    async fn instances(&self, target: RotationTarget) -> Result<Vec<InstanceStatus>, ManagementError> {
         let mut statuses = Vec::with_capacity(self.instances.len() + 1);
         if target == RotationTarget::CertificateAuthorities
             && let Some(path) = &self.kubeconfig
@@ -202,8 +203,10 @@ mod tests {
         let backend = LocalBackend::new(PathBuf::new(), PathBuf::new(), None, planned, None).unwrap();
         let polling = async {
             let statuses = backend.instances(RotationTarget::Encryption).await.unwrap();
-            let confirmed: Vec<_> =
-                statuses.iter().map(|it| it.has_keys(SharedKeySet::Encryption, 2)).collect();
+            let confirmed: Vec<_> = statuses
+                .iter()
+                .map(|it| it.has_keys(SharedKeySet::Encryption, 2).map_err(|why| why.to_string()))
+                .collect();
             assert_eq!(confirmed, [Err("\"kube-apiserver-1\" responds at its address".to_owned()), Ok(())]);
             stop.cancel();
         };
@@ -217,12 +220,12 @@ mod tests {
         let file = root.path().join("wanted-keys.json");
         let backend =
             |desired| LocalBackend::new(PathBuf::new(), PathBuf::new(), desired, Vec::new(), None).unwrap();
-        assert_eq!(backend(None).desired(), Ok(DesiredKeys::default()));
-        assert_eq!(backend(Some(file.clone())).desired(), Ok(DesiredKeys::default()));
+        assert_eq!(backend(None).desired().unwrap(), DesiredKeys::default());
+        assert_eq!(backend(Some(file.clone())).desired().unwrap(), DesiredKeys::default());
         base_fs::write_private(&file, br#"{"encryptionKey":2}"#).unwrap();
         let desired = DesiredKeys { encryption_key: 2, ..DesiredKeys::default() };
-        assert_eq!(backend(Some(file.clone())).desired(), Ok(desired));
+        assert_eq!(backend(Some(file.clone())).desired().unwrap(), desired);
         base_fs::write_private(&file, b"{").unwrap();
-        assert!(backend(Some(file)).desired().unwrap_err().contains("wanted-keys.json"));
+        assert!(backend(Some(file)).desired().unwrap_err().to_string().contains("wanted-keys.json"));
     }
 }

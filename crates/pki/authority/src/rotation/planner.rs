@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use crate::key_set_id::KeySetId;
+
 /// How many instances a status message names before it only counts the rest.
 const MAX_NAMED: usize = 3;
 
@@ -66,8 +68,33 @@ pub(crate) struct Position {
 pub(crate) struct Confirmation {
     pub(crate) name: String,
     pub(crate) component: Component,
-    /// The error describes what the instance uses instead, for the status message.
-    pub(crate) confirmed: Result<(), String>,
+    pub(crate) confirmed: Result<(), Unconfirmed>,
+}
+
+/// Why an instance does not confirm the current generation. The status shows the message after the
+/// instance's name.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unconfirmed {
+    #[error("no response")]
+    NoResponse,
+    #[error("{name:?} responds at its address")]
+    OtherInstance { name: String },
+    #[error("its status has an unknown version; finish the upgrade of Pilothouse")]
+    UnknownVersion,
+    #[error("no generation reported")]
+    NoGeneration,
+    #[error("generation {0}")]
+    OlderGeneration(u64),
+    #[error("the {id} is not backed up: {found}")]
+    NotBackedUp { id: KeySetId, found: Box<Unconfirmed> },
+    #[error("no CAs reported")]
+    NoAuthorities,
+    #[error("{authority}: an outdated trust bundle is in use")]
+    OutdatedBundle { authority: String },
+    #[error("{authority}: certificates of another CA are in use")]
+    OtherSigner { authority: String },
+    #[error("still signs certificate requests with the old CA")]
+    SignsWithOldAuthority,
 }
 
 /// The minimum waits of a rotation.

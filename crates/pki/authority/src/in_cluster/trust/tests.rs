@@ -132,7 +132,7 @@ async fn rolled_back_keys_are_reported_and_neither_used_nor_rotated() {
         {
             assert!(reason.contains(part), "{part}: {reason}");
         }
-        assert!(backend.desired().unwrap_err().contains("demo-trust"));
+        assert!(backend.desired().unwrap_err().to_string().contains("demo-trust"));
         let error = opened().await.map(|_| ()).unwrap_err();
         assert!(error.needs_operator(), "{error}");
         assert_eq!(error.to_string(), reason);

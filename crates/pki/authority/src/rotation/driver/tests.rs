@@ -28,11 +28,11 @@ struct Fake {
 impl RotationBackend for Fake {
     const SETTLE: Duration = Duration::from_secs(30);
 
-    fn desired(&self) -> Result<DesiredKeys, String> {
+    fn desired(&self) -> Result<DesiredKeys, DesiredError> {
         Ok(DesiredKeys::default())
     }
 
-    async fn instances(&self, _what: RotationTarget) -> Result<Vec<InstanceStatus>, String> {
+    async fn instances(&self, _what: RotationTarget) -> Result<Vec<InstanceStatus>, ManagementError> {
         let component = Component::KubeApiserver;
         let registry = StatusRegistry::new(self.responds, component, "0");
         let generation = self.keys.shared(SharedKeySet::ServiceAccount).map_or(0, |keys| keys.generation);

@@ -159,9 +159,9 @@ impl World {
                 name: index.to_string(),
                 component: instance.component,
                 confirmed: match instance.unresponsive {
-                    true => Err("no response".to_owned()),
+                    true => Err(Unconfirmed::NoResponse),
                     false if instance.in_use < position.generation => {
-                        Err(format!("generation {}", instance.in_use))
+                        Err(Unconfirmed::OlderGeneration(instance.in_use))
                     }
                     false => Ok(()),
                 },
