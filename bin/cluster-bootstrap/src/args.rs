@@ -32,8 +32,7 @@ impl ExtraCommand for Command {
         let api = ManagementAccess { url: None, credentials }.connect()?;
         let health = HealthClient::new(REQUEST_TIMEOUT)?;
         let result = verdict::check_release(&api, &health, &release, timeout).await;
-        let (Ok(text) | Err(text)) = &result;
-        std::io::stdout().write_all(text.as_bytes())?;
-        Ok(u8::from(result.is_err()))
+        std::io::stdout().write_all(result.output.as_bytes())?;
+        Ok(u8::from(!result.passed))
     }
 }

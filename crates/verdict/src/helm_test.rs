@@ -12,39 +12,48 @@ use net::management_api::{ManagementApi, ManagementError, list};
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 
-use crate::release::{Answer, Observation, status_port};
+use crate::release::{Answer, NoAnswer, Observation, status_port};
 use crate::table::table;
 use crate::verdict::Verdict;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
+/// What the test has found.
+#[derive(Debug)]
+pub struct TestOutcome {
+    /// Whether the release is healthy, and only rotations are outstanding.
+    pub passed: bool,
+    /// The output of `pilothouse status`, or why the release cannot be read. Ends with a newline.
+    pub output: String,
+}
+
 /// Polls until the release is healthy and only rotations are outstanding, or until `timeout`. Returns
-/// the last output of `pilothouse status`, as an error after the timeout.
+/// the last outcome.
 pub async fn check_release(
     api: &ManagementApi,
     health: &HealthClient,
     release: &str,
     timeout: Duration,
-) -> Result<String, String> {
+) -> TestOutcome {
     let deadline = Instant::now() + timeout;
     loop {
         let result = match Box::pin(observe(api, health, release)).await {
             Ok(observation) => judge(observation),
-            Err(error) => Err(error_chain(&error) + "\n"),
+            Err(error) => TestOutcome { passed: false, output: error_chain(&error) + "\n" },
         };
-        if result.is_ok() || Instant::now() >= deadline {
+        if result.passed || Instant::now() >= deadline {
             return result;
         }
         sleep(INTERVAL).await;
     }
 }
 
-fn judge(observation: Observation) -> Result<String, String> {
+fn judge(observation: Observation) -> TestOutcome {
     let now = OffsetDateTime::now_utc();
     let status = observation.status(now);
     let verdict = Verdict::of(&status, now);
-    let text = table(&status, &verdict, now);
-    if verdict.is_healthy() && verdict.outstanding(false).next().is_none() { Ok(text) } else { Err(text) }
+    let passed = verdict.is_healthy() && verdict.outstanding(false).next().is_none();
+    TestOutcome { passed, output: table(&status, &verdict, now) }
 }
 
 async fn observe(
@@ -68,5 +77,5 @@ async fn request_status(health: &HealthClient, pod: &Pod) -> Option<(String, Ans
     let host = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
     let address = std::net::SocketAddr::new(host, status_port(pod)?);
     let answer = health.status(&format!("http://{address}")).await;
-    Some((pod.metadata.name.clone()?, answer.map(Box::new).map_err(|error| error_chain(&error))))
+    Some((pod.metadata.name.clone()?, answer.map(Box::new).map_err(NoAnswer::new)))
 }

@@ -11,8 +11,8 @@ mod row;
 mod table;
 mod verdict;
 
-pub use helm_test::check_release;
-pub use release::{Answer, Observation, component_of_pod, main_container, status_port};
+pub use helm_test::{TestOutcome, check_release};
+pub use release::{Answer, NoAnswer, Observation, component_of_pod, main_container, status_port};
 pub use remedy::{Cause, Installation};
 pub use row::{ControlPlaneStatus, InstanceStatus, RowState};
 pub use table::{problem_list, table, table_for_terminal};

@@ -18,7 +18,7 @@ use time::OffsetDateTime;
 
 pub use self::fields::main_container;
 use self::fields::{component_of, health_port, name_of};
-pub use self::pod::Answer;
+pub use self::pod::{Answer, NoAnswer};
 use self::workload::Workload;
 use crate::remedy::Installation;
 use crate::row::{ControlPlaneStatus, InstanceStatus};
@@ -170,8 +170,8 @@ fn flag_unresponsive_nodes(pods: &[Pod], answers: &mut BTreeMap<String, Answer>)
     for (node, names) in by_node {
         if names.len() > 1 && names.iter().all(|name| answers[*name].is_err()) {
             for name in names {
-                if let Some(Err(reason)) = answers.get_mut(name) {
-                    *reason = format!("{reason}; no other Pod on {node} responds either");
+                if let Some(Err(failure)) = answers.get_mut(name) {
+                    failure.unresponsive_node = Some(node.to_owned());
                 }
             }
         }

@@ -22,6 +22,15 @@ pub struct PidFile {
     pub ready: bool,
 }
 
+/// A process cannot be recorded in its pid file.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RecordError {
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    #[error(transparent)]
+    File(#[from] FileError),
+}
+
 /// A pid file has about 150 bytes.
 const MAX_BYTES: u64 = 4096;
 
@@ -39,7 +48,7 @@ impl PidFile {
         ready: bool,
         paths: &StatePaths,
         instance: &str,
-    ) -> Result<(), Box<dyn std::error::Error>> {
+    ) -> Result<(), RecordError> {
         Ok(Self { process: process?, restarts, ready }.write(paths, instance)?)
     }
 

@@ -353,7 +353,7 @@ async fn checked_settings(
 /// Records that this process runs the control plane, and whether all instances have been ready.
 pub(crate) fn write_own_pid_file(paths: &StatePaths, ready: bool) {
     if let Err(error) = PidFile::record(ProcessIdentity::own(), 0, ready, paths, SELF) {
-        let error = base_telemetry::error_chain(error.as_ref());
+        let error = base_telemetry::error_chain(&error);
         tracing::warn!(error, "cannot write the pid file; `pilothouse status` will not find this process");
     }
 }

@@ -3,7 +3,11 @@
 //! The supervisor's status takes precedence, and the Pod's Kubernetes status fills in when the
 //! supervisor does not respond. A row is ready only if both agree that the Pod is ready.
 
+use std::error::Error;
+use std::fmt;
+
 use base_names::Component;
+use base_telemetry::error_chain;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use net::health::StatusDocument;
 use net::management_api::PodExt as _;
@@ -25,7 +29,7 @@ pub(super) fn row(
 ) -> InstanceStatus {
     let (document, failure) = match answer {
         Some(Ok(document)) => (Some(document), None),
-        Some(Err(failure)) => (None, Some(failure)),
+        Some(Err(failure)) => (None, Some(failure.to_string())),
         None => (None, None),
     };
     let PodState { cause, state, reason, since } = pod_state(pod, component, failure, now);
@@ -177,5 +181,33 @@ fn data_directory(pod: &Pod) -> Option<&str> {
     mounts.find(|mount| mount.name == "data").map(|mount| mount.mount_path.as_str())
 }
 
-/// A Pod's status document, or the text that its row shows instead.
-pub type Answer = Result<Box<StatusDocument>, String>;
+/// A Pod's status document, or why it is unavailable.
+pub type Answer = Result<Box<StatusDocument>, NoAnswer>;
+
+/// The request for a Pod's status has failed. The message includes all causes.
+#[derive(Debug)]
+pub struct NoAnswer {
+    cause: Box<dyn Error + Send + Sync>,
+    /// The Pod's node, if none of the Pods on that node responds.
+    pub(super) unresponsive_node: Option<String>,
+}
+
+impl NoAnswer {
+    /// Wraps the error of a port forward or of a direct request.
+    #[must_use]
+    pub fn new(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self { cause: cause.into(), unresponsive_node: None }
+    }
+}
+
+impl fmt::Display for NoAnswer {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&error_chain(self.cause.as_ref()))?;
+        if let Some(node) = &self.unresponsive_node {
+            write!(formatter, "; no other Pod on {node} responds either")?;
+        }
+        Ok(())
+    }
+}
+
+impl Error for NoAnswer {}

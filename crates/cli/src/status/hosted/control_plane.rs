@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use verdict::{Answer, ControlPlaneStatus, Observation, component_of_pod, status_port};
+use verdict::{Answer, ControlPlaneStatus, NoAnswer, Observation, component_of_pod, status_port};
 
 use crate::status::hosted::access::{Access, Connection, describe};
 use crate::status::hosted::error::{HostedError, KubeMessage};
@@ -156,7 +156,7 @@ impl HostedControlPlane {
                 Err(FetchError::Forbidden) => {
                     return Err(self.forbidden("get and create", "pods/portforward"));
                 }
-                Err(error) => Err(base_telemetry::error_chain(&error)),
+                Err(error) => Err(NoAnswer::new(error)),
             };
             answers.insert(name, answer);
         }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::macros::datetime;
 
-use crate::release::Observation;
+use crate::release::{NoAnswer, Observation};
 use crate::row::{ControlPlaneStatus, InstanceStatus};
 
 pub(super) const NOW: OffsetDateTime = datetime!(2026-11-23 02:00:00 UTC);
@@ -83,7 +83,7 @@ impl Cluster {
             answers: self
                 .answers
                 .iter()
-                .map(|(name, answer)| (name.clone(), answer.clone().map(Box::new)))
+                .map(|(name, answer)| (name.clone(), answer.clone().map(Box::new).map_err(NoAnswer::new)))
                 .collect(),
             ..Observation::default()
         }
