@@ -59,10 +59,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 /// Builds and installs what the benchmark `name` needs. Returns the command that can find it.
 fn prepare(name: &str, arguments: &Arguments) -> Result<Command> {
     let mut command = match name {
-        "start" | "idle" | "backup" | "restore" | "large-tenant" => on_this_machine(arguments)?,
-        "hosted" | "density" | "wake" | "disruption" | "move" | "restore-in-place" => {
-            on_nodes(arguments, &[])?
-        }
+        "idle" | "backup" | "restore" | "large-tenant" => on_this_machine(arguments)?,
+        "density" | "wake" | "disruption" | "move" | "restore-in-place" => on_nodes(arguments, &[])?,
         "cluster-api" | "conformance" | "soak" | "tunnel" => on_nodes(arguments, &[Need::Workers])?,
         "gateway" | "node-failure" => on_nodes(arguments, &[Need::Workers, Need::Routes])?,
         _ => bail!("the needs of the benchmark {name} are unknown: add them to xtask/src/bench.rs"),

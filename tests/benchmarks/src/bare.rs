@@ -2,17 +2,21 @@
 //! the binaries, flags and certificates of an earlier Pilothouse start.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use base_names::Component;
 use base_process::{Child, Output, Signal, Spawn};
 use net::tls::TlsFiles;
-use test_harness::{Instance, LocalPlane};
+use test_harness::{Instance, LocalPlane, eventually, lease_holder};
 use tokio::time::Instant;
 
-use crate::start::{until_leases_held, until_ready};
 use crate::usage::Process;
 
+/// Timeout for a start on two busy cores.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// The resolution of a measured start.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// The leader-elected components that a bare control plane runs.
 pub(crate) const CONTROLLERS: [Component; 2] = [Component::KubeControllerManager, Component::KubeScheduler];
 
@@ -90,7 +94,12 @@ impl Bare {
         self.spawn(&[Component::Etcd, Component::KubeApiserver])?;
         self.until_ready(Instant::now()).await?;
         self.spawn(&CONTROLLERS)?;
-        self.until_leases_held(Instant::now()).await.map(drop)
+        let client = net::tls::kubernetes_client(self.server(), None, &self.superuser())?;
+        for lease in CONTROLLERS.map(Component::name) {
+            let holder = async || lease_holder(&client, lease).await.ok().flatten().ok_or(lease);
+            eventually("the Lease is held", TIMEOUT, holder).await;
+        }
+        Ok(())
     }
 
     /// Kills all replicas of the components and waits for their exit.
@@ -104,13 +113,17 @@ impl Bare {
 
     /// Returns the seconds from `started` until an API server is ready.
     pub(crate) async fn until_ready(&self, started: Instant) -> Result<f64> {
-        until_ready(started, &self.servers, &superuser(&self.template).authority).await
-    }
-
-    /// Returns the seconds from `started` until both leader leases are held.
-    pub(crate) async fn until_leases_held(&self, started: Instant) -> Result<f64> {
-        let client = net::tls::kubernetes_client(self.server(), None, &self.superuser())?;
-        until_leases_held(started, &client).await
+        let http = net::tls::http_client(&self.superuser().authority, None, Duration::from_secs(2))?;
+        loop {
+            for server in &self.servers {
+                let response = http.get(format!("{server}/readyz")).send().await;
+                if response.is_ok_and(|response| response.status().is_success()) {
+                    return Ok(started.elapsed().as_secs_f64());
+                }
+            }
+            ensure!(started.elapsed() < TIMEOUT, "no API server is ready after {TIMEOUT:?}");
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// The URL of the first API server.

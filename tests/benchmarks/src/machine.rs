@@ -1,7 +1,5 @@
 //! Describes the machine and measures its CPU use.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, anyhow};
 
 /// Returns one line with the CPU, memory, kernel version and the cargo profile of the binaries.
@@ -33,23 +31,12 @@ pub(crate) fn today() -> String {
     time::OffsetDateTime::now_utc().date().to_string()
 }
 
-/// Returns the use of all CPUs over the next `period`, in percent.
-pub(crate) async fn busy(period: Duration) -> Result<f64> {
-    Ok(busy_during(tokio::time::sleep(period)).await?.1)
-}
-
 /// Returns the result of `work` and the use of all CPUs while it ran, in percent.
 pub(crate) async fn busy_during<T>(work: impl Future<Output = T>) -> Result<(T, f64)> {
     let (idle_before, all_before) = ticks()?;
     let done = work.await;
     let (idle, all) = ticks()?;
     Ok((done, 100.0 * (1.0 - (idle - idle_before) / (all - all_before))))
-}
-
-/// Returns the CPU seconds that the machine has used so far, excluding steal time.
-pub(crate) fn cpu_seconds() -> Result<f64> {
-    let [user, nice, system, _idle, _waiting, interrupts, soft_interrupts, _stolen] = times()?;
-    Ok(seconds(user + nice + system + interrupts + soft_interrupts))
 }
 
 /// Returns the CPU seconds that a process has used so far, excluding its children.

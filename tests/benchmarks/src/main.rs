@@ -12,7 +12,6 @@ mod density;
 mod disruption;
 mod files;
 mod gateway;
-mod hosted;
 mod idle;
 mod kwok;
 mod large_tenant;
@@ -26,7 +25,6 @@ mod restore;
 mod restore_in_place;
 mod sample;
 mod soak;
-mod start;
 mod timeout;
 mod tunnel;
 mod usage;
@@ -49,10 +47,6 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Measure the start time and overhead on this machine
-    Start(start::Arguments),
-    /// Measure `helm install` on three nodes
-    Hosted(hosted::Arguments),
     /// Measure for how long a move interrupts writes
     Move(moving::Arguments),
     /// Measure many hibernating control planes on three nodes
@@ -99,8 +93,6 @@ async fn main() -> Result<()> {
     }
     net::tls::install_provider();
     match &arguments.command {
-        Command::Start(options) => start::run(options).await,
-        Command::Hosted(options) => hosted::run(options).await,
         Command::Move(options) => moving::run(options).await,
         Command::Density(options) => density::run(options).await,
         Command::Wake => density::run_wake().await,
@@ -129,14 +121,12 @@ fn saved_pages() -> Result<Vec<Page>> {
         "cluster-api",
         "density",
         "gateway",
-        "hosted",
         "large-tenant",
         "move",
         "node-failure",
         "restore",
         "restore-in-place",
         "soak",
-        "start",
         "tunnel",
         "wake",
     ] {

@@ -4,9 +4,7 @@ use anyhow::{Context as _, Result};
 
 /// Pages that no file backs. File-backed pages are shared, and the kernel can drop them.
 pub(crate) const OWN: [&str; 2] = ["RssAnon:", "RssShmem:"];
-/// All resident pages.
-pub(crate) const ALL: [&str; 1] = ["VmRSS:"];
-/// The highest value of [`ALL`] so far.
+/// The highest number of all resident pages so far.
 pub(crate) const PEAK: [&str; 1] = ["VmHWM:"];
 
 /// Returns the sum of the named lines of /proc/PID/status, in MiB.

@@ -29,11 +29,6 @@ impl<'a> Row<'a> {
     pub(crate) fn pilothouse(sample: &'a Sample) -> Self {
         Self { label: "Pilothouse", sample, rgb: (15, 76, 92) }
     }
-
-    /// Replaces the label.
-    pub(crate) fn labeled(self, label: &'a str) -> Self {
-        Self { label, ..self }
-    }
 }
 
 #[cfg(not(feature = "plots"))]

@@ -1,28 +1,5 @@
 //! Samples of measurements and their statistics. No I/O.
 
-/// One measured start, in seconds since the first process was started.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Start {
-    /// Until the first API server responded to /readyz with 200.
-    pub(crate) api_ready: f64,
-    /// Until the controller manager and the scheduler both held their leases.
-    pub(crate) leases_held: f64,
-}
-
-/// The times of several starts.
-#[derive(Debug, Default)]
-pub(crate) struct Starts {
-    pub(crate) api_ready: Sample,
-    pub(crate) leases_held: Sample,
-}
-
-impl Starts {
-    pub(crate) fn add(&mut self, start: Start) {
-        self.api_ready.0.push(start.api_ready);
-        self.leases_held.0.push(start.leases_held);
-    }
-}
-
 /// Repeated measurements of one quantity.
 #[derive(Debug, Default, Clone, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Sample(pub(crate) Vec<f64>);
