@@ -60,24 +60,23 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 fn prepare(name: &str, arguments: &Arguments) -> Result<Command> {
     let mut command = match name {
         "idle" | "backup" | "restore" | "large-tenant" => on_this_machine(arguments)?,
-        "density" | "wake" | "disruption" | "move" | "restore-in-place" => on_nodes(arguments, &[])?,
-        "cluster-api" | "conformance" | "soak" | "tunnel" => on_nodes(arguments, &[Need::Workers])?,
-        "gateway" | "node-failure" => on_nodes(arguments, &[Need::Workers, Need::Routes])?,
+        "density" | "wake" | "disruption" | "restore-in-place" => on_nodes(arguments, &[])?,
+        "conformance" | "soak" | "tunnel" => on_nodes(arguments, &[Need::Workers])?,
+        "node-failure" => on_nodes(arguments, &[Need::Workers, Need::Routes])?,
         _ => bail!("the needs of the benchmark {name} are unknown: add them to xtask/src/bench.rs"),
     };
     match name {
-        "backup" | "restore" | "move" | "restore-in-place" => crate::test::use_minio(&mut command)?,
-        "idle" | "large-tenant" => {
+        "backup" | "restore" | "restore-in-place" => crate::test::use_minio(&mut command)?,
+        "large-tenant" => {
             command.env("PILOTHOUSE_KWOK", components::ensure_tools(Tools::Kwok)?);
         }
         "disruption" => _ = command.env("PILOTHOUSE_UPGRADE_FROM", components::ensure_previous_servers()?),
-        "cluster-api" => management_cluster::use_cluster_api(&mut command)?,
         "conformance" | "tunnel" => management_cluster::use_upstream_tests(&mut command)?,
         "soak" => {
             management_cluster::use_workers(&mut command)?;
             crate::test::use_minio(&mut command)?;
         }
-        "gateway" | "node-failure" => {
+        "node-failure" => {
             management_cluster::use_workers(&mut command)?;
             crate::test::use_traefik(&mut command)?;
         }

@@ -114,20 +114,6 @@ impl Cluster {
         .await
     }
 
-    /// Returns the seconds in which `clients` clients list all Pods `lists` times each.
-    pub(crate) async fn time_lists(&self, clients: usize, lists: usize) -> Result<f64> {
-        let list = async |_| {
-            for _ in 0..lists {
-                let request = kube::core::Request::new("/api/v1/pods").list(&ListParams::default())?;
-                self.client.request_text(request).await.context("cannot list the Pods")?;
-            }
-            anyhow::Ok(())
-        };
-        let began = Instant::now();
-        try_join_all((0..clients).map(list)).await?;
-        Ok(began.elapsed().as_secs_f64())
-    }
-
     /// Counts the Pods that KWOK has started.
     pub(crate) async fn running_pods(&self) -> Result<usize> {
         let pods = Api::<Pod>::namespaced(self.client.clone(), "default");

@@ -6,18 +6,15 @@ mod backup;
 mod bare;
 mod baseline;
 mod cleanup;
-mod cluster_api;
 mod conformance;
 mod density;
 mod disruption;
 mod files;
-mod gateway;
 mod idle;
 mod kwok;
 mod large_tenant;
 mod machine;
 mod memory;
-mod moving;
 mod node_failure;
 mod page;
 mod plot;
@@ -47,8 +44,6 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Measure for how long a move interrupts writes
-    Move(moving::Arguments),
     /// Measure many hibernating control planes on three nodes
     Density(density::Arguments),
     /// Compare the wakes of a frozen and a stopped control plane in Pods
@@ -57,20 +52,12 @@ enum Command {
     Disruption(disruption::Arguments),
     /// Measure the effect of rollouts on webhooks, logs and aggregated APIs
     Tunnel(tunnel::Arguments),
-    /// Measure the latency of requests from Pods through a shared Gateway
-    Gateway,
-    /// Measure the time from `helm install` to a Pod on a Cluster API machine
-    ClusterApi {
-        /// Number of installs
-        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
-        rounds: u32,
-    },
     /// Measure the effect of a dead management node on clients
     NodeFailure,
     /// Measure the time of a restore and of its steps
     Restore(restore::Arguments),
     /// Measure for how long `pilothouse restore` interrupts writes
-    RestoreInPlace(moving::Arguments),
+    RestoreInPlace(restore_in_place::Arguments),
     /// Measure the RPO and the cost of backups
     Backup(backup::Arguments),
     /// Measure the CPU and memory use of idle and sleeping control planes on this machine
@@ -93,15 +80,12 @@ async fn main() -> Result<()> {
     }
     net::tls::install_provider();
     match &arguments.command {
-        Command::Move(options) => moving::run(options).await,
         Command::Density(options) => density::run(options).await,
         Command::Wake => density::run_wake().await,
         Command::Disruption(options) => disruption::run(options).await,
         Command::Restore(options) => Box::pin(restore::run(options)).await,
         Command::RestoreInPlace(options) => restore_in_place::run(options).await,
         Command::Tunnel(options) => tunnel::run(options).await,
-        Command::ClusterApi { rounds } => Box::pin(cluster_api::run(*rounds)).await,
-        Command::Gateway => Box::pin(gateway::run()).await,
         Command::NodeFailure => Box::pin(node_failure::run()).await,
         Command::Backup(options) => backup::run(options).await,
         Command::Idle(options) => idle::run(options).await,
@@ -118,11 +102,8 @@ fn saved_pages() -> Result<Vec<Page>> {
     let mut pages = vec![conformance::saved_page()?, disruption::saved_page()?, idle::saved_page()?];
     for name in [
         "backup",
-        "cluster-api",
         "density",
-        "gateway",
         "large-tenant",
-        "move",
         "node-failure",
         "restore",
         "restore-in-place",

@@ -1,19 +1,37 @@
 //! Compares the time for which `pilothouse restore` interrupts writes with an uninstall and a restore.
 
+use std::io::Read as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::{Api, Client, ResourceExt as _};
-use management_cluster::ManagementCluster;
-use test_harness::hosted::{Helm, Move, Release, Tenant, helm_binary};
+use kube::api::{Api, ObjectMeta, PostParams};
+use kube::{Client, ResourceExt as _};
+use management_cluster::{HUB_ADDRESS, ManagementCluster};
+use test_harness::hosted::{Helm, HostedApi, Move, Release, Tenant, TestNodes, helm_binary};
 use test_harness::{Minio, NetworkNamespace, eventually, with_slow_polling};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::moving::{Arguments, TIMEOUT, VOLUMES, WRITE_PAUSE, fill, install, on_nodes, remove, write};
 use crate::page::{Page, range, ratio};
 use crate::sample::Sample;
 use crate::timeout::with_timeout;
+
+/// Options of the benchmark of a restore in place.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Number of measurements of each side
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+}
+
+const SIZE_MIB: usize = 100;
+const OBJECT_KIB: usize = 64;
+const TIMEOUT: Duration = Duration::from_secs(240);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+const WRITE_PAUSE: Duration = Duration::from_millis(50);
+/// The nodes' disks are small.
+const VOLUMES: &str = "--set=etcd.storage.size=1Gi,etcd.quota=512Mi";
 
 #[derive(Default)]
 struct Results {
@@ -24,9 +42,8 @@ struct Results {
 
 /// Runs the benchmark and publishes its results.
 pub(crate) async fn run(&Arguments { rounds }: &Arguments) -> Result<()> {
-    let measure = on_nodes(rounds, round);
     let (typical, longest) = (Duration::from_mins(4) * rounds, Duration::from_mins(15) * rounds);
-    let results = with_timeout(typical, longest, Box::pin(measure)).await?;
+    let results = with_timeout(typical, longest, Box::pin(measure(rounds))).await?;
     let rows = [
         ("**`pilothouse restore`: longest time without a write**", &results.in_place),
         ("The whole command, until all members and the backup are ready", &results.command),
@@ -37,6 +54,18 @@ pub(crate) async fn run(&Arguments { rounds }: &Arguments) -> Result<()> {
     let ratio = ratio(&results.in_place, &results.reinstall);
     page.text("summary", format!("A restore in place interrupts writes for **{ratio} times** as long."));
     page.publish()
+}
+
+async fn measure(rounds: u32) -> Result<Results> {
+    let mut results = Results::default();
+    let nodes = TestNodes::in_state_directory("bench").await;
+    let minio = Minio::start_in(&nodes.cluster.outside_network()?, HUB_ADDRESS).await;
+    for number in 1..=rounds {
+        Box::pin(round(&nodes.cluster, &minio, number, &mut results)).await?;
+    }
+    drop(minio);
+    nodes.cluster.down().await?;
+    Ok(results)
 }
 
 /// Installs a release, fills it, and takes it back in time in both ways.
@@ -120,5 +149,61 @@ async fn check_undone(client: Client, mistake: String) -> Result<()> {
     let maps = Api::<ConfigMap>::namespaced(client, "default");
     maps.get("data-0").await?;
     ensure!(maps.get_opt(&mistake).await?.is_none(), "the restore has kept a later write");
+    Ok(())
+}
+
+/// Returns once the release has acknowledged a write. Use the client only in `network`.
+async fn install(
+    cluster: &ManagementCluster,
+    network: &NetworkNamespace,
+    tenant: &Tenant,
+    release: &Release<'_>,
+) -> Result<Client> {
+    release.install().await;
+    let configuration = HostedApi::new(cluster, tenant, release, TIMEOUT).await.configuration().await;
+    let first_write = network.run(async move {
+        let client = Client::try_from(configuration)?;
+        while write(client.clone()).await.is_none() {
+            sleep(WRITE_PAUSE).await;
+        }
+        Ok(client)
+    });
+    timeout(TIMEOUT, first_write)
+        .await
+        .with_context(|| format!("{} accepts no write", release.namespace()))?
+}
+
+async fn remove(tenant: &Tenant, release: &Release<'_>) {
+    release.uninstall().await;
+    // This only shortens the shutdown.
+    let _deleted = tenant.kubectl(&["delete", "pods,pvc", "--all", "--grace-period=1", "--wait=false"]).await;
+    with_slow_polling(release.until_ready(0, TIMEOUT)).await;
+}
+
+/// Creates a ConfigMap, and returns its name if the API server acknowledges it.
+async fn write(client: Client) -> Option<String> {
+    let metadata = ObjectMeta { generate_name: Some("write-".to_owned()), ..ObjectMeta::default() };
+    let (maps, map) = (Api::namespaced(client, "default"), ConfigMap { metadata, ..ConfigMap::default() });
+    Some(timeout(WRITE_TIMEOUT, maps.create(&PostParams::default(), &map)).await.ok()?.ok()?.name_any())
+}
+
+async fn fill(client: Client) -> Result<()> {
+    let (maps, mut random) = (Api::namespaced(client, "default"), std::fs::File::open("/dev/urandom")?);
+    for number in 0..SIZE_MIB * 1024 / OBJECT_KIB {
+        let mut bytes = vec![0; OBJECT_KIB * 1024];
+        random.read_exact(&mut bytes)?;
+        let metadata = ObjectMeta { name: Some(format!("data-{number}")), ..ObjectMeta::default() };
+        let binary_data = Some([("data".to_owned(), ByteString(bytes))].into());
+        let map = ConfigMap { metadata, binary_data, ..ConfigMap::default() };
+        // A GOAWAY or an etcd election can fail a request, even one that was applied.
+        for attempts_left in (0..5).rev() {
+            match maps.create(&PostParams::default(), &map).await {
+                Ok(_) => break,
+                Err(kube::Error::Api(status)) if status.code == 409 => break,
+                Err(error) if attempts_left == 0 => return Err(error.into()),
+                Err(_) => sleep(WRITE_TIMEOUT).await,
+            }
+        }
+    }
     Ok(())
 }

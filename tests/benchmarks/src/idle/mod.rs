@@ -1,7 +1,6 @@
 //! Compares the CPU and memory use of idle control planes on one machine with and without
 //! supervisors, and measures hibernation.
 
-mod preset;
 mod results;
 mod sides;
 mod tables;
@@ -40,7 +39,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum Part {
-    /// One replica of each component, also asleep and with variants of the small preset
+    /// One replica of each component, also asleep and with the small preset
     Single,
     /// Highly available
     Ha,
@@ -52,9 +51,9 @@ impl Part {
     /// The duration with the default options on two cores.
     fn typical_duration(self) -> Duration {
         Duration::from_secs(match self {
-            Self::Single => 750,
+            Self::Single => 520,
             Self::Ha => 480,
-            Self::Wake => 270,
+            Self::Wake => 200,
         })
     }
 }
@@ -79,10 +78,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
 
 async fn measure_part(part: Part, arguments: &Arguments, results: &mut Results) -> Result<()> {
     match part {
-        Part::Single => {
-            let (sides, variants) = Box::pin(sides::single(arguments)).await?;
-            (results.single, results.variants) = (Some(describe(arguments, sides)), variants);
-        }
+        Part::Single => results.single = Some(describe(arguments, Box::pin(sides::single(arguments)).await?)),
         Part::Ha => results.highly_available = Some(describe(arguments, sides::ha(arguments).await?)),
         Part::Wake => results.wake = Some(describe(arguments, wake::measure(arguments.rounds).await?)),
     }

@@ -12,8 +12,6 @@ pub(super) struct Results {
     pub(super) single: Option<Run<Vec<Idle>>>,
     /// The first side is bare.
     pub(super) highly_available: Option<Run<Vec<Idle>>>,
-    /// From the same run as `single`. The first variant is the baseline.
-    pub(super) variants: Vec<Variant>,
     pub(super) wake: Option<Run<Wake>>,
 }
 
@@ -47,23 +45,6 @@ pub(super) struct Split {
     pub(super) ours: Sample,
 }
 
-/// What a variant of the small preset used.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Variant {
-    pub(super) idle: Idle,
-    /// With nodes and ready Pods.
-    pub(super) steady: Idle,
-    pub(super) workload: Workload,
-}
-
-/// The cost of starting and listing the Pods.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Workload {
-    pub(super) start_cpu_seconds: f64,
-    pub(super) list_seconds: Sample,
-}
-
 /// Times in seconds.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -72,8 +53,6 @@ pub(super) struct Wake {
     pub(super) bare: Sample,
     /// From a request to a stopped control plane until the response. Only successful requests.
     pub(super) pilothouse: Sample,
-    /// The same with the earlier preset.
-    pub(super) earlier: Sample,
     /// The same for a frozen control plane.
     pub(super) frozen: Sample,
     pub(super) failed_requests: u32,

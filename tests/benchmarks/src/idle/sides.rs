@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, anyhow, ensure};
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
 use test_harness::{LocalPlane, Plane as _, SMALLEST};
 
-use super::results::{Idle, Split, Variant};
-use super::{Arguments, TIMEOUT, preset, wake};
+use super::results::{Idle, Split};
+use super::{Arguments, TIMEOUT, wake};
 use crate::bare::Bare;
 use crate::usage::{self, Process, ProcessUsage, Usage};
 
@@ -26,55 +26,26 @@ impl Side {
     }
 }
 
-/// Measures one replica of each component. Returns the main sides, of which the first is bare, and the
-/// variants of the small preset.
-pub(super) async fn single(arguments: &Arguments) -> Result<(Vec<Idle>, Vec<Variant>)> {
+/// Measures one replica of each component. The first result is bare.
+pub(super) async fn single(arguments: &Arguments) -> Result<Vec<Idle>> {
     let mut compared = Compared::start(&SMALLEST).await?;
+    compared.add("Pilothouse, small preset", wake::start_small(&[]).await).await;
     let sleeper = wake::start_small(&[wake::HIBERNATE]).await;
     wake::until_asleep(&sleeper).await;
     compared.sides.push(Side::of("Pilothouse, asleep", &sleeper).await);
     let frozen = wake::start_small(&[wake::HIBERNATE, wake::FREEZE]).await;
     wake::until_asleep(&frozen).await;
     compared.add("Pilothouse, frozen", frozen).await;
-    let first_variant = compared.sides.len();
-    let mut planes = Vec::new();
-    for (name, flags) in preset::VARIANTS {
-        let plane = wake::start_small(flags).await;
-        compared.sides.push(Side::of(name, &plane).await);
-        planes.push(plane);
-    }
 
     tokio::time::sleep(arguments.settle_time).await;
-    let mut measured = measure(arguments, &compared.sides).await?;
+    let measured = measure(arguments, &compared.sides).await?;
     // The children of a control plane that woke up were not measured.
     sleeper
         .status()
         .await
         .check_asleep()
         .map_err(|why| anyhow!("a sleeping control plane woke up: {why}"))?;
-    let idle = measured.split_off(first_variant);
-    measured.insert(2, Idle { name: "Pilothouse, small preset".to_owned(), ..idle[1].clone() });
-    let variants = with_workload(arguments, &planes, &compared.sides[first_variant..], idle).await?;
-    Ok((measured, variants))
-}
-
-/// Adds nodes and Pods to the control planes, and measures them again.
-async fn with_workload(
-    arguments: &Arguments,
-    planes: &[LocalPlane],
-    sides: &[Side],
-    idle: Vec<Idle>,
-) -> Result<Vec<Variant>> {
-    let fills = planes.iter().zip(sides).map(|(plane, side)| preset::fill(plane, &side.processes));
-    let mut filled = try_join_all(fills).await?;
-    let steady = measure(arguments, sides).await?;
-    for _ in 0..arguments.rounds {
-        for (cluster, workload) in &mut filled {
-            workload.list_seconds.0.push(cluster.time_lists(4, 5).await?);
-        }
-    }
-    let variant = |((idle, steady), (_, workload))| Variant { idle, steady, workload };
-    Ok(idle.into_iter().zip(steady).zip(filled).map(variant).collect())
+    Ok(measured)
 }
 
 /// Measures the default, highly available control plane. The first result is bare.

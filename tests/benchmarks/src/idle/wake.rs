@@ -9,7 +9,6 @@ use test_harness::{LocalPlane, Plane as _, SMALLEST, client, with_slow_polling};
 use tokio::time::Instant;
 
 use super::TIMEOUT;
-use super::preset::EARLIER;
 use super::results::Wake;
 use crate::bare::Bare;
 
@@ -33,7 +32,6 @@ pub(super) async fn until_asleep(plane: &LocalPlane) {
 }
 
 pub(super) async fn measure(rounds: u32) -> Result<Wake> {
-    let earlier = start_small(&[&[HIBERNATE], EARLIER].concat()).await;
     let stopped = start_small(&[HIBERNATE]).await;
     let frozen = start_small(&[HIBERNATE, FREEZE]).await;
     // As after a sleep, etcd is running and has the data of an earlier start.
@@ -42,18 +40,15 @@ pub(super) async fn measure(rounds: u32) -> Result<Wake> {
     start_and_kill(&mut bare).await?;
     let mut wake = Wake::default();
     for round in 1..=rounds {
-        until_asleep(&earlier).await;
         until_asleep(&stopped).await;
         until_asleep(&frozen).await;
         let seconds = start_and_kill(&mut bare).await?;
         println!("round {round}: the bare kube-apiserver is ready after {seconds:.2} s");
         wake.bare.0.push(seconds);
 
-        for (name, plane, sample) in [
-            ("earlier", &earlier, &mut wake.earlier),
-            ("stopped", &stopped, &mut wake.pilothouse),
-            ("frozen", &frozen, &mut wake.frozen),
-        ] {
+        for (name, plane, sample) in
+            [("stopped", &stopped, &mut wake.pilothouse), ("frozen", &frozen, &mut wake.frozen)]
+        {
             let result = write(plane, round).await;
             println!("round {round}: seconds for a write to the {name} control plane: {result:.3?}");
             wake.failed_requests += u32::from(result.is_err());
