@@ -9,8 +9,12 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
+use supervisor_flags::{EncryptionKey, EncryptionSettings, encryption_configuration};
 
 use super::{Names, flags};
+
+/// 32 zero bytes in base64. The baseline stores nothing secret.
+const ENCRYPTION_KEY: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
 
 /// File contents by file name.
 type Files = BTreeMap<String, String>;
@@ -43,6 +47,9 @@ pub(super) fn make(names: &Names<'_>) -> Result<Pki> {
     let accounts = KeyPair::generate()?;
     files.insert("sa.key".to_owned(), accounts.serialize_pem());
     files.insert("sa.pub".to_owned(), accounts.public_key_pem());
+    let keys = [EncryptionKey { name: "key1".to_owned(), secret: ENCRYPTION_KEY.to_owned() }];
+    let encryption = encryption_configuration(&keys, &EncryptionSettings::default());
+    files.insert("encryption.json".to_owned(), encryption.to_string());
 
     let mut etcd_files = Files::from([("ca.crt".to_owned(), etcd.pair.certificate.clone())]);
     for name in ["server", "peer"] {

@@ -1,12 +1,15 @@
 //! Command lines as kubeadm 1.37 renders them (cmd/kubeadm/app/phases/controlplane/manifests.go and
 //! etcd/local.go). No I/O.
 //!
-//! These Pods have their own IP addresses, while kubeadm's use the host network. That causes the
-//! only differences:
+//! These Pods have their own IP addresses, while kubeadm's use the host network. That causes these
+//! differences:
 //!
 //! - Components use Service names, and listen on addresses that the kubelet can probe.
 //! - The three etcd members start together instead of joining one by one.
 //! - etcd does not check peer IP addresses against certificates, which cannot list them.
+//!
+//! The API servers also have Pilothouse's encryption configuration. Without one, Kubernetes 1.38
+//! serves GETs from the watch cache, where they can wait for 100 ms.
 
 use super::Names;
 
@@ -71,6 +74,8 @@ pub(super) fn kube_apiserver(names: &Names<'_>) -> Vec<String> {
             ("client-ca-file", &pki("ca.crt")),
             ("enable-admission-plugins", "NodeRestriction"),
             ("enable-bootstrap-token-auth", "true"),
+            ("encryption-provider-config", &pki("encryption.json")),
+            ("encryption-provider-config-automatic-reload", "true"),
             ("etcd-cafile", &pki("etcd/ca.crt")),
             ("etcd-certfile", &pki("apiserver-etcd-client.crt")),
             ("etcd-keyfile", &pki("apiserver-etcd-client.key")),
