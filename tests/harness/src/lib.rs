@@ -21,6 +21,7 @@ pub mod remedy;
 
 mod archive;
 mod backups;
+mod build;
 mod change;
 mod child;
 mod disk;
@@ -61,6 +62,7 @@ mod writer;
 
 pub use archive::unpack;
 pub use backups::Backups;
+pub use build::Build;
 pub use change::{Change, Values, values};
 pub use child::{ChildPort, open_process};
 pub use disk::{Disk, FullDisk, SlowDisk, delete_directory};

@@ -21,13 +21,13 @@ use self::faults::FaultTools;
 pub use self::network_faults::in_own_namespaces;
 pub use self::packet_delay::PacketDelay;
 use crate::change::set_flags;
-use crate::environment::{binary, binary_for, component, components};
+use crate::environment::{binary_for, component, components};
 use crate::leftovers::{assert_no_processes_left, processes_of};
 use crate::nobody::Nobody;
 use crate::ports::free_port;
 use crate::status::{Health, Instance, Rotation, RowState, Verdict, status_rows};
 use crate::wait::eventually;
-use crate::{Plane as _, Values};
+use crate::{Build, Plane as _, Values};
 
 /// Timeout for a start on two busy cores. It also applies to commands, since `up --detach` is one.
 pub const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -44,6 +44,7 @@ pub struct LocalPlane {
     fault_tools: FaultTools,
     directory: TempDir,
     port: u16,
+    build: Build,
     components: PathBuf,
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
@@ -103,6 +104,7 @@ impl LocalPlane {
             fault_tools: FaultTools::default(),
             directory: TempDir::with_prefix("pilothouse-test-").expect("a temporary directory"),
             port: free_port(),
+            build: Build::This,
             components: components(),
             arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
             environment: Vec::new(),
@@ -122,6 +124,11 @@ impl LocalPlane {
     /// Sets the directory of upstream binaries for the next [`Self::start`].
     pub fn set_components(&mut self, directory: &Path) {
         directory.clone_into(&mut self.components);
+    }
+
+    /// Sets the build for the next [`Self::start`] and for all commands.
+    pub fn set_build(&mut self, build: &Build) {
+        self.build.clone_from(build);
     }
 
     /// Makes every later [`Self::start`] run as the user `nobody`. Panics unless called by root.
@@ -145,7 +152,8 @@ impl LocalPlane {
     fn spawn(&self, more_arguments: &[String]) {
         let state = self.state_directory();
         let spawn = match &self.nobody {
-            None => Spawn::new(binary_for("pilothouse", &self.environment)),
+            None if self.build == Build::This => Spawn::new(binary_for("pilothouse", &self.environment)),
+            None => Spawn::new(self.build.binary("pilothouse")),
             Some(nobody) => {
                 Nobody::runs(&nobody.binaries().join("pilothouse")).environment("HOME", self.directory.path())
             }
@@ -194,7 +202,7 @@ impl LocalPlane {
 
     /// Runs [`pilothouse`] against this control plane.
     pub async fn command(&self, arguments: &[&str]) -> (i32, String, String) {
-        pilothouse(arguments, &self.state_directory()).await
+        pilothouse_of(&self.build, arguments, &self.state_directory()).await
     }
 
     /// The status of all instances. The error holds the command's output.
@@ -370,8 +378,13 @@ impl Drop for LocalPlane {
 
 /// Runs `pilothouse ARGUMENTS --name test --state-dir DIR`. Returns exit code, stdout and stderr.
 pub async fn pilothouse(arguments: &[&str], state_directory: &Path) -> (i32, String, String) {
+    pilothouse_of(&Build::This, arguments, state_directory).await
+}
+
+async fn pilothouse_of(build: &Build, arguments: &[&str], state_directory: &Path) -> (i32, String, String) {
     let state = state_directory.display().to_string();
-    run_command(binary("pilothouse"), &[arguments, &["--name", "test", "--state-dir", &state]].concat()).await
+    run_command(build.binary("pilothouse"), &[arguments, &["--name", "test", "--state-dir", &state]].concat())
+        .await
 }
 
 /// Runs a program. Returns exit code, stdout and stderr.

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{HostedPlane, PodView, node_of};
 use crate::local::run_command;
-use crate::{Address, Change, Fault, Place, Plane, Replica, Values, binary};
+use crate::{Address, Change, Fault, Place, Plane, Replica, Values};
 
 /// Clients run on this node, so no fault may kill it.
 const CLIENT_NODE: u8 = 1;
@@ -24,7 +24,7 @@ impl Plane for HostedPlane<'_> {
         let kubeconfig = format!("--kubeconfig={}", self.release.tenant().kubeconfig().display());
         let release =
             ["--release", self.release.name(), "--namespace", self.release.namespace(), &kubeconfig];
-        run_command(binary("pilothouse"), &[arguments, &release].concat()).await
+        run_command(self.release.command_line_tool(), &[arguments, &release].concat()).await
     }
 
     async fn admin_kubeconfig(&self) -> PathBuf {

@@ -13,7 +13,7 @@ use crate::change::set_flags;
 use crate::hosted::helm::{Helm, HelmOutput, chart};
 use crate::hosted::pods::{PodView, pod_views};
 use crate::hosted::tenant::Tenant;
-use crate::{Values, binary, eventually};
+use crate::{Build, Values, eventually};
 
 /// Helm itself takes seconds. Waits with `--wait` have their own, shorter `--timeout`.
 const HELM_TIMEOUT: Duration = Duration::from_secs(300);
@@ -23,6 +23,7 @@ pub struct Release<'a> {
     tenant: &'a Tenant,
     helm: &'a Helm,
     name: String,
+    build: Build,
     chart: PathBuf,
     values: Vec<String>,
 }
@@ -32,7 +33,7 @@ impl<'a> Release<'a> {
     #[must_use]
     pub fn new(tenant: &'a Tenant, helm: &'a Helm, name: &str, values: &[&str]) -> Self {
         let values = values.iter().map(|value| (*value).to_owned()).collect();
-        Self { tenant, helm, name: name.to_owned(), chart: chart(), values }
+        Self { tenant, helm, name: name.to_owned(), build: Build::This, chart: chart(), values }
     }
 
     /// Uses another chart instead of `hosted-control-plane`.
@@ -40,6 +41,17 @@ impl<'a> Release<'a> {
     pub fn from_chart(mut self, chart: impl Into<PathBuf>) -> Self {
         self.chart = chart.into();
         self
+    }
+
+    /// Uses the chart and the `pilothouse` binary of `build`. The nodes must have its images.
+    #[must_use]
+    pub fn with_build(self, build: &Build) -> Self {
+        Self { build: build.clone(), chart: build.chart(), ..self }
+    }
+
+    /// Returns the `pilothouse` binary of the release's build.
+    pub(crate) fn command_line_tool(&self) -> PathBuf {
+        self.build.binary("pilothouse")
     }
 
     /// Returns the `--values` argument for a file in the chart's directory.
@@ -182,7 +194,7 @@ impl<'a> Release<'a> {
         let kubeconfig = format!("--kubeconfig={}", self.tenant.kubeconfig().display());
         let line =
             ["wait", "--release", &self.name, "--namespace", self.namespace(), "--timeout=4m", &kubeconfig];
-        let spawn = Spawn::new(binary("pilothouse")).arguments(line).allow_any_thread();
+        let spawn = Spawn::new(self.command_line_tool()).arguments(line).allow_any_thread();
         let ran = Box::pin(capture(&spawn, HELM_TIMEOUT)).await.unwrap();
         if ran.exit == ChildExit::Exited(0) {
             return Ok(());

@@ -6,7 +6,7 @@ use management_cluster::{
     Binaries, ComponentVersions, ManagementCluster, NodeMonitor, Options, user_directory,
 };
 
-use crate::{components, older_components};
+use crate::{Build, components, older_components};
 
 /// The size of a node's sparse volume disk, in bytes. It holds four of the tests' 1 GiB volumes.
 const DISK: u64 = 4 << 30;
@@ -167,7 +167,7 @@ async fn created(options: Options) -> ManagementCluster {
 fn options(directory: &Path, name: &str) -> Options {
     Options {
         name: name.to_owned(),
-        images: archives(),
+        images: Build::This.images(),
         print_progress: true,
         // The density benchmark installs up to 32 control planes on three nodes.
         volumes_per_node: 16,
@@ -195,14 +195,6 @@ pub fn helm_binary() -> PathBuf {
 #[must_use]
 pub fn helm_3_binary() -> PathBuf {
     variable("PILOTHOUSE_HELM_3")
-}
-
-/// Returns the image archives that `cargo xtask images` wrote.
-fn archives() -> Vec<PathBuf> {
-    let directory = variable("PILOTHOUSE_IMAGES");
-    let archives = management_cluster::archives_in(&directory).unwrap();
-    assert!(!archives.is_empty(), "{} holds no archives; run `cargo xtask images`", directory.display());
-    archives
 }
 
 pub(crate) fn variable(name: &str) -> PathBuf {
