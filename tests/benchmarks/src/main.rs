@@ -5,12 +5,14 @@
 mod backup;
 mod bare;
 mod baseline;
+mod builds;
 mod cleanup;
 mod conformance;
 mod density;
 mod disruption;
 mod files;
 mod idle;
+mod idle_in_pods;
 mod kwok;
 mod large_tenant;
 mod machine;
@@ -62,6 +64,8 @@ enum Command {
     Backup(backup::Arguments),
     /// Measure the CPU and memory use of idle and sleeping control planes on this machine
     Idle(idle::Arguments),
+    /// Measure the CPU use and the requests of an idle default install
+    IdleInPods(idle_in_pods::Arguments),
     /// Measure a control plane with many simulated nodes and Pods on this machine
     LargeTenant(large_tenant::Arguments),
     /// Run upstream's conformance tests
@@ -89,6 +93,7 @@ async fn main() -> Result<()> {
         Command::NodeFailure => Box::pin(node_failure::run()).await,
         Command::Backup(options) => backup::run(options).await,
         Command::Idle(options) => idle::run(options).await,
+        Command::IdleInPods(options) => Box::pin(idle_in_pods::run(options)).await,
         Command::LargeTenant(options) => large_tenant::run(options).await,
         Command::Conformance(options) => conformance::run(options).await,
         Command::Soak(options) => soak::run(options).await,
@@ -103,6 +108,7 @@ fn saved_pages() -> Result<Vec<Page>> {
     for name in [
         "backup",
         "density",
+        "idle-in-pods",
         "large-tenant",
         "node-failure",
         "restore",

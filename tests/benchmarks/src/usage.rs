@@ -1,4 +1,4 @@
-//! Measures the CPU time and memory of all processes of local control planes.
+//! Measures the CPU time and memory of the processes of control planes.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// A process to measure.
 #[derive(Debug, Clone)]
 pub(crate) struct Process {
-    /// The name of the binary.
+    /// The name of the binary, or of its component.
     name: String,
     /// Whether the binary is part of Pilothouse.
     ours: bool,
@@ -27,14 +27,18 @@ impl Process {
         Self { name: name.to_owned(), ours: false, pid }
     }
 
+    /// A process of Pilothouse.
+    pub(crate) fn ours(name: &str, pid: u32) -> Self {
+        Self { name: name.to_owned(), ours: true, pid }
+    }
+
     /// All processes of a control plane, once it is ready: `pilothouse up`, the supervisors and
     /// their children.
     pub(crate) async fn all_of(plane: &LocalPlane) -> Vec<Self> {
-        let ours = |name: &str, pid| Self { name: name.to_owned(), ours: true, pid };
-        let mut processes = vec![ours("pilothouse", plane.pid())];
+        let mut processes = vec![Self::ours("pilothouse", plane.pid())];
         for instance in plane.until("ready", TIMEOUT, |all| all.iter().all(|it| it.ready)).await {
             let supervisor = instance.supervisor_pid;
-            processes.extend(supervisor.map(|pid| ours(supervisor_of(&instance.component), pid)));
+            processes.extend(supervisor.map(|pid| Self::ours(supervisor_of(&instance.component), pid)));
             // A service without a child may report its own pid.
             let child = instance.pid.filter(|pid| Some(*pid) != supervisor);
             processes.extend(child.map(|pid| Self::upstream(&instance.component, pid)));
@@ -46,7 +50,7 @@ impl Process {
 /// What one process used during a period.
 #[derive(Debug, Clone)]
 pub(crate) struct ProcessUsage {
-    /// The name of the binary.
+    /// The name of the binary, or of its component.
     pub(crate) name: String,
     /// Whether the binary is part of Pilothouse.
     pub(crate) ours: bool,

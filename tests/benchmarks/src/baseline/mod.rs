@@ -59,8 +59,8 @@ impl Names<'_> {
 }
 
 impl Baseline {
-    /// Creates the certificates, the Secrets and the chart.
-    pub(crate) async fn prepare(tenant: &Tenant, images: &Images) -> Result<Self> {
+    /// Creates the certificates, the Secrets and the chart. If `node` is set, all Pods run on that node.
+    pub(crate) async fn prepare(tenant: &Tenant, images: &Images, node: Option<&str>) -> Result<Self> {
         let names = Names { namespace: tenant.namespace() };
         let pki = certificates::make(&names).context("cannot generate the baseline's certificates")?;
         let administrators = ReleaseObjects::of(NAME).kubeconfig();
@@ -83,7 +83,13 @@ impl Baseline {
         std::fs::create_dir(&templates)?;
         let about = json!({ "apiVersion": "v2", "name": NAME, "version": "0.0.0" });
         base_fs::write_public(&chart.path().join("Chart.yaml"), about.to_string().as_bytes())?;
-        let objects: Vec<String> = workloads::all(&names, images).iter().map(Value::to_string).collect();
+        let mut objects = workloads::all(&names, images);
+        if let Some(node) = node {
+            for pod in objects.iter_mut().filter_map(|object| object.pointer_mut("/spec/template/spec")) {
+                pod["nodeSelector"] = json!({ "kubernetes.io/hostname": node });
+            }
+        }
+        let objects: Vec<String> = objects.iter().map(Value::to_string).collect();
         // JSON is valid YAML, and these objects never contain Helm's `{{`.
         base_fs::write_public(&templates.join("objects.yaml"), objects.join("\n---\n").as_bytes())?;
         Ok(Self { chart })

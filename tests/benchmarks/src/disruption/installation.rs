@@ -42,7 +42,7 @@ impl Installation<'_> {
         let (release, pods) = match kind {
             Kind::Baseline => {
                 let images = baseline::Images::loaded(tenant.administrator(), &self.begin).await?;
-                prepared = Baseline::prepare(&tenant, &images).await?;
+                prepared = Baseline::prepare(&tenant, &images, None).await?;
                 (prepared.release(&tenant, &helm), baseline::PODS)
             }
             Kind::Pilothouse => {

@@ -1,6 +1,7 @@
 //! Inspects and disrupts a running control plane: its Pods, leaders and processes.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use base_names::{Component, ports};
@@ -14,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use crate::hosted::api::HostedApi;
 use crate::hosted::pods::PodView;
 use crate::hosted::release::Release;
-use crate::network::NetworkNamespace;
+use crate::network::{Address, Endpoint, NetworkNamespace};
 use crate::{eventually, open_process};
 
 /// The components that serve the API and its controllers. Konnectivity is tested with workers.
@@ -180,6 +181,17 @@ impl HostedPlane<'_> {
     pub async fn get(&self, pod: &PodView, port: u16, path: &str) -> Result<String, String> {
         let url = endpoint(pod, port)? + path;
         NetworkNamespace::try_enter(self.cluster, node_of(pod))?.run(http_get(url)).await
+    }
+
+    /// Returns an admin client of one API server, which works for as long as the endpoint lives.
+    pub async fn client_of(&self, server: &PodView) -> (kube::Client, Endpoint) {
+        let address = server.address.as_deref().expect("the Pod has an IP").parse().unwrap();
+        let network = Some(self.cluster.outside_network().unwrap());
+        let socket = SocketAddr::new(address, ports::KUBE_APISERVER);
+        let endpoint = Address { network, socket }.reach().unwrap();
+        let mut configuration = self.hosted.configuration().await;
+        configuration.cluster_url = format!("https://{}", endpoint.socket).parse().unwrap();
+        (kube::Client::try_from(configuration).unwrap(), endpoint)
     }
 
     /// Fetches a Pod's `/statusz`.

@@ -175,9 +175,16 @@ impl ManagementCluster {
     /// node that is dead now does not get these.
     pub async fn load_images(&self, archives: &[PathBuf]) -> Result<()> {
         for node in self.nodes().filter(|node| node.machine.is_alive()) {
-            for archive in archives {
-                node.containerd(&self.record.binaries).load(archive).await?;
-            }
+            self.load_images_into(node.number.0, archives).await?;
+        }
+        Ok(())
+    }
+
+    /// Loads OCI archives into one running node, numbered from 1.
+    pub async fn load_images_into(&self, number: u8, archives: &[PathBuf]) -> Result<()> {
+        let node = self.node(number)?;
+        for archive in archives {
+            node.containerd(&self.record.binaries).load(archive).await?;
         }
         Ok(())
     }
