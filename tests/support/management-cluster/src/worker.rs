@@ -25,10 +25,12 @@ use crate::{cgroups, hub, network, node, node_configuration, router};
 
 const KUBELET: &str = "kubelet";
 /// The command of kubeadm's systemd drop-in, 10-kubeadm.conf. `$0` is a directory with the settings
-/// that machines need because they share a host.
-const KUBELET_COMMAND: &str = ". /var/lib/kubelet/kubeadm-flags.env && exec kubelet \
+/// that machines need because they share a host. `set -a` exports the variables of /etc/default/kubelet,
+/// as the drop-in's `EnvironmentFile` does.
+const KUBELET_COMMAND: &str = ". /var/lib/kubelet/kubeadm-flags.env && set -a && \
+     if [ -e /etc/default/kubelet ]; then . /etc/default/kubelet; fi && exec kubelet \
      --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf --kubeconfig=/etc/kubernetes/kubelet.conf \
-     --config=/var/lib/kubelet/config.yaml --config-dir=\"$0\" $KUBELET_KUBEADM_ARGS";
+     --config=/var/lib/kubelet/config.yaml --config-dir=\"$0\" $KUBELET_KUBEADM_ARGS $KUBELET_EXTRA_ARGS";
 /// kubeadm gives up on a kubelet after 4 minutes.
 const KUBEADM_TIMEOUT: Duration = Duration::from_secs(300);
 
