@@ -5,6 +5,9 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use test_harness::Build;
 
+use crate::page::ratio;
+use crate::sample::Sample;
+
 /// The builds to measure.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Builds {
@@ -27,6 +30,16 @@ pub(crate) fn name(build: &Build) -> &'static str {
         Build::This => "Pilothouse",
         Build::Other(_) => "Other build",
     }
+}
+
+/// Prints the seconds of both builds, and the ratio of their medians.
+pub(crate) fn print_comparison(what: &str, this: &Sample, other: &Sample) {
+    println!(
+        "{what}: {} s, other build {} s, ratio {}",
+        this.summary(1),
+        other.summary(1),
+        ratio(this, other)
+    );
 }
 
 fn parse(directory: &str) -> Result<Build> {

@@ -54,8 +54,8 @@ enum Command {
     Disruption(disruption::Arguments),
     /// Measure the effect of rollouts on webhooks, logs and aggregated APIs
     Tunnel(tunnel::Arguments),
-    /// Measure the effect of a dead management node on clients
-    NodeFailure,
+    /// Measure the effect of a dead management node on clients and workers
+    NodeFailure(node_failure::Arguments),
     /// Measure the time of a restore and of its steps
     Restore(restore::Arguments),
     /// Measure for how long `pilothouse restore` interrupts writes
@@ -90,7 +90,7 @@ async fn main() -> Result<()> {
         Command::Restore(options) => Box::pin(restore::run(options)).await,
         Command::RestoreInPlace(options) => restore_in_place::run(options).await,
         Command::Tunnel(options) => tunnel::run(options).await,
-        Command::NodeFailure => Box::pin(node_failure::run()).await,
+        Command::NodeFailure(options) => Box::pin(node_failure::run(options)).await,
         Command::Backup(options) => backup::run(options).await,
         Command::Idle(options) => idle::run(options).await,
         Command::IdleInPods(options) => Box::pin(idle_in_pods::run(options)).await,

@@ -1,23 +1,94 @@
-//! Measures what client-go clients notice when a node with one of two API servers dies.
+//! Measures what client-go clients and workers notice when a node with one of two API servers dies.
 
 use std::time::Duration;
 
 use anyhow::Result;
 use management_cluster::HOSTED_API;
 use test_harness::hosted::gateway::{PORT, host_names, routed, start_traefik};
-use test_harness::hosted::node_failure::{OpenLoopClients, SHORT_KEEPALIVE, placement, until_monitored};
+use test_harness::hosted::node_failure::{
+    OpenLoopClients, SHORT_KEEPALIVE, WorkerRecovery, placement, until_monitored,
+};
 use test_harness::hosted::{HostedPlane, TestNodes, WORKER_TIMEOUT, node_of, with_release_on};
 use test_harness::with_slow_polling;
 
+use crate::builds::{self, Builds};
 use crate::page::Page;
+use crate::sample::Sample;
+use crate::timeout::with_timeout;
 
 /// Kubernetes notices a dead node within 55 s.
 const DURATION: Duration = Duration::from_secs(60);
 
-/// Runs the benchmark and publishes its results.
-pub(crate) async fn run() -> Result<()> {
+/// Options of the node failure benchmark.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Parts to measure. Other parts keep their saved results
+    #[arg(long, value_delimiter = ',', default_value = "clients,workers")]
+    parts: Vec<Part>,
+    /// Number of measurements of each case
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    #[command(flatten)]
+    builds: Builds,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Part {
+    /// Failed requests of client-go clients, only with this build
+    Clients,
+    /// The time until a new Pod answers through its Service
+    Workers,
+}
+
+/// Runs the benchmark. Publishes the results after each part.
+pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
+    let mut page = Page::saved("node-failure")?;
+    let typical = Duration::from_mins(8) * arguments.rounds * arguments.parts.len() as u32;
+    let parts = async {
+        for part in &arguments.parts {
+            match part {
+                Part::Clients => Box::pin(clients(arguments.rounds, &mut page)).await?,
+                Part::Workers => Box::pin(workers(arguments, &mut page)).await,
+            }
+            page.publish()?;
+        }
+        Ok(())
+    };
+    with_timeout(typical, typical * 3, parts).await
+}
+
+async fn workers(arguments: &Arguments, page: &mut Page) {
+    let builds = arguments.builds.all();
+    let mut results = vec![Vec::new(); builds.len()];
+    for round in 1..=arguments.rounds {
+        for (build, rounds) in builds.iter().zip(&mut results) {
+            println!("round {round}: {}", builds::name(build));
+            rounds.push(Box::pin(WorkerRecovery::measure("bench-node-failure", build)).await);
+        }
+    }
+    let row = |name: &str, time: fn(&WorkerRecovery) -> Duration| {
+        let seconds = |rounds: &[WorkerRecovery]| Sample::of(rounds, |round| time(round).as_secs_f64());
+        let this = seconds(&results[0]);
+        if let Some(other) = results.get(1) {
+            builds::print_comparison(name, &this, &seconds(other));
+        }
+        [name.to_owned(), this.summary(1)]
+    };
+    let rows = [
+        row("The dead node has left the API servers' Service", |it| it.left_service),
+        row("The new Pod runs", |it| it.after_failure.runs),
+        row("Its Service's name resolves", |it| it.after_failure.resolves),
+        row("Its Service's address answers", |it| it.after_failure.answers),
+        row("**The Pod runs, and answers through its Service**", |it| it.after_failure.total()),
+        row("The same without a failure", |it| it.healthy.total()),
+    ];
+    page.table("workers", &["Event", "Seconds"], rows);
+    page.describe_this_run("workers-run", &format!("Rounds: {}.", arguments.rounds));
+}
+
+async fn clients(rounds: u32, page: &mut Page) -> Result<()> {
     let mut rows = Vec::new();
-    for (evicts, kills_leader) in [(false, false), (true, false), (true, true)] {
+    for (evicts, kills_leader) in [(false, false), (true, false), (true, true)].repeat(rounds as usize) {
         let (nodes, directory) = (TestNodes::up("bench-node-failure", None).await, tempfile::tempdir()?);
         let _traefik = start_traefik(&nodes.cluster, directory.path()).await;
         let values = format!("--set={},certificateAuthority.evictUnreachablePods={evicts}", placement());
@@ -34,9 +105,9 @@ pub(crate) async fn run() -> Result<()> {
         "Failed new connections",
         "Failed requests on open connections",
     ];
-    let mut page = Page::of_this_run("node-failure", "Each row is one run.");
+    page.describe_this_run("run", "Each row is one run.");
     page.table("failures", &header, rows.into_iter().collect::<Result<Vec<_>>>()?.concat());
-    page.publish()
+    Ok(())
 }
 
 async fn measure(plane: &HostedPlane<'_>, evicts: bool, kills_leader: bool) -> Result<Vec<[String; 5]>> {

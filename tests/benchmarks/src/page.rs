@@ -41,8 +41,13 @@ impl Page {
     /// Starts the results of the current run. Its block `run` has the conditions, date and machine.
     pub(crate) fn of_this_run(name: &'static str, conditions: &str) -> Self {
         let mut page = Self::new(name);
-        page.text("run", describe_run(conditions, &machine::today(), &machine::describe()));
+        page.describe_this_run("run", conditions);
         page
+    }
+
+    /// Sets the block `name` to the conditions, date and machine of the current run.
+    pub(crate) fn describe_this_run(&mut self, name: &str, conditions: &str) {
+        self.text(name, describe_run(conditions, &machine::today(), &machine::describe()));
     }
 
     /// Reads the results that [`Self::publish`] saved.

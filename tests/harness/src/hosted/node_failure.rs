@@ -1,11 +1,14 @@
 //! A release in which node 2 can die, and real client-go clients that count what fails.
 
+mod worker_recovery;
+
 use std::time::Duration;
 
 use base_names::Component;
 use base_process::{Child, Signal, Spawn};
 use serde::Deserialize;
 
+pub use self::worker_recovery::{NewPod, WorkerRecovery};
 use crate::eventually;
 use crate::hosted::inspect::HostedPlane;
 use crate::hosted::workers::{WORKER_TIMEOUT, worker_tools};
