@@ -40,10 +40,6 @@ impl Steps {
         Ok(())
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&Sample> {
-        self.0.iter().find(|(known, _)| known == name).map(|(_, sample)| sample)
-    }
-
     fn push(&mut self, name: String, seconds: f64) {
         match self.0.iter_mut().find(|(known, _)| *known == name) {
             Some((_, sample)) => sample.0.push(seconds),
