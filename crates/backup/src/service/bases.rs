@@ -96,8 +96,8 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
         error = until_snapshot_must_close(&*member) => return Err(error),
     };
     let context = BaseContext {
-        not_after: Some(whole_milliseconds(after.latest)),
-        current_at: Some(whole_milliseconds(before.earliest)),
+        not_after: whole_milliseconds(after.latest),
+        current_at: whole_milliseconds(before.earliest),
         key_bundle: session.timeline.borrow().bundle_at(point.revision).map(BundleName::path),
     };
     let base = writer.finish(point, &version, context).await.inspect_err(|error| {

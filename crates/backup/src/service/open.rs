@@ -53,7 +53,7 @@ pub(crate) async fn open(service: &Service, diverged: Option<&str>) -> Result<Se
 async fn stored_log(service: &Service, timeline: &Timeline) -> Result<Log, Error> {
     let bases = timeline.bases.iter().map(|base| base.manifest.point.revision);
     let last = bases.fold(timeline.last_logged(), i64::max);
-    let base = timeline.bases.last().and_then(|base| base.manifest.context.current_at);
+    let base = timeline.bases.last().map(|base| base.manifest.context.current_at);
     let mut complete_at = base.max(timeline.checkpoints.last().map(|it| it.time));
     let (mut witness, mut wanted) = (Witness::default(), last);
     while !witness.is_complete()

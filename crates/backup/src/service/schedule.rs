@@ -43,7 +43,9 @@ pub(crate) fn base_is_due(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{Base, BaseManifest, BaseName, BundleName, Point, Segment, SegmentName, TimelineInfo};
+    use crate::store::{
+        Base, BaseContext, BaseManifest, BaseName, BundleName, Point, Segment, SegmentName, TimelineInfo,
+    };
 
     #[test]
     fn a_base_is_due_after_a_gap_an_interval_or_a_long_log() {
@@ -62,7 +64,8 @@ mod tests {
         let info = TimelineInfo { cluster: "demo".into(), created: time, etcd_cluster_id: 1, owner: 1 };
         let mut timeline = Timeline::new(info);
         assert_eq!(due(&timeline, 0, 0), Some("the timeline has no base"));
-        let (point, (etcd_version, sha256, context)) = (Point { revision: 10, time }, Default::default());
+        let (point, (etcd_version, sha256)) = (Point { revision: 10, time }, Default::default());
+        let context = BaseContext { not_after: time, current_at: time, key_bundle: None };
         let manifest =
             BaseManifest { format: 1, point, etcd_version, size: 9, stored_size: 9, sha256, context };
         timeline.add_base(Base { name: BaseName { start: 10, began: time }, manifest });

@@ -70,16 +70,16 @@ pub struct BaseManifest {
     pub context: BaseContext,
 }
 
-/// The optional fields of a manifest.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+/// The fields of a manifest that place its snapshot in time and name its keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct BaseContext {
     /// The latest time at which the snapshot can have begun, if any of the clocks was right.
-    #[serde(with = "time::serde::rfc3339::option")]
-    pub not_after: Option<OffsetDateTime>,
+    #[serde(with = "time::serde::rfc3339")]
+    pub not_after: OffsetDateTime,
     /// The last time at which etcd is known to have had nothing after the manifest's revision.
-    #[serde(with = "time::serde::rfc3339::option")]
-    pub current_at: Option<OffsetDateTime>,
+    #[serde(with = "time::serde::rfc3339")]
+    pub current_at: OffsetDateTime,
     /// The path of the key bundle that was in use, so that a listing shows its loss.
     pub key_bundle: Option<String>,
 }
@@ -105,20 +105,14 @@ impl BaseManifest {
         let manifest = serde_json::from_value::<Self>(fields).ok();
         Ok(manifest.filter(|it| it.format == Self::FORMAT && it.point.revision >= name.start))
     }
-
-    /// The latest time at which the snapshot can have begun.
-    #[must_use]
-    pub fn not_after(&self) -> OffsetDateTime {
-        self.context.not_after.unwrap_or(self.point.time)
-    }
 }
 
 const CHECKSUM: &str = "checksum";
 
 fn intact_fields(json: &[u8]) -> Option<serde_json::Value> {
     let mut fields: serde_json::Value = serde_json::from_slice(json).ok()?;
-    let stored = fields.as_object_mut()?.remove(CHECKSUM);
-    stored.is_none_or(|it| it == checksum(&mut fields)).then_some(fields)
+    let stored = fields.as_object_mut()?.remove(CHECKSUM)?;
+    (stored == checksum(&mut fields)).then_some(fields)
 }
 
 /// The SHA-256 of the fields as compact JSON with sorted keys.

@@ -45,8 +45,8 @@ impl Store {
     /// Returns the state that `plan` restores. Reads at most two segments.
     pub async fn resolve(&self, plan: &Plan, identity: &Identity) -> Result<Resolved, StoreError> {
         let (timeline, base) = (&plan.timeline, &plan.base.manifest);
-        let current_at = base.context.current_at.unwrap_or(plan.base.name.began);
-        let mut resolved = Resolved { point: base.point, not_after: base.not_after(), current_at };
+        let current_at = base.context.current_at;
+        let mut resolved = Resolved { point: base.point, not_after: base.context.not_after, current_at };
         let mut revisions = match plan.segments.last() {
             Some(last) => self.read_segment(&timeline.id, last.name, identity).await?,
             None => Vec::new(),

@@ -30,7 +30,10 @@ pub(crate) struct Expired {
 /// The newest restorable base that is certainly not later than `cutoff`.
 #[must_use]
 pub(crate) fn oldest_needed(timeline: &Timeline, cutoff: OffsetDateTime) -> Option<&Base> {
-    timeline.bases.iter().rfind(|base| base.manifest.not_after() <= cutoff && timeline.reach(base).is_some())
+    timeline
+        .bases
+        .iter()
+        .rfind(|base| base.manifest.context.not_after <= cutoff && timeline.reach(base).is_some())
 }
 
 /// Returns what can be deleted while every state from `cutoff` on stays restorable. The log from

@@ -16,8 +16,6 @@ pub(crate) const MAX_SEGMENT_SIZE: usize = 2 << 20;
 pub(crate) const COMPRESSION_LEVEL: i32 = 1;
 
 const MAGIC: &[u8] = b"PHLOG002";
-/// The first format, which did not record when a revision can have been written.
-const MAGIC_WITHOUT_BOUNDS: &[u8] = b"PHLOG001";
 const DELETE: u8 = 0;
 const PUT: u8 = 1;
 const PUT_WITH_LEASE: u8 = 2;
@@ -166,15 +164,12 @@ fn format_of(plain: &[u8]) -> Option<u64> {
 }
 
 fn parse(mut input: Bytes) -> Option<Vec<Revision>> {
-    let has_bounds = input.starts_with(MAGIC);
-    (has_bounds || input.starts_with(MAGIC_WITHOUT_BOUNDS)).then(|| input.advance(MAGIC.len()))?;
+    input.starts_with(MAGIC).then(|| input.advance(MAGIC.len()))?;
     let mut revisions = Vec::new();
     while !input.is_empty() {
         let number = input.try_get_i64().ok()?;
         let mut next_time = || from_milliseconds(input.try_get_i64().ok()?);
-        let time = next_time()?;
-        let (not_before, not_after) =
-            if has_bounds { (next_time()?, next_time()?) } else { (OffsetDateTime::UNIX_EPOCH, time) };
+        let (time, not_before, not_after) = (next_time()?, next_time()?, next_time()?);
         let changes =
             (0..input.try_get_u32().ok()?).map(|_| parse_change(&mut input)).collect::<Option<_>>()?;
         revisions.push(Revision { number, time, not_before, not_after, changes });

@@ -44,7 +44,8 @@ fn timeline(bases: &[(i64, i64)], segments: &[(i64, i64)]) -> Timeline {
     let mut timeline = Timeline::new(info("demo", 0));
     timeline.add_bundle(bundle(0, "0a"));
     for &(start, revision) in bases {
-        let (etcd_version, sha256, context) = Default::default();
+        let (etcd_version, sha256) = Default::default();
+        let context = BaseContext { not_after: at(revision), current_at: at(start), key_bundle: None };
         let manifest = BaseManifest {
             format: 1,
             point: point(revision),
@@ -380,7 +381,8 @@ async fn write_base(store: &Store, start: i64, snapshot: &[u8]) -> Result<Base, 
     for chunk in snapshot.chunks(20_001) {
         writer.write(chunk).await?;
     }
-    writer.finish(point(start), "3.7.3", BaseContext::default()).await
+    let context = BaseContext { not_after: at(start), current_at: at(start), key_bundle: None };
+    writer.finish(point(start), "3.7.3", context).await
 }
 
 #[tokio::test]

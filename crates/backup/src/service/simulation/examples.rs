@@ -129,7 +129,8 @@ fn a_timeline_in_a_newer_format_is_reported_and_left_untouched() {
         let store = &world.cluster.store;
         let before = store.paths().await;
         let manifest = before.iter().find(|path| path.extension() == Some("json")).unwrap();
-        store.replace(manifest, r#"{"format": 2}"#).await;
+        let newer = r#"{"format": 2, "checksum": "0b0a51ca69f81b9b374767da7a28f0721a61251140339f82e3f9da3c55bb871b"}"#;
+        store.replace(manifest, newer).await;
         tokio::time::sleep(std::time::Duration::from_secs(2000)).await;
         assert_eq!(store.paths().await, before);
         let status = format!("{:?}", world.writers[0].registry.document());
