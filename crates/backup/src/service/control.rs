@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use supervisor_runtime::channel;
+use supervisor_runtime::{StoredState, channel};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixListener;
 
@@ -47,15 +47,6 @@ pub struct Response {
     pub success: bool,
     /// The output or the error, ending with a line break.
     pub text: String,
-}
-
-/// A state that can be restored.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct StoredState {
-    /// The ID of its timeline.
-    pub timeline: String,
-    /// etcd's revision.
-    pub revision: i64,
 }
 
 /// The service did not respond.

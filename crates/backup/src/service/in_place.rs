@@ -12,7 +12,6 @@ use supervisor_runtime::channel::{self, Channel, ChannelError};
 use tokio::net::UnixListener;
 
 use crate::restore::{Restore, RestoreError, Source};
-pub use crate::service::control::StoredState;
 use crate::service::control::store_last_write;
 use crate::service::error::Error;
 use crate::service::state::Service;
@@ -29,7 +28,7 @@ const CHUNK_BYTES: usize = 2 << 20;
 pub enum Request {
     /// Respond with the certificate authority's [`CurrentKeys`].
     Keys,
-    /// Store etcd's current revision, and respond with its [`StoredState`].
+    /// Store etcd's current revision, and respond with the stored state.
     Flush,
     /// Select and verify a state, and respond with [`Planned`]. The data is the operator's identity. The
     /// snapshot and then the changes must be read next.

@@ -24,7 +24,7 @@ use supervisor_runtime::channel::{self, RESTORE_SOCKET};
 use supervisor_runtime::config::process::Location;
 use supervisor_runtime::config::{Config, ensure, required};
 use supervisor_runtime::{
-    Context, Credentials, Fence, PauseOrder, ReplicaService, RuntimeError, SettingsCheck,
+    Context, Credentials, FenceCheck, PauseOrder, ReplicaService, RuntimeError, SettingsCheck,
 };
 use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
@@ -70,7 +70,7 @@ impl supervisor_runtime::Service for Settings {
 
     async fn serve(self, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
         if let Some(record) = &context.config.state.cluster_record
-            && stop.run_until_cancelled(Fence::new(&context, record)?.until_open()).await.is_none()
+            && stop.run_until_cancelled(FenceCheck::new(&context, record)?.until_open()).await.is_none()
         {
             return Ok(());
         }

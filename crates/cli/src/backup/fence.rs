@@ -4,7 +4,7 @@
 //! record does the same for etcd-backup, and holds the Helm values that select the last revision.
 
 use base_names::Component;
-use supervisor_runtime::RESTORE_FENCE;
+use supervisor_runtime::Fence;
 
 use crate::backup::release::{IMMEDIATELY, Release};
 use crate::backup::{BackupError, Request, ask_hosted};
@@ -16,7 +16,7 @@ pub(crate) async fn fence(access: &Access, report: fn(&str)) -> Result<String, B
     let source = Release::open(access).await?;
     let (version_record, cluster_record) = (source.objects.version_record(), source.objects.cluster_record());
     let existing = source.fence(&version_record).await?;
-    if existing.as_ref().is_some_and(|value| value.starts_with(RESTORE_FENCE)) {
+    if matches!(existing, Some(Fence::Restore(_))) {
         return Err(BackupError::Restoring);
     }
     if existing.is_none() {
@@ -25,17 +25,18 @@ pub(crate) async fn fence(access: &Access, report: fn(&str)) -> Result<String, B
         source.set_fence(&cluster_record, None).await?;
         report("Checking the backup.");
         flush(access).await?;
-        source.set_fence(&version_record, Some("true")).await?;
+        source.set_fence(&version_record, Some(&Fence::Move { values: None })).await?;
     }
     let finish = async {
         report("Stopping the API servers.");
         source.stop(&[Component::KubeApiserver], IMMEDIATELY).await?;
-        let values = if let Some(values) = source.fence(&cluster_record).await? {
+        let values = if let Some(Fence::Move { values: Some(values) }) = source.fence(&cluster_record).await?
+        {
             values
         } else {
             report("Storing the last revision.");
             let values = flush(access).await?;
-            source.set_fence(&cluster_record, Some(&values)).await?;
+            source.set_fence(&cluster_record, Some(&Fence::Move { values: Some(values.clone()) })).await?;
             values
         };
         // A timeline that continues after the target's has begun would make later restores ambiguous.

@@ -7,6 +7,7 @@ use base_names::{Component, ReleaseObjects};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::{AttachParams, AttachedProcess, DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
+use supervisor_runtime::Fence;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 
@@ -48,11 +49,12 @@ impl<'a> Release<'a> {
     }
 
     /// Returns the fence annotation of a record.
-    pub(crate) async fn fence(&self, record: &str) -> Result<Option<String>, BackupError> {
-        Ok(self.record(record).await?.annotations().get(FENCE).cloned())
+    pub(crate) async fn fence(&self, record: &str) -> Result<Option<Fence>, BackupError> {
+        Ok(self.record(record).await?.annotations().get(FENCE).map(String::as_str).map(Fence::parse))
     }
 
-    pub(crate) async fn set_fence(&self, record: &str, value: Option<&str>) -> Result<(), BackupError> {
+    pub(crate) async fn set_fence(&self, record: &str, fence: Option<&Fence>) -> Result<(), BackupError> {
+        let value = fence.map(Fence::to_json);
         let patch = Patch::Merge(serde_json::json!({"metadata": {"annotations": {FENCE: value}}}));
         let action = format!("patch ConfigMap {record}");
         within(self.access, &action, self.maps.patch(record, &PatchParams::default(), &patch)).await.map(drop)

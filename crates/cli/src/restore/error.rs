@@ -50,6 +50,8 @@ pub(crate) enum RestoreError {
     KeysChanged,
     #[error("the etcd members do not agree on the current cluster yet")]
     Undecided,
+    #[error("the etcd member has aborted the restore; run the command again")]
+    Aborted,
     #[error("the API servers are still stopped (run the command again, or run `{unfence}`)")]
     StillFenced { unfence: String, source: Box<Self> },
     #[error("the data was not changed")]

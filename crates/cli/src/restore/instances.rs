@@ -14,8 +14,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use supervisor_runtime::channel::{self, Channel, ChannelError, RESTORE_SOCKET};
 use supervisor_runtime::config::{Config, ContainerArguments, ValueArguments};
-use supervisor_runtime::fence_file;
 use supervisor_runtime::records::{Record as _, RecordedSettings};
+use supervisor_runtime::{Fence, fence_file};
+use tokio::time::{Instant, sleep};
 
 use super::error::RestoreError;
 use crate::backup::{IMMEDIATELY, Release, is_running};
@@ -26,6 +27,7 @@ use crate::local::{PidFile, Plan, StatePaths};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 /// One request can read the whole backup, or load it into etcd.
 const DATA_TIMEOUT: Duration = Duration::from_hours(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_RECORD_BYTES: u64 = 256 * 1024;
 
 /// A connection to one instance. No other restore can use the instance while it is open.
@@ -156,18 +158,20 @@ impl<'a> Instances<'a> {
         Ok((connection, message))
     }
 
-    /// Returns the value of the fence that keeps API servers from starting.
-    pub(super) async fn fence(&self) -> Result<Option<String>, RestoreError> {
+    /// Returns the fence that keeps API servers from starting.
+    pub(super) async fn fence(&self) -> Result<Option<Fence>, RestoreError> {
         match self {
-            Self::Local(paths, _) => read_optional(&fence_file(&paths.version_record())),
+            Self::Local(paths, _) => {
+                Ok(read_optional(&fence_file(&paths.version_record()))?.as_deref().map(Fence::parse))
+            }
             Self::Hosted(release) => Ok(release.fence(&release.objects.version_record()).await?),
         }
     }
 
-    pub(super) async fn set_fence(&self, value: Option<&str>) -> Result<(), RestoreError> {
+    pub(super) async fn set_fence(&self, value: Option<&Fence>) -> Result<(), RestoreError> {
         match (self, value) {
             (Self::Local(paths, _), Some(value)) => {
-                base_fs::write_private(&fence_file(&paths.version_record()), value.as_bytes())?;
+                base_fs::write_private(&fence_file(&paths.version_record()), value.to_json().as_bytes())?;
             }
             (Self::Local(paths, _), None) => base_fs::remove_file(&fence_file(&paths.version_record()))?,
             (Self::Hosted(release), _) => release.set_fence(&release.objects.version_record(), value).await?,
@@ -232,6 +236,20 @@ impl<'a> Instances<'a> {
         };
         // A newer release can have keys that this command does not know.
         Ok(values.and_then(|values| Config::new(&values).ok()))
+    }
+}
+
+/// Repeats `attempt` until it succeeds, and returns its last error after `timeout`.
+pub(super) async fn retry<T>(
+    timeout: Duration,
+    attempt: impl AsyncFn() -> Result<T, RestoreError>,
+) -> Result<T, RestoreError> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        match attempt().await {
+            Err(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+            result => return result,
+        }
     }
 }
 

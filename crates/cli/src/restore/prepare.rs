@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use backup::service::in_place::{self as service, CurrentKeys, Planned, StoredState};
+use backup::service::in_place::{self as service, CurrentKeys, Planned};
 use base_names::Component;
 use base_telemetry::print_stderr;
 use base64::Engine as _;
@@ -14,9 +14,9 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use pki_age::{Identity, KeyBundle};
 use pki_authority::DataKeys;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use supervisor_flags::encryption_keys;
+use supervisor_runtime::StoredState;
 use supervisor_runtime::channel::ChannelError;
 use supervisor_runtime::records::RecordedSettings;
 use tokio::time::timeout;
@@ -41,7 +41,7 @@ pub(crate) struct RestoreRequest {
 }
 
 /// The state that the operator has asked for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone)]
 pub(crate) struct SelectedState {
     pub(crate) timeline: Option<String>,
     pub(crate) target: backup::store::Target,

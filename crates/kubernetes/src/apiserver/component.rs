@@ -20,7 +20,7 @@ use supervisor_runtime::probes::health::HealthProbe;
 use supervisor_runtime::probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
-use supervisor_runtime::{Context, Fence, HIBERNATION_POLL_INTERVAL, RuntimeError};
+use supervisor_runtime::{Context, FenceCheck, HIBERNATION_POLL_INTERVAL, RuntimeError};
 use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -74,7 +74,7 @@ struct Clients {
 /// The shared records and locks that can delay a start, in the order in which they are checked.
 #[derive(Debug)]
 struct StartChecks {
-    fence: Option<Fence>,
+    fence: Option<FenceCheck>,
     settings: Option<Rc<RecordedApiServer>>,
     upgrades: Rc<Upgrades>,
     first_start: FirstStart,
@@ -127,7 +127,7 @@ impl Apiserver {
             _node_proxy: node_proxy::start(configuration.listen_address, &context)?,
             binary: UpstreamBinary::new(context.child.program.clone()),
             checks: StartChecks {
-                fence: record.map(|record| Fence::new(&context, record)).transpose()?,
+                fence: record.map(|record| FenceCheck::new(&context, record)).transpose()?,
                 settings: RecordedApiServer::new(etcd.quorum.clone(), &context)?,
                 upgrades: Rc::new(upgrades),
                 first_start: FirstStart::new(etcd.quorum.clone(), &context.instance),

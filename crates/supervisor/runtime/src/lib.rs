@@ -36,7 +36,7 @@ pub use process::error::RuntimeError;
 pub use process::identity::{instance_name, management_access};
 pub use process::management::Management;
 pub use process::pod_events::PodEvents;
-pub use records::fence::{Fence, RESTORE_FENCE, fence_file};
+pub use records::fence::{Fence, FenceCheck, StoredState, Switch, fence_file};
 pub use records::settings::check::{NotAccepted, SettingsCheck};
 pub use records::settings::owner::SettingsOwner;
 pub use records::settings::writer::SettingsWriter;

@@ -1,6 +1,7 @@
 //! Small records that the instances of a control plane share and that outlive their Pods.
 
 pub(crate) mod fence;
+mod gate;
 pub(crate) mod settings;
 mod store;
 mod version;

@@ -43,7 +43,8 @@ async fn a_fence_waits_for_old_pods_and_keeps_new_ones_from_starting() {
 
     // The state after an interrupted `fence`.
     let annotate = async || {
-        let patch = Patch::Merge(json!({"metadata": {"annotations": {FENCE: "the values\n"}}}));
+        let fence = json!({"move": {"values": "the values\n"}}).to_string();
+        let patch = Patch::Merge(json!({"metadata": {"annotations": {FENCE: fence}}}));
         for name in RECORDS {
             maps.patch(name, &PatchParams::default(), &patch).await.unwrap();
         }

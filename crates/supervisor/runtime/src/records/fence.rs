@@ -8,19 +8,77 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base_names::labels::FENCE;
-use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use base_wait::{CheckResult, Condition, Pace};
 use k8s_openapi::api::core::v1::ConfigMap;
-use net::health::{State, StatusRegistry};
-use net::management_api::{ManagementApi, find};
+use net::health::StatusRegistry;
+use net::management_api::{ManagementApi, ManagementError, find};
+use serde::{Deserialize, Serialize};
 
 use crate::config::process::Location;
+use crate::records::gate::Gate;
 use crate::{Context, RuntimeError};
 
 /// A restore fences for seconds, and a move can leave a release fenced for days.
 const PACE: Pace = Pace { longest: Duration::from_secs(10), ..Pace::EAGER };
+const RESTORING: &str = "`pilothouse restore` has stopped the API servers; if it was interrupted, run it \
+                         again, or run `pilothouse unfence`";
+const MOVED: &str = "this release is fenced for a move; if no copy of it runs elsewhere, start it with \
+                     `pilothouse unfence`";
 
-/// The value of a fence that `pilothouse restore` has set begins with this text.
-pub const RESTORE_FENCE: &str = "restore ";
+/// Why a control plane is fenced. The annotation or the file holds this as JSON.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Fence {
+    /// `pilothouse fence` has stopped the source of a move.
+    Move {
+        /// The Helm values that restore the last revision, as YAML. Only the cluster record has them.
+        values: Option<String>,
+    },
+    /// `pilothouse restore` has stopped the API servers.
+    Restore(Switch),
+}
+
+/// What a later command needs to finish an interrupted restore.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Switch {
+    /// The ID that the cluster record has once etcd has switched to the restored data.
+    pub id: String,
+    /// The timeline, if the operator has named one.
+    pub timeline: Option<String>,
+    /// The requested state, such as `revision 7`.
+    pub target: String,
+    /// The last state before the switch, once it is stored. Restoring it undoes the restore.
+    pub previous: Option<StoredState>,
+}
+
+/// A state that the backup can restore.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredState {
+    /// The ID of its timeline.
+    pub timeline: String,
+    /// etcd's revision.
+    pub revision: i64,
+}
+
+impl Fence {
+    /// Reads a stored value. An unknown value counts as a move, so it fences until `pilothouse unfence`.
+    #[must_use]
+    pub fn parse(value: &str) -> Self {
+        serde_json::from_str(value).unwrap_or(Self::Move { values: None })
+    }
+
+    /// Returns the value to store.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        serde_json::json!(self).to_string()
+    }
+
+    /// Reads the fence on the ConfigMap `record`. A missing ConfigMap has no fence.
+    pub async fn read(api: &ManagementApi, record: &str) -> Result<Option<Self>, ManagementError> {
+        let found = find::<ConfigMap>(api, record).await?;
+        Ok(found.and_then(|map| map.metadata.annotations?.remove(FENCE)).as_deref().map(Self::parse))
+    }
+}
 
 /// Returns the file that fences a control plane on one machine.
 #[must_use]
@@ -30,55 +88,46 @@ pub fn fence_file(record: &Path) -> PathBuf {
 
 /// The check for the fence on one record.
 #[derive(Debug)]
-pub struct Fence {
+pub struct FenceCheck {
     place: Place,
+    gate: Gate,
     registry: StatusRegistry,
 }
 
 #[derive(Debug)]
 enum Place {
+    /// Only a restore fences a control plane on one machine.
     File(PathBuf),
     ConfigMap {
         api: ManagementApi,
         name: String,
-        /// A file on the Pod's memory volume that exists once the check has passed.
-        passed: PathBuf,
     },
 }
 
-impl Fence {
+impl FenceCheck {
     /// Fails if the record is a ConfigMap, and the instance has no access to a management cluster.
     pub fn new(context: &Context, record: &Location) -> Result<Self, RuntimeError> {
-        let place = match record {
-            Location::Path(record) => Place::File(fence_file(record)),
-            Location::Object(name) => Place::ConfigMap {
-                api: context.management.api()?,
-                name: name.clone(),
-                passed: context.paths.runtime_directory().join("not-fenced"),
-            },
+        let (place, marker) = match record {
+            Location::Path(record) => (Place::File(fence_file(record)), None),
+            Location::Object(name) => (
+                Place::ConfigMap { api: context.management.api()?, name: name.clone() },
+                Some(context.paths.runtime_directory().join("not-fenced")),
+            ),
         };
-        Ok(Self { place, registry: context.registry.clone() })
+        Ok(Self { place, gate: Gate { marker }, registry: context.registry.clone() })
     }
 
     /// Waits until this instance has seen that the control plane is not fenced.
     pub async fn until_open(&self) {
-        let is_open = match &self.place {
-            Place::File(path) => !path.exists(),
-            Place::ConfigMap { passed, .. } => passed.exists(),
-        };
-        if is_open {
+        // The gate would report a wait before every start of the child.
+        if matches!(&self.place, Place::File(path) if !path.exists()) {
             return;
         }
-        Box::pin(wait_for(&mut &*self, PACE, self)).await;
-        if let Place::ConfigMap { passed, .. } = &self.place
-            && let Err(error) = base_fs::write_private(passed, b"")
-        {
-            tracing::warn!(error = base_telemetry::error_chain(&error), "cannot save the fence check");
-        }
+        self.gate.pass(&self.place, PACE, &self.registry).await;
     }
 }
 
-impl Condition for &Fence {
+impl Condition for &Place {
     type Output = ();
 
     fn awaits(&self) -> String {
@@ -86,34 +135,15 @@ impl Condition for &Fence {
     }
 
     async fn check(&mut self) -> CheckResult<()> {
-        let value = match &self.place {
-            Place::File(path) => Ok(path.exists().then(|| RESTORE_FENCE.to_owned())),
-            Place::ConfigMap { api, name, .. } => {
-                find::<ConfigMap>(api, name).await.map(|map| map?.metadata.annotations?.remove(FENCE))
-            }
-        };
-        match value {
-            Ok(None) => CheckResult::Met(()),
-            Ok(Some(value)) if value.starts_with(RESTORE_FENCE) => CheckResult::NotYet(
-                "`pilothouse restore` has stopped the API servers; if it was interrupted, run it again, or \
-                 run `pilothouse unfence`"
-                    .to_owned(),
-            ),
-            Ok(Some(_)) => CheckResult::NotYet(
-                "this release is fenced for a move; if no copy of it runs elsewhere, start it with \
-                 `pilothouse unfence`"
-                    .to_owned(),
-            ),
-            Err(error) => CheckResult::NotYet(error.summary()),
-        }
-    }
-}
-
-impl Progress for Fence {
-    fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
-        self.registry.enter(State::Waiting, awaits);
-        if let Some(seen) = last_seen {
-            self.registry.observed(seen);
+        match *self {
+            Place::File(path) if path.exists() => CheckResult::NotYet(RESTORING.to_owned()),
+            Place::File(_) => CheckResult::Met(()),
+            Place::ConfigMap { api, name } => match Fence::read(api, name).await {
+                Ok(None) => CheckResult::Met(()),
+                Ok(Some(Fence::Restore(_))) => CheckResult::NotYet(RESTORING.to_owned()),
+                Ok(Some(Fence::Move { .. })) => CheckResult::NotYet(MOVED.to_owned()),
+                Err(error) => CheckResult::NotYet(error.summary()),
+            },
         }
     }
 }

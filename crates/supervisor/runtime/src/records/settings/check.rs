@@ -3,20 +3,19 @@
 //! The Pod stays unready, so its Deployment keeps the old Pods. A Pod's values never change. It
 //! therefore passes the check only once, and can restart its containers while the management API is down.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use base_names::Component;
 use base_telemetry::error_chain;
-use base_wait::{CheckResult, Condition, Pace, wait_for};
-use net::health::{Problem, Reason, State, StatusRegistry};
+use base_wait::{CheckResult, Condition, Pace};
+use net::health::{Problem, Reason, StatusRegistry};
 use time::OffsetDateTime;
 
 use crate::config::Config;
 use crate::process::context::Context;
 use crate::process::error::RuntimeError;
 use crate::process::pod_events::PodEvents;
-use crate::process::run::StatusProgress;
+use crate::records::gate::Gate;
 use crate::records::settings::writer::SettingsWriter;
 use crate::records::{RecordedSettings, RejectedChange, SettingsRecord};
 
@@ -46,8 +45,7 @@ pub enum NotAccepted {
 pub struct SettingsCheck {
     /// The record.
     pub record: SettingsWriter,
-    /// A file on the Pod's memory volume that exists once the check has passed.
-    passed: Option<PathBuf>,
+    gate: Gate,
     registry: StatusRegistry,
     events: PodEvents,
 }
@@ -60,7 +58,11 @@ impl SettingsCheck {
         let record: Option<SettingsRecord> = context.management.store(location)?;
         Ok(record.map(|record| Self {
             // On one machine, the directory outlives a change of the values.
-            passed: record.is_remote().then(|| context.paths.runtime_directory().join("settings-accepted")),
+            gate: Gate {
+                marker: record
+                    .is_remote()
+                    .then(|| context.paths.runtime_directory().join("settings-accepted")),
+            },
             record: SettingsWriter::new(record, context.registry.clone()),
             registry: context.registry.clone(),
             events: context.events.clone(),
@@ -69,7 +71,7 @@ impl SettingsCheck {
 
     /// Returns the check of a process that has no runtime directory.
     pub(crate) fn stateless(record: SettingsWriter, registry: StatusRegistry, events: PodEvents) -> Self {
-        Self { record, passed: None, registry, events }
+        Self { record, gate: Gate { marker: None }, registry, events }
     }
 
     /// Waits until the record accepts the values that `component` receives. `arguments` are all extra
@@ -83,15 +85,8 @@ impl SettingsCheck {
 
     /// Like [`Self::until_accepted`], with a check that needs more than the record.
     pub async fn until(&self, check: impl AsyncFnMut(RecordedSettings) -> Result<(), NotAccepted>) {
-        if self.passed.as_ref().is_some_and(|file| file.exists()) {
-            return;
-        }
-        let progress = StatusProgress { registry: &self.registry, state: State::Waiting };
-        Box::pin(wait_for(&mut Accepted { settings: self, check }, PACE, &progress)).await;
+        self.gate.pass(Accepted { settings: self, check }, PACE, &self.registry).await;
         self.registry.problem(CHECK, None);
-        if let Some(Err(error)) = self.passed.as_ref().map(|file| base_fs::write_private(file, b"")) {
-            tracing::warn!(error = error_chain(&error), "cannot save the result of the settings check");
-        }
     }
 }
 

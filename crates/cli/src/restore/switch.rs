@@ -1,0 +1,181 @@
+//! Carries out the steps that stop the API, switch etcd to the restored data and start the API again.
+
+use std::time::Duration;
+
+use backup::service::in_place::{self as service, CurrentKeys};
+use base_names::Component;
+use base_telemetry::{error_chain, print_stderr};
+use etcd_api::in_place::Request;
+use futures_util::future::join;
+use supervisor_runtime::{Fence, StoredState, Switch};
+use tokio::time::Instant;
+
+use super::error::RestoreError;
+use super::instances::{Connection, Instances, retry};
+use super::prepare::{Prepared, sync_members};
+use super::rules;
+use super::steps::{Next, Outcome, Step, Undo, next_step};
+use crate::commands::Target;
+
+const API_SERVERS: [Component; 1] = [Component::KubeApiserver];
+/// The components that restart, because they would act on their cache of the replaced data.
+const CONTROLLERS: [Component; 4] = [
+    Component::KubeControllerManager,
+    Component::KubeScheduler,
+    Component::CloudControllerManager,
+    Component::ClusterBootstrap,
+];
+/// The time for the members to confirm the result, and again for the removal of the fence.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The result of a restore that has removed its fence.
+pub(super) enum Finished {
+    /// etcd has the restored data. `lock` is the connection to etcd-backup, if this command has one.
+    Switched { switch: Switch, lock: Option<Box<Connection>> },
+    /// etcd has its old data, for this reason.
+    Aborted(Box<RestoreError>),
+}
+
+/// Switches to the `prepared` data. Without such data, finishes the interrupted restore `switch`. After an
+/// error, the API servers are still stopped.
+pub(super) async fn run(
+    instances: &Instances<'_>,
+    target: &Target,
+    switch: Switch,
+    prepared: Option<Prepared>,
+) -> Result<Finished, RestoreError> {
+    let (mut step, undo) = match &prepared {
+        Some(prepared) => (Step::FIRST, if prepared.serves { Undo::Required } else { Undo::Impossible }),
+        None => (Step::AFTER_INTERRUPTION, Undo::Impossible),
+    };
+    let mut driver = Driver { instances, switch, prepared, lock: None };
+    let mut last_error = RestoreError::Aborted;
+    loop {
+        let outcome = Box::pin(driver.execute(step)).await.unwrap_or_else(|error| {
+            last_error = error;
+            Outcome::Failed
+        });
+        match next_step(step, outcome, undo) {
+            Next::Step(next) => step = next,
+            Next::Finished { has_switched: true } => {
+                return Ok(Finished::Switched { switch: driver.switch, lock: driver.lock });
+            }
+            Next::Finished { has_switched: false } => return Ok(Finished::Aborted(Box::new(last_error))),
+            Next::StillFenced => {
+                return Err(RestoreError::StillFenced {
+                    unfence: target.command("unfence"),
+                    source: Box::new(last_error),
+                });
+            }
+        }
+    }
+}
+
+struct Driver<'a, 'b> {
+    instances: &'a Instances<'b>,
+    switch: Switch,
+    /// `None` from [`Step::Confirm`] on.
+    prepared: Option<Prepared>,
+    /// The connection to etcd-backup, which outlasts `prepared` to keep other restores out.
+    lock: Option<Box<Connection>>,
+}
+
+impl Driver<'_, '_> {
+    async fn execute(&mut self, step: Step) -> Result<Outcome, RestoreError> {
+        let instances = self.instances;
+        match step {
+            Step::Fence => {
+                print_stderr("Stopping the API servers.");
+                self.write_fence().await?;
+            }
+            Step::StopApiServers => stop_api_servers(instances).await?,
+            Step::StoreLastWrite => {
+                print_stderr("Storing the last write.");
+                let stored = self.prepared()?.backup.call(service::Request::Flush).await?;
+                self.switch.previous = Some(stored);
+                self.write_fence().await?;
+            }
+            Step::PrepareCommit => {
+                check_keys(self.prepared()?).await?;
+            }
+            Step::Commit => {
+                print_stderr("Switching etcd to the restored data.");
+                let id = self.switch.id.clone();
+                let prepared = self.prepared()?;
+                prepared.member.call::<()>(Request::Commit { id, is_backed_up: prepared.serves }).await?;
+            }
+            Step::Confirm => {
+                // This closes the connection to the member, which serves one client at a time.
+                self.lock = self.prepared.take().map(|prepared| Box::new(prepared.backup));
+                return Ok(Outcome::Confirmed { has_switched: confirm(instances, &self.switch.id).await? });
+            }
+            Step::Unfence { .. } => retry(FINISH_TIMEOUT, async || self.remove_fence().await).await?,
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn prepared(&mut self) -> Result<&mut Prepared, RestoreError> {
+        self.prepared.as_mut().ok_or(RestoreError::Aborted)
+    }
+
+    async fn write_fence(&self) -> Result<(), RestoreError> {
+        self.instances.set_fence(Some(&Fence::Restore(self.switch.clone()))).await
+    }
+
+    /// Leaves a fence in place that another command has set meanwhile.
+    async fn remove_fence(&self) -> Result<(), RestoreError> {
+        match self.instances.fence().await? {
+            Some(Fence::Restore(current)) if current.id == self.switch.id => {
+                self.instances.set_fence(None).await
+            }
+            Some(Fence::Move { .. }) => Err(RestoreError::Moved),
+            Some(Fence::Restore(_)) | None => Ok(()),
+        }
+    }
+}
+
+async fn stop_api_servers(instances: &Instances<'_>) -> Result<(), RestoreError> {
+    // New controllers wait for a ready API server, so they cannot fill their caches from a stopping one.
+    let (stopped, restarted) = join(instances.replace(&API_SERVERS), instances.replace(&CONTROLLERS)).await;
+    // The restore can continue, because a controller's supervisor restarts it when it sees the new revision.
+    if let Err(error) = restarted {
+        print_stderr(&format!("Warning: {}.", error_chain(&error)));
+    }
+    stopped
+}
+
+/// Waits until only one etcd cluster can serve. Returns whether that is the one of the restore `id`.
+async fn confirm(instances: &Instances<'_>, id: &str) -> Result<bool, RestoreError> {
+    let began = Instant::now();
+    let attempt = async || {
+        let waited = began.elapsed();
+        let (_, states) = sync_members(instances).await?;
+        rules::has_switched(&states, id, waited).ok_or(RestoreError::Undecided)
+    };
+    Box::pin(retry(FINISH_TIMEOUT, attempt)).await
+}
+
+/// Finds what would fail the switch, while that costs no outage.
+pub(super) async fn check_before_outage(
+    instances: &Instances<'_>,
+    target: &Target,
+    prepared: &mut Prepared,
+) -> Result<(), RestoreError> {
+    if let Target::Hosted(access) = target {
+        crate::backup::check_cluster_is_paused(access, print_stderr).await?;
+    }
+    let (components, status) =
+        ([&API_SERVERS[..], &CONTROLLERS].concat(), Box::pin(target.observer().await?.status()).await?);
+    components.iter().flat_map(|component| status.of(*component)).try_for_each(rules::check_restart)?;
+    instances.check_replaceable(&components).await?;
+    if prepared.serves {
+        prepared.backup.call::<StoredState>(service::Request::Flush).await?;
+    }
+    check_keys(prepared).await?;
+    instances.fence().await?.map_or(Ok(()), |_| Err(RestoreError::Moved))
+}
+
+async fn check_keys(prepared: &mut Prepared) -> Result<(), RestoreError> {
+    let keys: CurrentKeys = prepared.backup.call(service::Request::Keys).await?;
+    if keys.id == prepared.keys_id { Ok(()) } else { Err(RestoreError::KeysChanged) }
+}
