@@ -16,6 +16,7 @@ pub mod control;
 mod environment;
 mod error;
 mod etcd;
+mod flush;
 mod follow;
 pub mod in_place;
 mod keys;

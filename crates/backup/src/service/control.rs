@@ -3,26 +3,36 @@
 //! The service has the store's credentials and the data identity, so the caller needs neither.
 
 use std::convert::Infallible;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use supervisor_runtime::{StoredState, channel};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use supervisor_runtime::StoredState;
+use supervisor_runtime::channel::{self, Channel, ChannelError};
 use tokio::net::UnixListener;
+use tokio::sync::Mutex;
 
 use crate::service::error::Error;
+use crate::service::flush::store_last_write;
+use crate::service::in_place::{self, SessionError};
 use crate::service::session::Session;
 use crate::service::state::Service;
-use crate::service::{bases, keys, upload, verify};
-use crate::store::{Listing, Target};
+use crate::service::{bases, verify};
+use crate::store::Listing;
 
-const SOCKET: &str = "control.sock";
-/// A client sends its request at once.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// A restore is idle here while etcd loads the data, which may take as long as a member's start.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 /// The log normally reaches a new base before the base is complete.
 const LOG_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The first message of a client.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Purpose {
+    /// Respond with a [`Response`], and close the connection.
+    Command(Request),
+    /// Serve [`in_place::Request`]s. No other restore can connect until this connection ends.
+    Restore,
+}
 
 /// A command for the service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,98 +64,53 @@ pub struct Response {
 #[error("no response from etcd-backup at {}; check `pilothouse status`", path.display())]
 pub struct Unreachable {
     path: PathBuf,
-    source: io::Error,
+    source: ChannelError,
 }
 
 /// Sends a command to the service with this runtime directory, and waits for the result.
 pub async fn send(runtime_directory: &Path, request: Request) -> Result<Response, Unreachable> {
     let exchange = async {
-        let mut stream = channel::connect(runtime_directory, SOCKET).await?;
-        stream.write_all(&serde_json::to_vec(&request)?).await?;
-        stream.shutdown().await?;
-        let mut response = Vec::new();
-        stream.read_to_end(&mut response).await?;
-        Ok(serde_json::from_slice(&response)?)
+        // There is no timeout, because a command can read a backup of any size.
+        let mut client = Channel::new(channel::connect(runtime_directory).await?, Duration::MAX);
+        client.send(Purpose::Command(request), &[]).await?;
+        client.receive::<Response>().await.map(|(response, _)| response)
     };
-    exchange.await.map_err(|source| Unreachable { path: runtime_directory.join(SOCKET), source })
+    exchange.await.map_err(|source| Unreachable { path: runtime_directory.to_owned(), source })
 }
 
-pub(crate) fn listen(runtime_directory: &Path) -> io::Result<UnixListener> {
-    channel::listen(runtime_directory, SOCKET)
-}
-
-/// Executes one command at a time.
+/// Serves one restore and one other command at a time. Neither waits for the other.
 pub(crate) async fn serve(service: &Service, listener: &UnixListener) -> Infallible {
-    loop {
-        let exchange = async {
-            let (mut stream, mut request) = (listener.accept().await?.0, Vec::new());
-            tokio::time::timeout(REQUEST_TIMEOUT, (&mut stream).take(1024).read_to_end(&mut request))
-                .await??;
-            let response = respond(service, serde_json::from_slice(&request)?).await;
-            stream.write_all(&serde_json::to_vec(&response)?).await
-        };
-        if let Err(error) = exchange.await {
-            tracing::info!(%error, "cannot respond to a command");
-            tokio::time::sleep(Duration::from_secs(1)).await;
+    let (restores, commands) = (Mutex::new(()), Mutex::new(()));
+    let session = async |client: &mut Channel| -> Result<(), SessionError> {
+        let (purpose, _) = client.receive::<Purpose>().await?;
+        match purpose {
+            Purpose::Restore => {
+                let _held = client.lock(&restores).await?;
+                Box::pin(in_place::respond(service, client)).await
+            }
+            Purpose::Command(request) => {
+                // Commands queue, because each one can hold a listing of the store in memory.
+                let held = commands.lock().await;
+                let response = Box::pin(respond(service, request)).await;
+                drop(held);
+                Ok(client.send(response, &[]).await?)
+            }
         }
-    }
+    };
+    channel::serve_concurrently(listener, IDLE_TIMEOUT, session).await
 }
 
 async fn respond(service: &Service, request: Request) -> Response {
     let result = match request {
         Request::List { json } => list(service, json).await,
-        Request::Verify => in_session(service, verify::verify_all).await,
-        Request::Create => in_session(service, create).await,
+        Request::Verify => service.in_session(verify::verify_all).await,
+        Request::Create => service.in_session(create).await,
         Request::Flush => store_last_write(service).await.map(|StoredState { timeline, revision }| {
             (format!("restore:\n  cluster: {timeline:?}\n  revision: {revision}\n"), true)
         }),
     };
     let (text, success) = result.unwrap_or_else(|error| (base_telemetry::error_chain(&error) + "\n", false));
     Response { success, text }
-}
-
-/// Runs `work` for as long as the current timeline lasts.
-async fn in_session<T>(
-    service: &Service,
-    work: impl AsyncFnOnce(&Service, &Session) -> Result<T, Error>,
-) -> Result<T, Error> {
-    let session = service.session.borrow().clone().filter(|it| !it.timeline.borrow().bundles.is_empty());
-    let why = || service.failure().unwrap_or_else(|| "it is starting".to_owned());
-    let session = session.ok_or_else(|| Error::NotRunning(why()))?;
-    session.ended.run_until_cancelled(Box::pin(work(service, &session))).await.unwrap_or(Err(Error::Diverged))
-}
-
-/// Stores etcd's current revision, and checks that the store has all that its restore needs.
-pub(crate) async fn store_last_write(service: &Service) -> Result<StoredState, Error> {
-    in_session(service, flush).await
-}
-
-async fn flush(service: &Service, session: &Session) -> Result<StoredState, Error> {
-    // The read is linearizable, so the revision covers every acknowledged write.
-    let revision = session.connect(&*service.environment).await?.revision();
-    let target = Target::Revision(revision);
-    let store = async {
-        keys::flush(service).await;
-        while !session.log.borrow().has_received(revision) || session.timeline.borrow().plan(target).is_err()
-        {
-            upload::flush(service, session).await;
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    if tokio::time::timeout(LOG_TIMEOUT, store).await.is_err() {
-        let why = service.failure().unwrap_or_else(|| "the backup is catching up".to_owned());
-        return Err(Error::NotStored { revision, timeout: LOG_TIMEOUT, why });
-    }
-    // A restore sees the store, which may have lost objects that this process has written.
-    let catalog = service.store()?.catalog().await?;
-    if let Some(newer) = catalog.newest(&service.settings.cluster).filter(|it| it.id != session.id) {
-        return Err(Error::NewerTimeline(newer.id.clone()));
-    }
-    catalog.plan(Some(&session.id), target).map_err(|error| Error::NotRestorable {
-        store: service.settings.store.url.object(""),
-        reason: Box::new(error),
-    })?;
-    Ok(StoredState { timeline: session.id.clone(), revision })
 }
 
 async fn list(service: &Service, json: bool) -> Result<(String, bool), Error> {

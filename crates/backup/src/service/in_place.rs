@@ -1,24 +1,19 @@
 //! etcd-backup's part of `pilothouse restore`: reads the backup with the service's access to the store,
 //! and stores the last write before the switch (ADR 74).
 
-use std::convert::Infallible;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use bytes::Bytes;
 use etcd_api::in_place::Transfer;
 use serde::{Deserialize, Serialize};
-use supervisor_runtime::channel::{self, Channel, ChannelError};
-use tokio::net::UnixListener;
+use supervisor_runtime::channel::{Channel, ChannelError};
 
 use crate::restore::{Restore, RestoreError, Source};
-use crate::service::control::store_last_write;
 use crate::service::error::Error;
+use crate::service::flush::store_last_write;
 use crate::service::state::Service;
 use crate::store::{StoreError, Target};
 
-/// The command is idle here while etcd loads the data, which may take as long as a member's start.
-const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 /// Each chunk costs two round trips to the management cluster.
 const CHUNK_BYTES: usize = 2 << 20;
 
@@ -66,7 +61,7 @@ pub struct Planned {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum SessionError {
+pub(crate) enum SessionError {
     #[error(transparent)]
     Channel(#[from] ChannelError),
     #[error(transparent)]
@@ -81,11 +76,8 @@ enum SessionError {
     Flush(#[source] Error),
 }
 
-pub(crate) async fn serve(service: &Service, listener: &UnixListener) -> Infallible {
-    channel::serve(listener, IDLE_TIMEOUT, async |channel| respond(service, channel).await).await
-}
-
-async fn respond(service: &Service, channel: &mut Channel) -> Result<(), SessionError> {
+/// Serves one restore until its connection ends.
+pub(crate) async fn respond(service: &Service, channel: &mut Channel) -> Result<(), SessionError> {
     channel.send((), &[]).await?;
     loop {
         match channel.receive().await? {

@@ -20,11 +20,10 @@ use pki_certificates::{
     Authority, AuthorityClient, BackupKeys, Profile, PublishedGenerations, RuntimeDirectory,
 };
 use sha2::{Digest as _, Sha256};
-use supervisor_runtime::channel::{self, RESTORE_SOCKET};
 use supervisor_runtime::config::process::Location;
 use supervisor_runtime::config::{Config, ensure, required};
 use supervisor_runtime::{
-    Context, Credentials, FenceCheck, PauseOrder, ReplicaService, RuntimeError, SettingsCheck,
+    Context, Credentials, FenceCheck, PauseOrder, ReplicaService, RuntimeError, SettingsCheck, channel,
 };
 use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
@@ -33,7 +32,7 @@ use crate::service::environment::{Environment, Member};
 use crate::service::error::Error;
 use crate::service::etcd::Connection;
 use crate::service::state::{Service, Settings};
-use crate::service::{control, in_place, settings_record, tasks};
+use crate::service::{control, settings_record, tasks};
 use crate::store::{Store, StoreConfig, StoreError};
 
 /// The file in the runtime directory that holds the owner and the data identity.
@@ -84,9 +83,7 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
         Some(name) => Some((context.management.api()?, name.clone())),
         None => None,
     };
-    let listener = control::listen(context.paths.runtime_directory()).map_err(RuntimeError::Process)?;
-    let restores =
-        channel::listen(context.paths.runtime_directory(), RESTORE_SOCKET).map_err(RuntimeError::Process)?;
+    let listener = channel::listen(context.paths.runtime_directory()).map_err(RuntimeError::Process)?;
     let authority =
         required(context.authority.clone(), "peers.certificate-authority.url", "https://HOST:PORT")?;
     let mut source = Source { context: &context, authority: &authority, owner };
@@ -109,7 +106,6 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
     tokio::select! {
         () = Box::pin(tasks::run(&service, &stop)) => Ok(()),
         never = recording => match never {},
-        never = Box::pin(in_place::serve(&service, &restores)) => match never {},
         never = Box::pin(control::serve(&service, &listener)) => match never {},
     }
 }

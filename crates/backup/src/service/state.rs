@@ -128,6 +128,21 @@ impl Service {
         }
     }
 
+    /// Runs `work` for as long as the current timeline lasts.
+    pub(crate) async fn in_session<T>(
+        &self,
+        work: impl AsyncFnOnce(&Self, &Session) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let session = self.session.borrow().clone().filter(|it| !it.timeline.borrow().bundles.is_empty());
+        let why = || self.failure().unwrap_or_else(|| "it is starting".to_owned());
+        let session = session.ok_or_else(|| Error::NotRunning(why()))?;
+        session
+            .ended
+            .run_until_cancelled(Box::pin(work(self, &session)))
+            .await
+            .unwrap_or(Err(Error::Diverged))
+    }
+
     pub(crate) fn uploaded(&self) {
         self.uploads.set(self.uploads.get() + 1);
     }

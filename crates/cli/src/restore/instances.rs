@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use backup::service::control::Purpose;
 use base_names::Component;
 use base_names::objects::SETTINGS_RECORD_KEY;
 use base_process::Signal;
@@ -12,7 +13,7 @@ use kube::ResourceExt as _;
 use kube::api::AttachedProcess;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use supervisor_runtime::channel::{self, Channel, ChannelError, RESTORE_SOCKET};
+use supervisor_runtime::channel::{self, Channel, ChannelError};
 use supervisor_runtime::config::{Config, ContainerArguments, ValueArguments};
 use supervisor_runtime::records::{Record as _, RecordedSettings};
 use supervisor_runtime::{Fence, fence_file};
@@ -140,7 +141,7 @@ impl<'a> Instances<'a> {
         let unreachable = || RestoreError::Unreachable(instance.to_owned());
         let (channel, mut process) = match self {
             Self::Local(paths, _) => {
-                let stream = channel::connect(&paths.runtime(instance), RESTORE_SOCKET).await;
+                let stream = channel::connect(&paths.runtime(instance)).await;
                 (Channel::new(stream.map_err(|_| unreachable())?, RESPONSE_TIMEOUT), None)
             }
             Self::Hosted(release) => {
@@ -154,6 +155,9 @@ impl<'a> Instances<'a> {
             None => Fuse::terminated(),
         };
         let mut connection = Connection { instance: instance.to_owned(), channel, process, ended };
+        if component == Component::EtcdBackup {
+            connection.run(async |channel| channel.send(Purpose::Restore, &[]).await).await?;
+        }
         let (message, _) = connection.run(async |channel| channel.receive().await).await?;
         Ok((connection, message))
     }

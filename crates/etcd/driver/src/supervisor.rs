@@ -9,7 +9,7 @@ use base_names::Component;
 use base_names::environment::NO_PROXY;
 use base_process::ChildExit;
 use base_wait::{Progress, Silent};
-use supervisor_runtime::channel::{self, RESTORE_SOCKET};
+use supervisor_runtime::channel;
 use supervisor_runtime::config::Config;
 use supervisor_runtime::lifecycle::{ChildCommand, Health, PrepareError, RestartCheck, Supervised};
 use supervisor_runtime::probes::preflight::{UpstreamBinary, wait_for_port};
@@ -154,7 +154,7 @@ impl EtcdSupervisor {
 
     /// The task lasts as long as the supervisor, because a member without data runs no etcd.
     fn serve_restores(&self) {
-        match channel::listen(self.context.paths.runtime_directory(), RESTORE_SOCKET) {
+        match channel::listen(self.context.paths.runtime_directory()) {
             Ok(listener) => {
                 let (member, child) = (Rc::clone(&self.member), Rc::clone(&self.child));
                 tokio::task::spawn_local(recovery::serve_restores(

@@ -1,4 +1,4 @@
-//! The connection between `pilothouse restore` and a running instance.
+//! The connection between a command, such as `pilothouse restore`, and a running instance.
 //!
 //! The instance listens on a Unix socket in its private runtime directory. In a Pod, the command reaches
 //! that socket by executing [`Connect`]. The two sides take turns, so neither buffers more than one message.
@@ -13,14 +13,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base_telemetry::error_chain;
+use futures_util::StreamExt as _;
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::FuturesUnordered;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{sleep, timeout};
 
 /// The name of the socket in the runtime directory.
-pub const RESTORE_SOCKET: &str = "restore.sock";
+const SOCKET: &str = "control.sock";
 /// Holds a page of 4 MiB, or a few values of etcd's suggested maximum of 10 MiB.
 const MAX_PART_BYTES: u32 = 32 << 20;
 /// The end of a client's previous connection can arrive after the start of its next one.
@@ -88,6 +92,16 @@ impl Channel {
         }
     }
 
+    /// Takes `lock` for this client. If another client keeps it for 3 s, both sides of this connection get
+    /// [`ChannelError::Busy`].
+    pub async fn lock<'a>(&mut self, lock: &'a Mutex<()>) -> Result<MutexGuard<'a, ()>, ChannelError> {
+        if let Ok(guard) = timeout(HANDOVER_TIMEOUT, lock.lock()).await {
+            return Ok(guard);
+        }
+        self.write(&Envelope::<()>::Busy, &[]).await?;
+        Err(ChannelError::Busy)
+    }
+
     async fn write(&mut self, envelope: &Envelope<impl Serialize>, data: &[u8]) -> Result<(), ChannelError> {
         let json = serde_json::to_vec(envelope).map_err(|_| ChannelError::Unexpected)?;
         let mut bytes = Vec::new();
@@ -113,52 +127,58 @@ impl Channel {
     }
 }
 
-/// Listens on the socket `name` in `directory`, and replaces the socket of an earlier process.
-pub fn listen(directory: &Path, name: &str) -> io::Result<UnixListener> {
-    base_fs::remove_file(&directory.join(name)).map_err(io::Error::other)?;
-    UnixListener::bind(short_path(&File::open(directory)?, name))
+/// Listens on the socket in `directory`, and replaces the socket of an earlier process.
+pub fn listen(directory: &Path) -> io::Result<UnixListener> {
+    base_fs::remove_file(&directory.join(SOCKET)).map_err(io::Error::other)?;
+    UnixListener::bind(short_path(&File::open(directory)?))
 }
 
-/// Connects to the socket `name` in `directory`.
-pub async fn connect(directory: &Path, name: &str) -> io::Result<UnixStream> {
+/// Connects to the socket in `directory`.
+pub async fn connect(directory: &Path) -> io::Result<UnixStream> {
     let directory = File::open(directory)?;
-    UnixStream::connect(short_path(&directory, name)).await
+    UnixStream::connect(short_path(&directory)).await
 }
 
 /// The path of a socket is limited to 108 bytes, and a state directory can be anywhere.
-fn short_path(directory: &File, name: &str) -> String {
-    format!("/proc/self/fd/{}/{name}", directory.as_raw_fd())
+fn short_path(directory: &File) -> String {
+    format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd())
 }
 
-/// Runs `session` for one client at a time, and sends that client the session's error. Other clients get
-/// [`ChannelError::Busy`], so a connection is also a lock. A client loses it after `idle_timeout`.
-pub async fn serve<E: std::error::Error>(
+/// Runs `session` for one client at a time, so a connection is also a lock. See [`serve_concurrently`] and
+/// [`Channel::lock`].
+pub async fn serve<E: std::error::Error + From<ChannelError>>(
     listener: &UnixListener,
     idle_timeout: Duration,
     session: impl AsyncFn(&mut Channel) -> Result<(), E>,
 ) -> Infallible {
-    let mut next = None;
-    loop {
-        let mut channel = match next.take() {
-            Some(channel) => channel,
-            None => accept(listener, idle_timeout).await,
-        };
-        let reject_others = async {
-            loop {
-                next = Some(accept(listener, idle_timeout).await);
-                sleep(HANDOVER_TIMEOUT).await;
-                if let Some(mut other) = next.take() {
-                    let _has_left = other.write(&Envelope::<()>::Busy, &[]).await;
-                }
-            }
-        };
-        let result = tokio::select! {
-            result = Box::pin(session(&mut channel)) => result,
-            never = reject_others => never,
-        };
+    let lock = Mutex::new(());
+    let exclusive = async |channel: &mut Channel| -> Result<(), E> {
+        let _held = channel.lock(&lock).await?;
+        Box::pin(session(channel)).await
+    };
+    serve_concurrently(listener, idle_timeout, exclusive).await
+}
+
+/// Runs `session` for each client, and sends that client the session's error. A client that is idle for
+/// `idle_timeout` loses its connection.
+pub async fn serve_concurrently<E: std::error::Error>(
+    listener: &UnixListener,
+    idle_timeout: Duration,
+    session: impl AsyncFn(&mut Channel) -> Result<(), E>,
+) -> Infallible {
+    let session = &session;
+    let respond = |mut channel: Channel| async move {
+        let result = Box::pin(session(&mut channel)).await;
         if let Err(error) = result {
             // The client prints the error. If it has left, that was the error.
             let _has_left = channel.write(&Envelope::<()>::Failed(error_chain(&error)), &[]).await;
+        }
+    };
+    let mut clients = FuturesUnordered::<LocalBoxFuture<'_, ()>>::new();
+    loop {
+        tokio::select! {
+            channel = accept(listener, idle_timeout) => clients.push(Box::pin(respond(channel))),
+            Some(()) = clients.next() => {}
         }
     }
 }
@@ -167,7 +187,7 @@ async fn accept(listener: &UnixListener, idle_timeout: Duration) -> Channel {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => return Channel::new(stream, idle_timeout),
-            Err(error) => tracing::warn!(%error, "cannot accept a connection for a restore"),
+            Err(error) => tracing::warn!(%error, "cannot accept a connection for a command"),
         }
         sleep(HANDOVER_TIMEOUT).await;
     }
@@ -184,8 +204,7 @@ pub struct Connect {
 impl Connect {
     /// Returns when either side closes the connection.
     pub async fn execute(self) -> io::Result<()> {
-        let (mut responses, mut requests) =
-            connect(&self.runtime_directory, RESTORE_SOCKET).await?.into_split();
+        let (mut responses, mut requests) = connect(&self.runtime_directory).await?.into_split();
         let mut stdin = BufReader::with_capacity(RELAY_BUFFER_BYTES, tokio::io::stdin());
         tokio::select! {
             copied = tokio::io::copy_buf(&mut stdin, &mut requests) => copied.map(drop),
@@ -214,12 +233,12 @@ mod tests {
     #[tokio::test]
     async fn a_second_client_is_rejected_until_the_first_has_left() {
         let directory = tempfile::tempdir().unwrap();
-        let listener = listen(directory.path(), RESTORE_SOCKET).unwrap();
+        let listener = listen(directory.path()).unwrap();
         let session = async |channel: &mut Channel| {
             channel.send(7, b"data").await?;
             channel.receive::<u8>().await.map(drop)
         };
-        let open = async || Channel::new(connect(directory.path(), RESTORE_SOCKET).await.unwrap(), TIMEOUT);
+        let open = async || Channel::new(connect(directory.path()).await.unwrap(), TIMEOUT);
         let clients = async {
             let mut first = open().await;
             assert_eq!(first.receive().await.unwrap(), (7, b"data".to_vec()));

@@ -93,6 +93,7 @@ fn bad_input_and_a_preview_leave_the_control_plane_untouched() {
         rejects(&backups, "--timeline=test", "--time or --revision").await;
         let first = Interrupted::at("Restoring a copy", &plane, &backups, &target);
         rejects(&backups, &target, "another restore is running").await;
+        assert_eq!(plane.command(&["backup", "list"]).await.0, 0, "a restore blocks no other command");
         drop(first);
         shell(&format!("mount -o remount,size=250m {}", volume.display())).await;
         rejects(&backups, &target, "expand the volume").await;
