@@ -279,21 +279,15 @@ impl Restore {
     /// If an object is unreadable, other objects restore the same state where they can.
     pub async fn download(&mut self, volume: &Path) -> Result<(), RestoreError> {
         while let Err(error) = self.stage(volume).await {
-            self.plan = without_lost(&self.store, &self.plan, &mut self.lost, error).await?;
+            self.fall_back(error).await?;
         }
         Ok(())
     }
 
-    /// Reads the data without storing it, and replaces unreadable objects as [`Self::download`] does.
-    pub(crate) async fn verify(&mut self) -> Result<etcd_api::in_place::Transfer, RestoreError> {
-        loop {
-            match self.measure().await {
-                Err(error) => {
-                    self.plan = without_lost(&self.store, &self.plan, &mut self.lost, error).await?;
-                }
-                measured => return measured,
-            }
-        }
+    /// Plans the same state without the object that `error` names. Returns `error` if that is impossible.
+    pub(crate) async fn fall_back(&mut self, error: RestoreError) -> Result<(), RestoreError> {
+        self.plan = without_lost(&self.store, &self.plan, &mut self.lost, error).await?;
+        Ok(())
     }
 
     /// Whether the data is encrypted to this data identity.

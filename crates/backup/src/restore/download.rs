@@ -38,10 +38,9 @@ impl Restore {
         async move || Ok(fold.next().await?.or_else(|| ancestor.take()).map(encode))
     }
 
-    /// Reads all objects of the current plan, and keeps only their sizes.
-    pub(crate) async fn measure(&self) -> Result<Transfer, RestoreError> {
-        let (snapshot_bytes, change_bytes) = (size(self.snapshot()).await?, size(self.changes()).await?);
-        Ok(Transfer { summary: self.summary(), snapshot_bytes, change_bytes })
+    /// Describes the snapshot of the current plan from its manifest.
+    pub(crate) fn transfer(&self) -> Transfer {
+        Transfer { summary: self.summary(), snapshot_bytes: self.plan.base.manifest.size }
     }
 
     /// Makes one attempt with the current plan.
@@ -63,14 +62,6 @@ impl Restore {
         downloaded?;
         Ok(changes.and(snapshot)?)
     }
-}
-
-async fn size(mut next: impl AsyncFnMut() -> Result<Option<Bytes>, StoreError>) -> Result<u64, StoreError> {
-    let mut bytes = 0;
-    while let Some(chunk) = next().await? {
-        bytes += chunk.len() as u64;
-    }
-    Ok(bytes)
 }
 
 fn encode(changes: Vec<crate::store::Change>) -> Bytes {

@@ -25,7 +25,7 @@ pub enum Request {
     Keys,
     /// Store etcd's current revision, and respond with the stored state.
     Flush,
-    /// Select and verify a state, and respond with [`Planned`]. The data is the operator's identity. The
+    /// Select a state, and respond with [`Planned`]. The data is the operator's identity. The
     /// snapshot and then the changes must be read next.
     Plan {
         /// The ID of a timeline. The default is any timeline with the control plane's name.
@@ -33,8 +33,19 @@ pub enum Request {
         /// The state in it.
         target: Target,
     },
-    /// Respond with the next chunk. Empty data ends the snapshot or the changes.
+    /// Respond with the next [`Chunk`].
     Read,
+}
+
+/// The response to [`Request::Read`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Chunk {
+    /// The data continues the snapshot or the changes. Empty data ends them, and confirms their checksums.
+    Data,
+    /// An object was unreadable, so all earlier chunks are void. The next reads return the same state from
+    /// other objects, beginning with the snapshot.
+    StartAgain(Box<Planned>),
 }
 
 /// The keys that the control plane uses now.
@@ -110,17 +121,30 @@ async fn send_state(
     mut restore: Restore,
     channel: &mut Channel,
 ) -> Result<(), SessionError> {
-    let planned = Planned {
-        transfer: restore.verify().await?,
+    channel.send(planned(service, &restore), &[]).await?;
+    loop {
+        let mut sent = send_chunks(channel, restore.snapshot()).await;
+        if sent.is_ok() {
+            sent = send_chunks(channel, restore.changes()).await;
+        }
+        match sent {
+            Err(SessionError::Store(error)) => restore.fall_back(error.into()).await?,
+            result => return result,
+        }
+        channel.send(Chunk::StartAgain(Box::new(planned(service, &restore))), &[]).await?;
+    }
+}
+
+fn planned(service: &Service, restore: &Restore) -> Planned {
+    Planned {
+        transfer: restore.transfer(),
         description: restore.to_string(),
         target_keys: restore.target_keys.clone(),
         foreign_keys: (!restore.is_encrypted_to(&service.identity)).then(|| restore.newest_keys.clone()),
-    };
-    channel.send(planned, &[]).await?;
-    send_chunks(channel, restore.snapshot()).await?;
-    send_chunks(channel, restore.changes()).await
+    }
 }
 
+/// After an error of the store, the last request still needs its response.
 async fn send_chunks(
     channel: &mut Channel,
     mut next: impl AsyncFnMut() -> Result<Option<Bytes>, StoreError>,
@@ -137,7 +161,7 @@ async fn send_chunks(
                 None => has_ended = true,
             }
         }
-        channel.send((), &chunk).await?;
+        channel.send(Chunk::Data, &chunk).await?;
         if chunk.is_empty() {
             return Ok(());
         }

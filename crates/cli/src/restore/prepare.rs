@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use backup::service::in_place::{self as service, CurrentKeys, Planned};
+use backup::service::in_place::{self as service, Chunk, CurrentKeys, Planned};
 use base_names::Component;
 use base_telemetry::print_stderr;
 use base64::Engine as _;
@@ -23,12 +23,14 @@ use tokio::time::timeout;
 
 use super::content::{Content, Report};
 use super::error::RestoreError;
-use super::instances::{Connection, Instances};
+use super::instances::{Connection, Instances, retry};
 use super::rules::{self, Rejection};
 use crate::backup::MAX_IDENTITY_SIZE;
 
 /// How long the last members get once enough have responded. A busy member says so after 3 s.
 const MINORITY_TIMEOUT: Duration = Duration::from_secs(6);
+/// How long a member may stay busy while it deletes the copy of an earlier attempt.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The arguments of `pilothouse restore`.
 pub(crate) struct RestoreRequest {
@@ -117,7 +119,7 @@ pub(super) async fn prepare(
     if serves {
         backup.call::<StoredState>(service::Request::Flush).await?;
     }
-    let (planned, _) =
+    let (mut planned, _) =
         backup.transfer::<Planned>(service::Request::Plan { timeline, target }, &identity_text).await?;
     if let Some(keys) = &planned.foreign_keys
         && DataKeys::open(keys, &identity)?.lineage != now.lineage
@@ -128,13 +130,7 @@ pub(super) async fn prepare(
     let version =
         rules::check_version(then.kubernetes_version.as_deref(), now.kubernetes_version.as_deref())?;
 
-    let (mut member, _) = instances.connect::<MemberState>(Component::Etcd, &first).await?;
-    print_stderr(&format!("Restoring a copy on the volume of {}.", member.instance));
-    member
-        .call::<()>(member::Request::Begin { transfer: planned.transfer, may_reclaim: request.confirmed })
-        .await?;
-    copy(&mut backup, &mut member, &member::Request::Snapshot).await?;
-    copy(&mut backup, &mut member, &member::Request::Apply).await?;
+    let mut member = build_copy(instances, &mut backup, &first, &mut planned, request.confirmed).await?;
 
     let settings = instances.settings_record().await?;
     let content = Content::new(
@@ -150,19 +146,42 @@ pub(super) async fn prepare(
     Ok(Prepared { backup, member, serves, keys_id: keys.id, summary })
 }
 
-/// Passes on chunks, including the empty one at the end.
-async fn copy(
+/// Loads the planned state into a private etcd of the member `name`, and returns the connection to that
+/// member. Updates `planned` if etcd-backup has to replace an unreadable object.
+async fn build_copy(
+    instances: &Instances<'_>,
     backup: &mut Connection,
-    member: &mut Connection,
-    request: &member::Request,
-) -> Result<(), RestoreError> {
+    name: &str,
+    planned: &mut Planned,
+    may_reclaim: bool,
+) -> Result<Connection, RestoreError> {
     loop {
-        let ((), chunk) = backup.transfer(service::Request::Read, &[]).await?;
-        member.transfer::<()>(request, &chunk).await?;
-        if chunk.is_empty() {
-            return Ok(());
+        let connect = async || instances.connect::<MemberState>(Component::Etcd, name).await;
+        let (mut member, _) = Box::pin(retry(CLEANUP_TIMEOUT, connect)).await?;
+        print_stderr(&format!("Restoring a copy on the volume of {name}."));
+        member.call::<()>(member::Request::Begin { transfer: planned.transfer.clone(), may_reclaim }).await?;
+        let Some(replacement) = copy(backup, &mut member).await? else { return Ok(member) };
+        print_stderr("An object in the backup is unreadable. Starting again with other objects.");
+        *planned = replacement;
+    }
+}
+
+/// Passes on the chunks of the snapshot and of the changes, including the empty one that ends each.
+/// Returns the new plan if the copy must start again.
+async fn copy(backup: &mut Connection, member: &mut Connection) -> Result<Option<Planned>, RestoreError> {
+    for request in [member::Request::Snapshot, member::Request::Apply] {
+        loop {
+            let data = match backup.transfer::<Chunk>(service::Request::Read, &[]).await? {
+                (Chunk::Data, data) => data,
+                (Chunk::StartAgain(planned), _) => return Ok(Some(*planned)),
+            };
+            member.transfer::<()>(&request, &data).await?;
+            if data.is_empty() {
+                break;
+            }
         }
     }
+    Ok(None)
 }
 
 /// The encryption keys stay in this process, so that etcd's Pods never see them.

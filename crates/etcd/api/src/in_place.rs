@@ -36,8 +36,6 @@ pub struct Transfer {
     pub summary: Summary,
     /// The size of the snapshot.
     pub snapshot_bytes: u64,
-    /// The size of the changes that follow it.
-    pub change_bytes: u64,
 }
 
 /// A request to an etcd supervisor.

@@ -132,7 +132,7 @@ impl Session<'_> {
         let etcd =
             Box::pin(self.start_private_etcd(&token, first.abs_diff(transfer.summary.revision))).await?;
         channel.send((), &[]).await?;
-        Box::pin(self.serve_data(channel, &etcd.client, current)).await?;
+        Box::pin(self.serve_data(channel, &etcd.client, current, may_reclaim)).await?;
         Box::pin(self.finish(etcd)).await?;
         channel.send((), &[]).await?;
 
@@ -205,9 +205,8 @@ impl Session<'_> {
         if let Some(mismatch) = version_mismatch(self.member, &transfer.summary.etcd_version) {
             return Err(SessionError::Version(mismatch));
         }
-        // etcdutl copies the snapshot. etcd writes changes to its log and its database, and allocates two
-        // segments of the log in advance.
-        let needed = 2 * (transfer.snapshot_bytes + transfer.change_bytes + LOG_SEGMENT_BYTES);
+        // etcdutl copies the snapshot, and etcd allocates two segments of its log in advance.
+        let needed = 2 * (transfer.snapshot_bytes + LOG_SEGMENT_BYTES);
         if may_reclaim {
             volume.blocking(move |volume| volume.reclaim_space(needed)).await?;
         }
@@ -251,12 +250,17 @@ impl Session<'_> {
         channel: &mut Channel,
         restored: &MemberClient,
         current: Option<MemberClient>,
+        may_reclaim: bool,
     ) -> Result<(), SessionError> {
         let mut current_pages = current.map(|client| client.pages(OBJECTS.0, OBJECTS.1));
         let mut restored_pages = restored.pages(OBJECTS.0, OBJECTS.1);
         loop {
             let response = match channel.receive().await? {
                 (Request::Apply, data) => {
+                    // The size of the changes is unknown in advance, so each chunk needs its own check.
+                    if may_reclaim {
+                        self.member.volume.blocking(|volume| volume.reclaim_space(LOG_SEGMENT_BYTES)).await?;
+                    }
                     self.check_space(LOG_SEGMENT_BYTES).await?;
                     let mut rest = data.as_slice();
                     while !rest.is_empty() {
