@@ -191,7 +191,19 @@ impl Restore {
     /// Like [`Self::plan`], with the store and the identity of `source` already opened.
     pub async fn plan_in(store: Store, identity: Identity, source: &Source) -> Result<Self, RestoreError> {
         let catalog = store.catalog().await?;
-        let (mut plan, mut lost) = (catalog.plan(source.cluster.as_deref(), source.target)?, Vec::new());
+        let plan = catalog.plan(source.cluster.as_deref(), source.target)?;
+        Box::pin(Self::with_plan(store, identity, source, catalog, plan)).await
+    }
+
+    /// Like [`Self::plan_in`], with a `plan` that the caller has selected from the store's `catalog`.
+    pub(crate) async fn with_plan(
+        store: Store,
+        identity: Identity,
+        source: &Source,
+        catalog: Catalog,
+        mut plan: Plan,
+    ) -> Result<Self, RestoreError> {
+        let mut lost = Vec::new();
         let (state, newest, target_keys) = loop {
             match open(&store, &plan, &identity).await {
                 Ok(opened) => break opened,

@@ -9,6 +9,7 @@
 //! | `keys` | Stores each key bundle, then lets rotations continue |
 //! | `bases` | Takes snapshots |
 //! | `maintenance` | Runs `verify`, applies retention, merges small segments and checks the `clock` |
+//! | `newer_timeline` | Reports another control plane that backs up under the same name |
 
 mod bases;
 mod clock;
@@ -22,6 +23,7 @@ pub mod in_place;
 mod keys;
 mod log;
 mod maintenance;
+mod newer_timeline;
 mod open;
 mod process;
 mod report;

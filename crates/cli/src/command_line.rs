@@ -68,7 +68,7 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         Action::Wait { timeout, ignore_rotations, plane } => {
             let wait = async {
                 print_line(&completion(
-                    &plane.target()?.wait(timeout, !ignore_rotations, Duration::ZERO).await?,
+                    &plane.target()?.wait(timeout, !ignore_rotations, &[], Duration::ZERO).await?,
                 ))
             };
             interruptible(signals, wait, None).await

@@ -13,8 +13,8 @@ mod switch;
 
 use std::time::Duration;
 
-use backup::service::in_place as service;
-use base_telemetry::print_stderr;
+use base_names::Component;
+use base_telemetry::{error_chain, print_stderr};
 use supervisor_runtime::{Fence, StoredState, Switch};
 use tokio::sync::Mutex;
 
@@ -22,12 +22,15 @@ use self::error::RestoreError;
 use self::instances::{Connection, Instances, retry};
 pub(crate) use self::prepare::{RestoreRequest, SelectedState};
 use self::prepare::{connect_backup, prepare, sync_members};
+use self::steps::Undo;
 use self::switch::{Finished, check_before_outage};
 use crate::commands::Target;
 use crate::local::shell_quote;
 
-/// The time for the other members to copy the data, and again for the first base of the new timeline.
+/// The time for the other members to copy the data.
 const HEALTH_TIMEOUT: Duration = Duration::from_mins(15);
+/// The time for the first base of the new timeline. etcd-backup ends the wait earlier if it fails.
+const FIRST_BASE_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long to wait before printing remedies. Until then, an unready instance is probably still starting.
 const USUAL_START: Duration = Duration::from_secs(45);
 
@@ -58,9 +61,15 @@ pub(crate) async fn restore(
     }
     let mut prepared = Box::pin(prepare(&instances, request)).await.map_err(RestoreError::unchanged)?;
     print(&prepared.summary);
-    check_before_outage(&instances, target, &mut prepared).await.map_err(RestoreError::unchanged)?;
+    check_before_outage(&instances, target, &mut prepared, request.confirmed)
+        .await
+        .map_err(RestoreError::unchanged)?;
     if !request.confirmed {
-        print("Nothing was changed. Add --yes to restore this state.");
+        print(if prepared.serves && prepared.undo == Undo::Impossible {
+            "Nothing was changed. Use --discard-data --yes to restore this state without an undo."
+        } else {
+            "Nothing was changed. Add --yes to restore this state."
+        });
         return Ok(());
     }
 
@@ -121,7 +130,9 @@ pub(crate) async fn unfence(target: &Target) -> Result<String, RestoreError> {
 /// Describes a switch that has taken place.
 fn describe(switch: &Switch, target: &Target, identity: &str) -> String {
     let restored = format!("Restored {}.", switch.target.escape_debug());
-    let Some(StoredState { timeline, revision }) = &switch.previous else { return restored };
+    let Some(StoredState { timeline, revision }) = &switch.previous else {
+        return restored + " This cannot be undone, because the backup may lack the last writes before it.";
+    };
     format!(
         "{restored} To undo this, run:\n  {} --identity {identity} --timeline {} --revision {revision} --yes",
         target.command("restore"),
@@ -129,22 +140,34 @@ fn describe(switch: &Switch, target: &Target, identity: &str) -> String {
     )
 }
 
-/// Until the new timeline has a base, the latest state in the backup is the one from before the restore.
+/// Waits for the control plane, and then for its backup. A failing backup is only a warning (ADR 91).
 /// `lock` keeps another restore from taking the starting members for a lost quorum.
 async fn until_healthy(
     instances: &Instances<'_>,
     target: &Target,
     lock: Option<Box<Connection>>,
 ) -> Result<(), RestoreError> {
-    let wait = async {
-        print_stderr("Waiting for the control plane and its backup. You can interrupt this safely.");
-        target.wait(HEALTH_TIMEOUT, false, USUAL_START).await?;
-        drop(lock);
-        let flush =
-            async || connect_backup(instances).await?.call::<StoredState>(service::Request::Flush).await;
-        retry(HEALTH_TIMEOUT, flush).await?;
-        print_stderr("The control plane is ready, and its backup continues.");
-        Ok(())
+    print_stderr("Waiting for the control plane and its backup. You can interrupt this safely.");
+    Box::pin(target.wait(HEALTH_TIMEOUT, false, &[Component::EtcdBackup], USUAL_START))
+        .await
+        .map_err(|error| RestoreError::Unhealthy(Box::new(error.into())))?;
+    drop(lock);
+    let flush = async {
+        let mut backup = retry(USUAL_START, async || connect_backup(instances).await).await?;
+        backup.flush(FIRST_BASE_TIMEOUT).await
     };
-    Box::pin(wait).await.map_err(|error| RestoreError::Unhealthy(Box::new(error)))
+    let cause = match Box::pin(flush).await {
+        Ok(Ok(_)) => {
+            print_stderr("The control plane is ready, and its backup continues.");
+            return Ok(());
+        }
+        Ok(Err(cause)) => cause.to_string(),
+        Err(error) => error_chain(&error),
+    };
+    print_stderr(&format!(
+        "The control plane is ready.\nWarning: the latest state in the backup may still be from before the \
+         restore: {cause}. Follow the backup with `{}`.",
+        target.command("status")
+    ));
+    Ok(())
 }

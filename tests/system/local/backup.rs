@@ -10,6 +10,7 @@ mod import;
 mod in_place;
 mod large_objects;
 mod lost_objects;
+mod obstacles;
 mod outages;
 mod restore;
 mod revocation;

@@ -17,12 +17,12 @@ use crate::service::flush::store_last_write;
 use crate::service::in_place::{self, SessionError};
 use crate::service::session::Session;
 use crate::service::state::Service;
-use crate::service::{bases, verify};
+use crate::service::{bases, newer_timeline, verify};
 use crate::store::Listing;
 
 /// A restore is idle here while etcd loads the data, which may take as long as a member's start.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
-/// The log normally reaches a new base before the base is complete.
+/// How long a command waits for the log to reach a new base or etcd's current revision.
 const LOG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The first message of a client.
@@ -103,14 +103,29 @@ pub(crate) async fn serve(service: &Service, listener: &UnixListener) -> Infalli
 async fn respond(service: &Service, request: Request) -> Response {
     let result = match request {
         Request::List { json } => list(service, json).await,
-        Request::Verify => service.in_session(verify::verify_all).await,
+        Request::Verify => service.in_session(verify_timeline).await,
         Request::Create => service.in_session(create).await,
-        Request::Flush => store_last_write(service).await.map(|StoredState { timeline, revision }| {
-            (format!("restore:\n  cluster: {timeline:?}\n  revision: {revision}\n"), true)
-        }),
+        Request::Flush => flush(service).await,
     };
     let (text, success) = result.unwrap_or_else(|error| (base_telemetry::error_chain(&error) + "\n", false));
     Response { success, text }
+}
+
+async fn verify_timeline(service: &Service, session: &Session) -> Result<(String, bool), Error> {
+    let (mut report, is_intact) = verify::verify_all(service, session).await?;
+    if let Ok(Some(newer)) = newer_timeline::check(service, session).await {
+        report = format!("{report}Warning: {}.\n", Error::NewerTimeline(newer));
+    }
+    Ok((report, is_intact))
+}
+
+async fn flush(service: &Service) -> Result<(String, bool), Error> {
+    let StoredState { timeline, revision } = store_last_write(service, LOG_TIMEOUT).await?;
+    // The target of a move would reject these values, and the source would already be stopped.
+    if let Some(newer) = service.in_session(newer_timeline::check).await? {
+        return Err(Error::NewerTimeline(newer));
+    }
+    Ok((format!("restore:\n  cluster: {timeline:?}\n  revision: {revision}\n"), true))
 }
 
 async fn list(service: &Service, json: bool) -> Result<(String, bool), Error> {

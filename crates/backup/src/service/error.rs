@@ -34,11 +34,13 @@ pub(crate) enum Error {
     Diverged,
     #[error("the backup is not running: {0}")]
     NotRunning(String),
-    #[error("revision {revision} was not stored within {timeout:?}: {why}")]
-    NotStored { revision: i64, timeout: Duration, why: String },
+    #[error("the backup is catching up")]
+    CatchingUp,
+    #[error("the backup is failing: {0}")]
+    NotStored(String),
     #[error(
-        "the store has a newer timeline {0}, which a restore would prefer; delete it if it is left from an \
-         aborted move"
+        "the store has a newer timeline {0}, which makes a restore ambiguous; delete it if it is left from \
+         a rehearsal or an aborted move"
     )]
     NewerTimeline(String),
     #[error("{store} has lost objects; check it, and then run `pilothouse backup create` ({reason})")]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use supervisor_runtime::StoredState;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::service::error::Error;
 use crate::service::session::Session;
@@ -10,37 +11,61 @@ use crate::service::state::Service;
 use crate::service::{keys, upload};
 use crate::store::Target;
 
-const LOG_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the backup must keep failing before a flush gives up. It covers several retries of an upload.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(10);
+const LISTING_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Stores etcd's current revision, and checks that the store has all that its restore needs.
-pub(crate) async fn store_last_write(service: &Service) -> Result<StoredState, Error> {
-    service.in_session(flush).await
+///
+/// Waits up to `max_wait` for a backup that is catching up, but only 10 s for one that fails. The check
+/// takes at most another 60 s.
+pub(crate) async fn store_last_write(service: &Service, max_wait: Duration) -> Result<StoredState, Error> {
+    let store = async {
+        loop {
+            // etcd is unavailable after an error, or a new timeline begins. Other tasks report both.
+            if let Ok(stored) = service.in_session(upload_current).await {
+                return stored;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let stored = tokio::select! {
+        stored = store => stored,
+        _ = timeout(max_wait, until_failing(service)) => {
+            let failure = service.failure().filter(|_| service.is_failing_to_store());
+            return Err(failure.map_or(Error::CatchingUp, Error::NotStored));
+        }
+    };
+    // A restore sees the store, which may have lost objects that this process has written.
+    let url = || service.settings.store.url.object("");
+    let catalog = timeout(LISTING_TIMEOUT, service.store()?.catalog()).await.map_err(|_| {
+        Error::Unresponsive { action: "list the backups", endpoint: url(), timeout: LISTING_TIMEOUT }
+    })??;
+    catalog
+        .plan(Some(&stored.timeline), Target::Revision(stored.revision))
+        .map_err(|error| Error::NotRestorable { store: url(), reason: Box::new(error) })?;
+    Ok(stored)
 }
 
-async fn flush(service: &Service, session: &Session) -> Result<StoredState, Error> {
+async fn upload_current(service: &Service, session: &Session) -> Result<StoredState, Error> {
     // The read is linearizable, so the revision covers every acknowledged write.
     let revision = session.connect(&*service.environment).await?.revision();
     let target = Target::Revision(revision);
-    let store = async {
-        keys::flush(service).await;
-        while !session.log.borrow().has_received(revision) || session.timeline.borrow().plan(target).is_err()
-        {
-            upload::flush(service, session).await;
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    if tokio::time::timeout(LOG_TIMEOUT, store).await.is_err() {
-        let why = service.failure().unwrap_or_else(|| "the backup is catching up".to_owned());
-        return Err(Error::NotStored { revision, timeout: LOG_TIMEOUT, why });
+    keys::flush(service).await;
+    while !session.log.borrow().has_received(revision) || session.timeline.borrow().plan(target).is_err() {
+        upload::flush(service, session).await;
+        sleep(POLL_INTERVAL).await;
     }
-    // A restore sees the store, which may have lost objects that this process has written.
-    let catalog = service.store()?.catalog().await?;
-    if let Some(newer) = catalog.newest(&service.settings.cluster).filter(|it| it.id != session.id) {
-        return Err(Error::NewerTimeline(newer.id.clone()));
-    }
-    catalog.plan(Some(&session.id), target).map_err(|error| Error::NotRestorable {
-        store: service.settings.store.url.object(""),
-        reason: Box::new(error),
-    })?;
     Ok(StoredState { timeline: session.id.clone(), revision })
+}
+
+async fn until_failing(service: &Service) {
+    let mut last_working = Instant::now();
+    while last_working.elapsed() < FAILURE_TIMEOUT {
+        sleep(POLL_INTERVAL).await;
+        if !service.is_failing_to_store() {
+            last_working = Instant::now();
+        }
+    }
 }

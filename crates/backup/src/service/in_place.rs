@@ -2,9 +2,12 @@
 //! and stores the last write before the switch (ADR 74).
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use base_telemetry::error_chain;
 use bytes::Bytes;
 use etcd_api::in_place::Transfer;
+use pki_age::Identity;
 use serde::{Deserialize, Serialize};
 use supervisor_runtime::channel::{Channel, ChannelError};
 
@@ -23,12 +26,16 @@ const CHUNK_BYTES: usize = 2 << 20;
 pub enum Request {
     /// Respond with the certificate authority's [`CurrentKeys`].
     Keys,
-    /// Store etcd's current revision, and respond with the stored state.
-    Flush,
+    /// Store etcd's current revision, and respond with a `Result<StoredState, NotStored>`. A failure keeps
+    /// the connection open, because the restore may continue without an undo.
+    Flush {
+        /// How long to wait for a backup that is catching up. The response can take 60 s longer.
+        max_wait: Duration,
+    },
     /// Select a state, and respond with [`Planned`]. The data is the operator's identity. The
     /// snapshot and then the changes must be read next.
     Plan {
-        /// The ID of a timeline. The default is any timeline with the control plane's name.
+        /// The ID of a timeline. The default is a timeline that this control plane has written.
         timeline: Option<String>,
         /// The state in it.
         target: Target,
@@ -36,6 +43,11 @@ pub enum Request {
     /// Respond with the next [`Chunk`].
     Read,
 }
+
+/// Why the backup does not have etcd's current revision.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+#[error("{}", .0.replace(char::is_control, " "))]
+pub struct NotStored(String);
 
 /// The response to [`Request::Read`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -83,8 +95,6 @@ pub(crate) enum SessionError {
     Restore(#[from] RestoreError),
     #[error(transparent)]
     Identity(#[from] pki_age::AgeError),
-    #[error("cannot store the current state, so a restore could not be undone; repair the backup first")]
-    Flush(#[source] Error),
 }
 
 /// Serves one restore until its connection ends.
@@ -96,24 +106,36 @@ pub(crate) async fn respond(service: &Service, channel: &mut Channel) -> Result<
                 let keys = service.environment.backup_keys().await?;
                 channel.send(CurrentKeys { id: keys.bundle_id, bundle: keys.bundle }, &[]).await?;
             }
-            (Request::Flush, _) => {
-                let stored = Box::pin(store_last_write(service)).await.map_err(SessionError::Flush)?;
-                channel.send(stored, &[]).await?;
+            (Request::Flush { max_wait }, _) => {
+                let stored = Box::pin(store_last_write(service, max_wait)).await;
+                channel.send(stored.map_err(|error| NotStored(error_chain(&error))), &[]).await?;
             }
             (Request::Plan { timeline, target }, identity) => {
-                let source = Source {
-                    store: service.settings.store.clone(),
-                    identity_file: PathBuf::new(),
-                    cluster: timeline.or_else(|| Some(service.settings.cluster.clone())),
-                    target,
-                };
                 let identity = String::from_utf8_lossy(&identity).parse()?;
-                let restore = Box::pin(Restore::plan_in(service.store()?, identity, &source)).await?;
+                let restore = Box::pin(plan(service, identity, timeline, target)).await?;
                 Box::pin(send_state(service, restore, channel)).await?;
             }
             (Request::Read, _) => return Err(ChannelError::Unexpected.into()),
         }
     }
+}
+
+/// Only reads the store and needs no session, so it also works while the backup fails.
+async fn plan(
+    service: &Service,
+    identity: Identity,
+    timeline: Option<String>,
+    target: Target,
+) -> Result<Restore, RestoreError> {
+    let (store, settings) = (service.store()?, &service.settings);
+    let catalog = store.catalog().await?;
+    let plan = match &timeline {
+        Some(name) if *name != settings.cluster => catalog.plan(Some(name), target)?,
+        _ => catalog.plan_own(&settings.cluster, service.owner, target)?,
+    };
+    let source =
+        Source { store: settings.store.clone(), identity_file: PathBuf::new(), cluster: timeline, target };
+    Box::pin(Restore::with_plan(store, identity, &source, catalog, plan)).await
 }
 
 async fn send_state(

@@ -186,6 +186,11 @@ impl Service {
         }
     }
 
+    /// Whether a task fails that new states depend on. Maintenance does not count.
+    pub(crate) fn is_failing_to_store(&self) -> bool {
+        self.failures.borrow().keys().any(|task| *task <= Task::Base)
+    }
+
     /// The most important current failure. A wrong clock is added, because it can cause the others.
     pub(crate) fn failure(&self) -> Option<String> {
         let failures = self.failures.borrow();

@@ -7,7 +7,7 @@ use base_names::timings::BACKUP_FLUSH_TIMEOUT;
 use tokio_util::sync::CancellationToken;
 
 use crate::service::state::{Service, Task};
-use crate::service::{bases, follow, keys, maintenance, open, report, upload};
+use crate::service::{bases, follow, keys, maintenance, newer_timeline, open, report, upload};
 use crate::store::Target;
 
 pub(crate) async fn run(service: &Service, stop: &CancellationToken) {
@@ -38,6 +38,7 @@ async fn run_sessions(service: &Service) -> std::convert::Infallible {
                 () = follow::follow(service, &session) => {}
                 never = keys::store_bundles(service, &session) => match never {},
                 never = bases::take_bases(service, &session) => match never {},
+                never = newer_timeline::monitor(service, &session) => match never {},
                 never = maintenance::check_clocks(service) => match never {},
                 never = maintenance::maintain(service, &session) => match never {},
             }

@@ -87,6 +87,12 @@ pub enum PlanError {
     /// The timelines of one name are not a single history.
     #[error("several histories of this cluster could be meant; give one timeline as the cluster: {known}")]
     AmbiguousTimeline { known: String },
+    /// A restore in place would read the data of another installation without being told to.
+    #[error(
+        "only timeline {timeline} has that state, and another installation wrote it; if that was this \
+         control plane before a restore or a move, pass it with --timeline"
+    )]
+    OtherInstallation { timeline: String },
     /// etcd-backup received the changes around the target late.
     #[error(
         "the state at {target} is unknown, because the backup was behind; revision {revision} is an \
@@ -176,6 +182,25 @@ impl Catalog {
             }
         }
         Err(error)
+    }
+
+    /// Plans a restore in place of the control plane `cluster`, whose timelines have this `owner`.
+    ///
+    /// The timeline of another owner may be that of a rehearsal, which has other data at the same time.
+    /// Only a revision from before the control plane's own backup selects such a timeline.
+    pub(crate) fn plan_own(&self, cluster: &str, owner: u64, target: Target) -> Result<Plan, PlanError> {
+        let timelines = self.timelines.iter().filter(|it| it.info.owner == owner).cloned().collect();
+        let own = Self { timelines };
+        own.plan(Some(cluster), target).or_else(|error| {
+            if !matches!(error, PlanError::BeforeStart { .. } | PlanError::NoBase { .. } | PlanError::Empty) {
+                return Err(error);
+            }
+            let plan = self.plan(Some(cluster), target)?;
+            if matches!(target, Target::Revision(_)) {
+                return Ok(plan);
+            }
+            Err(PlanError::OtherInstallation { timeline: plan.timeline.id })
+        })
     }
 
     /// The newest timeline with data of the control plane `cluster`.

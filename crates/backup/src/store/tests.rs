@@ -358,6 +358,26 @@ fn a_drill_or_a_reinstallation_under_the_same_name_is_not_restored_unasked() {
 }
 
 #[test]
+fn a_restore_in_place_reads_no_other_installation_unasked() {
+    let (predecessor, mut own, mut rehearsal) =
+        (named("demo", 1, 10), named("demo", 30, 40), named("demo", 42, 45));
+    (own.info.owner, rehearsal.info.owner) = (1, 2);
+    let catalog = Catalog { timelines: vec![predecessor.clone(), own.clone(), rehearsal] };
+    let selected = |target| catalog.plan_own("demo", 1, target).map(|plan| plan.timeline.id);
+    for target in [Target::Latest, Target::Time(at(47)), Target::Revision(47)] {
+        assert_eq!(selected(target).unwrap(), own.id);
+    }
+    for target in [Target::Time(at(52)), Target::Revision(52)] {
+        assert!(matches!(selected(target), Err(PlanError::AfterEnd { .. })));
+    }
+    assert_eq!(selected(Target::Revision(15)).unwrap(), predecessor.id);
+    assert_eq!(
+        selected(Target::Time(at(15))),
+        Err(PlanError::OtherInstallation { timeline: predecessor.id })
+    );
+}
+
+#[test]
 fn a_target_selects_among_the_timelines_of_one_cluster() {
     let mut catalog = Catalog { timelines: vec![named("demo", 1, 10), named("demo", 30, 40)] };
     let start = |catalog: &Catalog, source, target| catalog.plan(source, target).map(|it| it.base.name.start);

@@ -399,10 +399,10 @@ pub(crate) struct RestoreArguments {
     identity: PathBuf,
     #[command(flatten)]
     point: PointInTime,
-    /// Timeline from `backup list`. Required only if several timelines hold the state
+    /// Timeline from `backup list`. Required if several timelines hold the state, or another installation wrote it
     #[arg(long, value_name = "ID")]
     timeline: Option<String>,
-    /// Restore even if etcd may have writes that the backup lacks, for example without a quorum
+    /// Restore even if etcd may have writes that the backup lacks. Such a restore cannot be undone
     #[arg(long)]
     discard_data: bool,
     /// Switch to the restored data instead of only showing what would change

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base_names::Component;
 use base_telemetry::{error_chain, print_stderr};
 use net::health::OnWait;
 use pki_certificates::kubeconfig::admin_number;
@@ -20,11 +21,12 @@ const FAIL_AFTER: Duration = Duration::from_secs(10);
 impl Target {
     /// Returns the verdict once no change is outstanding, and reports the progress on stderr after
     /// `first_report`. Returns [`CommandError::Incomplete`] after `timeout`, or
-    /// [`CommandError::Blocked`] earlier.
+    /// [`CommandError::Blocked`] earlier. The instances of the `ignored` components do not count.
     pub(crate) async fn wait(
         &self,
         timeout: Duration,
         with_rotations: bool,
+        ignored: &[Component],
         first_report: Duration,
     ) -> Result<Verdict, CommandError> {
         let mut outstanding = vec!["the first status".to_owned()];
@@ -35,7 +37,8 @@ impl Target {
             let mut blocked = Blocked::default();
             loop {
                 outstanding = match observer.status().await {
-                    Ok(status) => {
+                    Ok(mut status) => {
+                        status.instances.retain(|instance| !ignored.contains(&instance.component));
                         has_worked = true;
                         let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
                         blocked.check(&verdict, Instant::now())?;

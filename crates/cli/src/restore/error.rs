@@ -1,5 +1,6 @@
 //! The errors of `pilothouse restore`.
 
+use backup::service::in_place::NotStored;
 use supervisor_runtime::channel::ChannelError;
 
 use super::rules::Rejection;
@@ -48,6 +49,10 @@ pub(crate) enum RestoreError {
     Interrupted(String),
     #[error("the keys or the recorded Kubernetes version have changed meanwhile; run the command again")]
     KeysChanged,
+    #[error(
+        "cannot store the current state (repair the backup, or add --discard-data to restore without an undo)"
+    )]
+    NoUndo(#[source] NotStored),
     #[error("the etcd members do not agree on the current cluster yet")]
     Undecided,
     #[error("the etcd member has aborted the restore; run the command again")]

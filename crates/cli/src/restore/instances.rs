@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use backup::service::control::Purpose;
+use backup::service::in_place::{self as service, NotStored};
 use base_names::Component;
 use base_names::objects::SETTINGS_RECORD_KEY;
 use base_process::Signal;
@@ -16,7 +17,7 @@ use serde::de::DeserializeOwned;
 use supervisor_runtime::channel::{self, Channel, ChannelError};
 use supervisor_runtime::config::{Config, ContainerArguments, ValueArguments};
 use supervisor_runtime::records::{Record as _, RecordedSettings};
-use supervisor_runtime::{Fence, fence_file};
+use supervisor_runtime::{Fence, StoredState, fence_file};
 use tokio::time::{Instant, sleep};
 
 use super::error::RestoreError;
@@ -58,6 +59,15 @@ impl Connection {
     ) -> Result<(T, Vec<u8>), RestoreError> {
         self.channel.timeout = DATA_TIMEOUT;
         self.exchange(request, data).await
+    }
+
+    /// Asks etcd-backup to store etcd's current revision. The connection stays usable after the inner error.
+    pub(super) async fn flush(
+        &mut self,
+        max_wait: Duration,
+    ) -> Result<Result<StoredState, NotStored>, RestoreError> {
+        self.channel.timeout = max_wait + RESPONSE_TIMEOUT;
+        Ok(self.exchange(service::Request::Flush { max_wait }, &[]).await?.0)
     }
 
     async fn exchange<T: DeserializeOwned>(

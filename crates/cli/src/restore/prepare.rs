@@ -16,7 +16,6 @@ use pki_age::{Identity, KeyBundle};
 use pki_authority::DataKeys;
 use serde_json::json;
 use supervisor_flags::encryption_keys;
-use supervisor_runtime::StoredState;
 use supervisor_runtime::channel::ChannelError;
 use supervisor_runtime::records::RecordedSettings;
 use tokio::time::timeout;
@@ -25,12 +24,17 @@ use super::content::{Content, Report};
 use super::error::RestoreError;
 use super::instances::{Connection, Instances, retry};
 use super::rules::{self, Rejection};
+use super::steps::Undo;
 use crate::backup::MAX_IDENTITY_SIZE;
 
 /// How long the last members get once enough have responded. A busy member says so after 3 s.
 const MINORITY_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a member may stay busy while it deletes the copy of an earlier attempt.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait for a backup that is catching up, if the restore depends on it.
+pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same wait in a preview or with `--discard-data`, which continue in any case.
+const OPTIONAL_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The arguments of `pilothouse restore`.
 pub(crate) struct RestoreRequest {
@@ -55,6 +59,7 @@ pub(super) struct Prepared {
     pub(super) member: Connection,
     /// Whether etcd serves, so that its last write can be stored.
     pub(super) serves: bool,
+    pub(super) undo: Undo,
     /// Identifies the keys for which the data was prepared.
     pub(super) keys_id: String,
     /// The target and the effects of the switch, for the operator.
@@ -115,10 +120,8 @@ pub(super) async fn prepare(
     let bundle = KeyBundle::open(&STANDARD.decode(&keys.bundle).unwrap_or_default(), &identity)?;
     let now = DataKeys::open(&bundle.keys, &identity)?;
 
+    let undo = if serves { check_undo(&mut backup, request).await? } else { Undo::Impossible };
     print_stderr("Reading the backup.");
-    if serves {
-        backup.call::<StoredState>(service::Request::Flush).await?;
-    }
     let (mut planned, _) =
         backup.transfer::<Planned>(service::Request::Plan { timeline, target }, &identity_text).await?;
     if let Some(keys) = &planned.foreign_keys
@@ -143,7 +146,23 @@ pub(super) async fn prepare(
     let mut differences = changed_settings(instances, &settings, &report).await?;
     differences.extend(version);
     let summary = summary(&planned.description, &report, &differences, serves);
-    Ok(Prepared { backup, member, serves, keys_id: keys.id, summary })
+    Ok(Prepared { backup, member, serves, undo, keys_id: keys.id, summary })
+}
+
+/// Tries to store etcd's current revision. That shows whether an undo is possible, and makes the last
+/// seconds available as a target.
+async fn check_undo(backup: &mut Connection, request: &RestoreRequest) -> Result<Undo, RestoreError> {
+    print_stderr("Checking the backup.");
+    let is_optional = request.discard_data || !request.confirmed;
+    let stored = backup.flush(if is_optional { OPTIONAL_FLUSH_TIMEOUT } else { FLUSH_TIMEOUT }).await?;
+    let undo = Undo::decide(stored.is_ok(), request.discard_data);
+    if let Err(cause) = stored {
+        if undo.is_none() && request.confirmed {
+            return Err(RestoreError::NoUndo(cause));
+        }
+        print_stderr(&format!("Warning: a restore cannot be undone now: {cause}."));
+    }
+    Ok(undo.unwrap_or(Undo::Impossible))
 }
 
 /// Loads the planned state into a private etcd of the member `name`, and returns the connection to that

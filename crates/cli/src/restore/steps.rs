@@ -8,8 +8,23 @@
 pub(super) enum Undo {
     /// The restore is aborted if the write cannot be stored.
     Required,
+    /// The operator has accepted the loss, so the restore continues after a failed attempt.
+    IfPossible,
     /// No attempt is made, because it would only prolong the outage.
     Impossible,
+}
+
+impl Undo {
+    /// Decides on the undo for an etcd that serves. `backup_works` says whether the backup has just stored
+    /// etcd's current revision. Returns `None` if the restore needs `--discard-data`.
+    pub(super) fn decide(backup_works: bool, discard_data: bool) -> Option<Self> {
+        match (backup_works, discard_data) {
+            (true, false) => Some(Self::Required),
+            (true, true) => Some(Self::IfPossible),
+            (false, true) => Some(Self::Impossible),
+            (false, false) => None,
+        }
+    }
 }
 
 /// An action of the command.
@@ -68,6 +83,7 @@ pub(super) fn next_step(last: Step, outcome: Outcome, undo: Undo) -> Next {
         (Step::Fence, Outcome::Done) => Step::StopApiServers,
         (Step::StopApiServers, Outcome::Done) if undo != Undo::Impossible => Step::StoreLastWrite,
         (Step::StopApiServers | Step::StoreLastWrite, Outcome::Done) => Step::PrepareCommit,
+        (Step::StoreLastWrite, Outcome::Failed) if undo == Undo::IfPossible => Step::PrepareCommit,
         (Step::PrepareCommit, Outcome::Done) => Step::Commit,
         (
             Step::Fence | Step::StopApiServers | Step::StoreLastWrite | Step::PrepareCommit | Step::Commit,
@@ -162,10 +178,23 @@ mod tests {
         prop::collection::vec(prop::option::weighted(0.2, fault), STEPS)
     }
 
+    #[test]
+    fn a_backup_that_fails_during_the_outage_aborts_the_restore_only_without_consent() {
+        let mut faults = [None; STEPS];
+        faults[2] = Some(Fault::RequestLost);
+        for discard_data in [false, true] {
+            let undo = Undo::decide(true, discard_data).unwrap();
+            assert_eq!(
+                Model::default().run(Step::FIRST, undo, &faults),
+                Next::Finished { has_switched: discard_data }
+            );
+        }
+    }
+
     proptest! {
         #[test]
         fn a_restore_can_be_interrupted_after_each_step(
-            undo in prop::sample::select(vec![Undo::Required, Undo::Impossible]),
+            undo in prop::sample::select(vec![Undo::Required, Undo::IfPossible, Undo::Impossible]),
             first_run in faults(),
             second_run in faults(),
             second_length in 0..=2_usize,

@@ -7,12 +7,12 @@ use base_names::Component;
 use base_telemetry::{error_chain, print_stderr};
 use etcd_api::in_place::Request;
 use futures_util::future::join;
-use supervisor_runtime::{Fence, StoredState, Switch};
+use supervisor_runtime::{Fence, Switch};
 use tokio::time::Instant;
 
 use super::error::RestoreError;
 use super::instances::{Connection, Instances, retry};
-use super::prepare::{Prepared, sync_members};
+use super::prepare::{FLUSH_TIMEOUT, Prepared, sync_members};
 use super::rules;
 use super::steps::{Next, Outcome, Step, Undo, next_step};
 use crate::commands::Target;
@@ -45,7 +45,7 @@ pub(super) async fn run(
     prepared: Option<Prepared>,
 ) -> Result<Finished, RestoreError> {
     let (mut step, undo) = match &prepared {
-        Some(prepared) => (Step::FIRST, if prepared.serves { Undo::Required } else { Undo::Impossible }),
+        Some(prepared) => (Step::FIRST, prepared.undo),
         None => (Step::AFTER_INTERRUPTION, Undo::Impossible),
     };
     let mut driver = Driver { instances, switch, prepared, lock: None };
@@ -91,7 +91,8 @@ impl Driver<'_, '_> {
             Step::StopApiServers => stop_api_servers(instances).await?,
             Step::StoreLastWrite => {
                 print_stderr("Storing the last write.");
-                let stored = self.prepared()?.backup.call(service::Request::Flush).await?;
+                let stored =
+                    self.prepared()?.backup.flush(FLUSH_TIMEOUT).await?.map_err(RestoreError::NoUndo)?;
                 self.switch.previous = Some(stored);
                 self.write_fence().await?;
             }
@@ -102,7 +103,7 @@ impl Driver<'_, '_> {
                 print_stderr("Switching etcd to the restored data.");
                 let id = self.switch.id.clone();
                 let prepared = self.prepared()?;
-                prepared.member.call::<()>(Request::Commit { id, is_backed_up: prepared.serves }).await?;
+                prepared.member.call::<()>(Request::Commit { id, may_serve: prepared.serves }).await?;
             }
             Step::Confirm => {
                 // This closes the connection to the member, which serves one client at a time.
@@ -160,6 +161,7 @@ pub(super) async fn check_before_outage(
     instances: &Instances<'_>,
     target: &Target,
     prepared: &mut Prepared,
+    confirmed: bool,
 ) -> Result<(), RestoreError> {
     if let Target::Hosted(access) = target {
         crate::backup::check_cluster_is_paused(access, print_stderr).await?;
@@ -168,8 +170,9 @@ pub(super) async fn check_before_outage(
         ([&API_SERVERS[..], &CONTROLLERS].concat(), Box::pin(target.observer().await?.status()).await?);
     components.iter().flat_map(|component| status.of(*component)).try_for_each(rules::check_restart)?;
     instances.check_replaceable(&components).await?;
-    if prepared.serves {
-        prepared.backup.call::<StoredState>(service::Request::Flush).await?;
+    // The backup can have failed while the copy was built.
+    if confirmed && prepared.undo == Undo::Required {
+        prepared.backup.flush(FLUSH_TIMEOUT).await?.map_err(RestoreError::NoUndo)?;
     }
     check_keys(prepared).await?;
     instances.fence().await?.map_or(Ok(()), |_| Err(RestoreError::Moved))

@@ -63,7 +63,8 @@ pub enum Request {
     Commit {
         /// The ID under which the cluster record lists this restore.
         id: String,
-        /// Whether the backup has the last write. If not, no member may serve.
-        is_backed_up: bool,
+        /// Whether the command knows that etcd serves. If not, it has not tried to store the last write,
+        /// and the commit fails if a member serves.
+        may_serve: bool,
     },
 }

@@ -111,6 +111,8 @@ pub enum Reason {
     BackupFailing,
     /// The control plane is paused, and etcd-backup has not confirmed that it stored the last write.
     BackupIncomplete,
+    /// The store has a newer timeline with the name of this control plane, as after a rehearsed restore.
+    BackupAmbiguous,
     /// Another server responds at a host name of the control plane.
     HostNameTaken,
     /// Most nodes have stopped sending heartbeats. They can still be `Ready` because of the outage
@@ -207,6 +209,7 @@ impl Reason {
             | Self::BackupDamaged
             | Self::BackupFailing
             | Self::BackupIncomplete
+            | Self::BackupAmbiguous
             | Self::NodesUnreachable
             | Self::WebhookBlocksTunnel
             | Self::NodeObjectsFailed

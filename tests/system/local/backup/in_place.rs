@@ -41,7 +41,7 @@ impl Drop for Interrupted {
 }
 
 /// Creates the Secrets `before` and `after`, and returns the flag for the state between them.
-async fn two_states(plane: &LocalPlane, backups: &Backups) -> String {
+pub(super) async fn two_states(plane: &LocalPlane, backups: &Backups) -> String {
     let record = plane.state_directory().join("version-record");
     eventually("the version is recorded", TIMEOUT, async || record.metadata()).await;
     plane.until_backup("the first base", |backup| backup.latest_revision.is_some()).await;

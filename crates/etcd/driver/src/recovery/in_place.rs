@@ -136,9 +136,9 @@ impl Session<'_> {
         Box::pin(self.finish(etcd)).await?;
         channel.send((), &[]).await?;
 
-        let (Request::Commit { id, is_backed_up }, _) = channel.receive().await? else { return unexpected() };
+        let (Request::Commit { id, may_serve }, _) = channel.receive().await? else { return unexpected() };
         let deadline = Instant::now() + COMMIT_TIMEOUT;
-        if !is_backed_up && Box::pin(self.serving_client()).await.is_some() {
+        if !may_serve && Box::pin(self.serving_client()).await.is_some() {
             return Err(SessionError::Changed);
         }
         Box::pin(self.commit(checkpoint(id, token, state.recovery, first), deadline)).await?;
