@@ -23,7 +23,7 @@ use sha2::{Digest as _, Sha256};
 use supervisor_runtime::config::process::Location;
 use supervisor_runtime::config::{Config, ensure, required};
 use supervisor_runtime::{
-    Context, Credentials, FenceCheck, PauseOrder, ReplicaService, RuntimeError, SettingsCheck, channel,
+    Context, Credentials, Fence, FenceCheck, PauseOrder, ReplicaService, RuntimeError, SettingsCheck, channel,
 };
 use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
@@ -71,6 +71,7 @@ impl supervisor_runtime::Service for Settings {
         if let Some(record) = &context.config.state.cluster_record
             && stop.run_until_cancelled(FenceCheck::new(&context, record)?.until_open()).await.is_none()
         {
+            Box::pin(confirm_fenced_pause(&context)).await;
             return Ok(());
         }
         Box::pin(run(self, context, stop)).await
@@ -169,25 +170,40 @@ impl Environment for Process {
     }
 
     async fn delay_shutdown(&self) -> bool {
-        let Some((api, _)) = self.release() else { return false };
+        let Some((api, _)) = release_of(&self.context) else { return false };
         let context = &self.context;
         Box::pin(PauseOrder::Backup.wait(&api, &context.config, &Waiting(context, State::Draining))).await
     }
 
     async fn record_pause(&self, failure: Option<String>) {
-        let Some((api, release)) = self.release() else { return };
-        let patch = serde_json::json!({"data": {PAUSE_RECORD_KEY: failure.unwrap_or_default()}});
-        if let Err(error) = merge_patch::<ConfigMap>(&api, &release.pause_record(), None, &patch).await {
-            tracing::warn!(error = error.summary(), "cannot record the state of the backup for the pause");
+        if let Some((api, release)) = release_of(&self.context) {
+            write_pause_record(&api, &release, failure).await;
         }
     }
 }
 
-impl Process {
-    /// Returns `None` outside a release.
-    fn release(&self) -> Option<(ManagementApi, ReleaseObjects)> {
-        let release = ReleaseObjects::of_cluster_record(self.settings.owner_config_map.as_ref()?)?;
-        Some((self.context.management.api().ok()?, release))
+/// Returns `None` outside a release.
+fn release_of(context: &Context) -> Option<(ManagementApi, ReleaseObjects)> {
+    let record = context.config.state.cluster_record.as_ref().and_then(Location::object)?;
+    Some((context.management.api().ok()?, ReleaseObjects::of_cluster_record(&record)?))
+}
+
+async fn write_pause_record(api: &ManagementApi, release: &ReleaseObjects, failure: Option<String>) {
+    let patch = serde_json::json!({"data": {PAUSE_RECORD_KEY: failure.unwrap_or_default()}});
+    if let Err(error) = merge_patch::<ConfigMap>(api, &release.pause_record(), None, &patch).await {
+        tracing::warn!(error = error.summary(), "cannot record the state of the backup for the pause");
+    }
+}
+
+/// Confirms the last write if a fenced release is being paused. `pilothouse fence` has stored that write
+/// before it put the values into the fence.
+async fn confirm_fenced_pause(context: &Context) {
+    let Some((api, release)) = release_of(context) else { return };
+    let progress = Waiting(context, State::Draining);
+    if Box::pin(PauseOrder::Backup.wait(&api, &context.config, &progress)).await
+        && let Ok(Some(Fence::Move { values: Some(_) })) = Fence::read(&api, &release.cluster_record()).await
+    {
+        write_pause_record(&api, &release, None).await;
     }
 }
 
