@@ -4,7 +4,6 @@
 # A release has:
 #   values    Its values, by full key.
 #   record    Changes to the settings record, which otherwise follows from the values and has nodes.
-#             `deleted` means that there is no record.
 #   ready     The components whose Pods are ready.
 #   kubectl   Commands to run after the install.
 #
@@ -89,16 +88,14 @@ recorded:
     - {set: {etcd.storage: {size: 20Gi, className: fast}}, by: [chart], says: from 10Gi to 20Gi, oneSide: *objects}
     - {set: {paused: true, etcd.replicas: 5}, by: [chart], says: its members, oneSide: *objects, leaves: {paused: true}}
 
-unrecorded:
+running:
   values:
-    network.serviceSubnets: [10.100.0.0/16]
     apiServer.externalAddresses: [api.example]
     keepStateOnUninstall: false
-  record: deleted
+  record: {nodes.addresses: ["api.example:6443"]}
   ready: [etcd, kube-apiserver, cluster-bootstrap, certificate-authority]
   cases:
     - set: {etcd.replicas: 1, certificateAuthority.rotation.encryptionKey: 2}
-    - {set: {network.serviceSubnets: null}, by: *subnet-readers, says: Services have addresses in these ranges}
     - set: {apiServer.externalAddresses: [new.example]}
       by: [chart]
       says: Nodes reach the API at api.example:6443

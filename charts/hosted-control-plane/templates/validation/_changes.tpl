@@ -14,7 +14,7 @@
 
   {{- if $allAreCIDRs }}
     {{- $running := include "pilothouse.runningSettings" . | fromJson }}
-    {{- $record := include "pilothouse.settingsRecord" (dict "root" . "running" $running) | fromJson }}
+    {{- $record := include "pilothouse.settingsRecord" . | fromJson }}
     {{- $cluster := dict "root" . "running" $running "record" $record }}
     {{- include "pilothouse.validate.nameChanges" $cluster }}
     {{- include "pilothouse.validate.etcdChanges" . }}

@@ -7,7 +7,7 @@
   {{- end }}
 {{- end }}
 
-{{/* The settings of one ready Pod per component, as JSON. `args` holds all arguments. Argument: context. */}}
+{{/* The settings of one ready Pod per component, as JSON. Argument: context. */}}
 {{- define "pilothouse.runningSettings" }}
   {{- $release := include "pilothouse.release" . }}
   {{- $settingsByComponent := dict }}
@@ -17,7 +17,7 @@
     {{- if and (eq (get $labels "app.kubernetes.io/instance") $release) (include "pilothouse.isReady" $pod) }}
       {{- range $container := $pod.spec.containers }}
         {{- if eq $container.name $component }}
-          {{- $settings := dict "args" $container.args }}
+          {{- $settings := dict }}
           {{- range $argument := $container.args }}
             {{- if hasPrefix "--set-json=" $argument }}
               {{- $sectionAndJSON := regexSplit "=" (trimPrefix "--set-json=" $argument) 2 }}
@@ -33,39 +33,10 @@
   {{- toJson $settingsByComponent }}
 {{- end }}
 
-{{/* The settings record as JSON, in the format of crates/supervisor/runtime. A release of an earlier
-     version has none, so its ready Pods take its place. Argument: dict with root and running. */}}
+{{/* The settings record as JSON, in the format of crates/supervisor/runtime. Argument: context. */}}
 {{- define "pilothouse.settingsRecord" }}
-  {{- $name := printf "%s-settings-record" (include "pilothouse.release" .root) }}
-  {{- $stored := lookup "v1" "ConfigMap" .root.Release.Namespace $name | dig "data" "settings.json" "" }}
-  {{- $record := $stored | default "{}" | fromJson }}
-  {{- if not $stored }}
-    {{- with get .running "kube-apiserver" }}
-      {{- $encryption := .apiServer.encryption }}
-      {{- $kms := dict
-            "name" $encryption.kms.name
-            "resources" (without ($encryption.resources | default list) "secrets")
-            "encrypts" (eq $encryption.kms.mode "Encrypt") }}
-      {{- $_ := set $record "apiServer" (dict
-            "serviceSubnets" .network.serviceSubnets
-            "etcdPrefix" (include "pilothouse.etcdPrefix" .args)
-            "tokenIssuer" (first .apiServer.serviceAccountIssuers)
-            "kms" $kms) }}
-    {{- end }}
-    {{- with get .running "cluster-bootstrap" }}
-      {{- $joinAddress := (.nodes).joinAddress | default .advertise.join.address }}
-      {{- $loadBalancer := include "pilothouse.loadBalancerAddresses" $.root | fromJsonArray }}
-      {{- $_ := set $record "nodes" (dict
-            "dnsDomain" .network.dnsDomain
-            "podSubnets" .network.podSubnets
-            "addresses" (list $joinAddress | compact | default $loadBalancer)) }}
-    {{- end }}
-    {{- with get .running "cloud-controller-manager" }}
-      {{- $flag := include "pilothouse.flagValue" (dict "args" .args "flag" "cluster-name") }}
-      {{- $_ := set $record "cloudClusterName" ($flag | default .clusterName) }}
-    {{- end }}
-  {{- end }}
-  {{- toJson $record }}
+  {{- $name := printf "%s-settings-record" (include "pilothouse.release" .) }}
+  {{- lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "settings.json" "{}" }}
 {{- end }}
 
 {{/* The etcd version of the release, or nothing. Argument: etcd's StatefulSet, or an empty dict. */}}

@@ -21,7 +21,7 @@ pub(crate) async fn read(
     if let Some(recorded) = SettingsRecord::file(paths.settings_record()).read().await? {
         return Ok(recorded);
     }
-    // The record was deleted, or left out of a manual backup. Rebuild it from the saved values.
+    // The record has been deleted, so the values of the last start take its place.
     let mut config = previous.settings.config().clone();
     config.advertise.join.address = previous.settings.advertised();
     config.cluster_name.get_or_insert_with(|| previous.name.to_string());

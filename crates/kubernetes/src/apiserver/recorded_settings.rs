@@ -68,7 +68,7 @@ impl RecordedApiServer {
     }
 
     async fn check(&self, mut recorded: RecordedSettings, scan: &mut Scan) -> Result<(), NotAccepted> {
-        // The data decides the subnet if the record is empty, or was rebuilt after a deletion.
+        // The record of an imported cluster is empty, and a rebuilt record only repeats the values.
         if recorded.api_server.as_ref().is_none_or(|settings| settings.unverified)
             && let Some(stored) = self.stored_service_subnet().await.map_err(unknown)?
         {

@@ -120,10 +120,8 @@ impl<'a> Release<'a> {
         let release = Self { management, name, values, record, dry_runs: RefCell::default() };
         let output = release.helm(&["install"], &release.values)?;
         ensure!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
-        if setup.record != "deleted" {
-            let text = json!(release.record);
-            kubectl(&format!("create configmap {name}-settings-record --from-literal=settings.json={text}"));
-        }
+        let text = json!(release.record);
+        kubectl(&format!("create configmap {name}-settings-record --from-literal=settings.json={text}"));
         kubectl(&format!("create configmap {name}-etcd-record --from-literal=record.json={{}}"));
         for component in &setup.ready {
             let selector =

@@ -78,7 +78,7 @@ async fn what_data_and_nodes_depend_on_cannot_change() {
     restart(&mut plane, &["--set=network.dnsDomain=shop.local"]).await;
 }
 
-/// A restored cluster starts with an empty record. A rebuilt record can have a wrong subnet.
+/// An imported cluster starts with an empty record. A deleted record is rebuilt from the saved values.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_trustworthy_record_the_data_decides_the_service_subnet() {
     let mut plane = LocalPlane::ready(&[&SMALLEST[..], &[SUBNET]].concat()).await;

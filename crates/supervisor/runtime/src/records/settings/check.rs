@@ -106,7 +106,7 @@ impl<F: AsyncFnMut(RecordedSettings) -> Result<(), NotAccepted>> Condition for A
         let SettingsCheck { record, registry, events, .. } = self.settings;
         let recorded = match record.read().await {
             Ok(Some(recorded)) => recorded,
-            // Wait for a missing record. Otherwise, deleting the record would allow any change.
+            // The record may have been deleted. That must not allow a harmful change.
             Ok(None) => {
                 let origin = record.origin();
                 return CheckResult::NotYet(format!(

@@ -47,8 +47,8 @@ pub struct RecordedSettings {
 pub struct ApiServerSettings {
     /// `network.serviceSubnets`.
     pub service_subnets: Vec<IpNet>,
-    /// Whether `service_subnets` was copied from a running process and not yet compared with etcd.
-    /// A deleted record can be rebuilt from values that an API server has rejected.
+    /// Whether `service_subnets` comes from the rebuild of a deleted record, and has not been compared
+    /// with etcd yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unverified: bool,
     /// The value of `--etcd-prefix` in `extraArgs`, or its default.
