@@ -6,6 +6,7 @@
 {{- include "pilothouse.removeEmpty" $nodes }}
 nodes: {{ toJson $nodes }}
 addons: {{ include "pilothouse.settings.addons" . }}
+acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "forget-nodes")) }}
 allowUnknownFields: {{ toJson .Values.allowUnknownFields }}
 clusterName: {{ include "pilothouse.clusterName" . | quote }}
 manifests: {{ .Values.manifests | default list | toJson }}
@@ -21,6 +22,7 @@ network:
   dnsDomain: {{ toJson .Values.network.dnsDomain }}
 apiServer:
   anonymousIssuerDiscovery: {{ toJson .Values.apiServer.anonymousIssuerDiscovery }}
+  externalAddresses: {{ include "pilothouse.externalAddresses" . | fromYamlArray | toJson }}
   encryption: {resources: {{ .Values.apiServer.encryption.resources | default list | toJson }}}
 {{- if $cloud.enabled }}
 cloudControllerManager:

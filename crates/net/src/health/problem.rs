@@ -126,6 +126,8 @@ pub enum Reason {
     ManifestFailed,
     /// A Node is not ready.
     NodesNotReady,
+    /// A restore has removed Nodes whose machines may still run. A CA rotation waits for them.
+    NodesMissing,
     /// The cluster has nodes, and CoreDNS has no ready Pod.
     DNSUnavailable,
     /// An add-on lacks ready Pods.
@@ -214,6 +216,7 @@ impl Reason {
             | Self::WebhookBlocksTunnel
             | Self::NodeObjectsFailed
             | Self::NodesNotReady
+            | Self::NodesMissing
             | Self::DNSUnavailable
             | Self::AddonNotReady
             | Self::NoKonnectivityAgent

@@ -7,8 +7,8 @@ mod store;
 mod version;
 
 pub use settings::{
-    ApiServerSettings, KmsSettings, NodeSettings, NotSettings, RecordedSettings, RejectedChange,
-    SettingsRecord, check_service_subnets, cloud_cluster_name,
+    ApiServerSettings, KmsSettings, NodeAddresses, NodeInventory, NodeSettings, NotSettings,
+    RecordedSettings, RejectedChange, SettingsRecord, check_service_subnets, cloud_cluster_name,
 };
 pub use store::{Record, Store, StoreError, Update};
 pub use version::{NotAVersion, VersionRecord};

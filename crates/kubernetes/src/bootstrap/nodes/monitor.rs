@@ -17,13 +17,13 @@ use pki_certificates::{CertificateInfo, bundle_fingerprints};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::node::{self, NODES, Node, names};
+use super::node::{self, NODES, Node, list_names, names};
 use super::pending::{Claims, Pending, Sample};
 use super::recorder::Recorder;
 use super::serving_policy::{Objection, Policy, Request};
 use super::signing_request::InvalidRequest;
 use super::support::{BundleError, NodeSupport, Shared, first_of};
-use super::tunnel_webhooks;
+use super::{inventory, tunnel_webhooks};
 use crate::bootstrap::bounded::{
     self, Projected, Projection, Query, RequestError, failed, object_path, one_line,
 };
@@ -137,7 +137,7 @@ impl<'a> NodeMonitor<'a> {
         let version = list(&client, SERVING_SIGNER, Sample::fields(), &mut |it| sample.add(it)).await?;
         let sample = if settings.nodes.serving_certificates.approve { sample } else { Sample::default() };
         let (all_pending, pending) = (sample.count, sample.parse());
-        let nodes = self.list_nodes(&client, &pending).await?;
+        let (nodes, epoch) = self.list_nodes(&client, &pending).await?;
 
         let mut problems = Vec::new();
         let mut events = self.check_versions(&nodes);
@@ -170,18 +170,27 @@ impl<'a> NodeMonitor<'a> {
                 }
             }
         }
-        let (count, names) = (on_old_ca.len(), names(on_old_ca));
-        let report = new_ca.map(|ca| NodesOnOldAuthority { new_authority: ca.clone(), count, names });
+        // Without the record, machines could be missing unnoticed. The rotation then waits for a report.
+        let missing = self.recorder.update(&client, &nodes, epoch).await;
+        let report = new_ca.zip(missing).map(|(ca, missing)| NodesOnOldAuthority {
+            new_authority: ca.clone(),
+            count: on_old_ca.len() + missing.len(),
+            names: list_names(on_old_ca.iter().map(|node| &node.name).chain(&missing).map(String::as_str)),
+        });
         registry.signal(|it| it.nodes_on_old_authority = report);
         let summary = first_of(&problems, problems.len() + all_pending - pending.len());
         checks::KUBELET_CERTIFICATES.report(registry, &summary);
         self.create_events(&client, events).await;
-        self.recorder.update(&client, &nodes).await;
         Ok((client, version))
     }
 
-    /// Reports the Nodes' readiness. Returns them with only the addresses that matter to `pending`.
-    async fn list_nodes(&self, client: &Client, pending: &[Pending]) -> Result<Vec<Node>, node::ListError> {
+    /// Reports the Nodes' readiness. Returns them with only the addresses that matter to `pending`, and
+    /// the epoch of the list.
+    async fn list_nodes(
+        &self,
+        client: &Client,
+        pending: &[Pending],
+    ) -> Result<(Vec<Node>, u64), node::ListError> {
         let (mut nodes, mut claims) = (Vec::new(), Claims::new(pending));
         let (mut first_unready, mut first_joining, now) = (None, None, time::OffsetDateTime::now_utc());
         let mut add = |mut node: Node| {
@@ -193,7 +202,7 @@ impl<'a> NodeMonitor<'a> {
             }
             nodes.push(node);
         };
-        node::list(client, &mut add).await?;
+        let version = node::list(client, &mut add).await?;
         let (ready, total) = (nodes.iter().filter(|node| node.ready).count(), nodes.len());
         let new = || nodes.iter().filter(|node| node.is_new(now));
         let joining = new().filter(|node| !node.ready).count();
@@ -203,7 +212,7 @@ impl<'a> NodeMonitor<'a> {
         checks::NEW_NODES.report(&self.support.registry, &first_of(first_joining.as_slice(), joining));
         checks::NODES
             .report(&self.support.registry, &first_of(first_unready.as_slice(), total - ready - joining));
-        Ok(nodes)
+        Ok((nodes, inventory::epoch(&version)))
     }
 
     fn check(&self, request: &Request, nodes: &[Node]) -> Result<(), NotApproved> {

@@ -31,6 +31,7 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) uid: String,
     pub(crate) ready: bool,
+    pub(crate) created_at: Option<OffsetDateTime>,
     /// When the Node was created. `None` while no kubelet reports its status.
     pub(crate) joined_at: Option<OffsetDateTime>,
     pub(crate) has_guard_taint: bool,
@@ -57,8 +58,8 @@ pub(crate) enum ListError {
     TooMany,
 }
 
-/// Passes all Nodes to `each`.
-pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> Result<(), ListError> {
+/// Passes all Nodes to `each`, and returns the resource version of the list.
+pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> Result<String, ListError> {
     #[rustfmt::skip]
     let paths = [
         "metadata.name", "metadata.uid", "status.conditions.type", "status.conditions.status",
@@ -78,11 +79,11 @@ pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> R
             each(Node::from(&object));
         }
     };
-    query.all(client, &mut add).await.map_err(|error| failed("list the Nodes", error))?;
+    let version = query.all(client, &mut add).await.map_err(|error| failed("list the Nodes", error))?;
     if count > MAX_NODES {
         return Err(ListError::TooMany);
     }
-    Ok(())
+    Ok(version)
 }
 
 impl From<&Projected> for Node {
@@ -94,6 +95,7 @@ impl From<&Projected> for Node {
         let pod_cidrs = object.items("/spec/podCIDRs").iter().filter_map(|it| it.as_str()?.parse().ok());
         let created = OffsetDateTime::parse(object.text("/metadata/creationTimestamp"), &Rfc3339).ok();
         Self {
+            created_at: created,
             joined_at: created.filter(|_| ready.is_some_and(|it| it["status"] != "Unknown")),
             api_address: api_address.filter(|it| it.len() <= MAX_ADDRESS_BYTES).map(str::to_owned),
             pod_cidrs: pod_cidrs.take(2).collect(),
@@ -134,7 +136,12 @@ impl Node {
 
 /// Lists nodes for a status message. Returns an empty string if there are none.
 pub(crate) fn names<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> String {
-    let names: Vec<&str> = nodes.into_iter().map(|node| node.name.as_str()).collect();
+    list_names(nodes.into_iter().map(|node| node.name.as_str()))
+}
+
+/// Like [`names`], for nodes of which only the name is known.
+pub(crate) fn list_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let names: Vec<&str> = names.into_iter().collect();
     match names.split_at_checked(MAX_NAMED) {
         Some((first, others @ [_, ..])) => format!("{} and {} more", first.join(", "), others.len()),
         _ => names.join(", "),

@@ -18,11 +18,13 @@ pub enum Loss {
     NewestKeys,
     /// An import changes a setting of the old cluster. The ID is the setting's name.
     ImportedSetting,
+    /// The nodes that a restore has removed are no longer awaited. The ID is the epoch in the settings record.
+    Nodes,
 }
 
 impl Loss {
-    const ALL: [Self; 5] =
-        [Self::Access, Self::Backup, Self::Timeline, Self::NewestKeys, Self::ImportedSetting];
+    const ALL: [Self; 6] =
+        [Self::Access, Self::Backup, Self::Timeline, Self::NewestKeys, Self::ImportedSetting, Self::Nodes];
 
     /// Returns the entry of `acceptedChanges` that allows the loss `id`.
     #[must_use]
@@ -33,6 +35,7 @@ impl Loss {
             Self::Timeline => "drop-timeline",
             Self::NewestKeys => "use-older-keys",
             Self::ImportedSetting => "import",
+            Self::Nodes => "forget-nodes",
         };
         format!("{kind}/{id}")
     }

@@ -1,7 +1,7 @@
 //! The whole configuration, and the settings that follow from several keys. No I/O.
 #![expect(missing_docs, reason = "values.yaml and process.yaml describe each key")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::config::document::Document;
 use crate::config::error::{ConfigError, required};
 use crate::config::nodes::{Addons, ManifestSource, Nodes};
 use crate::config::process::{Advertise, Credentials, Instance, Management, Peer, State};
-use crate::config::scalars::Text;
+use crate::config::scalars::{HostPort, Text};
 use crate::config::values::{
     ApiServer, Backup, CertificateAuthority, CloudControllerManager, Etcd, Grant, Hibernation, Import,
     Network, Replicated, Restore, Supervision, Switch,
@@ -132,6 +132,18 @@ impl Config {
     pub fn adopts(&self, component: Component, arguments: &[String]) -> bool {
         let names_etcd = supervisor_flags::flag_value(arguments, "etcd-servers").is_some();
         component == Component::KubeApiserver && names_etcd && !self.has_authority()
+    }
+
+    /// Returns each `HOST:PORT` that the values offer to nodes for reaching the API servers.
+    #[must_use]
+    pub fn api_addresses(&self) -> BTreeSet<String> {
+        let port = self.api_server.service.port;
+        let with_port = |address: &String| {
+            format!("{address}:{port}").parse::<HostPort>().or_else(|_| address.parse()).ok()
+        };
+        let external = self.api_server.external_addresses.iter().filter_map(with_port);
+        let for_joins = self.nodes.join_address.iter().chain(&self.advertise.join.address).cloned();
+        external.chain(for_joins).map(|address| address.to_string()).collect()
     }
 
     /// Returns the address of this instance's health endpoints.

@@ -12,7 +12,10 @@ pub(crate) mod writer;
 use base_names::objects::SETTINGS_RECORD_KEY;
 use base_names::{Component, ReleaseObjects};
 
-pub use self::format::{ApiServerSettings, KmsSettings, NodeSettings, RecordedSettings, cloud_cluster_name};
+pub use self::format::{
+    ApiServerSettings, KmsSettings, NodeAddresses, NodeInventory, NodeSettings, RecordedSettings,
+    cloud_cluster_name,
+};
 pub use self::rules::{RejectedChange, check_service_subnets};
 use crate::records::{Record, Store};
 

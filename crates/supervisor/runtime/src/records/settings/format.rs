@@ -93,6 +93,28 @@ pub struct NodeSettings {
     /// The address of the Nodes that have no address annotation yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub join_address: Option<String>,
+    /// The nodes by name.
+    #[serde(default)]
+    pub inventory: NodeInventory,
+}
+
+/// The `HOST:PORT` that each node uses, by the node's name. It is `None` if that address is unknown.
+pub type NodeAddresses = BTreeMap<String, Option<String>>;
+
+/// The machines that have joined the cluster. A restore changes the Node objects, but not the machines (ADR 92).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct NodeInventory {
+    /// A number that changes whenever etcd's data is replaced.
+    pub epoch: u64,
+    /// The nodes whose Node objects are current.
+    pub joined: NodeAddresses,
+    /// The nodes whose Node objects a restore has removed, or has set back to another address.
+    pub awaited: NodeAddresses,
+    /// Whether `joined` omits the oldest nodes, because its size is limited.
+    pub is_truncated: bool,
+    /// Whether a restore may have removed some of the omitted nodes.
+    pub awaits_unnamed: bool,
 }
 
 impl ApiServerSettings {
@@ -180,6 +202,7 @@ impl RecordedSettings {
             pod_subnets: config.network.pod_subnets.clone(),
             addresses: join_address.iter().cloned().collect(),
             join_address,
+            inventory: NodeInventory::default(),
         });
     }
 }

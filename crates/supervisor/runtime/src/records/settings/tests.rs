@@ -46,6 +46,10 @@ fn format_1_is_stable_and_a_newer_format_is_rejected() {
         "nodes": {
             "dnsDomain": "cluster.local", "podSubnets": ["10.244.0.0/23"], "addresses": ["a.example:443"],
             "joinAddress": "b.example:443",
+            "inventory": {
+                "epoch": 7, "joined": {"a": null}, "awaited": {"b": "a.example:443"},
+                "isTruncated": true, "awaitsUnnamed": false,
+            },
         },
         "cloudClusterName": "demo", "backupID": "1800000000",
     });
