@@ -1,17 +1,20 @@
 //! The command line of certificate-authority, and the settings that it takes from the configuration.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use base_names::{Component, ReleaseObjects, ports};
 use clap::{Args, Subcommand, ValueEnum};
 use pki_authority::{
-    Directories, Environment, KeySource, Lifetimes, PlannedInstance, ReleaseSettings, RotationSettings,
-    ServerSettings, TokenVerification,
+    BundledSettings, Directories, Environment, ImportError, KeySource, Lifetimes, PlannedInstance,
+    ReleaseSettings, RestoreCheck, RotationSettings, ServerSettings, TokenVerification,
 };
 use pki_certificates::{DesiredKeys, NamingSettings};
 use supervisor_runtime::config::process::Location;
-use supervisor_runtime::config::{Config, ConfigError, ensure, parse, required};
+use supervisor_runtime::config::{Config, ConfigError, Document, ensure, parse, required};
+use supervisor_runtime::records::{NotSettings, Record as _, RecordedSettings, RejectedChange};
 use supervisor_runtime::{RuntimeError, instance_name, management_access};
+use time::OffsetDateTime;
 
 /// The first line of `--help`.
 pub(crate) const ABOUT: &str =
@@ -122,6 +125,22 @@ fn release(config: &Config, name: &str) -> Result<ReleaseSettings, ConfigError> 
     })
 }
 
+/// The values of all components, as far as the settings record has rules for them.
+#[derive(Debug)]
+struct ReleaseValues(Config);
+
+impl RestoreCheck for ReleaseValues {
+    fn first_record(&self, backup: &BundledSettings) -> Result<String, ImportError> {
+        let unusable = |error: NotSettings| ImportError::SettingsRecord(error.into());
+        RecordedSettings::of_backup(backup.newest.as_deref(), backup.at_target.as_deref())
+            .map_err(unusable)?
+            .check_restore(&self.0, OffsetDateTime::now_utc())
+            .map_err(|RejectedChange { message, remedy }| ImportError::Values { message, remedy })?
+            .render()
+            .map_err(unusable)
+    }
+}
+
 /// A backup has the imported keys, so a restore takes precedence over an import.
 fn key_source(config: &Config) -> Result<Option<KeySource>, ConfigError> {
     let Config { restore, import, .. } = config;
@@ -133,7 +152,17 @@ fn key_source(config: &Config) -> Result<Option<KeySource>, ConfigError> {
         )?;
         let emulated = config.emulated_version().map(|it| it.to_string());
         let kubernetes_version = emulated.or_else(|| config.kubernetes_version.clone());
-        return Ok(Some(KeySource::Backup { request, identity_secret, kubernetes_version }));
+        let values = match restore.expect.values.as_ref().and_then(serde_json::Value::as_object) {
+            Some(values) => Config::new(&Document(values.clone()))?,
+            None => config.clone(),
+        };
+        return Ok(Some(KeySource::Backup {
+            request,
+            identity_secret,
+            kubernetes_version,
+            check: Arc::new(ReleaseValues(values)),
+            settings_record: config.state.settings_record.as_ref().and_then(Location::object),
+        }));
     }
     ensure(
         restore.identity_secret.is_none(),
@@ -189,5 +218,6 @@ fn directories(
         instances,
         kubeconfig: own.kubeconfig,
         version_record: state.version_record.as_ref().and_then(Location::path),
+        settings_record: state.settings_record.as_ref().and_then(Location::path),
     })
 }

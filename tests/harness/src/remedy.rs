@@ -11,6 +11,12 @@ pub fn offered_consent(rejection: &str) -> Vec<&str> {
     ends.filter_map(|(end, _)| rejection[..end].rsplit(' ').next()).collect()
 }
 
+/// Returns the values that a rejected restore prints, as JSON.
+#[must_use]
+pub fn offered_values(rejection: &str) -> Option<&str> {
+    Some(rejection.rsplit_once(" as a file")?.0.rsplit_once("save ")?.1)
+}
+
 /// Returns the errors in the output of a Helm command that the chart has rejected.
 #[must_use]
 pub fn chart_errors(output: &str) -> Vec<&str> {

@@ -152,12 +152,12 @@ fn a_value_rolls_exactly_the_components_that_read_it() -> Result<()> {
         (r#"emulatedVersion="1.35.4""#, &[Authority, Api, Manager, Scheduler]),
         ("featureGates.One=true", &[Api, Manager, Scheduler]),
         (r#"network.serviceSubnets=["10.1.0.0/16"]"#, &[Authority, Etcd, Api, Manager, Bootstrap]),
-        ("network.podSubnets=null", &[Manager, Bootstrap]),
+        ("network.podSubnets=null", &[Authority, Manager, Bootstrap]),
         (r#"network.dnsDomain="other""#, &[Authority, Bootstrap]),
         (r#"apiServer.certSANs=["other"]"#, &[Authority, Bootstrap]),
         (r#"apiServer.serviceAccountIssuers=["other"]"#, &[Authority, Api]),
         ("apiServer.anonymousIssuerDiscovery=true", &[Api, Bootstrap]),
-        (r#"apiServer.encryption.resources=["configmaps"]"#, &[Api, Bootstrap]),
+        (r#"apiServer.encryption.resources=["configmaps"]"#, &[Authority, Api, Bootstrap]),
         (r#"allowUnknownFields=["newField"]"#, &[Api, Bootstrap]),
         ("nodes.delayCARotation=false", &[Authority]),
         ("nodes.kubeletConfiguration.maxPods=9,addons.coreDNS.replicas=9", &[Bootstrap]),
@@ -182,6 +182,17 @@ fn the_authority_and_the_init_container_name_the_same_restore() -> Result<()> {
             assert_eq!(request, Some(format!("s3://backups/demo (demo) at {target}")), "{container}");
         }
     }
+    Ok(())
+}
+
+#[test]
+fn the_authority_gets_the_values_that_a_restore_checks() -> Result<()> {
+    let given = r#"apiServer.extraArgs=["--etcd-prefix=/shop"],nodes.joinAddress="join.example:443""#;
+    let rendered = Rendered::of(CHART, &[RESTORE], &[NAMED, given])?;
+    let values = config(&rendered, "certificate-authority")?.restore.expect.values.context("no values")?;
+    let values = Config::new(&serde_json::from_value(values)?)?;
+    assert_eq!(values.api_server.extra_args, ["--etcd-prefix=/shop"]);
+    assert!(values.api_addresses().contains("join.example:443"));
     Ok(())
 }
 

@@ -10,7 +10,7 @@ valid:
   - {kubernetesVersion: 1.38.0, allowUntestedKubernetes: true, konnectivity.enabled: false}
   - {emulatedVersion: 1.36.3}
   - {acceptedChanges: [remove-access/a, end-backup/1, drop-timeline/a, use-older-keys/a, import/a.b]}
-  - {acceptedChanges: [forget-nodes/1]}
+  - {acceptedChanges: [forget-nodes/1, "ignore-recorded/a.example:443"]}
   - {etcd.extraArgs: ["--listen-metrics-urls=http://[fd00::2381]:12381"], konnectivity.extraArgs: [--admin-port=8093]}
   - allowUnknownFields: [newField]
     nodes.kubeletConfiguration: {newField: 1}

@@ -14,6 +14,7 @@ mod obstacles;
 mod outages;
 mod restore;
 mod revocation;
+mod settings;
 mod state;
 mod times;
 mod two_writers;

@@ -90,10 +90,46 @@ advertise:
 {{- $restore := pick .Values.restore "identitySecret" "cluster" "time" "revision" }}
 {{- /* The query of the URL only says how to reach the store. */}}
 {{- $location := splitList "?" .Values.restore.url | first }}
+{{- $_ := set $restore "expect" (dict "values" (include "pilothouse.restoreValues" . | fromYaml)) }}
 restore: {{ set $restore "url" $location | toJson }}
 kubernetesVersion: {{ include "pilothouse.kubernetesVersion" . | quote }}
 emulatedVersion: {{ toJson .Values.emulatedVersion }}
 {{- else if .Values.import.secretName }}
 import: {{ pick .Values.import "secretName" "awaitSnapshot" | toJson }}
+{{- end }}
+{{- end }}
+
+{{- /* The values that a restore compares with the settings record in the backup, as YAML. Argument: context. */}}
+{{- define "pilothouse.restoreValues" }}
+{{- $api := .Values.apiServer }}
+{{- $cloud := .Values.cloudControllerManager }}
+acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "ignore-recorded")) }}
+clusterName: {{ include "pilothouse.clusterName" . | quote }}
+network:
+  serviceSubnets: {{ toJson .Values.network.serviceSubnets }}
+  podSubnets: {{ .Values.network.podSubnets | default list | toJson }}
+  dnsDomain: {{ toJson .Values.network.dnsDomain }}
+{{- with .Values.nodes.joinAddress }}
+nodes: {joinAddress: {{ quote . }}}
+{{- end }}
+advertise:
+  join: {address: {{ include "pilothouse.apiServerURL" . | trimPrefix "https://" | quote }}}
+apiServer:
+  externalAddresses: {{ include "pilothouse.externalAddresses" . | fromYamlArray | toJson }}
+  {{- /* A name in certSANs has no route. */}}
+  {{- if not (include "pilothouse.isRouted" .) }}
+  certSANs: {{ $api.certSANs | default list | toJson }}
+  {{- end }}
+  serviceAccountIssuers: {{ toJson $api.serviceAccountIssuers }}
+  extraArgs: {{ $api.extraArgs | default list | toJson }}
+  encryption:
+    resources: {{ $api.encryption.resources | default list | toJson }}
+    kms: {{ pick $api.encryption.kms "mode" "name" | toJson }}
+{{- if $cloud.enabled }}
+cloudControllerManager:
+  enabled: true
+  {{- with include "pilothouse.flagValue" (dict "args" $cloud.extraArgs "flag" "cluster-name") }}
+  extraArgs: [{{ printf "--cluster-name=%s" . | quote }}]
+  {{- end }}
 {{- end }}
 {{- end }}

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use pki_certificates::PublishedGenerations;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::service::error::Error;
 use crate::service::revocation::Revocation;
@@ -20,10 +20,13 @@ use crate::store::{BundleName, whole_milliseconds};
 /// How often the published generations are read from the local volume, as in every supervisor.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the certificate-authority is polled for changes without a generation: the version
-/// record and the recipients.
+/// record, the settings record and the recipients.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a shutdown checks whether a revocation has been stored.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a flush waits for the current records. An outage of the certificate-authority must not prevent
+/// a move or a restore.
+const RECORDS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A bundle that was uploaded, but could not be read back.
 struct Unread {
@@ -43,7 +46,8 @@ fn read_published(service: &Service) -> BTreeMap<String, u64> {
     generations
 }
 
-/// Waits until the running tasks have stored the published admin kubeconfig number.
+/// Waits until the running tasks have stored the published admin kubeconfig number and, if possible, the
+/// current records.
 pub(crate) async fn flush(service: &Service) {
     read_published(service);
     if service.revocation.get().is_pending() {
@@ -52,21 +56,45 @@ pub(crate) async fn flush(service: &Service) {
     while service.revocation.get().is_pending() {
         tokio::time::sleep(FLUSH_INTERVAL).await;
     }
+    if service.session.borrow().is_none() {
+        return;
+    }
+    service.bundle_requested.send_replace(true);
+    if timeout(RECORDS_TIMEOUT, until_requested_is(service, false)).await.is_err() {
+        tracing::warn!(
+            error = service.failure(),
+            "the backup may lack the last change of the settings record"
+        );
+    }
+}
+
+async fn until_requested_is(service: &Service, wanted: bool) {
+    let mut requested = service.bundle_requested.subscribe();
+    // The wait cannot fail, because `service` holds the sender.
+    drop(requested.wait_for(|is_requested| *is_requested == wanted).await);
 }
 
 pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infallible {
     let published = || read_published(service);
     loop {
         let mut unread = None;
+        let was_requested = *service.bundle_requested.borrow();
         let seen = service
             .retry(Task::Keys, async || store_bundle(service, session, published(), &mut unread).await)
             .await;
+        if was_requested {
+            service.bundle_requested.send_replace(false);
+        }
         let next_poll = Instant::now() + POLL_INTERVAL;
         while Instant::now() < next_poll
             && published() == seen
             && session.timeline.borrow().newest_bundle().is_some()
         {
-            base_wait::next_tick(CHECK_INTERVAL).await;
+            tokio::select! {
+                biased;
+                () = until_requested_is(service, true) => break,
+                () = base_wait::next_tick(CHECK_INTERVAL) => {}
+            }
         }
     }
 }

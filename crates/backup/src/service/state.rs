@@ -10,6 +10,7 @@ use base_wait::Backoff;
 use net::health::StatusRegistry;
 use pki_age::Identity;
 use time::OffsetDateTime;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::service::clock::{Clock, Moment, Reading};
@@ -69,6 +70,8 @@ pub(crate) struct Service {
     pub(crate) session: RefCell<Option<Rc<Session>>>,
     pub(crate) uploads: Cell<u64>,
     pub(crate) revocation: Cell<Revocation>,
+    /// Whether a flush waits for the current key bundle to be stored.
+    pub(crate) bundle_requested: watch::Sender<bool>,
     /// The current failure of each task, and when it was last logged.
     pub(crate) failures: RefCell<BTreeMap<Task, (String, Instant)>>,
     store: RefCell<Option<Store>>,
@@ -93,6 +96,7 @@ impl Service {
             session: RefCell::default(),
             uploads: Cell::default(),
             revocation: Cell::default(),
+            bundle_requested: watch::Sender::default(),
             failures: RefCell::default(),
             store: RefCell::default(),
             clock: RefCell::default(),

@@ -15,6 +15,7 @@ use pki_authority::{ImportedKeys, RestoreBundles};
 use pki_certificates::{Authority, Profile, RuntimeDirectory};
 use serde_json::json;
 use supervisor_runtime::config::Document;
+use supervisor_runtime::records::RecordedSettings;
 
 use self::content::Content;
 use crate::download::Download;
@@ -177,7 +178,7 @@ impl Drill {
         base_fs::create_private_directory(paths.root())?;
         prepare::create_directories(paths)?;
         instance_values::write(manifest.settings.values.for_supervisors()?, &manifest, &plan, paths)?;
-        settings_record::create(paths, None).await?;
+        settings_record::store(paths, RecordedSettings::default()).await?;
         caller_tokens::enroll_all(&plan, paths)?;
         Ok(plan)
     }

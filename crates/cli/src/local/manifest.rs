@@ -76,7 +76,8 @@ impl Settings {
         self.config().api_server.service.port
     }
 
-    fn addresses(&self) -> impl Iterator<Item = HostPort> {
+    /// Returns all addresses for clients on other machines.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = HostPort> {
         let own = |ip: &IpAddr| HostPort { host: SubjectAltName::Ip(*ip), port: self.port() };
         self.values
             .external_addresses

@@ -155,14 +155,6 @@ fn print_notices(request: &UpRequest, values: &Values, exists: bool) -> Result<(
             "Note: the control plane already exists and keeps its data. Nothing is restored or imported.",
         );
     }
-    if !exists && config.import.snapshot_file.is_some() {
-        // Backups do not hold values, and the operator may never have typed this one.
-        print_stderr(&format!(
-            "Note: if you restore a backup of this control plane later, pass --set \
-             'apiServer.serviceAccountIssuers={{{}}}'. Otherwise existing tokens get 401.",
-            config.api_server.service_account_issuers.join(",")
-        ));
-    }
     if !exists && config.etcd.external.is_shared() {
         print_stderr(
             "Note: by default, these API servers do not compact etcd. Run etcd with --auto-compaction-retention=5m.",
@@ -208,13 +200,15 @@ pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result
     port_check::all_free(&plan)?;
     log_to_state_directory(&manifest.settings.config().logging, &paths)?;
     let is_seeded = previous.is_none() && seed::is_requested(manifest.settings.config());
-    if is_seeded {
+    let in_use = if is_seeded {
         let version = check_components(&manifest.settings).await?;
-        Box::pin(seed::write(&paths, &mut manifest, version, display)).await?;
-    }
+        Box::pin(seed::write(&paths, &mut manifest, version, display)).await?
+    } else {
+        settings_record::read(&paths, previous.as_ref()).await?
+    };
     instance_values::write(manifest.settings.values.for_supervisors()?, &manifest, &plan, &paths)?;
     directory.record(manifest.clone())?;
-    settings_record::create(&paths, previous.as_ref()).await?;
+    settings_record::store(&paths, in_use).await?;
     if is_seeded {
         base_fs::remove_file(&paths.purged())?;
     }

@@ -13,12 +13,13 @@ use pki_authority::{ImportError, ImportedKeys, PROVIDED_FILES, RestoreBundles, S
 use pki_certificates::{NamingSettings, Requester};
 use supervisor_flags::KubernetesVersion;
 use supervisor_runtime::config::{Config, ConfigError};
+use supervisor_runtime::records::RecordedSettings;
 use time::OffsetDateTime;
 
 use crate::local::display::Display;
 use crate::local::manifest::{Manifest, Settings};
 use crate::local::paths::StatePaths;
-use crate::local::stores;
+use crate::local::{settings_record, stores};
 
 const MAX_PEM_BYTES: u64 = 256 * 1024;
 
@@ -60,7 +61,7 @@ pub(crate) fn is_requested(config: &Config) -> bool {
 }
 
 /// Writes the keys and the version record, and stages the data for the first etcd member. `version` is
-/// that of the API server binary.
+/// that of the API server binary. Returns the first settings record.
 ///
 /// The purge marker is written first. If the caller does not get to record the manifest, the next `up`
 /// therefore starts from an empty directory.
@@ -69,7 +70,7 @@ pub(crate) async fn write(
     manifest: &mut Manifest,
     version: KubernetesVersion,
     display: &mut Display,
-) -> Result<(), SeedError> {
+) -> Result<RecordedSettings, SeedError> {
     base_fs::write_private(&paths.purged(), b"")?;
     let (config, volume) = (manifest.settings.config(), paths.data(&Component::Etcd.instance(0)));
     if let Some(keys) = import_keys(&manifest.settings)? {
@@ -79,10 +80,11 @@ pub(crate) async fn write(
             base_fs::create_private_directory(staging.directory())?;
             base_fs::copy_private(&staging.snapshot(), &mut File::open(path).map_err(unreadable)?)?;
         }
-        return Ok(keys.write_directory(&paths.authority())?);
+        keys.write_directory(&paths.authority())?;
+        return Ok(RecordedSettings::default());
     }
     let (Some(mut source), mut backup) = (Source::read(config)?, StoreConfig::for_backup(config)?) else {
-        return Ok(());
+        return Ok(RecordedSettings::default());
     };
     let _source_bundle = stores::trust(&mut source.store, config.restore.ca_bundle.as_deref())?;
     let _backup_bundle =
@@ -99,7 +101,9 @@ pub(crate) async fn write(
     for warning in &keys.warnings {
         base_telemetry::print_stderr(&format!("Warning: {warning}."));
     }
-    keys.check_version(&version.effective().to_string())?;
+    let effective = version.effective().to_string();
+    let settings =
+        keys.check_values(Some(&effective), |bundled| settings_record::check_restore(bundled, manifest))?;
     if let Some(recorded) = &keys.kubernetes_version {
         base_fs::write_private(&paths.version_record(), recorded.as_bytes())?;
     }
@@ -108,7 +112,8 @@ pub(crate) async fn write(
     let state = format!("{restore}, with the cluster CA {}", keys.fingerprint);
     tracing::info!(state, "downloaded the backup");
     manifest.restored_from = Some(state);
-    Ok(keys.write_directory(&paths.authority())?)
+    keys.write_directory(&paths.authority())?;
+    Ok(settings)
 }
 
 /// Reads and checks the keys in `import.directory`, and prints their warnings. A restore has its own keys.

@@ -2,6 +2,7 @@
 //! The processes repeat the check (ADR 70).
 
 use base_names::Component;
+use pki_authority::{BundledSettings, ImportError};
 use supervisor_runtime::records::{
     RecordedSettings, RejectedChange, SettingsRecord, StoreError, cloud_cluster_name,
 };
@@ -44,9 +45,28 @@ pub(crate) fn check(recorded: &RecordedSettings, values: &Values, name: &str) ->
     })
 }
 
-/// Stores the record that [`read`] returns. No instance may be running.
-pub(crate) async fn create(paths: &StatePaths, previous: Option<&Manifest>) -> Result<(), StoreError> {
-    let recorded = read(paths, previous).await?;
+/// Returns the settings that the cluster in a backup depends on.
+pub(crate) fn of_backup(backup: &BundledSettings) -> Result<RecordedSettings, ImportError> {
+    RecordedSettings::of_backup(backup.newest.as_deref(), backup.at_target.as_deref())
+        .map_err(|error| ImportError::SettingsRecord(error.into()))
+}
+
+/// Checks the values of a new control plane against its backup, and returns its first record.
+pub(crate) fn check_restore(
+    backup: &BundledSettings,
+    manifest: &Manifest,
+) -> Result<RecordedSettings, ImportError> {
+    let mut config = manifest.settings.config().clone();
+    config.cluster_name.get_or_insert_with(|| manifest.name.to_string());
+    config.api_server.external_addresses =
+        manifest.settings.addresses().map(|address| address.to_string()).collect();
+    of_backup(backup)?
+        .check_restore(&config, OffsetDateTime::now_utc())
+        .map_err(|RejectedChange { message, remedy }| ImportError::Values { message, remedy })
+}
+
+/// Replaces the record. No instance may be running.
+pub(crate) async fn store(paths: &StatePaths, recorded: RecordedSettings) -> Result<(), StoreError> {
     let record = SettingsRecord::file(paths.settings_record());
     record.try_update(|stored| (stored.as_ref() != Some(&recorded)).then_some(recorded)).await.map(drop)
 }

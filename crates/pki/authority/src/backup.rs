@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use aws_lc_rs::hmac;
-use base_names::objects::VERSION_RECORD_KEY;
-use base_telemetry::error_chain;
+use base_fs::FileError;
+use base_names::objects::{SETTINGS_RECORD_KEY, VERSION_RECORD_KEY};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ipnet::IpNet;
 use k8s_openapi::api::core::v1::ConfigMap;
-use net::management_api::{ManagementApi, find};
+use net::management_api::{ManagementApi, ManagementError, find};
 use pki_age::{AgeError, Identity, KeyBundle, Recipient};
 use pki_certificates::{BackupKeys, PublishedGenerations, SharedKeySet, sha256_hex};
 use serde::{Deserialize, Serialize};
@@ -20,7 +19,8 @@ use crate::generate::{FORMAT_VERSION, json, lineage};
 use crate::key_set_id::KeySetId;
 use crate::rotation::StoredKeys;
 
-const MAX_VERSION_RECORD_BYTES: u64 = 1024;
+/// The supervisors read no larger record either.
+const MAX_RECORD_BYTES: u64 = 256 * 1024;
 
 /// The plaintext of the keys in a bundle. It is the same on one machine and in a release.
 #[derive(Serialize, Deserialize)]
@@ -33,8 +33,8 @@ pub(crate) struct BundledKeys {
     pub(crate) admin_kubeconfig: u64,
     /// The content of the version record, once it exists.
     pub(crate) kubernetes_version: Option<String>,
-    /// Only earlier versions of Pilothouse read this. The snapshot decides the subnet of a restore.
-    pub(crate) service_subnets: Vec<IpNet>,
+    /// The content of the settings record, if the control plane has one.
+    pub(crate) settings_record: Option<String>,
     /// See [`Self::lineage`]. Only a restored control plane writes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lineage: Option<String>,
@@ -65,52 +65,72 @@ impl BundledKeys {
     }
 }
 
-/// Where the version record is stored.
+/// Where a record is stored.
 #[derive(Debug)]
-pub(crate) enum VersionRecord {
+pub(crate) enum RecordLocation {
     Unknown,
     File(PathBuf),
     ConfigMap(ManagementApi, String),
+}
+
+/// A record cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RecordError {
+    #[error(transparent)]
+    File(FileError),
+    #[error("{}", .0.summary())]
+    Api(ManagementError),
+}
+
+impl RecordLocation {
+    /// Returns the record's text, or `None` if it does not exist. `key` is its key in a ConfigMap.
+    async fn read(&self, key: &str) -> Result<Option<String>, RecordError> {
+        match self {
+            Self::Unknown => Ok(None),
+            Self::File(path) => match base_fs::read_limited(path, MAX_RECORD_BYTES) {
+                Ok(content) => Ok(Some(String::from_utf8_lossy(&content).into_owned())),
+                Err(error) if error.is_not_found() => Ok(None),
+                Err(error) => Err(RecordError::File(error)),
+            },
+            Self::ConfigMap(api, name) => {
+                let found = find::<ConfigMap>(api, name).await.map_err(RecordError::Api)?;
+                Ok(found.and_then(|found| found.data?.remove(key)))
+            }
+        }
+    }
+}
+
+/// The texts of the records that a bundle includes.
+pub(crate) struct Records {
+    pub(crate) version: Option<String>,
+    pub(crate) settings: Option<String>,
 }
 
 /// What a bundle needs besides the keys.
 #[derive(Debug)]
 pub(crate) struct Bundler {
     pub(crate) recipients: Vec<Recipient>,
-    pub(crate) service_subnets: Vec<IpNet>,
-    pub(crate) version_record: VersionRecord,
+    pub(crate) version_record: RecordLocation,
+    pub(crate) settings_record: RecordLocation,
 }
 
 impl Bundler {
-    /// Reads the version record. The error is a message for the caller.
-    pub(crate) async fn kubernetes_version(&self) -> Result<Option<String>, String> {
-        match &self.version_record {
-            VersionRecord::Unknown => Ok(None),
-            VersionRecord::File(path) => match base_fs::read_limited(path, MAX_VERSION_RECORD_BYTES) {
-                Ok(content) => Ok(Some(String::from_utf8_lossy(&content).into_owned())),
-                Err(error) if error.is_not_found() => Ok(None),
-                Err(error) => Err(error_chain(&error)),
-            },
-            VersionRecord::ConfigMap(api, name) => {
-                let found = find::<ConfigMap>(api, name).await.map_err(|error| error.summary())?;
-                Ok(found.and_then(|found| found.data?.remove(VERSION_RECORD_KEY)))
-            }
-        }
+    pub(crate) async fn read_records(&self) -> Result<Records, RecordError> {
+        Ok(Records {
+            version: self.version_record.read(VERSION_RECORD_KEY).await?,
+            settings: self.settings_record.read(SETTINGS_RECORD_KEY).await?,
+        })
     }
 
     /// Encrypts the current keys to the operator's recipients.
-    pub(crate) fn bundle(
-        &self,
-        keys: &AuthorityKeys,
-        kubernetes_version: Option<String>,
-    ) -> Result<BackupKeys, AgeError> {
+    pub(crate) fn bundle(&self, keys: &AuthorityKeys, records: Records) -> Result<BackupKeys, AgeError> {
         let stored = || KeySetId::ALL.iter().filter_map(|id| Some((*id, keys.stored(*id)?)));
         let plaintext = json(&BundledKeys {
             format_version: FORMAT_VERSION,
             key_sets: stored().map(|(id, stored)| (id.name().to_owned(), portable(stored))).collect(),
             admin_kubeconfig: keys.admin_kubeconfig(),
-            kubernetes_version,
-            service_subnets: self.service_subnets.clone(),
+            kubernetes_version: records.version,
+            settings_record: records.settings,
             lineage: keys.lineage().map(str::to_owned),
         });
         let identity = data_identity(keys);

@@ -43,10 +43,21 @@ pub struct ImportedKeys {
     pub(crate) stored: BTreeMap<KeySetId, StoredKeys>,
     /// The version record at the restored point, such as `1.37.2`.
     pub kubernetes_version: Option<String>,
+    /// The settings records of a backup.
+    pub settings: BundledSettings,
     /// The start of the SHA-256 of the cluster CA's certificate, by which operators recognize it.
     pub fingerprint: String,
     /// What the operator should know about the provided files.
     pub warnings: Vec<String>,
+}
+
+/// The texts of the settings records that a restore uses. A bundle may have none.
+#[derive(Debug, Default)]
+pub struct BundledSettings {
+    /// From the newest bundle of the restored cluster, which can be in a later timeline.
+    pub newest: Option<String>,
+    /// From the bundle at the restored point.
+    pub at_target: Option<String>,
 }
 
 /// Bytes that `Debug` does not print.
@@ -124,7 +135,9 @@ impl ImportedKeys {
             stored.insert(id, keys.ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?);
         }
         let keys = Self::with_manifest(stored, origin, Some(restored))?;
-        Ok(Self { kubernetes_version: at_target.kubernetes_version, warnings, ..keys })
+        let settings =
+            BundledSettings { newest: newest.settings_record, at_target: at_target.settings_record };
+        Ok(Self { kubernetes_version: at_target.kubernetes_version, settings, warnings, ..keys })
     }
 
     /// Takes the CAs and the service account key from `files`, by the names in [`PROVIDED_FILES`],
@@ -177,9 +190,26 @@ impl ImportedKeys {
             manifest: SecretBytes(manifest),
             stored,
             kubernetes_version: None,
+            settings: BundledSettings::default(),
             fingerprint: signing.fingerprint,
             warnings: Vec::new(),
         })
+    }
+
+    /// Runs [`Self::check_version`] and `check_settings`, and returns the result of the latter. If both reject
+    /// the values, the error has both messages, so that one correction is enough.
+    pub fn check_values<T>(
+        &self,
+        effective_version: Option<&str>,
+        check_settings: impl FnOnce(&BundledSettings) -> Result<T, ImportError>,
+    ) -> Result<T, ImportError> {
+        let version = effective_version.map_or(Ok(()), |effective| self.check_version(effective));
+        match (version, check_settings(&self.settings)) {
+            (Err(version), Err(ImportError::Values { message, remedy })) => {
+                Err(ImportError::Values { message: format!("{version}. Also, {message}"), remedy })
+            }
+            (version, settings) => version.and(settings),
+        }
     }
 
     /// Checks that a control plane with the `effective` Kubernetes version, such as `1.37.2`, keeps the
@@ -217,7 +247,8 @@ impl ImportedKeys {
 }
 
 /// Takes the CAs and the signing key from the later timelines that rotated them, so that a restore brings
-/// back no retired key. Returns what the operator has to know.
+/// back no retired key. Also takes their settings record, which describes the nodes as they are now.
+/// Returns what the operator has to know.
 fn keep_later_rotations(keys: &mut BundledKeys, later: &[Vec<u8>], identity: &Identity) -> Vec<String> {
     let lineage = keys.lineage();
     let authorities = Authority::ALL.map(KeySetId::Authority);
@@ -232,6 +263,9 @@ fn keep_later_rotations(keys: &mut BundledKeys, later: &[Vec<u8>], identity: &Id
             );
             continue;
         };
+        if let Some(record) = later.settings_record.take() {
+            keys.settings_record = Some(record);
+        }
         if keys.take_rotated(&mut later, &authorities) {
             warnings.insert("the CAs come from a later timeline, which rotated them");
         }

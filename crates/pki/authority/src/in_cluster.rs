@@ -50,7 +50,7 @@ use self::rotation_backend::{ClusterBackend, FRESH_FOR};
 use self::secret_store::{OpenedSecrets, SecretStore};
 use self::startup::{AuthenticationWorks, KeysOpened, ServiceRead, StatusProgress};
 use crate::authn::ServiceAccountCallers;
-use crate::backup::{Bundler, VersionRecord};
+use crate::backup::{Bundler, RecordLocation};
 use crate::listener::{CHECK_INTERVAL, ServeError, serving_reason, sign};
 use crate::rotation::Rotations;
 use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
@@ -112,10 +112,11 @@ pub(crate) async fn serve_release(
     let callers =
         Rc::new(ServiceAccountCallers::new(release.api.clone(), release.objects.clone(), verification));
     let store = release.store();
+    let config_map = |name| RecordLocation::ConfigMap(release.api.clone(), name);
     let bundler = Bundler {
         recipients: backup_recipients,
-        service_subnets: naming.service_subnets.clone(),
-        version_record: VersionRecord::ConfigMap(release.api.clone(), release.objects.version_record()),
+        version_record: config_map(release.objects.version_record()),
+        settings_record: release.settings_record.clone().map_or(RecordLocation::Unknown, config_map),
     };
 
     let Prerequisites { secrets, load_balancer_names, konnectivity_names } = tokio::select! {
@@ -265,6 +266,7 @@ impl Release {
             store: store.clone(),
             source: self.key_source.clone(),
             names: self.served_names(naming),
+            registry: registry.clone(),
             last_error: None,
         };
         let secrets = wait_for(&mut keys_opened, PACE, &progress).await;

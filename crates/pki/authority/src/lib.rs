@@ -31,9 +31,11 @@ mod trust_version;
 
 pub use directory_store::{PublishError, StateError, publish_bundles};
 pub use generate::GenerateError;
-pub use import::{DataKeys, ImportError, ImportedKeys, PROVIDED_FILES, RestoreBundles, ServedNames};
+pub use import::{
+    BundledSettings, DataKeys, ImportError, ImportedKeys, PROVIDED_FILES, RestoreBundles, ServedNames,
+};
 pub use in_cluster::addresses::{AddressError, ExternalAddress};
-pub use in_cluster::import::KeySource;
+pub use in_cluster::import::{KeySource, RestoreCheck};
 pub use keys::{AuthorityKeys, Origin};
 pub use lifetimes::Lifetimes;
 pub use listener::ServeError;

@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::authn::EmbeddedCallers;
-use crate::backup::{Bundler, VersionRecord};
+use crate::backup::{Bundler, RecordLocation};
 use crate::directory_store::publish_bundles;
 use crate::in_cluster::serve_release;
 use crate::keys::{AuthorityKeys, Origin};
@@ -59,8 +59,16 @@ async fn serve_directories(
     registry: StatusRegistry,
     stop: CancellationToken,
 ) -> Result<(), ServeError> {
-    let Directories { state, callers, publish, desired_keys, instances, kubeconfig, version_record } =
-        &directories;
+    let Directories {
+        state,
+        callers,
+        publish,
+        desired_keys,
+        instances,
+        kubeconfig,
+        version_record,
+        settings_record,
+    } = &directories;
     let (keys, origin) =
         AuthorityKeys::open_or_create(state, OffsetDateTime::now_utc(), settings.rotation.token_algorithm)?;
     keys.check_published(state, publish)?;
@@ -71,8 +79,8 @@ async fn serve_directories(
     publish_bundles(&keys, publish)?;
     let bundler = Bundler {
         recipients: settings.backup_recipients,
-        service_subnets: settings.naming.service_subnets.clone(),
-        version_record: version_record.clone().map_or(VersionRecord::Unknown, VersionRecord::File),
+        version_record: version_record.clone().map_or(RecordLocation::Unknown, RecordLocation::File),
+        settings_record: settings_record.clone().map_or(RecordLocation::Unknown, RecordLocation::File),
     };
     let ca = Rc::new(
         Signer::new(Rc::clone(&keys), settings.naming, settings.lifetimes)

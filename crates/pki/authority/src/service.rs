@@ -258,9 +258,12 @@ impl<I: Authenticator> SigningService<I> {
         let Some(bundler) = &self.bundler else {
             return Err(unavailable("no backup recipient is configured".to_owned(), RECIPIENT_REMEDY));
         };
-        let version = bundler.kubernetes_version().await.map_err(|error| unavailable(error, RETRY_REMEDY))?;
+        let records = bundler
+            .read_records()
+            .await
+            .map_err(|error| unavailable(base_telemetry::error_chain(&error), RETRY_REMEDY))?;
         self.ensure_fresh()?;
-        let keys = bundler.bundle(self.inner.ca.keys(), version);
+        let keys = bundler.bundle(self.inner.ca.keys(), records);
         Ok(json_response(&keys.map_err(|error| unavailable(error.to_string(), RECIPIENT_REMEDY))?))
     }
 

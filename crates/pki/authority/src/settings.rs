@@ -93,4 +93,6 @@ pub struct Directories {
     pub kubeconfig: Option<PathBuf>,
     /// The version record, which key bundles include.
     pub version_record: Option<PathBuf>,
+    /// The settings record, which key bundles include.
+    pub settings_record: Option<PathBuf>,
 }

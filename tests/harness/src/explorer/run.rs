@@ -28,7 +28,14 @@ const REVOCATION_TIMEOUT: Duration = Duration::from_secs(20);
 const HEALTH_INTERVAL: Duration = Duration::from_secs(3);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The values that an operator has to repeat in a restore.
-const RESTORED_VALUES: [&str; 3] = ["network.", "apiServer.serviceAccountIssuers", "apiServer.encryption."];
+const RESTORED_VALUES: [&str; 6] = [
+    "network.",
+    "nodes.joinAddress",
+    "apiServer.externalAddresses",
+    "apiServer.certSANs",
+    "apiServer.serviceAccountIssuers",
+    "apiServer.encryption.",
+];
 
 /// The result of a run. It ends at the first step with a violation.
 #[derive(Debug, Default)]

@@ -184,7 +184,12 @@ async fn go_back_in_time(
     let selector = format!("--selector=app.kubernetes.io/instance={}", release.name());
     tenant.kubectl(&["delete", "pvc,secret,configmap", &selector]).await.unwrap();
     let values = set([format!("restore.url={url}"), format!("restore.revision={target}")]);
-    release.upgrade(&chart(), &[&["--install"], &borrowed(&values)[..]].concat()).await;
+    let with_mistake = ["--install", "--set=network.dnsDomain=wrong.example"];
+    release.upgrade(&chart(), &[&with_mistake, &borrowed(&values)[..]].concat()).await;
+    until_reported(release, tenant, r#"{"network":{"dnsDomain":"cluster.local"}}"#).await;
+    release
+        .upgrade(&chart(), &[&["--set=network.dnsDomain=cluster.local"], &borrowed(&values)[..]].concat())
+        .await;
     release.until_ready(OTHER_PODS + 2, WORKER_TIMEOUT).await;
     workers.until(&["get", "secret", "kept"]).await;
     assert!(workers.kubectl(&["get", "secret", "mistake"]).await.unwrap_err().contains("NotFound"));

@@ -86,7 +86,7 @@ fn events(client: &Client) -> Api<Event> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     let backups = Backups::in_directory();
-    let source = start_source(&backups, &[EVENT_TTL]).await;
+    let mut source = start_source(&backups, &[EVENT_TTL]).await;
     let (admin, old) = (client(&source.kubeconfig()).await, Credentials::read(&source.kubeconfig()).await);
     let token = create_token(&admin, "shop", "worker").await;
     let event = Event {
@@ -109,6 +109,8 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     eventually("the namespace is gone", TIMEOUT, is_gone).await;
     let last = create_secret(&admin, "default", "last").await;
     backups.until_stored(last).await;
+    // A shutdown stores the settings record without waiting for the next poll.
+    source.stop().await;
     drop(source);
 
     println!("bad input");
@@ -147,14 +149,7 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     let to_time = restoring(&backups, &backups, &[&format!("--set=restore.time={before}"), EVENT_TTL]);
     let subnet = |range| [&to_time[..], &[format!("--set=network.serviceSubnets={{{range}}}")]].concat();
     set(&mut plane, &subnet("10.32.0.0/16"));
-    plane.start();
-    let names_subnet = |seen: &String| seen.contains("set network.serviceSubnets to 10.96.0.0/16");
-    plane
-        .until("a wrong Service subnet is rejected", TIMEOUT, |all| {
-            all.iter().any(|instance| instance.last_observation.as_ref().is_some_and(names_subnet))
-        })
-        .await;
-    plane.stop().await;
+    plane.assert_start_fails(&[r#"{"network":{"serviceSubnets":["10.96.0.0/16"]}}"#]).await;
     let url = start(&mut plane, &subnet("10.96.0.0/16")).await;
     let admin = old.client(&url);
     events(&admin).get("sale").await.expect("the Event is restored");

@@ -10,13 +10,15 @@ use net::health::{Problem, Reason};
 use serde_json::json;
 use supervisor_runtime::SettingsWriter;
 use supervisor_runtime::config::Loss;
-use supervisor_runtime::records::{NodeSettings, RecordedSettings, Update, cloud_cluster_name};
+use supervisor_runtime::records::{
+    NodeSettings, RecordedSettings, Update, cloud_cluster_name, is_configured,
+};
 use tokio::time::Instant;
 
 use super::inventory::missing_nodes;
 use super::node::{NODES, Node, list_names};
 use super::support::{NodeSupport, Shared};
-use super::used_settings::{Inputs, is_configured, used_settings};
+use super::used_settings::{Inputs, used_settings};
 use crate::bootstrap::bounded;
 
 /// How long the cached record is used while nothing changes. Only an operator changes this part.

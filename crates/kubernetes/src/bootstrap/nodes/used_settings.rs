@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use ipnet::IpNet;
-use supervisor_runtime::config::HostPort;
 use supervisor_runtime::records::NodeSettings;
 
 use super::inventory::{missing_nodes, next_inventory};
@@ -65,6 +64,7 @@ pub(super) fn used_settings(
     Some(NodeSettings {
         dns_domain: network.dns_domain.clone(),
         pod_subnets: (0..2).map_while(range_at).collect(),
+        configured_pod_subnets: network.pod_subnets.clone(),
         addresses,
         join_address: default_address.map(str::to_owned),
         inventory,
@@ -89,16 +89,6 @@ fn used_range(
         let mut larger = std::iter::successors(Some(used), IpNet::supernet);
         larger.find(|candidate| candidate.contains(&range)).unwrap_or(used)
     })
-}
-
-/// Returns whether one of the configured `names` covers the host of `address`.
-pub(super) fn is_configured(address: &str, names: &[String]) -> bool {
-    let Ok(HostPort { host, .. }) = address.parse() else { return false };
-    let host = host.to_string();
-    let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
-    // The chart lists its own Services as NAME.NAMESPACE.
-    let forms = [Some(host.as_str()), wildcard.as_deref(), host.strip_suffix(".svc")];
-    names.iter().any(|name| forms.iter().flatten().any(|form| name.eq_ignore_ascii_case(form)))
 }
 
 #[cfg(test)]
@@ -159,18 +149,6 @@ mod tests {
 
         inputs.forgets_missing = true;
         assert_eq!(used_settings(Some(&after), &[], &network(), &inputs), None);
-    }
-
-    #[test]
-    fn names_cover_hosts() {
-        let names =
-            ["API.example", "*.wild.example", "demo-kube-apiserver.tenant", "fd00::1"].map(String::from);
-        for address in
-            ["api.example:1", "a.wild.example:1", "demo-kube-apiserver.tenant.svc:1", "[fd00::1]:1"]
-        {
-            assert!(is_configured(address, &names), "{address}");
-        }
-        assert!(!is_configured("a.b.wild.example:1", &names) && !is_configured(OLD, &names));
     }
 
     proptest! {

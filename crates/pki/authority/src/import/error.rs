@@ -26,6 +26,17 @@ pub enum ImportError {
         /// The emulated version, or else that of the binaries.
         effective: String,
     },
+    /// The values do not fit the settings record in the backup.
+    #[error("{message}; {remedy}")]
+    Values {
+        /// All differences.
+        message: String,
+        /// The values that remove them.
+        remedy: String,
+    },
+    /// The settings record has another format.
+    #[error("cannot use the settings record in the backup")]
+    SettingsRecord(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// A provided file is missing or unusable.
     #[error("cannot import {file}: {problem}")]
     Provided {

@@ -19,7 +19,7 @@ use time::macros::datetime;
 
 use super::*;
 use crate::AuthorityKeys;
-use crate::backup::{Bundler, VersionRecord};
+use crate::backup::{Bundler, RecordLocation, Records};
 use crate::format_samples::{NEWER, ROTATED_1};
 use crate::rotation::next_stage;
 
@@ -43,10 +43,10 @@ fn new_keys() -> AuthorityKeys {
 fn bundle(keys: &AuthorityKeys, version: &str) -> BackupKeys {
     let bundler = Bundler {
         recipients: vec![identity(1).recipient().clone()],
-        service_subnets: subnets("10.96.0.0/12"),
-        version_record: VersionRecord::Unknown,
+        version_record: RecordLocation::Unknown,
+        settings_record: RecordLocation::Unknown,
     };
-    bundler.bundle(keys, Some(version.to_owned())).unwrap()
+    bundler.bundle(keys, Records { version: Some(version.to_owned()), settings: None }).unwrap()
 }
 
 fn encrypted_keys(backup: &BackupKeys) -> Vec<u8> {
@@ -361,6 +361,15 @@ fn nothing_else_in_the_certificate_file_is_published() {
 }
 
 #[test]
+fn the_newest_settings_come_from_a_later_timeline_of_the_same_cluster() {
+    let (own, foreign) = (stored_keys(&new_keys()), stored_keys(&new_keys()));
+    let with = |keys: &[u8], text: &str| edited(keys, |bundle| bundle["settingsRecord"] = text.into());
+    let later = [with(&own, "later"), with(&foreign, "foreign")];
+    let settings = restore_before(&with(&own, "earlier"), &later).settings;
+    assert_eq!((settings.newest.as_deref(), settings.at_target.as_deref()), (Some("later"), Some("earlier")));
+}
+
+#[test]
 fn format_1_of_a_bundle_is_stable_and_a_newer_format_is_rejected() {
     use serde_json::{Value, json};
     let encrypt = |plaintext: &[u8]| pki_age::encrypt(&[identity(1).recipient().clone()], plaintext).unwrap();
@@ -370,7 +379,7 @@ fn format_1_of_a_bundle_is_stable_and_a_newer_format_is_rejected() {
     };
     let sample = json!({
         "formatVersion": 1, "keySets": {"etcd": ROTATED_1.parse::<Value>().unwrap()}, "adminKubeconfig": 3,
-        "kubernetesVersion": "1.37.2", "serviceSubnets": ["10.96.0.0/16"],
+        "kubernetesVersion": "1.37.2", "settingsRecord": "{}",
     });
     assert_eq!(read(&sample.to_string()).unwrap(), sample);
     assert!(read(NEWER).unwrap_err().to_string().contains("format version 2"));

@@ -4,14 +4,15 @@
 //! key is generated in place of one that should have been restored.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use base_names::labels::recommended;
-use base_names::objects::VERSION_RECORD_KEY;
+use base_names::objects::{SETTINGS_RECORD_KEY, VERSION_RECORD_KEY};
 use base_names::{Component, restore};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::ObjectMeta;
-use net::management_api::{create_only, find};
+use net::management_api::{create_only, find, replace};
 use pki_certificates::{Authority, sha256_hex};
 use time::OffsetDateTime;
 
@@ -20,9 +21,17 @@ use super::secret_error::SecretStoreError;
 use super::secret_plan::ORDER;
 use super::secret_store::SecretStore;
 use crate::generate::MANIFEST;
-use crate::import::{ImportedKeys, RestoreBundles, ServedNames, has_cluster_key, is_same_origin};
+use crate::import::{
+    BundledSettings, ImportError, ImportedKeys, RestoreBundles, ServedNames, has_cluster_key, is_same_origin,
+};
 use crate::key_set_id::KeySetId;
 use crate::keys::IMPORTED;
+
+/// Compares the values of a new release with the settings in its backup. A higher layer has the rules.
+pub trait RestoreCheck: std::fmt::Debug + Send + Sync {
+    /// Returns the text of the release's first settings record, or [`ImportError::Values`].
+    fn first_record(&self, backup: &BundledSettings) -> Result<String, ImportError>;
+}
 
 /// Where the keys of a new release come from, instead of being generated.
 #[derive(Debug, Clone)]
@@ -35,6 +44,10 @@ pub enum KeySource {
         identity_secret: String,
         /// The version that the API servers will emulate or run, if the chart passes it.
         kubernetes_version: Option<String>,
+        /// The check of all other values.
+        check: Arc<dyn RestoreCheck>,
+        /// The ConfigMap of the settings record, if the release has one.
+        settings_record: Option<String>,
     },
     /// A Secret with the files of [`crate::PROVIDED_FILES`].
     Provided {
@@ -77,15 +90,19 @@ impl SecretStore {
             };
         }
         let keys = self.load(source, names, now).await?;
-        if let KeySource::Backup { kubernetes_version: Some(effective), .. } = source {
-            keys.check_version(effective)?;
-        }
         let hash = sha256_hex(&keys.manifest.0);
         for (id, secret) in &secrets {
             let data = secret.data.clone().unwrap_or_default();
             let stored = self.contents(&secrets, |contents| contents.stored_keys(*id, &data));
             if !stored.is_ok_and(|stored| stored.verify_checksum(*id, &hash) == Some(true)) {
                 return Err(foreign());
+            }
+        }
+        if let KeySource::Backup { kubernetes_version, check, settings_record, .. } = source {
+            let text =
+                keys.check_values(kubernetes_version.as_deref(), |backup| check.first_record(backup))?;
+            if let Some(name) = settings_record {
+                self.fill_settings_record(name, text).await?;
             }
         }
         if let Some(version) = &keys.kubernetes_version {
@@ -190,6 +207,19 @@ impl SecretStore {
         let text = |(key, value): (String, ByteString)| (key, String::from_utf8_lossy(&value.0).into_owned());
         let found = find::<Secret>(&self.api, name).await?;
         Ok(found.map(|secret| secret.data.unwrap_or_default().into_iter().map(text).collect()))
+    }
+
+    /// Writes `text` into the empty record of a new release. This precedes the keys, because Pods with
+    /// rejected values may still wait for their certificates. The record then keeps them from starting.
+    async fn fill_settings_record(&self, name: &str, text: String) -> Result<(), SecretStoreError> {
+        let missing = || SecretStoreError::Awaited(format!("ConfigMap {name} has not been created yet"));
+        let mut record = find::<ConfigMap>(&self.api, name).await?.ok_or_else(missing)?;
+        let previous = record.data.get_or_insert_default().insert(SETTINGS_RECORD_KEY.to_owned(), text);
+        // Any other content is from another replica, or from a process that has started since.
+        if previous.is_some_and(|previous| previous == "{}") {
+            replace(&self.api, &record).await?;
+        }
+        Ok(())
     }
 
     /// With the record, API servers reject a version that cannot read the restored data (ADR 14).

@@ -3,21 +3,22 @@
 
 use base_wait::{CheckResult, Condition, Progress};
 use k8s_openapi::api::core::v1::Service;
-use net::health::{State, StatusRegistry};
+use net::health::{Problem, Reason, State, StatusRegistry};
 use net::management_api::{ManagementApi, find};
 use pki_certificates::SubjectAltName;
 use time::OffsetDateTime;
 
 use super::secret_error::SecretStoreError;
 use super::secret_store::{OpenedSecrets, SecretStore};
-use crate::Origin;
 use crate::authn::ServiceAccountCallers;
+use crate::{ImportError, Origin};
 
 /// The key Secrets exist and are valid.
 pub(super) struct KeysOpened {
     pub(super) store: SecretStore,
     pub(super) source: Option<super::import::KeySource>,
     pub(super) names: crate::ServedNames,
+    pub(super) registry: StatusRegistry,
     /// The last logged error that needs an operator.
     pub(super) last_error: Option<String>,
 }
@@ -41,7 +42,15 @@ impl Condition for KeysOpened {
             }
             self.store.open_or_create(now).await
         };
-        match open.await {
+        let result = open.await;
+        let rejection = match &result {
+            Err(SecretStoreError::Import(ImportError::Values { message, remedy })) => {
+                Some(Problem::new(Reason::ChangeRejected, message, remedy))
+            }
+            _ => None,
+        };
+        self.registry.problem("restoreValues", rejection);
+        match result {
             Ok(opened) => {
                 if opened.origin == Origin::Created {
                     tracing::info!(

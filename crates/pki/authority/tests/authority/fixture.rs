@@ -61,6 +61,7 @@ impl Fixture {
             instance: "certificate-authority-0".to_owned(),
             environment: pki_authority::Environment::Directories(pki_authority::Directories {
                 version_record: None,
+                settings_record: None,
                 state: self.authority(),
                 callers: self.path("callers"),
                 publish: self.trust(),

@@ -20,11 +20,20 @@ pub enum Loss {
     ImportedSetting,
     /// The nodes that a restore has removed are no longer awaited. The ID is the epoch in the settings record.
     Nodes,
+    /// A restore ignores a setting in the backup's record. The ID is an address, or the setting's name and a hash.
+    RecordedSetting,
 }
 
 impl Loss {
-    const ALL: [Self; 6] =
-        [Self::Access, Self::Backup, Self::Timeline, Self::NewestKeys, Self::ImportedSetting, Self::Nodes];
+    const ALL: [Self; 7] = [
+        Self::Access,
+        Self::Backup,
+        Self::Timeline,
+        Self::NewestKeys,
+        Self::ImportedSetting,
+        Self::Nodes,
+        Self::RecordedSetting,
+    ];
 
     /// Returns the entry of `acceptedChanges` that allows the loss `id`.
     #[must_use]
@@ -36,6 +45,7 @@ impl Loss {
             Self::NewestKeys => "use-older-keys",
             Self::ImportedSetting => "import",
             Self::Nodes => "forget-nodes",
+            Self::RecordedSetting => "ignore-recorded",
         };
         format!("{kind}/{id}")
     }

@@ -134,6 +134,7 @@ restore:
     # -- Reject a snapshot with Secrets of any other KMS provider.
     kmsName: ""
     # -- Reject an imported snapshot unless these chart values keep its kubeadm settings.
+    # The certificate authority compares them with the settings record of a restored backup.
     values:
 
 import:

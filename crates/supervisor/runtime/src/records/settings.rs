@@ -4,6 +4,7 @@
 pub(crate) mod check;
 mod format;
 pub(crate) mod owner;
+mod restore;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -16,7 +17,7 @@ pub use self::format::{
     ApiServerSettings, KmsSettings, NodeAddresses, NodeInventory, NodeSettings, RecordedSettings,
     cloud_cluster_name,
 };
-pub use self::rules::{RejectedChange, check_service_subnets};
+pub use self::rules::{RejectedChange, check_service_subnets, is_configured};
 use crate::records::{Record, Store};
 
 /// The store of the settings record.
@@ -29,8 +30,26 @@ pub enum NotSettings {
     #[error("{0}; delete it, and Pilothouse will create it again from the running values")]
     Damaged(#[from] serde_json::Error),
     /// The record has the given `formatVersion`.
-    #[error("it has format {0} and this version reads format 1; use a newer version of Pilothouse")]
+    #[error("the record has format {0} and this version reads format 1; use a newer version of Pilothouse")]
     Newer(u64),
+}
+
+impl RecordedSettings {
+    /// Returns the settings that a restored cluster depends on. The arguments are the texts of the backup's
+    /// newest record, and of its record at the restored time.
+    ///
+    /// A missing or damaged record counts as empty, because it must not prevent the restore of intact data.
+    /// Fails for a newer format.
+    pub fn of_backup(newest: Option<&str>, at_target: Option<&str>) -> Result<Self, NotSettings> {
+        let parse = |text: Option<&str>| match Self::parse(text.unwrap_or("{}").as_bytes()) {
+            Err(NotSettings::Damaged(error)) => {
+                tracing::warn!(%error, "a settings record in the backup is damaged, and is ignored");
+                Ok(Self::default())
+            }
+            other => other,
+        };
+        Ok(Self::combine(parse(newest)?, parse(at_target)?))
+    }
 }
 
 impl Record for RecordedSettings {

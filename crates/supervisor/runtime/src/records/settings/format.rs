@@ -51,6 +51,9 @@ pub struct ApiServerSettings {
     /// with etcd yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unverified: bool,
+    /// Whether these settings come from a backup, and no API server has been ready since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restored: bool,
     /// The value of `--etcd-prefix` in `extraArgs`, or its default.
     pub etcd_prefix: String,
     /// The resources that `--etcd-servers-overrides` stores in another etcd, except Events.
@@ -88,6 +91,9 @@ pub struct NodeSettings {
     pub dns_domain: String,
     /// For each position in `spec.podCIDRs`, the smallest range that contains those of all Nodes.
     pub pod_subnets: Vec<IpNet>,
+    /// `network.podSubnets`. A restore suggests it, because `pod_subnets` has no space for another node.
+    #[serde(default)]
+    pub configured_pod_subnets: Vec<IpNet>,
     /// Each `HOST:PORT` at which a node reaches the API servers.
     pub addresses: BTreeSet<String>,
     /// The address of the Nodes that have no address annotation yet.
@@ -132,6 +138,7 @@ impl ApiServerSettings {
         Self {
             service_subnets: config.network.service_subnets.clone(),
             unverified: false,
+            restored: false,
             etcd_prefix: format!("/{}", prefix.trim_matches('/')),
             resources_in_other_etcd: overridden.filter(|name| *name != EVENTS).map(str::to_owned).collect(),
             token_issuer: issuers.first().cloned().unwrap_or_default(),
@@ -200,6 +207,7 @@ impl RecordedSettings {
         self.nodes = Some(NodeSettings {
             dns_domain: config.network.dns_domain.clone(),
             pod_subnets: config.network.pod_subnets.clone(),
+            configured_pod_subnets: config.network.pod_subnets.clone(),
             addresses: join_address.iter().cloned().collect(),
             join_address,
             inventory: NodeInventory::default(),

@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 
 use super::format::{ApiServerSettings, NodeSettings, RecordedSettings, cloud_cluster_name};
 use crate::config::process::Location;
-use crate::config::{Config, Loss};
+use crate::config::{Config, HostPort, Loss};
 
 /// A change of a value that would damage the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +23,44 @@ pub struct RejectedChange {
 
 type Checked = Result<(), RejectedChange>;
 
+/// A recorded setting that has a rule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Setting {
+    ServiceSubnets,
+    DnsDomain,
+    PodSubnets,
+    CloudClusterName,
+    EtcdPrefix,
+    OtherEtcd,
+    Issuers,
+    Audiences,
+    Kms,
+}
+
+impl Setting {
+    /// Returns the settings that `component` receives, in the order of their checks.
+    pub(super) fn of(component: Component, config: &Config) -> &'static [Self] {
+        match component {
+            Component::CertificateAuthority => &[Self::ServiceSubnets, Self::DnsDomain],
+            Component::KubeApiserver => &[
+                Self::ServiceSubnets,
+                Self::EtcdPrefix,
+                Self::OtherEtcd,
+                Self::Issuers,
+                Self::Audiences,
+                Self::Kms,
+            ],
+            Component::KubeControllerManager => &[Self::ServiceSubnets, Self::PodSubnets],
+            Component::CloudControllerManager => &[Self::CloudClusterName],
+            Component::ClusterBootstrap if config.cloud_controller_manager.enabled => {
+                &[Self::ServiceSubnets, Self::DnsDomain, Self::PodSubnets, Self::CloudClusterName]
+            }
+            Component::ClusterBootstrap => &[Self::ServiceSubnets, Self::DnsDomain, Self::PodSubnets],
+            _ => &[],
+        }
+    }
+}
+
 impl RecordedSettings {
     /// Checks the values that `component` receives. In a Pod, all other keys of `config` have their
     /// defaults. `arguments` are all extra arguments of the component's child.
@@ -33,28 +71,46 @@ impl RecordedSettings {
         arguments: &[String],
         now: OffsetDateTime,
     ) -> Checked {
-        match component {
-            Component::CertificateAuthority => {
-                self.check_service_subnets(config)?;
-                self.check_dns_domain(config)
+        // cluster-bootstrap has no child. It records the name that the cloud controller manager gets.
+        let arguments = match component {
+            Component::ClusterBootstrap => config.cloud_controller_manager.extra_args.as_slice(),
+            _ => arguments,
+        };
+        Setting::of(component, config)
+            .iter()
+            .try_for_each(|setting| self.check_setting(*setting, config, arguments, now))
+    }
+
+    /// Checks one setting. `arguments` are the extra arguments of the child that uses it.
+    pub(super) fn check_setting(
+        &self,
+        setting: Setting,
+        config: &Config,
+        arguments: &[String],
+        now: OffsetDateTime,
+    ) -> Checked {
+        let given = ApiServerSettings::of(config, arguments);
+        let issuers = &config.api_server.service_account_issuers;
+        match (setting, &self.api_server) {
+            (Setting::DnsDomain, _) => self.check_dns_domain(config),
+            (Setting::PodSubnets, _) => self.check_pod_subnets(config),
+            (Setting::CloudClusterName, _) => self.check_cloud_cluster_name(config, arguments),
+            (_, None) => Ok(()),
+            (Setting::ServiceSubnets, Some(recorded)) => {
+                check_service_subnets(&recorded.service_subnets, &given.service_subnets)
             }
-            Component::KubeApiserver => {
-                self.check_service_subnets(config)?;
-                self.check_api_server(config, arguments, now)
+            (Setting::EtcdPrefix, Some(recorded)) => check_prefix(recorded, &given),
+            (Setting::OtherEtcd, Some(recorded)) => check_other_etcd(recorded, &given),
+            (Setting::Issuers, Some(recorded)) => {
+                check_issuer(recorded, issuers)?;
+                check_retiring_issuers(recorded, issuers, now)
             }
-            Component::KubeControllerManager => {
-                self.check_service_subnets(config)?;
-                self.check_pod_subnets(config)
+            (Setting::Audiences, Some(recorded)) => check_audiences(recorded, &given),
+            (Setting::Kms, Some(recorded)) => {
+                // On one machine, all API servers stop before the first one starts with new values.
+                let runs_in_pods = matches!(config.state.settings_record, Some(Location::Object(_)));
+                check_kms(recorded, &given, runs_in_pods && !recorded.restored)
             }
-            Component::CloudControllerManager => self.check_cloud_cluster_name(config, arguments),
-            Component::ClusterBootstrap => {
-                self.check_service_subnets(config)?;
-                self.check_dns_domain(config)?;
-                self.check_pod_subnets(config)?;
-                let cloud = &config.cloud_controller_manager;
-                if cloud.enabled { self.check_cloud_cluster_name(config, &cloud.extra_args) } else { Ok(()) }
-            }
-            _ => Ok(()),
         }
     }
 
@@ -73,11 +129,6 @@ impl RecordedSettings {
             }),
             _ => Ok(()),
         }
-    }
-
-    fn check_service_subnets(&self, config: &Config) -> Checked {
-        let Some(recorded) = &self.api_server else { return Ok(()) };
-        check_service_subnets(&recorded.service_subnets, &config.network.service_subnets)
     }
 
     fn check_dns_domain(&self, config: &Config) -> Checked {
@@ -129,17 +180,6 @@ impl RecordedSettings {
             _ => Ok(()),
         }
     }
-
-    fn check_api_server(&self, config: &Config, arguments: &[String], now: OffsetDateTime) -> Checked {
-        let Some(recorded) = &self.api_server else { return Ok(()) };
-        let given = ApiServerSettings::of(config, arguments);
-        check_storage(recorded, &given)?;
-        check_tokens(recorded, &given, &config.api_server.service_account_issuers)?;
-        check_retiring_issuers(recorded, &config.api_server.service_account_issuers, now)?;
-        // On one machine, all API servers stop before the first one starts with new values.
-        let old_replicas_serve = matches!(config.state.settings_record, Some(Location::Object(_)));
-        check_kms(recorded, &given, old_replicas_serve)
-    }
 }
 
 /// Checks `given` against the Service subnets that are in use. Kubernetes can add a second IP family.
@@ -150,11 +190,26 @@ pub fn check_service_subnets(used: &[IpNet], given: &[IpNet]) -> Checked {
     Err(changed("network.serviceSubnets", list(used), list(given), "Services have addresses in these ranges"))
 }
 
-fn check_storage(recorded: &ApiServerSettings, given: &ApiServerSettings) -> Checked {
+/// Returns whether one of the configured `names` covers the host of `address`.
+#[must_use]
+pub fn is_configured(address: &str, names: &[String]) -> bool {
+    let Ok(HostPort { host, .. }) = address.parse() else { return false };
+    let host = host.to_string();
+    let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
+    // The chart lists its own Services as NAME.NAMESPACE.
+    let forms = [Some(host.as_str()), wildcard.as_deref(), host.strip_suffix(".svc")];
+    names.iter().any(|name| forms.iter().flatten().any(|form| name.eq_ignore_ascii_case(form)))
+}
+
+fn check_prefix(recorded: &ApiServerSettings, given: &ApiServerSettings) -> Checked {
     if given.etcd_prefix != recorded.etcd_prefix {
         let key = "--etcd-prefix in apiServer.extraArgs";
         return Err(changed(key, &recorded.etcd_prefix, &given.etcd_prefix, "all objects are stored there"));
     }
+    Ok(())
+}
+
+fn check_other_etcd(recorded: &ApiServerSettings, given: &ApiServerSettings) -> Checked {
     if given.resources_in_other_etcd != recorded.resources_in_other_etcd {
         let key = "--etcd-servers-overrides in apiServer.extraArgs";
         let (from, to) = (list(&recorded.resources_in_other_etcd), list(&given.resources_in_other_etcd));
@@ -168,7 +223,7 @@ fn check_storage(recorded: &ApiServerSettings, given: &ApiServerSettings) -> Che
     Ok(())
 }
 
-fn check_tokens(recorded: &ApiServerSettings, given: &ApiServerSettings, issuers: &[String]) -> Checked {
+fn check_issuer(recorded: &ApiServerSettings, issuers: &[String]) -> Checked {
     let issuer = &recorded.token_issuer;
     if !issuers.contains(issuer) {
         return Err(RejectedChange {
@@ -181,6 +236,10 @@ fn check_tokens(recorded: &ApiServerSettings, given: &ApiServerSettings, issuers
                     .to_owned(),
         });
     }
+    Ok(())
+}
+
+fn check_audiences(recorded: &ApiServerSettings, given: &ApiServerSettings) -> Checked {
     if !given.token_audiences.iter().any(|audience| recorded.token_audiences.contains(audience)) {
         let audiences = list(&recorded.token_audiences);
         return Err(RejectedChange {

@@ -40,12 +40,12 @@ fn format_1_is_stable_and_a_newer_format_is_rejected() {
         "apiServer": {
             "serviceSubnets": ["10.96.0.0/16"], "unverified": true, "etcdPrefix": "/registry",
             "resourcesInOtherEtcd": ["/pods"], "tokenIssuer": "a", "retiringIssuers": {"b": 1_800_000_000},
-            "tokenAudiences": ["a", "b"],
+            "tokenAudiences": ["a", "b"], "restored": true,
             "kms": {"name": "vault", "resources": ["configmaps"], "encrypts": true},
         },
         "nodes": {
             "dnsDomain": "cluster.local", "podSubnets": ["10.244.0.0/23"], "addresses": ["a.example:443"],
-            "joinAddress": "b.example:443",
+            "joinAddress": "b.example:443", "configuredPodSubnets": ["10.244.0.0/16"],
             "inventory": {
                 "epoch": 7, "joined": {"a": null}, "awaited": {"b": "a.example:443"},
                 "isTruncated": true, "awaitsUnnamed": false,
@@ -96,6 +96,49 @@ fn a_replaced_issuer_stays_until_its_tokens_are_renewed() {
     check(25).unwrap();
 }
 
+#[test]
+fn names_cover_hosts() {
+    let names = ["API.example", "*.wild.example", "demo-kube-apiserver.tenant", "fd00::1"].map(String::from);
+    for address in ["api.example:1", "a.wild.example:1", "demo-kube-apiserver.tenant.svc:1", "[fd00::1]:1"] {
+        assert!(is_configured(address, &names), "{address}");
+    }
+    assert!(!is_configured("a.b.wild.example:1", &names) && !is_configured("old.example:443", &names));
+}
+
+/// Values that the data or the nodes depend on. They can be combined.
+const DEPENDENCIES: [&str; 9] = [
+    "network: {serviceSubnets: [10.100.0.0/16]}",
+    "network: {podSubnets: [10.32.0.0/16]}",
+    "network: {dnsDomain: corp.example}",
+    "nodes: {joinAddress: 'api.example:443'}",
+    "apiServer: {serviceAccountIssuers: [issuer]}",
+    "apiServer: {extraArgs: [--v=2, --etcd-prefix=/other]}",
+    "apiServer: {extraArgs: [--etcd-prefix=/shop, --api-audiences=shop]}",
+    "apiServer: {encryption: {resources: [pods], kms: {mode: Encrypt, name: vault}}}",
+    "clusterName: shop",
+];
+
+fn with_cloud(parts: &[&str]) -> Config {
+    let mut document = Document::default();
+    for part in [IN_PODS, "{clusterName: demo, cloudControllerManager: {enabled: true}}"].iter().chain(parts)
+    {
+        document.merge(Document::parse(part, "test").unwrap());
+    }
+    Config::new(&document).unwrap()
+}
+
+#[test]
+fn a_restore_needs_the_kms_plugin_of_its_target_and_the_newest_settings_of_the_nodes() {
+    let at_target = record_of(&config("apiServer: {encryption: {kms: {mode: Encrypt, name: vault}}}"));
+    let newest = record_of(&config("network: {dnsDomain: corp.example}")).with_backup(NOW).unwrap();
+    let (newest, at_target) = (newest.render().unwrap(), at_target.render().unwrap());
+    let record = RecordedSettings::of_backup(Some(&newest), Some(&at_target)).unwrap();
+    assert_eq!(record.backup_id, None);
+    let remedy = record.check_restore(&config("{}"), NOW).unwrap_err().remedy;
+    assert!(remedy.contains("vault") && remedy.contains("corp.example"), "{remedy}");
+    assert_eq!(RecordedSettings::of_backup(Some("damaged"), None).unwrap(), RecordedSettings::default());
+}
+
 fn any_values() -> impl Strategy<Value = Config> {
     let pick = |choices: &'static [&'static str]| prop::sample::select(choices);
     let network = (pick(&["10.96.0.0/16", "10.100.0.0/16"]), pick(&["10.244.0.0/16", "10.32.0.0/12"]));
@@ -132,6 +175,26 @@ proptest! {
             if has_backup {
                 record = record.clone().with_backup(NOW + Duration::from_mins(minute)).unwrap_or(record);
             }
+        }
+    }
+
+    #[test]
+    fn either_remedy_of_a_rejected_restore_lets_all_components_start(
+        source in prop::sample::subsequence(DEPENDENCIES.to_vec(), 0..=DEPENDENCIES.len()),
+        given in prop::sample::subsequence(DEPENDENCIES.to_vec(), 0..=DEPENDENCIES.len()),
+    ) {
+        let text = record_of(&with_cloud(&source)).render().unwrap();
+        let backup = RecordedSettings::of_backup(Some(&text), Some(&text)).unwrap();
+        let restore = |parts: &[&str]| backup.clone().check_restore(&with_cloud(parts), NOW);
+        prop_assert_eq!(restore(&source), Ok(backup.clone()));
+
+        let remedy = restore(&given).err().map(|rejected| rejected.remedy).unwrap_or_default();
+        let values = remedy.split(' ').find(|word| word.starts_with('{')).unwrap_or("{}");
+        let entries: Vec<_> = remedy.split(' ').filter(|word| word.starts_with("ignore-recorded/")).collect();
+        let consent = json!({"acceptedChanges": entries}).to_string();
+        for addition in [values, consent.as_str()] {
+            let parts = [&given[..], &[addition]].concat();
+            prop_assert_eq!(restore(&parts).and_then(|record| check_all(&record, &with_cloud(&parts))), Ok(()));
         }
     }
 

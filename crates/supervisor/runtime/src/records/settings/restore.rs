@@ -1,0 +1,233 @@
+//! Checks the values of a new control plane against the settings record in its backup (ADR 92). No I/O.
+//!
+//! The rules are those for a running cluster. The operator may have lost the values, so a rejection names all
+//! differences at once, together with the values that remove them.
+
+use base_names::Component;
+use pki_certificates::sha256_hex;
+use serde_json::{Value, json};
+use supervisor_flags::flag_value;
+use time::OffsetDateTime;
+
+use super::format::{ApiServerSettings, RecordedSettings};
+use super::rules::{RejectedChange, Setting, is_configured};
+use crate::config::{Config, Document, Loss};
+
+impl RecordedSettings {
+    /// Combines the newest record of a backup with the one at the restored time.
+    ///
+    /// Nodes, tokens and the cloud do not go back in time, and the settings for storage can only be extended.
+    /// Only the KMS plugin is therefore that of the restored time.
+    pub(super) fn combine(mut newest: Self, at_target: Self) -> Self {
+        if let Some(earlier) = at_target.api_server {
+            let kms = earlier.kms.clone();
+            newest.api_server.get_or_insert(earlier).kms = kms;
+        }
+        if let Some(api_server) = &mut newest.api_server {
+            api_server.restored = true;
+        }
+        // The new control plane has no backup yet, and a rehearsal never gets one.
+        Self { backup_id: None, ..newest }
+    }
+
+    /// Checks the values of all components against this record from a backup. Returns the first record of
+    /// the new control plane, which lacks what `acceptedChanges` ignores.
+    pub fn check_restore(self, config: &Config, now: OffsetDateTime) -> Result<Self, RejectedChange> {
+        let mut review = Review {
+            record: self,
+            config: config.clone(),
+            differences: Vec::new(),
+            entries: Vec::new(),
+            values: Document::default(),
+        };
+        // Together, these components receive all settings.
+        for component in [Component::KubeApiserver, Component::ClusterBootstrap] {
+            for setting in Setting::of(component, config) {
+                review.check_setting(*setting, now);
+            }
+        }
+        review.check_addresses();
+        review.finish()
+    }
+}
+
+/// The state of one [`RecordedSettings::check_restore`].
+struct Review {
+    record: RecordedSettings,
+    /// The given values, with the corrections that later checks depend on.
+    config: Config,
+    differences: Vec<String>,
+    /// For each difference, the entry of `acceptedChanges` that ignores it.
+    entries: Vec<String>,
+    /// The values that remove the differences.
+    values: Document,
+}
+
+impl Review {
+    fn check_setting(&mut self, setting: Setting, now: OffsetDateTime) {
+        let arguments = match setting {
+            Setting::CloudClusterName => &self.config.cloud_controller_manager.extra_args,
+            _ => &self.config.api_server.extra_args,
+        };
+        let Err(rejected) = self.record.check_setting(setting, &self.config, arguments, now) else { return };
+        // The message has the recorded value, so an entry that stays in a values file ignores no other value.
+        let id = format!("{}-{:.8}", name(setting), sha256_hex(rejected.message.as_bytes()));
+        if self.config.accepted_changes.allows(Loss::RecordedSetting, &id) {
+            self.ignore(setting);
+            return;
+        }
+        self.entries.push(Loss::RecordedSetting.entry(&id));
+        match self.correct(setting) {
+            Some((key, value)) => {
+                self.values.set(key, value);
+                self.differences.push(rejected.message);
+            }
+            None => self.differences.push(format!("{} ({})", rejected.message, rejected.remedy)),
+        }
+    }
+
+    /// Returns a key and a value that the record accepts, or `None` if the operator has to supply it.
+    fn correct(&mut self, setting: Setting) -> Option<(&'static str, Value)> {
+        let (api_server, nodes) = (self.record.api_server.as_ref(), self.record.nodes.as_ref());
+        let given = &mut self.config.api_server;
+        Some(match setting {
+            Setting::ServiceSubnets => {
+                let subnets = &api_server?.service_subnets;
+                self.config.network.service_subnets.clone_from(subnets);
+                ("network.serviceSubnets", json!(subnets))
+            }
+            Setting::DnsDomain => ("network.dnsDomain", json!(nodes?.dns_domain)),
+            Setting::PodSubnets => ("network.podSubnets", json!(nodes?.configured_pod_subnets)),
+            Setting::CloudClusterName => {
+                // The flag overrides the value. The provider's other arguments may hold credentials.
+                if flag_value(&self.config.cloud_controller_manager.extra_args, "cluster-name").is_some() {
+                    return None;
+                }
+                ("clusterName", json!(self.record.cloud_cluster_name))
+            }
+            Setting::EtcdPrefix => set_flag(&mut given.extra_args, "etcd-prefix", &api_server?.etcd_prefix),
+            // The other etcd is not part of the backup, and its URLs are not recorded.
+            Setting::OtherEtcd => return None,
+            Setting::Issuers => {
+                let recorded = api_server?;
+                let mut issuers = vec![recorded.token_issuer.clone()];
+                for issuer in recorded.retiring_issuers.keys().chain(&given.service_account_issuers) {
+                    if !issuers.contains(issuer) {
+                        issuers.push(issuer.clone());
+                    }
+                }
+                given.service_account_issuers = issuers;
+                ("apiServer.serviceAccountIssuers", json!(given.service_account_issuers))
+            }
+            Setting::Audiences => {
+                set_flag(&mut given.extra_args, "api-audiences", &api_server?.token_audiences.join(","))
+            }
+            Setting::Kms => {
+                let kms = api_server?.kms.as_ref()?;
+                let mut resources = kms.resources.clone();
+                resources.extend(given.encryption.resources.iter().map(|resource| resource.0.to_string()));
+                let plugin = json!({"mode": "Encrypt", "name": kms.name});
+                ("apiServer.encryption", json!({"kms": plugin, "resources": resources}))
+            }
+        })
+    }
+
+    /// Changes the record so that it accepts the given value of `setting`.
+    fn ignore(&mut self, setting: Setting) {
+        let given = ApiServerSettings::of(&self.config, &self.config.api_server.extra_args);
+        match (setting, &mut self.record.api_server, &mut self.record.nodes) {
+            (Setting::CloudClusterName, ..) => self.record.cloud_cluster_name = None,
+            (Setting::DnsDomain, _, Some(nodes)) => {
+                nodes.dns_domain.clone_from(&self.config.network.dns_domain);
+            }
+            (Setting::PodSubnets, _, Some(nodes)) => nodes.pod_subnets.clear(),
+            (Setting::ServiceSubnets, Some(recorded), _) => recorded.service_subnets.clear(),
+            (Setting::EtcdPrefix, Some(recorded), _) => recorded.etcd_prefix = given.etcd_prefix,
+            (Setting::OtherEtcd, Some(recorded), _) => {
+                recorded.resources_in_other_etcd = given.resources_in_other_etcd;
+            }
+            (Setting::Issuers, Some(recorded), _) => {
+                recorded.token_issuer = given.token_issuer;
+                recorded.retiring_issuers.clear();
+                // The default audiences are the issuers.
+                recorded.token_audiences = given.token_audiences;
+            }
+            (Setting::Audiences, Some(recorded), _) => recorded.token_audiences = given.token_audiences,
+            (Setting::Kms, Some(recorded), _) => recorded.kms = None,
+            // A part that is not recorded rejects nothing.
+            _ => {}
+        }
+    }
+
+    /// A running control plane keeps serving at an address that leaves the values. A new one has no
+    /// Service or route for it.
+    fn check_addresses(&mut self) {
+        let Some(nodes) = &mut self.record.nodes else { return };
+        let (given, offered) = (&self.config.api_server, self.config.api_addresses());
+        let names: Vec<String> = given.cert_sans.iter().map(|name| name.0.to_string()).collect();
+        let is_lost = |address: &String| !offered.contains(address) && !is_configured(address, &names);
+        // cluster-bootstrap would give this address to each Node without an annotation.
+        nodes.join_address = nodes.join_address.take().filter(|address| !is_lost(address));
+
+        let mut external = given.external_addresses.clone();
+        for address in nodes.addresses.clone().into_iter().filter(is_lost) {
+            if self.config.accepted_changes.allows(Loss::RecordedSetting, &address) {
+                nodes.addresses.remove(&address);
+                for used in nodes.inventory.joined.values_mut().chain(nodes.inventory.awaited.values_mut()) {
+                    *used = used.take().filter(|used| *used != address);
+                }
+            } else {
+                self.differences
+                    .push(format!("nodes reach the API at {address}, which the values do not name"));
+                self.entries.push(Loss::RecordedSetting.entry(&address));
+                external.push(address);
+                self.values.set("apiServer.externalAddresses", external.clone());
+            }
+        }
+    }
+
+    fn finish(self) -> Result<RecordedSettings, RejectedChange> {
+        if self.differences.is_empty() {
+            return Ok(self.record);
+        }
+        // JSON is valid YAML, and stays valid in a status or log that has only one line.
+        let correction = if self.values.0.is_empty() {
+            "correct the values".to_owned()
+        } else {
+            format!(
+                "save {} as a file, and pass it with --values after your other values",
+                json!(self.values)
+            )
+        };
+        Err(RejectedChange {
+            message: format!("the values do not fit the backup: {}", self.differences.join("; ")),
+            remedy: format!(
+                "{correction}. For a clone, an address that is gone or a wrong record, put the matching entries \
+                 into acceptedChanges instead: {}",
+                self.entries.join(" ")
+            ),
+        })
+    }
+}
+
+/// Returns the name of a setting in `acceptedChanges`.
+fn name(setting: Setting) -> &'static str {
+    match setting {
+        Setting::ServiceSubnets => "serviceSubnets",
+        Setting::DnsDomain => "dnsDomain",
+        Setting::PodSubnets => "podSubnets",
+        Setting::CloudClusterName => "clusterName",
+        Setting::EtcdPrefix => "etcd-prefix",
+        Setting::OtherEtcd => "etcd-servers-overrides",
+        Setting::Issuers => "serviceAccountIssuers",
+        Setting::Audiences => "api-audiences",
+        Setting::Kms => "encryption",
+    }
+}
+
+/// Sets a flag of the API server. Returns all of its arguments, because a values file replaces a whole list.
+fn set_flag(arguments: &mut Vec<String>, flag: &str, value: &str) -> (&'static str, Value) {
+    arguments.retain(|argument| flag_value(std::slice::from_ref(argument), flag).is_none());
+    arguments.push(format!("--{flag}={value}"));
+    ("apiServer.extraArgs", json!(arguments))
+}
