@@ -1,6 +1,8 @@
-//! Backs up to a directory, loses the control plane, and restores it with only the age identity.
+//! Backs up to a directory, and restores it in place, or into a new control plane with only the age identity.
 
-use test_harness::{Backups, Credentials, SMALLEST, START_TIMEOUT, client, create_secret, has_secret};
+use test_harness::{
+    Backups, Credentials, SMALLEST, START_TIMEOUT, client, create_secret, eventually, has_secret,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_control_plane_comes_back_from_a_directory() {
@@ -26,4 +28,23 @@ async fn a_lost_control_plane_comes_back_from_a_directory() {
     for (name, exists) in [("in-the-base", true), ("in-the-log", true), ("too-late", false)] {
         assert_eq!(has_secret(&admin, "default", name).await, exists, "{name}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_earlier_state_is_restored_in_place() {
+    let backups = Backups::in_directory();
+    let mut plane = backups.source(&SMALLEST);
+    plane.start();
+    plane.until_ready(START_TIMEOUT).await;
+    // The command gives up if the recorded version changes while it runs.
+    let record = plane.state_directory().join("version-record");
+    eventually("the version is recorded", START_TIMEOUT, async || record.metadata()).await;
+    plane.until_backup("the first base", |backup| backup.latest_revision.is_some()).await;
+    let admin = client(&plane.kubeconfig()).await;
+    let target = create_secret(&admin, "default", "before").await;
+    backups.until_stored(create_secret(&admin, "default", "after").await).await;
+
+    backups.restore_in_place(&plane, &[&format!("--revision={target}"), "--yes"]).await.unwrap();
+    let admin = client(&plane.kubeconfig()).await;
+    assert!(has_secret(&admin, "default", "before").await && !has_secret(&admin, "default", "after").await);
 }
