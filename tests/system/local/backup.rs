@@ -4,6 +4,7 @@ mod bad_input;
 mod connection;
 mod credentials;
 mod drill;
+mod every_path;
 mod full_etcd;
 mod history;
 mod import;
