@@ -72,6 +72,13 @@ tests:
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=restore=/)]
           pattern: '"kmsName":"vault"'
+  - it: passes only the prefix of the API servers' arguments to etcd
+    template: etcd/statefulset.yaml
+    set: {apiServer.extraArgs: [--etcd-prefix=shop/, --event-ttl=2h]}
+    asserts:
+      - contains:
+          path: spec.template.spec.containers[0].args
+          content: '--set-json=restore={"expect":{"etcdPrefix":"/shop"}}'
   - it: does not replace etcd's Pods for a KMS plugin otherwise
     template: etcd/statefulset.yaml
     set: {apiServer.encryption.kms: {mode: DecryptOnly, name: vault}}

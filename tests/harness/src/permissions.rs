@@ -77,7 +77,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
     let settings_record: &[&str] = match component {
         Component::CertificateAuthority => MANAGE,
         Component::KubeApiserver | Component::ClusterBootstrap | Component::EtcdBackup => &["get", "update"],
-        Component::KubeControllerManager | Component::CloudControllerManager => &["get"],
+        Component::Etcd | Component::KubeControllerManager | Component::CloudControllerManager => &["get"],
         _ => &[],
     };
     if !settings_record.is_empty() {

@@ -18,6 +18,11 @@ rules:
     resources: [configmaps]
     resourceNames: [{{ $release }}-etcd-record]
     verbs: [get, create, patch, update]
+  {{- /* A recovery checks a snapshot against the API servers' settings. */}}
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $release }}-settings-record]
+    verbs: [get]
   {{- if .Values.restore.url }}
   - apiGroups: [""]
     resources: [configmaps]

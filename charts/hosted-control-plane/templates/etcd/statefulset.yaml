@@ -166,16 +166,25 @@ peers:
     service: {{ $release }}-etcd-peers.{{ .Release.Namespace }}.svc
 state:
   clusterRecord: {object: {{ $release }}-etcd-record}
+  settingsRecord: {object: {{ $release }}-settings-record}
+{{- $prefix := include "pilothouse.etcdPrefix" .Values.apiServer.extraArgs }}
 {{- if or .Values.restore.url .Values.import.awaitSnapshot }}
 restore:
   required: true
   expect:
+    etcdPrefix: {{ toJson $prefix }}
     serviceSubnet: {{ first .Values.network.serviceSubnets | toJson }}
     {{- if ne .Values.apiServer.encryption.kms.mode "Disabled" }}
     kmsName: {{ toJson .Values.apiServer.encryption.kms.name }}
+    kmsResources: {{ .Values.apiServer.encryption.resources | default (list "secrets") | toJson }}
     {{- end }}
     {{- if not .Values.restore.url }}
     values: {{ include "pilothouse.importValues" . }}
     {{- end }}
+{{- else if ne $prefix "/registry" }}
+{{- /* The settings record has the prefix only after an API server has been ready. */}}
+restore:
+  expect:
+    etcdPrefix: {{ toJson $prefix }}
 {{- end }}
 {{- end }}

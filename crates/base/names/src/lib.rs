@@ -18,3 +18,6 @@ pub use component::{Component, Descriptor, ShutdownStage};
 pub use dns_label::is_dns_label;
 pub use objects::ReleaseObjects;
 pub use resource_name::{InvalidResourceName, ResourceName};
+
+/// kube-apiserver's default for `--etcd-prefix`.
+pub const DEFAULT_ETCD_PREFIX: &str = "/registry";

@@ -116,6 +116,7 @@ fn write_inline_files(
 /// `up` has staged the backup or snapshot. etcd only checks it, and never starts empty.
 fn add_data_source(values: &mut Document, manifest: &Manifest) {
     let config = manifest.settings.config();
+    let prefix = supervisor_flags::etcd_prefix(&config.api_server.extra_args);
     if config.restore.url.is_some() || config.import.snapshot_file.is_some() {
         // The check of an import compares these keys literally, so they need their defaults.
         let (mut compared, network) = (values.clone(), &config.network);
@@ -130,6 +131,12 @@ fn add_data_source(values: &mut Document, manifest: &Manifest) {
         values
             .set("restore.expect.kmsName", config.api_server.encryption.plugin().map(|it| it.name.as_str()));
         values.set("restore.expect.values", config.restore.url.is_none().then_some(compared.0));
+        let encrypted = config.api_server.encryption.resources.iter().map(|it| it.0.to_string());
+        values.set("restore.expect.kmsResources", encrypted.collect::<Value>());
+        values.set("restore.expect.etcdPrefix", prefix);
+    } else if prefix != base_names::DEFAULT_ETCD_PREFIX {
+        // The settings record has the prefix only after an API server has been ready.
+        values.set("restore.expect.etcdPrefix", prefix);
     }
     values.remove("import");
 }

@@ -7,13 +7,20 @@ use std::time::Duration;
 use base_names::timings::REQUEST_TIMEOUT;
 
 use crate::KubernetesVersion;
-use crate::argument::{ArgumentError, Arguments, Rules, entries};
+use crate::argument::{ArgumentError, Arguments, Rules, entries, flag_value};
 use crate::authentication::JWKS_PATH;
 use crate::etcd::TlsServerFiles;
 use crate::leader_elected::{ALLOWED_FRONT_PROXY_NAME, RequestHeader, TLS_CIPHER_SUITES};
 use crate::peer_proxy::peer_proxy_enabled;
 use crate::reserved::{EMULATION, FILE, Reservation, Reserved};
 use crate::watch_cache::low_power_sizes;
+
+/// Returns the value of `--etcd-prefix` in the user's arguments, or its default. It starts with a slash.
+#[must_use]
+pub fn etcd_prefix(user: &[String]) -> String {
+    let given = flag_value(user, "etcd-prefix");
+    format!("/{}", given.as_deref().unwrap_or(base_names::DEFAULT_ETCD_PREFIX).trim_matches('/'))
+}
 
 /// The PEM files of the API server's etcd client.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -22,7 +22,7 @@ pub mod skew;
 mod version;
 mod watch_cache;
 
-pub use apiserver::{ApiserverFlags, EtcdClientFiles, ServiceAccountFiles, kube_apiserver};
+pub use apiserver::{ApiserverFlags, EtcdClientFiles, ServiceAccountFiles, etcd_prefix, kube_apiserver};
 pub use argument::{ArgumentError, entries as flag_entries, flag_value, parse as parse_flags};
 pub use authentication::authentication_configuration;
 pub use client_go::client_go_environment;

@@ -142,10 +142,9 @@ impl OwnFlags {
 
         let address = parse("--bind-address", flags.value("bind-address").unwrap_or("0.0.0.0"))?;
         let port = parse("--secure-port", flags.value("secure-port").unwrap_or("6443"))?;
-        let etcd_prefix = flags.value("etcd-prefix").unwrap_or("registry").trim_matches('/');
         Ok(Self {
             policy: policy(&config.api_server, drain_time, false),
-            etcd_prefix: format!("/{etcd_prefix}"),
+            etcd_prefix: supervisor_flags::etcd_prefix(&config.api_server.extra_args),
             listen_address: SocketAddr::new(address, port),
             flags,
             files,

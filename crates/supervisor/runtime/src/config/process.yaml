@@ -129,10 +129,14 @@ restore:
   # -- Make etcd wait for a backup or snapshot instead of bootstrapping an empty cluster.
   required: false
   expect:
+    # -- Reject a snapshot that has no namespaces under this `--etcd-prefix`.
+    etcdPrefix: ""
     # -- Reject a snapshot with a different first Service subnet.
     serviceSubnet: ""
-    # -- Reject a snapshot with Secrets of any other KMS provider.
+    # -- Reject a snapshot with objects of any other KMS provider.
     kmsName: ""
+    # -- Reject a snapshot in which the KMS provider has encrypted other resources than these and Secrets.
+    kmsResources:
     # -- Reject an imported snapshot unless these chart values keep its kubeadm settings.
     # The certificate authority compares them with the settings record of a restored backup.
     values:

@@ -230,8 +230,10 @@ pub struct Restore {
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct ExpectedSnapshot {
+    pub etcd_prefix: Option<String>,
     pub service_subnet: Option<IpNet>,
     pub kms_name: Option<String>,
+    pub kms_resources: Option<Vec<String>>,
     pub values: Option<Value>,
 }
 
@@ -252,9 +254,6 @@ pub enum KmsMode {
 }
 
 impl ExternalEtcd {
-    /// kube-apiserver's default.
-    const DEFAULT_PREFIX: &str = "/registry";
-
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         !self.endpoints.is_empty()
@@ -262,13 +261,13 @@ impl ExternalEtcd {
 
     #[must_use]
     pub fn prefix(&self) -> &str {
-        self.prefix.as_deref().unwrap_or(Self::DEFAULT_PREFIX)
+        self.prefix.as_deref().unwrap_or(base_names::DEFAULT_ETCD_PREFIX)
     }
 
     /// Returns whether the prefix suggests other users of the etcd. Then the API servers do not compact it.
     #[must_use]
     pub fn is_shared(&self) -> bool {
-        self.prefix() != Self::DEFAULT_PREFIX
+        self.prefix() != base_names::DEFAULT_ETCD_PREFIX
     }
 }
 

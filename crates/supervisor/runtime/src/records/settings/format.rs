@@ -14,8 +14,6 @@ use time::OffsetDateTime;
 use crate::config::values::KmsMode;
 use crate::config::{AcceptedChanges, Config, Loss};
 
-/// kube-apiserver's default for `--etcd-prefix`.
-const DEFAULT_ETCD_PREFIX: &str = "/registry";
 /// Events expire within hours, so they can move to another etcd.
 const EVENTS: &str = "/events";
 
@@ -129,7 +127,6 @@ impl ApiServerSettings {
     pub fn of(config: &Config, arguments: &[String]) -> Self {
         let issuers = &config.api_server.service_account_issuers;
         let audiences = flag_entries(arguments, "api-audiences").unwrap_or_default();
-        let prefix = flag_value(arguments, "etcd-prefix").unwrap_or_else(|| DEFAULT_ETCD_PREFIX.to_owned());
         // Each entry has the form GROUP/RESOURCE#URLS. The URLs may change.
         let overrides = flag_entries(arguments, "etcd-servers-overrides").unwrap_or_default();
         let overridden = overrides.iter().filter_map(|entry| entry.split('#').next());
@@ -139,7 +136,7 @@ impl ApiServerSettings {
             service_subnets: config.network.service_subnets.clone(),
             unverified: false,
             restored: false,
-            etcd_prefix: format!("/{}", prefix.trim_matches('/')),
+            etcd_prefix: supervisor_flags::etcd_prefix(arguments),
             resources_in_other_etcd: overridden.filter(|name| *name != EVENTS).map(str::to_owned).collect(),
             token_issuer: issuers.first().cloned().unwrap_or_default(),
             retiring_issuers: BTreeMap::new(),
