@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use etcd_api::{EtcdError, MemberClient, URGENT_DEFRAGMENTATION};
 use etcd_client::{EventType, GetOptions, KeyValue, ResponseHeader, WatchOptions, WatchStream};
+use etcd_planner::stored::KeySpace;
 use futures_util::future::select_ok;
 use futures_util::{StreamExt as _, stream};
 use net::tls::TlsFiles;
@@ -14,7 +15,6 @@ use supervisor_runtime::ReplicaService;
 
 use crate::service::environment::{Member, Responses, Transaction, Watched};
 use crate::service::error::Error;
-use crate::service::log::is_heartbeat;
 use crate::store::{Change, Lease};
 
 /// Longer than an election, which delays linearizable reads.
@@ -125,7 +125,7 @@ impl Member for Connection {
         let options = WatchOptions::new().with_all_keys().with_start_revision(first).with_fragment();
         let mut client = self.client.inner().watch_client().max_decoding_message_size(MAX_RESPONSE_SIZE);
         let stream = self.request("watch etcd", client.watch("", Some(options))).await?;
-        let watch = Watch { member: self, stream, leases: HashMap::new(), incomplete: None };
+        let watch = Watch { member: self, stream, leases: HashMap::new(), incomplete: None, keys: None };
         Ok(stream::try_unfold(watch, |mut watch| async { Ok(watch.next().await?.map(|it| (it, watch))) })
             .boxed_local())
     }
@@ -177,6 +177,8 @@ struct Watch<'a> {
     leases: HashMap<i64, i64>,
     /// The last revision of a fragment, which the next response may continue.
     incomplete: Option<Transaction>,
+    /// Where the API servers store their objects, once that is known.
+    keys: Option<KeySpace>,
 }
 
 impl Watch<'_> {
@@ -199,13 +201,25 @@ impl Watch<'_> {
             let mut transaction =
                 same.unwrap_or(Transaction { revision, changes: Vec::new(), is_urgent: false });
             // A delete has the version 0.
-            transaction.is_urgent |= !is_heartbeat(pair.key(), pair.version());
+            transaction.is_urgent |= !is_heartbeat(member, pair, &mut self.keys).await;
             transaction.changes.push(change(member, event.event_type(), pair, &mut self.leases).await?);
             transactions.push(transaction);
         }
         self.incomplete = transactions.pop_if(|_| response.0.fragment);
         Ok(Some(Watched::Transactions(transactions)))
     }
+}
+
+/// Returns whether an event only renews a Lease. In case of doubt it does not, so it is stored sooner.
+///
+/// A watch can begin before the API servers have written anything. `keys` is therefore looked up at the
+/// first event that is a heartbeat under some prefix.
+async fn is_heartbeat(member: &Connection, pair: &KeyValue, keys: &mut Option<KeySpace>) -> bool {
+    let is_heartbeat_in = |keys: &KeySpace| keys.is_heartbeat(pair.key(), pair.version());
+    if keys.is_none() && KeySpace::candidates(pair.key()).iter().any(is_heartbeat_in) {
+        *keys = Box::pin(member.client.find_key_space(&KeySpace::default())).await.ok().flatten();
+    }
+    keys.as_ref().is_some_and(is_heartbeat_in)
 }
 
 /// Converts an event. An event names its lease, but not the lease's lifetime.

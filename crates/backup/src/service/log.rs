@@ -12,14 +12,6 @@ use crate::store::{Revision, SealedSegment, SegmentBuilder};
 /// How long renewals of Leases may wait. An idle control plane renews some every second, and
 /// storing each batch would cost over a million uploads a month.
 const HEARTBEAT_DELAY: Duration = Duration::seconds(60);
-/// The keys that Kubernetes rewrites to show that a process is alive.
-const HEARTBEAT_PREFIXES: [&[u8]; 3] =
-    [b"/registry/leases/", b"/registry/masterleases/", b"/registry/peerserverleases/"];
-
-/// Whether a put only renews a Lease. `version` counts the writes since the key was created.
-pub(crate) fn is_heartbeat(key: &[u8], version: i64) -> bool {
-    version > 1 && HEARTBEAT_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
-}
 
 /// When the oldest changes of a segment happened.
 #[derive(Debug, Clone, Copy)]
@@ -237,8 +229,6 @@ mod tests {
 
     #[test]
     fn heartbeats_wait_a_minute_unless_another_change_follows() {
-        assert!(is_heartbeat(b"/registry/leases/kube-system/kube-scheduler", 2));
-        assert!(!is_heartbeat(b"/registry/leases/default/new", 1) && !is_heartbeat(b"/registry/pods/a/b", 2));
         let (second, mut log) = (Duration::seconds, Log::new(Some(1), Witness::default(), Duration::ZERO));
         log.confirm();
         log.etcd_has(1, second(0));

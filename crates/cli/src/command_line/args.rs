@@ -405,6 +405,9 @@ pub(crate) struct RestoreArguments {
     /// Restore even if etcd may have writes that the backup lacks. Such a restore cannot be undone
     #[arg(long)]
     discard_data: bool,
+    /// Confirm that the KMS still has a key that the running cluster does not use. Can be repeated
+    #[arg(long = "kms-key-id", value_name = "ID")]
+    kms_key_ids: Vec<String>,
     /// Switch to the restored data instead of only showing what would change
     #[arg(long)]
     yes: bool,
@@ -418,6 +421,7 @@ impl RestoreArguments {
             state: SelectedState { timeline: self.timeline.clone(), target: self.point.target() },
             identity_file: self.identity.clone(),
             discard_data: self.discard_data,
+            kms_key_ids: self.kms_key_ids.clone(),
             confirmed: self.yes,
         }
     }

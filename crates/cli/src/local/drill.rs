@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use backup::restore::{Restore, Source};
 use base_names::Component;
-use etcd_client::GetOptions;
+use etcd_planner::encryption::KmsPlugin;
+use etcd_planner::stored::KeySpace;
 use pki_authority::{ImportedKeys, RestoreBundles};
 use pki_certificates::{Authority, Profile, RuntimeDirectory};
 use serde_json::json;
+use supervisor_flags::EncryptionKey;
 use supervisor_runtime::config::Document;
 use supervisor_runtime::records::RecordedSettings;
 
@@ -34,8 +36,6 @@ use crate::local::{
 const NAME: &str = "drill";
 /// The backup does not say which quota its source had.
 const QUOTA: &str = "64Gi";
-/// The most keys per read.
-const PAGE: usize = 128;
 
 /// The arguments of a drill.
 pub(crate) struct Drill {
@@ -77,10 +77,8 @@ pub(crate) enum DrillError {
     Prepare(#[from] PrepareError),
     #[error(transparent)]
     Probes(#[from] net::health::HealthClientError),
-    #[error(transparent)]
-    Connect(#[from] etcd_api::ConnectError),
-    #[error("cannot read from the restored etcd: {}", etcd_api::describe_error(.0))]
-    Read(Box<etcd_client::Error>),
+    #[error("cannot read from the restored etcd")]
+    Read(#[from] etcd_api::EtcdError),
     #[error("the restore failed in {instance}: {reason}")]
     Failed { instance: String, reason: String },
     #[error("the drill did not finish within {0:?}; check the messages above, or raise --timeout")]
@@ -130,7 +128,7 @@ impl Drill {
             admin_kubeconfig: restore.admin_kubeconfig,
         };
         let keys = ImportedKeys::from_backup(bundles, &restore.identity, NAME)?;
-        let mut content = Content::new(&supervisor_flags::encryption_keys(keys.encryption_keys())?);
+        let encryption_keys = supervisor_flags::encryption_keys(keys.encryption_keys())?;
         let plan = self.prepare(&NAME.parse()?, paths, block).await?;
         base_telemetry::print_stderr(&format!("Restoring {restore} in {}.", paths.root().display()));
         restore.download(&paths.data(&Component::Etcd.instance(0))).await?;
@@ -140,18 +138,21 @@ impl Drill {
         let shared = RunnerContext { paths: paths.clone(), views, client: status::health_client()? };
         running.extend(plan.instances.iter().map(|instance| start(instance, &shared)));
         until_restored(&plan, &shared.views).await?;
+        let mut content = Content::default();
         for member in plan.select(Component::Etcd.name()) {
-            read(member, paths, &mut content).await?;
+            content = Box::pin(read(member, paths, &encryption_keys)).await?;
         }
+        let result = content.check(self.kms_name.as_deref().map_or(KmsPlugin::Absent, KmsPlugin::Named));
         let version = keys.kubernetes_version.as_deref().unwrap_or("not recorded yet").trim().escape_debug();
         let mut text = format!(
             "Restored:   {restore}\nCluster CA: {}\nKubernetes: {version}\n{content}",
             keys.fingerprint
         );
+        text += &content.conclusion(&result);
         if restore.has_fallen_back() {
             text += "Warning: the store has unreadable objects. Run `pilothouse backup verify`.\n";
         }
-        Ok(DrillReport { passed: content.is_usable(), text })
+        Ok(DrillReport { passed: result.is_ok(), text })
     }
 
     /// Plans the two instances, and creates their directories and tokens.
@@ -166,7 +167,7 @@ impl Drill {
         }
         let mut values = Document::default();
         values.set("etcd", json!({"replicas": 1, "quota": QUOTA, "defragmentation": {"enabled": false}}));
-        // Without an expected subnet, etcd's supervisor accepts that of the backup.
+        // Without an expected prefix and subnet, etcd's supervisor accepts those of the backup.
         values.set("restore", json!({"required": true, "expect": {"kmsName": self.kms_name}}));
         let manifest = Manifest::new(name.clone(), block, self.components.clone(), values)?;
         let mut plan = Plan::new(&manifest, paths, &self.supervisors);
@@ -207,25 +208,19 @@ async fn until_restored(plan: &Plan, views: &Views) -> Result<(), DrillError> {
     Ok(())
 }
 
-/// Passes every Kubernetes object to `content`.
-async fn read(member: &Instance, paths: &StatePaths, content: &mut Content) -> Result<(), DrillError> {
+/// Reads and decrypts every Kubernetes object.
+async fn read(member: &Instance, paths: &StatePaths, keys: &[EncryptionKey]) -> Result<Content, DrillError> {
     let leaf = RuntimeDirectory::new(paths.runtime(&member.name)).certificate(Profile::EtcdMemberClient);
     let authority = paths.trust().join(Authority::Etcd.bundle());
     let files = net::tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };
     let url = format!("https://{}", member.listener(PortUse::Secure));
-    let client = etcd_api::etcd_client_without_timeout(&[url], &files).await?;
-    let (client, mut pages) = (client.kv_client(), etcd_api::EtcdPages::new(PAGE));
-    let mut from = b"/registry/".to_vec();
-    loop {
-        let options = GetOptions::new().with_range("/registry0");
-        let page =
-            pages.read(&client, &from, options).await.map_err(|error| DrillError::Read(Box::new(error)))?;
-        for pair in page.kvs() {
-            content.add(&String::from_utf8_lossy(pair.key()), pair.value());
-        }
-        match page.kvs().last() {
-            Some(last) if page.more() => from = [last.key(), &[0]].concat(),
-            _ => return Ok(()),
-        }
-    }
+    let client = etcd_api::MemberClient::new(&url, &files).await?;
+    let key_space = client.find_key_space(&KeySpace::default()).await?.unwrap_or_default();
+    let mut content = Content::new(keys, key_space.clone());
+    let add = |key: &[u8], value: &[u8]| {
+        content.add(key, value);
+        false
+    };
+    client.read_objects(&key_space, add).await?;
+    Ok(content)
 }

@@ -1,16 +1,21 @@
 //! Checks the restored objects, encrypts them with the current key, and compares them with the running
 //! cluster. No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use etcd_api::staging::Change;
+use etcd_planner::encryption::KmsPlugin;
+use etcd_planner::stored::{
+    Expected, Inventory, KeySpace, Objection, StoredValue, check, is_encrypted_resource,
+};
 use sha2::{Digest as _, Sha256};
 use supervisor_flags::EncryptionKey;
-use supervisor_runtime::records::{ApiServerSettings, KmsSettings};
+use supervisor_runtime::config::Config;
+use supervisor_runtime::records::ApiServerSettings;
 
 use super::rules::Rejection;
-use crate::stored_object::{ENCRYPTED, KMS, Keyring, NONCE_BYTES, resource};
+use crate::stored_object::{Keyring, NONCE_BYTES};
 
 /// These change all the time, and would hide the differences that matter.
 const TRANSIENT: [&str; 4] = ["events", "leases", "masterleases", "peerserverleases"];
@@ -32,15 +37,20 @@ pub(super) struct Content {
     /// The key with which the API servers write.
     current_key: Keyring,
     all_keys: Keyring,
-    prefix: String,
-    kms: Option<KmsSettings>,
-    /// The hash of each current object that the restored data has not had so far.
-    current: BTreeMap<String, [u8; 32]>,
-    has_namespaces: bool,
+    api: Option<ApiServerSettings>,
+    /// `apiServer.encryption.resources`.
+    encrypted_resources: Vec<String>,
+    /// The KMS keys that the operator has confirmed with `--kms-key-id`.
+    confirmed_kms_keys: BTreeSet<String>,
+    /// Stays empty if etcd does not serve.
+    running: Inventory,
+    restored: Inventory,
+    /// The hash of each current object that the restored data has not had so far, by its etcd key.
+    current: BTreeMap<Vec<u8>, [u8; 32]>,
     report: Report,
 }
 
-/// The result of the comparison. `Display` prints the differences.
+/// The result of the comparison. `Display` prints the notices and the differences.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) objects: usize,
@@ -48,110 +58,161 @@ pub(super) struct Report {
     pub(super) needing_kms: usize,
     /// The restored ConfigMap `kubeadm-config`, as etcd stores it.
     pub(super) kubeadm_config: Option<Vec<u8>>,
+    /// The number of objects with less protection than `apiServer.encryption` asks for.
+    needing_rotation: usize,
+    /// The KMS keys that only the restored data uses.
+    returning_kms_keys: Vec<String>,
+    /// The KMS keys that only the running cluster uses.
+    leaving_kms_keys: Vec<String>,
     counts: BTreeMap<String, [usize; 3]>,
     names: BTreeMap<(Effect, String), Vec<String>>,
 }
 
 impl Content {
+    /// `config` holds the values of cluster-bootstrap, which include the encrypted resources.
     pub(super) fn new(
         current: &[EncryptionKey],
         restored: &[EncryptionKey],
         api: Option<&ApiServerSettings>,
+        config: Option<&Config>,
+        confirmed_kms_keys: &[String],
     ) -> Self {
+        let keys = api.map(|api| KeySpace::new(&api.etcd_prefix)).unwrap_or_default();
+        let listed = config.into_iter().flat_map(|config| &config.api_server.encryption.resources);
         Self {
             current_key: Keyring::new(current.first()),
             all_keys: Keyring::new(current.iter().chain(restored)),
-            prefix: format!("{}/", api.map_or("/registry", |api| api.etcd_prefix.trim_end_matches('/'))),
-            kms: api.and_then(|api| api.kms.clone()),
+            api: api.cloned(),
+            encrypted_resources: listed.map(|resource| resource.0.to_string()).collect(),
+            confirmed_kms_keys: confirmed_kms_keys.iter().cloned().collect(),
+            running: Inventory::new(keys.clone()),
+            restored: Inventory::new(keys),
             current: BTreeMap::new(),
-            has_namespaces: false,
             report: Report::default(),
         }
     }
 
-    fn path(&self, object: &Change) -> Option<String> {
-        Some(String::from_utf8_lossy(object.key.strip_prefix(self.prefix.as_bytes())?).into_owned())
-    }
-
     pub(super) fn add_current(&mut self, object: &Change) {
-        if let Some((path, value)) = self.path(object).zip(object.value.as_ref()) {
-            self.current
-                .insert(path, Sha256::digest(self.all_keys.decrypt(value).as_ref().unwrap_or(value)).into());
+        if let Some(value) = &object.value
+            && self.running.add(&object.key, value).is_some()
+        {
+            let hash = Sha256::digest(self.all_keys.decrypt(value).as_ref().unwrap_or(value));
+            self.current.insert(object.key.clone(), hash.into());
         }
     }
 
     /// Returns the write that encrypts the object with the current key, if it has another one. A key that a
     /// rotation is about to remove counts as another one.
-    pub(super) fn add_restored(
-        &mut self,
-        object: &Change,
-        nonce: [u8; NONCE_BYTES],
-    ) -> Result<Option<Change>, Rejection> {
-        let Some((path, value)) = self.path(object).zip(object.value.as_ref()) else { return Ok(None) };
+    pub(super) fn add_restored(&mut self, object: &Change, nonce: [u8; NONCE_BYTES]) -> Option<Change> {
+        let (key, value) = (&object.key, object.value.as_ref()?);
+        let resource = self.restored.add(key, value)?;
+        let stored = StoredValue::parse(value);
         let (mut decrypted, mut write) = (self.current_key.decrypt(value), None);
-        if let Some(rest) = value.strip_prefix(KMS) {
-            self.check_kms(&path, rest)?;
+        if stored.needs_kms() {
             self.report.needing_kms += 1;
-        } else if decrypted.is_none() && value.starts_with(ENCRYPTED) {
+        } else if decrypted.is_none() && matches!(stored, StoredValue::Encrypted { .. }) {
             decrypted = self.all_keys.decrypt(value);
-            let encrypted = decrypted.as_ref().and_then(|plain| self.current_key.encrypt(plain, nonce));
-            let encrypted = encrypted.ok_or_else(|| Rejection::Undecryptable(path.clone()))?;
-            write = Some(Change { key: object.key.clone(), value: Some(encrypted), ttl: object.ttl });
+            match decrypted.as_ref().and_then(|plain| self.current_key.encrypt(plain, nonce)) {
+                Some(encrypted) => {
+                    write = Some(Change { key: key.clone(), value: Some(encrypted), ttl: object.ttl });
+                }
+                None => self.restored.add_unreadable(key),
+            }
         }
         self.report.objects += 1;
         self.report.decrypted += usize::from(decrypted.is_some());
+        let kms_encrypts = self.api.as_ref().and_then(|api| api.kms.as_ref()).is_some_and(|kms| kms.encrypts);
+        if is_encrypted_resource(&resource, &self.encrypted_resources) && stored.needs_rotation(kms_encrypts)
+        {
+            self.report.needing_rotation += 1;
+        }
         let plain = decrypted.as_ref().unwrap_or(value);
-        match self.current.remove(&path) {
-            None => self.report.add(&path, Effect::Recreated),
-            Some(hash) if hash[..] != Sha256::digest(plain)[..] => self.report.add(&path, Effect::Reverted),
+        match self.current.remove(key) {
+            None => self.report.add(resource, key, Effect::Recreated),
+            Some(hash) if hash[..] != Sha256::digest(plain)[..] => {
+                self.report.add(resource, key, Effect::Reverted);
+            }
             Some(_) => {}
         }
-        self.has_namespaces |= path.starts_with("namespaces/");
-        if path == KUBEADM_CONFIG {
+        if self.restored.keys().path(key) == Some(KUBEADM_CONFIG.as_bytes()) {
             self.report.kubeadm_config = Some(plain.clone());
         }
-        Ok(write)
+        write
     }
 
-    /// `rest` begins with the version and the name of the plugin.
-    fn check_kms(&self, path: &str, rest: &[u8]) -> Result<(), Rejection> {
-        let plugin = String::from_utf8_lossy(rest.split(|byte| *byte == b':').nth(1).unwrap_or_default());
-        let resource = resource(path);
-        // The keys of built-in resources lack their group.
-        let is_listed = |listed: &String| *listed == resource || listed.split('.').next() == Some(&resource);
-        match &self.kms {
-            Some(kms)
-                if kms.name == plugin && (resource == "secrets" || kms.resources.iter().any(is_listed)) =>
-            {
-                Ok(())
-            }
-            _ => Err(Rejection::Kms { key: path.to_owned(), plugin: plugin.into_owned() }),
-        }
-    }
-
+    /// Fails if the API servers could not use the restored objects. The member checks the quota.
     pub(super) fn finish(mut self) -> Result<Report, Rejection> {
-        self.current.keys().for_each(|path| self.report.add(path, Effect::Deleted));
-        if self.has_namespaces { Ok(self.report) } else { Err(Rejection::Empty) }
+        let names = self.all_keys.names();
+        check(&self.restored, &self.expected(&names))?;
+        for key in self.current.keys() {
+            if let Some(resource) = self.running.keys().resource(key) {
+                self.report.add(resource.name, key, Effect::Deleted);
+            }
+        }
+        let (running, restored) = (self.running.kms_key_ids(), self.restored.kms_key_ids());
+        self.report.returning_kms_keys = restored.difference(running).cloned().collect();
+        self.report.leaving_kms_keys = running.difference(restored).cloned().collect();
+        Ok(self.report)
+    }
+
+    fn expected<'a>(&'a self, secretbox: &'a [String]) -> Expected<'a> {
+        let kms = self.api.as_ref().and_then(|api| api.kms.as_ref());
+        let subnet = self.api.as_ref().and_then(|api| api.service_subnets.first().copied());
+        let serves = !self.running.resources().is_empty();
+        Expected {
+            is_kubernetes: true,
+            secretbox: Some(secretbox),
+            kms: kms.map_or(KmsPlugin::Absent, |kms| KmsPlugin::Named(&kms.name)),
+            kms_resources: kms.map(|kms| kms.resources.iter().cloned().collect()),
+            // If etcd does not serve, the API is down already, and a retired key cannot make that worse.
+            kms_key_ids: serves.then(|| self.running.kms_key_ids() | &self.confirmed_kms_keys),
+            // A tenant can replace the default ServiceCIDR. That must not block all restores since then.
+            service_subnet: subnet
+                .filter(|_| self.restored.service_subnet() != self.running.service_subnet()),
+            quota: None,
+        }
     }
 }
 
 impl Report {
-    fn add(&mut self, path: &str, effect: Effect) {
-        // A tenant chooses the names, and could put terminal escape sequences into some.
-        let path = path.escape_debug().to_string();
-        let resource = resource(&path);
+    fn add(&mut self, resource: String, key: &[u8], effect: Effect) {
         if NAMED.contains(&resource.as_str()) && effect != Effect::Reverted {
-            let name = path.rsplit('/').next().unwrap_or_default().to_owned();
+            // A tenant chooses the names, and could put terminal escape sequences into some.
+            let name = key.rsplit(|byte| *byte == b'/').next().unwrap_or_default().escape_ascii().to_string();
             self.names.entry((effect, resource.clone())).or_default().push(name);
         }
         if !TRANSIENT.contains(&resource.as_str()) {
             self.counts.entry(resource).or_default()[effect as usize] += 1;
         }
     }
+
+    /// Says what the operator has to do about the encryption of the restored objects.
+    fn write_notices(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const ROTATE: &str = "Rotate the encryption key after the restore.";
+        if self.needing_rotation > 0 {
+            let count = self.needing_rotation;
+            writeln!(formatter, "Notice: {count} objects come back as plain text or with a local key.")?;
+            writeln!(formatter, "  That is less than apiServer.encryption asks for. {ROTATE}\n")?;
+        }
+        if !self.returning_kms_keys.is_empty() {
+            writeln!(
+                formatter,
+                "Notice: the copy works only while the KMS has {:?}.",
+                self.returning_kms_keys
+            )?;
+            writeln!(formatter, "  {ROTATE}\n")?;
+        }
+        if !self.leaving_kms_keys.is_empty() {
+            let flags = Objection::kms_key_flags(&self.leaving_kms_keys);
+            writeln!(formatter, "Notice: the command that undoes this restore also needs {flags}.\n")?;
+        }
+        Ok(())
+    }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_notices(formatter)?;
         if self.counts.is_empty() {
             return writeln!(formatter, "Only Events and Leases differ from the current state.");
         }
@@ -183,6 +244,8 @@ mod tests {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
     use proptest::prelude::*;
+    use supervisor_runtime::config::Document;
+    use supervisor_runtime::records::KmsSettings;
 
     use super::*;
 
@@ -200,7 +263,7 @@ mod tests {
 
     #[test]
     fn the_report_lists_what_differs_and_an_empty_cluster_is_rejected() {
-        let mut content = Content::new(&[], &[], None);
+        let mut content = Content::new(&[], &[], None, None, &[]);
         for path in ["namespaces/default", "namespaces/new", "pods/a/same", "pods/a/changed", "leases/a/b"] {
             content.add_current(&object(path, b"1"));
         }
@@ -210,7 +273,7 @@ mod tests {
             ("pods/a/same", b"1"),
             ("pods/a/changed", b"2"),
         ] {
-            assert_eq!(content.add_restored(&object(path, value), NONCE), Ok(None));
+            assert_eq!(content.add_restored(&object(path, value), NONCE), None);
         }
         let expected = [
             "DELETE  REVERT  RECREATE  RESOURCE",
@@ -221,37 +284,50 @@ mod tests {
             "Recreates namespaces: shop\n",
         ];
         assert_eq!(content.finish().unwrap().to_string(), expected.join("\n"));
-        assert_eq!(Content::new(&[], &[], None).finish().unwrap_err(), Rejection::Empty);
+        assert!(
+            Content::new(&[], &[], None, None, &[])
+                .finish()
+                .unwrap_err()
+                .to_string()
+                .contains("no namespaces")
+        );
     }
 
     #[test]
-    fn a_kms_object_needs_its_plugin_and_its_resource() {
-        let mut content = Content::new(&[], &[], None);
-        let secret = object("secrets/a/b", b"k8s:enc:kms:v2:vault:data");
-        assert!(content.add_restored(&secret, NONCE).is_err());
-        let kms = serde_json::json!({"name": "vault", "resources": ["deployments.apps"], "encrypts": true});
-        content.kms = serde_json::from_value(kms).unwrap();
-        for (path, plugin, is_readable) in [
-            ("secrets/a/b", "vault", true),
-            ("secrets/a/b", "other", false),
-            ("deployments/a/b", "vault", true),
-            ("configmaps/a/b", "vault", false),
-        ] {
-            let object = object(path, format!("k8s:enc:kms:v2:{plugin}:data").as_bytes());
-            assert_eq!(content.add_restored(&object, NONCE).is_ok(), is_readable, "{path} {plugin}");
-        }
+    fn a_kms_key_that_the_running_cluster_does_not_use_needs_consent() {
+        let mut api = ApiServerSettings::of(&Config::new(&Document::default()).unwrap(), &[]);
+        api.kms = Some(KmsSettings { name: "vault".into(), resources: BTreeSet::new(), encrypts: true });
+        let secret =
+            |id: &str| object("secrets/a/b", format!("k8s:enc:kms:v2:vault:\x12\x03{id}").as_bytes());
+        let restore = |running: Option<&str>, confirmed: &[String]| {
+            let mut content = Content::new(&[], &[], Some(&api), None, confirmed);
+            if let Some(id) = running {
+                content.add_current(&secret(id));
+            }
+            for restored in [object("namespaces/a", b"{}"), secret("old"), object("secrets/a/c", b"{}")] {
+                content.add_restored(&restored, NONCE);
+            }
+            content.finish().map(|report| report.to_string())
+        };
+        assert!(restore(Some("old"), &[]).unwrap().starts_with("Notice: 1 objects come back as plain text"));
+        assert!(restore(Some("new"), &[]).unwrap_err().to_string().ends_with("add --kms-key-id='old'"));
+        assert!(restore(Some("new"), &["old".into()]).unwrap().contains("also needs --kms-key-id='new'"));
+        assert!(restore(None, &[]).unwrap().contains(r#"only while the KMS has ["old"]"#));
     }
 
     proptest! {
         #[test]
         fn an_accepted_object_needs_only_the_current_key(
-            current in [key(), key()], restored in [key()], used in key(), plain: Vec<u8>,
+            current in [key(), key()], restored in [key()], used in key(), message: Vec<u8>,
         ) {
+            let plain = [b"k8s\0".to_vec(), message].concat();
             let stored = object("secrets/a/b", &Keyring::new([&used]).encrypt(&plain, NONCE).unwrap());
-            let result = Content::new(&current, &restored, None).add_restored(&stored, NONCE);
-            prop_assert_eq!(result.is_ok(), current.contains(&used) || restored.contains(&used));
-            if let Ok(write) = result {
-                let after = write.unwrap_or(stored);
+            let mut content = Content::new(&current, &restored, None, None, &[]);
+            content.add_restored(&object("namespaces/a", b"{}"), NONCE);
+            let after = content.add_restored(&stored, NONCE).unwrap_or(stored);
+            let is_accepted = content.finish().is_ok();
+            prop_assert_eq!(is_accepted, current.contains(&used) || restored.contains(&used));
+            if is_accepted {
                 prop_assert_eq!(after.ttl, Some(60));
                 prop_assert_eq!(Keyring::new(current.first()).decrypt(&after.value.unwrap()), Some(plain));
             }

@@ -39,6 +39,8 @@ const OPTIONAL_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The arguments of `pilothouse restore`.
 pub(crate) struct RestoreRequest {
     pub(crate) state: SelectedState,
+    /// The KMS keys that still decrypt, according to the operator.
+    pub(crate) kms_key_ids: Vec<String>,
     pub(crate) identity_file: PathBuf,
     /// Whether to accept the loss of writes that the backup lacks.
     pub(crate) discard_data: bool,
@@ -140,6 +142,8 @@ pub(super) async fn prepare(
         &encryption_keys(now.encryption_keys.as_bytes())?,
         &encryption_keys(then.encryption_keys.as_bytes())?,
         settings.api_server.as_ref(),
+        Box::pin(instances.bootstrap_config()).await?.as_ref(),
+        &request.kms_key_ids,
     );
     let report = check_objects(&mut member, content, serves).await?;
     member.transfer::<()>(member::Request::Finish, &[]).await?;
@@ -217,7 +221,7 @@ async fn check_objects(
     while let Some(page) = read_page(member, member::Request::ReadRestored).await? {
         let mut writes = Vec::new();
         for object in &page {
-            writes.extend(content.add_restored(object, rand::random())?);
+            writes.extend(content.add_restored(object, rand::random()));
         }
         if !writes.is_empty() {
             member.transfer::<()>(member::Request::Apply, &Change::encode_all(writes)).await?;

@@ -46,15 +46,8 @@ pub(crate) enum Rejection {
          restore it into a new control plane with its own version"
     )]
     Version { then: Release, now: Release },
-    #[error("no key in the backup decrypts {0:?}; choose another time")]
-    Undecryptable(String),
-    #[error(
-        "{key:?} needs the KMS plugin {plugin:?}; configure that plugin and the resource in \
-         apiServer.encryption first, or choose another time"
-    )]
-    Kms { key: String, plugin: String },
-    #[error("that state has no namespaces, so nodes would stop all their Pods; choose a later time")]
-    Empty,
+    #[error(transparent)]
+    Data(#[from] etcd_planner::stored::Objections),
 }
 
 /// Checks that the members that do not respond cannot form a quorum.

@@ -39,15 +39,6 @@ impl MemberClient {
         self.request(TIMEOUT, "apply changes", client.txn(transaction)).await.map(drop)
     }
 
-    /// Calls `visit` with each value whose key is in `start..end`, in the order of the keys.
-    pub async fn scan(&self, start: &str, end: &str, mut visit: impl FnMut(&[u8])) -> Result<(), EtcdError> {
-        let mut pages = self.pages(start, end);
-        while let Some(page) = pages.next().await? {
-            page.iter().filter_map(|pair| pair.value.as_deref()).for_each(&mut visit);
-        }
-        Ok(())
-    }
-
     /// Returns a reader of the keys in `start..end` and their values.
     #[must_use]
     pub fn pages(&self, start: &str, end: &str) -> Scan {

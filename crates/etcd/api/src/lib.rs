@@ -11,6 +11,7 @@ mod client;
 mod connect;
 mod data;
 mod error;
+mod objects;
 mod pages;
 mod rejoin_lock;
 mod usage;

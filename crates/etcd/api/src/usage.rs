@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use etcd_client::GetOptions;
+use etcd_planner::stored::{KeySpace, Resource};
 
 use crate::{EtcdError, EtcdPages, MemberClient};
 
@@ -14,7 +15,7 @@ const PAGE: usize = 8;
 /// for each page, so the cost of a complete scan would be quadratic.
 const MAX_READ_OBJECTS: u64 = 20_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Tenants choose the names of custom resources.
+/// The longest name of a directory in a message.
 const MAX_NAME_LENGTH: usize = 100;
 
 /// The current objects of one resource, without their history.
@@ -35,12 +36,13 @@ impl MemberClient {
     /// Returns up to `count` resources of at least 1 MiB, the largest first. It holds one page in
     /// memory at a time, and fails if a read does.
     pub async fn largest_resources(&self, count: usize) -> Result<Vec<ResourceUsage>, EtcdError> {
+        let keys = self.find_key_space(&KeySpace::default()).await?.unwrap_or_default();
         let (client, mut largest, mut from) = (self.client.kv_client(), Vec::<ResourceUsage>::new(), vec![0]);
         loop {
             let (mut pages, rest) = (EtcdPages::new(1), GetOptions::new().with_from_key().with_keys_only());
             let page = self.request(TIMEOUT, "read keys", pages.read(&client, &from, rest)).await?;
             let Some(first) = page.kvs().first() else { return Ok(largest) };
-            let (name, end) = resource_of(first.key());
+            let Resource { name, end } = resource_of(&keys, first.key());
             let usage = self.measure(name, first.key().to_vec(), &end).await?;
             largest.extend(Some(usage).filter(|it| it.bytes >= 1 << 20));
             largest.sort_by_key(|it| Reverse(it.bytes));
@@ -72,22 +74,19 @@ impl MemberClient {
     }
 }
 
-/// Returns the resource of `key` as kubectl names it, and the end of that resource's range.
-///
-/// A key begins with `/PREFIX/RESOURCE/` or `/PREFIX/GROUP/RESOURCE/`. Only a group has a dot.
-fn resource_of(key: &[u8]) -> (String, Vec<u8>) {
-    let mut segments: Vec<&[u8]> = key.splitn(6, |byte| *byte == b'/').collect();
-    segments.pop();
-    let (name, depth) = match segments[..] {
-        [b"", _, group, resource, ..] if group.contains(&b'.') => ([resource, group].join(&b'.'), 4),
-        [b"", _, b"minions", ..] => (b"nodes".to_vec(), 3),
-        [b"", _, resource, ..] => (resource.to_vec(), 3),
-        [first, ..] if !first.is_empty() => (first.to_vec(), 1),
-        _ => return ("other keys".to_owned(), [key, &[0]].concat()),
-    };
-    let mut end = segments[..depth].join(&b'/');
-    end.push(b'/' + 1);
-    (name.escape_ascii().take(MAX_NAME_LENGTH).map(char::from).collect(), end)
+/// Returns the resource of `key`. Keys that are not objects are grouped by their top-level directory.
+fn resource_of(keys: &KeySpace, key: &[u8]) -> Resource {
+    keys.resource(key).unwrap_or_else(|| {
+        let slash = key.iter().skip(1).position(|byte| *byte == b'/').map(|index| index + 1);
+        // A directory that contains the objects would hide their resources.
+        match slash.filter(|slash| !keys.key("").as_bytes().starts_with(&key[..=*slash])) {
+            Some(slash) => Resource {
+                name: key[..slash].escape_ascii().take(MAX_NAME_LENGTH).map(char::from).collect(),
+                end: [&key[..slash], b"0"].concat(),
+            },
+            None => Resource { name: "other keys".to_owned(), end: [key, &[0]].concat() },
+        }
+    })
 }
 
 #[cfg(test)]
@@ -97,13 +96,14 @@ mod tests {
     #[test]
     fn every_key_has_a_printable_resource_that_ends_after_it() {
         for (key, name, end) in [
-            ("/registry/configmaps/default/a.b", "configmaps", "/registry/configmaps0"),
-            ("/registry/minions/a", "nodes", "/registry/minions0"),
-            ("/mine/example.com/widgets/a", "widgets.example.com", "/mine/example.com/widgets0"),
-            ("/registry/health", "other keys", "/registry/health\0"),
+            ("/tenants/a/configmaps/default/a.b", "configmaps", "/tenants/a/configmaps0"),
+            ("/tenants/a/minions/a", "nodes", "/tenants/a/minions0"),
+            ("/tenants/a/example.com/widgets/a", "widgets.example.com", "/tenants/a/example.com/widgets0"),
+            ("/tenants/a/health", "other keys", "/tenants/a/health\0"),
             ("a\n/b/c", "a\\n", "a\n0"),
         ] {
-            assert_eq!(resource_of(key.as_bytes()), (name.to_owned(), end.into()));
+            let found = resource_of(&KeySpace::new("/tenants/a"), key.as_bytes());
+            assert_eq!(found, Resource { name: name.to_owned(), end: end.into() });
         }
     }
 }

@@ -4,12 +4,14 @@
 //! validates the request with the planner, responds, and carries it out if it is confirmed.
 
 mod build;
+mod builder;
 mod command;
 mod credentials;
 mod etcdutl;
 mod files;
 mod import;
 mod in_place;
+mod inspect;
 mod monitor;
 mod private_etcd;
 mod requests;

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use etcd_planner::stored::StoredValue;
 use pki_certificates::bundle_public_keys;
 use prost::Message;
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::report::SERVING_CERTIFICATES;
@@ -25,7 +27,7 @@ pub const CONFIG_MAPS: [&str; 5] =
 pub enum Rejection {
     /// Kubelets would trust an empty cluster, and stop all their Pods.
     #[error(
-        "the snapshot has no Kubernetes data: /registry/configmaps/kube-system/{ROOT_CA} is missing; take the \
+        "the snapshot has no Kubernetes data: ConfigMap kube-system/{ROOT_CA} is missing; take the \
          snapshot from the etcd that the old API servers use"
     )]
     NoKubernetesData,
@@ -55,14 +57,7 @@ pub enum Rejection {
     },
 }
 
-/// Kubernetes' `runtime.Unknown`, with a ConfigMap in its `raw` field.
-#[derive(Message)]
-pub(crate) struct Envelope {
-    #[prost(message, required, tag = "2")]
-    pub(crate) object: ConfigMap,
-}
-
-#[derive(Message)]
+#[derive(Message, Deserialize)]
 pub(crate) struct ConfigMap {
     #[prost(btree_map = "string, string", tag = "2")]
     pub(crate) data: BTreeMap<String, String>,
@@ -80,7 +75,7 @@ pub fn check_snapshot(
     let mut maps = ConfigMaps::new();
     for (&name, bytes) in stored {
         // Only the API servers can ask the KMS plugin.
-        let data = if bytes.starts_with(b"k8s:enc:kms:v2:") { Some(BTreeMap::new()) } else { decode(bytes) };
+        let data = if StoredValue::parse(bytes).needs_kms() { Some(BTreeMap::new()) } else { decode(bytes) };
         maps.insert(name.to_owned(), data.ok_or_else(|| Rejection::Unreadable(name.to_owned()))?);
     }
     let (name, trusted) = [(ROOT_CA, "ca.crt"), (AUTHENTICATION, "client-ca-file")]
@@ -129,12 +124,6 @@ pub fn changed_settings(stored: &[u8], values: &Value) -> Vec<String> {
     kubeadm::settings(&maps).0.into_iter().filter_map(describe).collect()
 }
 
-/// An API server stores protobuf, or JSON with `--storage-media-type`.
 fn decode(stored: &[u8]) -> Option<BTreeMap<String, String>> {
-    match stored.strip_prefix(b"k8s\0") {
-        Some(message) => Some(Envelope::decode(message).ok()?.object.data),
-        None => {
-            serde_json::from_value(serde_json::from_slice::<Value>(stored).ok()?.get("data")?.clone()).ok()
-        }
-    }
+    StoredValue::parse(stored).decode::<ConfigMap>().map(|object| object.data)
 }

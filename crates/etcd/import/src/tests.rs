@@ -3,14 +3,21 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use prost::Message as _;
+use prost::Message;
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
 
-use crate::snapshot::{ConfigMap, Envelope};
+use crate::snapshot::ConfigMap;
 use crate::{Rejection, check_snapshot, values_file};
 
 const PLAIN: &str = "networking: {serviceSubnet: 10.96.0.0/12}";
+
+/// Kubernetes' `runtime.Unknown`, with a ConfigMap in its `raw` field.
+#[derive(Message)]
+struct Envelope {
+    #[prost(message, required, tag = "2")]
+    object: ConfigMap,
+}
 
 fn certificate(key: &KeyPair) -> String {
     CertificateParams::default().self_signed(key).unwrap().pem()

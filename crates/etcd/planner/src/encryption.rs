@@ -3,19 +3,25 @@
 
 use std::fmt;
 
-use crate::protobuf::protobuf_field;
+use prost::Message;
 
 /// An encrypted value starts with `k8s:enc:PROVIDER:VERSION:NAME:`.
 const ENCRYPTED: &[u8] = b"k8s:enc:";
 /// The most bytes of one part of that prefix. It keeps a damaged value out of messages.
 const MAX_PART: usize = 253;
-/// `keyID` of `EncryptedObject` (k8s.io/apiserver, `envelope/kmsv2/v2/api.proto`).
-const KMS_KEY_ID_FIELD: u8 = 2;
+
+/// The ciphertext of a KMS v2 value (k8s.io/apiserver, `envelope/kmsv2/v2/api.proto`).
+#[derive(Message)]
+struct EncryptedObject {
+    #[prost(string, tag = "2")]
+    key_id: String,
+}
 
 /// The KMS v2 plugin of the API servers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum KmsPlugin<'a> {
     /// The supervisor was not told, so the values of any plugin pass.
+    #[default]
     Unknown,
     /// The API servers have no plugin.
     Absent,
@@ -44,6 +50,28 @@ impl NeededKey {
         };
         let (provider, version, name) = (next(), next(), next());
         Some((Self { provider, name, version }, parts.next().unwrap_or_default()))
+    }
+
+    /// Returns the secretbox key with this name.
+    #[must_use]
+    pub fn secretbox(name: &str) -> Self {
+        Self { provider: "secretbox".to_owned(), name: name.to_owned(), version: "v1".to_owned() }
+    }
+
+    /// Builds a stored value. This is the inverse of [`Self::split`].
+    #[must_use]
+    pub fn join(&self, ciphertext: &[u8]) -> Vec<u8> {
+        let Self { provider, name, version } = self;
+        [ENCRYPTED, format!("{provider}:{version}:{name}:").as_bytes(), ciphertext].concat()
+    }
+
+    /// Returns the ID of the key in the KMS that `ciphertext` needs. Only KMS v2 stores one.
+    #[must_use]
+    pub fn kms_key_id(&self, ciphertext: &[u8]) -> Option<String> {
+        if !self.is_kms() || self.version != "v2" {
+            return None;
+        }
+        EncryptedObject::decode(ciphertext).ok().map(|object| object.key_id)
     }
 
     /// Returns whether a KMS plugin holds the key.
@@ -95,7 +123,7 @@ impl DecryptionKeys<'_> {
         let (key, ciphertext) = NeededKey::split(value)?;
         let is_retiring = if key.is_kms() {
             !(self.contain(&key)
-                && protobuf_field(ciphertext, KMS_KEY_ID_FIELD).is_some_and(kms_encrypts_with))
+                && key.kms_key_id(ciphertext).is_some_and(|id| kms_encrypts_with(id.as_bytes())))
         } else {
             self.contain(&key) && self.secretbox.first() != Some(&key.name)
         };

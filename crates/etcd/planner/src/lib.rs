@@ -11,13 +11,13 @@ mod observation;
 mod preconditions;
 #[cfg(test)]
 mod proptest_config;
-mod protobuf;
 pub mod quorum;
 pub mod recovery;
 mod rollout;
 mod scale_down;
 mod shutdown;
 mod startup;
+pub mod stored;
 pub mod stranded;
 
 pub use defragmentation::{

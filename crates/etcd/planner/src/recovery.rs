@@ -1,7 +1,6 @@
 //! Plans the manual recovery from a permanently lost majority: whether it is allowed, what may be
 //! lost, and which steps it takes. The operator must name the lost members. No I/O.
 
-mod content;
 mod credentials;
 mod report;
 mod revision;
@@ -10,7 +9,6 @@ mod steps;
 mod tests;
 mod validation;
 
-pub use content::{UnreadableSecrets, service_subnet_rejection, stored_service_subnet};
 pub use credentials::CredentialUpdate;
 pub use report::report;
 pub use revision::first_revision;
@@ -20,7 +18,6 @@ pub use validation::{Rejection, validate};
 
 pub use self::steps::RecoverySource;
 use crate::ClusterId;
-pub use crate::encryption::KmsPlugin;
 use crate::observation::{Data, PeerVolume};
 use crate::quorum::has_quorum;
 

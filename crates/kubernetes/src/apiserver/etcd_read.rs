@@ -10,6 +10,7 @@ use std::time::Duration;
 use base_wait::{CheckResult, Condition};
 use etcd_api::{ConnectError, describe_error, etcd_client};
 use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp};
+use etcd_planner::stored::KeySpace;
 use net::health::StatusRegistry;
 use net::proxy::ProxyWatch;
 use net::tls::TlsFiles;
@@ -88,6 +89,15 @@ impl EtcdQuorum {
     /// Returns one of the supervisor's own keys. No resource uses it, because a custom group has a dot.
     pub(crate) fn key(&self, name: &str) -> String {
         format!("{}pilothouse/{name}", self.prefix)
+    }
+
+    /// Returns where the objects are stored. `arguments` are the operator's arguments for kube-apiserver.
+    pub(crate) fn key_space(&self, arguments: &[String]) -> KeySpace {
+        if self.prefix.is_empty() {
+            KeySpace::new(&supervisor_flags::etcd_prefix(arguments))
+        } else {
+            KeySpace::new(&self.prefix)
+        }
     }
 
     /// Returns the endpoints for a new client, which would otherwise also use members that are down.

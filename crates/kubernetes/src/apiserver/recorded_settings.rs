@@ -9,7 +9,7 @@ use base_names::Component;
 use base_telemetry::error_chain;
 use base_wait::Backoff;
 use etcd_planner::encryption::NeededKey;
-use etcd_planner::recovery::stored_service_subnet;
+use etcd_planner::stored::stored_service_subnet;
 use ipnet::IpNet;
 use supervisor_runtime::records::{ApiServerSettings, RecordedSettings, Update, check_service_subnets};
 use supervisor_runtime::{Context, NotAccepted, RuntimeError, SettingsCheck};
@@ -109,10 +109,9 @@ impl RecordedApiServer {
 
     /// Returns the first subnet of the default `ServiceCIDR`, or `None` in a new cluster.
     async fn stored_service_subnet(&self) -> Result<Option<IpNet>, EtcdError> {
-        let external = &self.context.config.etcd.external;
-        let prefix = if external.is_enabled() { external.prefix() } else { &self.own.etcd_prefix };
-        let found = self.etcd.client().await?.get(format!("{prefix}/servicecidrs/kubernetes"), None).await?;
-        Ok(found.kvs().first().and_then(|entry| stored_service_subnet(entry.value())?.parse().ok()))
+        let key = self.etcd.key_space(&self.context.child.extra_arguments).default_service_cidr();
+        let found = self.etcd.client().await?.get(key, None).await?;
+        Ok(found.kvs().first().and_then(|entry| stored_service_subnet(entry.value())))
     }
 
     async fn write(self: Rc<Self>) {

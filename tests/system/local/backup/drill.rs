@@ -80,7 +80,7 @@ async fn a_drill_decrypts_every_secret_and_changes_nothing() {
     for (revision, expected_code, parts) in [
         (intact, 0, ["2 decrypted, 0 failed\nThe drill passed.", &timeline, &format!("revision {intact}")]),
         (damaged, 1, ["1 decrypted, 1 failed", key, "The drill failed"]),
-        (unknown, 1, ["the restore failed", "1 Secrets", "lost"]),
+        (unknown, 1, ["the restore failed", "1 of the secrets", "lost"]),
         (kms, 0, ["1 decrypted, 0 failed, 1 not checked (KMS)", "did not check", "4  namespaces"]),
     ] {
         let (code, output) =

@@ -42,7 +42,7 @@ async fn a_kubeadm_cluster_keeps_its_credentials_and_its_secrets_get_encrypted()
     let with_kms = old.snapshot("kms.db").await;
 
     println!("unusable snapshots");
-    assert_waits(importing(&old, &snapshot, &[]), "the snapshot has the Service subnet 10.96.0.0/12").await;
+    assert_waits(importing(&old, &snapshot, &[]), "the data has the Service subnet 10.96.0.0/12").await;
     assert_waits(importing(&old, &encrypted, &[SUBNET]), "encrypted with the aescbc key \"old\"").await;
     assert_waits(importing(&old, &with_kms, &[SUBNET]), "configure a KMS v2 plugin").await;
     let mut older = importing(&old, &snapshot, &[SUBNET]);
@@ -84,7 +84,7 @@ async fn a_snapshot_that_does_not_belong_to_the_keys_is_rejected() {
     old.etcdctl(&["del", "--prefix", "/registry/"]).await;
     old.etcdctl(&["put", "key", "value"]).await;
     let empty = old.snapshot("empty.db").await;
-    assert_waits(importing(&old, &empty, &[SUBNET]), "the snapshot has no Kubernetes data").await;
+    assert_waits(importing(&old, &empty, &[SUBNET]), "the data has no namespaces").await;
     for name in ["ca.crt", "ca.key"] {
         std::fs::copy(old.file("pki/etcd").join(name), old.file("pki").join(name)).unwrap();
     }

@@ -1,26 +1,21 @@
 //! Counts the objects in a restored etcd, and decrypts the encrypted ones. No I/O.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
+use etcd_planner::encryption::KmsPlugin;
+use etcd_planner::stored::{Expected, Inventory, KeySpace, Objections, SECRETS, StoredValue, check};
 use supervisor_flags::EncryptionKey;
 
-use crate::stored_object::{ENCRYPTED, KMS, Keyring, resource};
-
-/// The first bytes of an object in protobuf, JSON and CBOR.
-const ENCODINGS: [&[u8]; 3] = [b"k8s\0", b"{", b"\xd9\xd9\xf7"];
-/// The most unreadable objects that the report names.
-const MAX_NAMED: usize = 20;
+use crate::stored_object::Keyring;
 
 /// The findings so far. `Display` prints them, without any value.
 #[derive(Default)]
 pub(super) struct Content {
     keys: Keyring,
-    resources: BTreeMap<String, u64>,
+    inventory: Inventory,
     secrets: Counts,
     /// The encrypted objects of other resources.
     others: Counts,
-    unreadable: Vec<String>,
 }
 
 #[derive(Default, PartialEq)]
@@ -32,36 +27,45 @@ struct Counts {
 }
 
 impl Content {
-    pub(super) fn new(keys: &[EncryptionKey]) -> Self {
-        Self { keys: Keyring::new(keys), ..Self::default() }
+    pub(super) fn new(keys: &[EncryptionKey], key_space: KeySpace) -> Self {
+        Self { keys: Keyring::new(keys), inventory: Inventory::new(key_space), ..Self::default() }
     }
 
-    /// Records one key under `/registry/`.
-    pub(super) fn add(&mut self, key: &str, value: &[u8]) {
-        let resource = resource(key.strip_prefix("/registry/").unwrap_or(key));
-        let is_secret = resource == "secrets";
-        *self.resources.entry(resource).or_default() += 1;
-        if !is_secret && !value.starts_with(ENCRYPTED) {
-            return;
-        }
-        let is_object = |bytes: &[u8]| ENCODINGS.iter().any(|start| bytes.starts_with(start));
-        let counts = if is_secret { &mut self.secrets } else { &mut self.others };
-        if value.starts_with(KMS) {
-            counts.kms += 1;
-        } else if is_object(value) {
-            counts.plain += 1;
-        } else if self.keys.decrypt(value).is_some_and(|plain| is_object(&plain)) {
-            counts.decrypted += 1;
-        } else {
-            counts.failed += 1;
-            if self.unreadable.len() < MAX_NAMED {
-                self.unreadable.push(key.to_owned());
+    /// Records one etcd key.
+    pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
+        let Some(resource) = self.inventory.add(key, value) else { return };
+        let counts = if resource == SECRETS { &mut self.secrets } else { &mut self.others };
+        match StoredValue::parse(value) {
+            stored if stored.needs_kms() => counts.kms += 1,
+            StoredValue::Encrypted { .. } if self.keys.decrypt(value).is_some() => counts.decrypted += 1,
+            StoredValue::Encrypted { .. } => {
+                counts.failed += 1;
+                self.inventory.add_unreadable(key);
             }
+            _ if resource != SECRETS => {}
+            StoredValue::Unknown => counts.failed += 1,
+            _ => counts.plain += 1,
         }
     }
 
-    pub(super) fn is_usable(&self) -> bool {
-        self.unreadable.is_empty() && self.resources.contains_key("namespaces")
+    /// A drill has no values, so it reports the prefix and the Service subnet instead of comparing them.
+    pub(super) fn check(&self, kms: KmsPlugin<'_>) -> Result<(), Objections> {
+        let names = self.keys.names();
+        check(
+            &self.inventory,
+            &Expected { is_kubernetes: true, secretbox: Some(&names), kms, ..Expected::default() },
+        )
+    }
+
+    /// Returns the last line of the report, for the result of [`Self::check`].
+    pub(super) fn conclusion(&self, result: &Result<(), Objections>) -> String {
+        match result {
+            Err(objections) => format!("The drill failed: {objections}.\n"),
+            Ok(()) if self.secrets.kms + self.others.kms > 0 => {
+                "The drill passed, but did not check the objects that need your KMS plugin.\n".to_owned()
+            }
+            Ok(()) => "The drill passed.\n".to_owned(),
+        }
     }
 }
 
@@ -79,26 +83,22 @@ impl fmt::Display for Counts {
 
 impl fmt::Display for Content {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(formatter, "Objects:    {}", self.resources.values().sum::<u64>())?;
-        for (resource, count) in &self.resources {
-            writeln!(formatter, "{count:>10}  {}", resource.escape_debug())?;
+        writeln!(formatter, "Prefix:     {}", self.inventory.keys())?;
+        if let Some(subnet) = self.inventory.service_subnet() {
+            writeln!(formatter, "Services:   {subnet}")?;
+        }
+        for id in self.inventory.kms_key_ids() {
+            writeln!(formatter, "KMS key:    {}", id.escape_debug())?;
+        }
+        writeln!(formatter, "Objects:    {}", self.inventory.resources().values().sum::<u64>())?;
+        for (resource, count) in self.inventory.resources() {
+            writeln!(formatter, "{count:>10}  {resource}")?;
         }
         writeln!(formatter, "Secrets:    {}", self.secrets)?;
         if self.others != Counts::default() {
             writeln!(formatter, "Other encrypted objects: {}", self.others)?;
         }
-        for key in &self.unreadable {
-            writeln!(formatter, "Cannot decrypt {}", key.escape_debug())?;
-        }
-        formatter.write_str(if !self.unreadable.is_empty() {
-            "The drill failed. Replace these objects in the source, or test an earlier time.\n"
-        } else if !self.is_usable() {
-            "The drill failed. This state has no namespaces, so test a later one.\n"
-        } else if self.secrets.kms + self.others.kms > 0 {
-            "The drill passed, but did not check the objects that need your KMS plugin.\n"
-        } else {
-            "The drill passed.\n"
-        })
+        Ok(())
     }
 }
 
@@ -114,12 +114,18 @@ mod tests {
     fn objects_are_counted_by_resource_and_an_empty_cluster_fails() {
         let mut content = Content::default();
         for key in ["minions/a", "example.com/widgets/shop/a", "services/specs/shop/a", "secrets/shop/a"] {
-            content.add(&format!("/registry/{key}"), b"{}");
+            content.add(format!("/registry/{key}").as_bytes(), b"{}");
         }
-        assert!(content.resources.keys().eq(["nodes", "secrets", "services", "widgets.example.com"]));
-        assert!(!content.is_usable());
-        content.add("/registry/namespaces/shop", b"{}");
-        assert!(content.to_string().ends_with("0 failed, 1 not encrypted\nThe drill passed.\n"));
+        assert!(content.inventory.resources().keys().eq([
+            "nodes",
+            "secrets",
+            "services",
+            "widgets.example.com"
+        ]));
+        assert!(content.check(KmsPlugin::Absent).is_err());
+        content.add(b"/registry/namespaces/shop", b"{}");
+        assert!(content.to_string().ends_with("0 failed, 1 not encrypted\n"));
+        assert_eq!(content.check(KmsPlugin::Absent), Ok(()));
     }
 
     proptest! {
@@ -129,10 +135,11 @@ mod tests {
             prefix in "k8s:enc:(secretbox|aescbc):v1:key[12]:",
             rest: Vec<u8>,
         ) {
-            let mut content = Content::new(&[EncryptionKey { name: "key1".into(), secret: STANDARD.encode([7; 32]) }]);
-            content.add("/registry/namespaces/shop", b"{}");
-            content.add(&format!("/registry/{resource}/shop/a"), &[prefix.as_bytes(), &rest].concat());
-            prop_assert!(!content.is_usable());
+            let key = EncryptionKey { name: "key1".into(), secret: STANDARD.encode([7; 32]) };
+            let mut content = Content::new(&[key], KeySpace::default());
+            content.add(b"/registry/namespaces/shop", b"{}");
+            content.add(format!("/registry/{resource}/a").as_bytes(), &[prefix.as_bytes(), &rest].concat());
+            prop_assert!(content.check(KmsPlugin::Absent).is_err());
         }
     }
 }

@@ -174,7 +174,9 @@ impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
         let is_own = |request: &Request| request.nonce == self.nonce;
         let accepted = || {
-            self.files.recovery_checkpoint().is_ok_and(|found| found.is_some_and(|it| is_own(&it.request)))
+            self.files
+                .recovery_checkpoint()
+                .is_ok_and(|found| found.is_some_and(|it| it.nonce() == self.nonce))
         };
         if !self.armed || accepted() {
             return;

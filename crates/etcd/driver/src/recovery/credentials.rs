@@ -6,35 +6,27 @@ use std::path::Path;
 use etcd_api::staging::Change;
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::recovery::CredentialUpdate;
+use etcd_planner::stored::KeySpace;
 use pki_certificates::identities::administrators_group;
 use pki_certificates::{Authority, PublishedGenerations};
 
 use super::staged::published_generations;
-use crate::cluster::REQUEST_TIMEOUT;
 
 /// Binds the current admin group, and deletes the objects that may trust an earlier credential.
 /// `published` is the directory of the trust bundles. A second call changes nothing.
-pub(super) async fn update_credentials(published: &Path, client: &MemberClient) -> Result<(), EtcdError> {
-    // The data can carry a CORRUPT alarm, which rejects all writes. Only the operator may clear it for good.
-    let corrupt = Box::pin(client.alarms(REQUEST_TIMEOUT)).await?.corrupt;
-    for member in &corrupt {
-        Box::pin(client.set_corrupt_alarm(*member, false)).await?;
-    }
-    Box::pin(write_changes(published, client)).await?;
-    for member in corrupt {
-        Box::pin(client.set_corrupt_alarm(member, true)).await?;
-    }
-    Ok(())
-}
-
-async fn write_changes(published: &Path, client: &MemberClient) -> Result<(), EtcdError> {
+pub(super) async fn update_credentials(
+    published: &Path,
+    keys: &KeySpace,
+    client: &MemberClient,
+) -> Result<(), EtcdError> {
     let current = published_generations(published);
     // All CAs rotate together, from generation 1.
     let generation = current.key_sets.get(&PublishedGenerations::of_authority(Authority::Cluster));
     let has_rotated = generation.is_some_and(|it| *it > 1);
-    let mut update = CredentialUpdate::new(current.admin_kubeconfig.map(administrators_group), has_rotated);
-    for prefix in CredentialUpdate::PREFIXES {
-        let mut pages = client.pages(prefix, &format!("{prefix}{}", char::MAX));
+    let mut update =
+        CredentialUpdate::new(keys.clone(), current.admin_kubeconfig.map(administrators_group), has_rotated);
+    for prefix in update.prefixes() {
+        let mut pages = client.pages(&prefix, &format!("{prefix}{}", char::MAX));
         while let Some(mut page) = Box::pin(pages.next()).await? {
             page.retain(|it| !update.keeps(&it.key, it.value.as_deref().unwrap_or_default()));
             if !page.is_empty() {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use etcd_planner::ClusterId;
-use etcd_planner::recovery::{Phase, Position, RecoveryRequest, SnapshotContent};
+use etcd_planner::recovery::{Phase, Position, RecoveryRequest, RecoverySource, SnapshotContent};
 use serde::{Deserialize, Serialize};
 
 use crate::volume::{DATABASE, VolumeError, VolumeFiles, io_error, remove_directory, remove_files};
@@ -38,12 +38,49 @@ pub(crate) struct Request {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Checkpoint {
-    pub(crate) request: Request,
+    pub(crate) origin: Origin,
     pub(crate) phase: Phase,
     /// The new cluster's token.
     pub(crate) token: String,
     /// The recovery that the cluster record named when this one was accepted.
     pub(crate) previous: Option<String>,
+    /// The revision at which the new cluster starts, once its data is built.
+    pub(crate) first_revision: Option<i64>,
+}
+
+/// What has started a recovery.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Origin {
+    /// The `recover` command or a staged restore. The recovery continues without its client.
+    Request(Box<AcceptedRequest>),
+    /// `pilothouse restore`. Only that command may switch the cluster record.
+    InPlace { id: String },
+}
+
+impl Checkpoint {
+    /// The ID under which the cluster record lists this recovery.
+    pub(crate) fn nonce(&self) -> &str {
+        match &self.origin {
+            Origin::Request(accepted) => &accepted.request.nonce,
+            Origin::InPlace { id } => id,
+        }
+    }
+
+    /// The data that the new cluster starts with.
+    pub(crate) fn source(&self) -> RecoverySource {
+        match &self.origin {
+            Origin::Request(accepted) => accepted.request.options.source,
+            Origin::InPlace { .. } => RecoverySource::Snapshot,
+        }
+    }
+}
+
+/// A request, with the observations that are needed to validate it again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct AcceptedRequest {
+    pub(crate) request: Request,
     /// The report that the operator saw.
     pub(crate) report: String,
     /// This member's position, stored because its etcd is stopped during the recovery.
@@ -53,8 +90,6 @@ pub(crate) struct Checkpoint {
     pub(crate) others: Vec<String>,
     /// The content of the snapshot, stored because reading it again would take as long as a restore.
     pub(crate) snapshot: Option<SnapshotContent>,
-    /// The revision at which the new cluster starts, once its data is built.
-    pub(crate) first_revision: Option<i64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -201,8 +236,6 @@ impl VolumeFiles {
 
 #[cfg(test)]
 mod tests {
-    use etcd_planner::recovery::RecoverySource;
-
     use super::*;
 
     #[test]
@@ -241,24 +274,11 @@ mod tests {
     fn stale_snapshots_are_kept_only_during_a_recovery() {
         let volume = tempfile::tempdir().unwrap();
         let files = VolumeFiles::new(volume.path().to_owned());
-        let options =
-            RecoveryRequest { source: RecoverySource::Snapshot, lost: Vec::new(), discard_data: Vec::new() };
         let checkpoint = Checkpoint {
-            request: Request {
-                nonce: "1".into(),
-                options,
-                bump_revision: 0,
-                confirmed: true,
-                staged: false,
-                highest_revision: 0,
-            },
-            phase: Phase::Requested,
+            origin: Origin::InPlace { id: "1".into() },
+            phase: Phase::Built,
             token: String::new(),
             previous: None,
-            report: String::new(),
-            position: None,
-            others: Vec::new(),
-            snapshot: None,
             first_revision: None,
         };
         std::fs::File::create(files.recovery_snapshot("1")).unwrap();
@@ -279,10 +299,14 @@ mod tests {
             "nonce": "77aa", "options": {"source": "ownData", "lost": ["etcd-1"], "discardData": ["etcd-2"]},
             "bumpRevision": 1000, "confirmed": true, "staged": true, "highestRevision": 8,
         });
-        let checkpoint = json!({
-            "request": request, "phase": "built", "token": "0965", "previous": "66aa", "report": "text",
+        let accepted = json!({
+            "request": request, "report": "text",
             "position": {"cluster": 31, "revision": 7, "applied": 9}, "others": ["etcd-1"],
-            "snapshot": {"revision": 7, "keys": 2, "bytes": 4096, "version": "3.7.0"}, "firstRevision": 1008,
+            "snapshot": {"revision": 7, "keys": 2, "bytes": 4096, "version": "3.7.0"},
+        });
+        let checkpoint = json!({
+            "origin": {"request": accepted}, "phase": "built", "token": "0965", "previous": "66aa",
+            "firstRevision": 1008,
         });
         let response = json!({"nonce": "77aa", "stage": "inProgress", "text": "text"});
         let summary = json!({"revision": 7, "etcdVersion": "3.7.3", "highestRevision": 8});

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use etcd_api::{EtcdError, MemberClient};
 use etcd_import::{CONFIG_MAPS, Rejection, check_snapshot};
+use etcd_planner::stored::KeySpace;
 use pki_certificates::Authority;
 
-use super::staged::published_generations;
 use super::state::Recovery;
 use super::view::read_record;
 use crate::member::Member;
@@ -28,23 +28,20 @@ pub(super) enum ImportError {
 pub(super) async fn check_import(
     member: &Member,
     recovery: &Recovery,
+    keys: &KeySpace,
     client: &MemberClient,
 ) -> Result<(), ImportError> {
-    let (published, values) = (&recovery.context.published, &member.config.restore.expect.values);
-    // The operator removed the values before the data arrived, but nodes still trust the keys.
-    let is_unfinished = !member.config.restore.required && published_generations(published).restored;
+    let Some(values) = &member.config.restore.expect.values else { return Ok(()) };
     // Once a cluster has run, its own snapshots may have older CAs and settings.
-    if (values.is_none() && !is_unfinished) || read_record(member).await.is_ok() {
+    if read_record(member).await.is_ok() {
         return Ok(());
     }
     let mut stored = BTreeMap::new();
     for name in CONFIG_MAPS {
-        let key = format!("/registry/configmaps/kube-system/{name}");
-        client.scan(&key, &format!("{key}\0"), |value| drop(stored.insert(name, value.to_vec()))).await?;
+        let value = client.value(&keys.key(&format!("configmaps/kube-system/{name}"))).await?;
+        stored.extend(value.map(|value| (name, value)));
     }
-    let Some(values) = values else {
-        return if stored.is_empty() { Err(Rejection::NoKubernetesData.into()) } else { Ok(()) };
-    };
+    let published = &recovery.context.published;
     let bundle = base_fs::read_limited(&published.join(Authority::Cluster.bundle()), MAX_BUNDLE_BYTES)?;
     for change in check_snapshot(&stored, &bundle, values)? {
         tracing::warn!(change, "the import changes a setting");

@@ -9,44 +9,37 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use base_telemetry::error_chain;
 use etcd_api::in_place::{COMMIT_TIMEOUT, MemberState, Request, Transfer};
-use etcd_api::staging::{Change, timed};
+use etcd_api::staging::Change;
 use etcd_api::{EtcdError, MemberClient, Scan};
 use etcd_planner::Data;
-use etcd_planner::recovery::{Phase, RecoveryRequest, RecoverySource, first_revision};
+use etcd_planner::recovery::Phase;
 use supervisor_runtime::channel::{self, Channel, ChannelError};
 use tokio::net::UnixListener;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::build::next_batch;
-use super::credentials::update_credentials;
-use super::etcdutl::{EtcdutlError, NewCluster};
-use super::files::Checkpoint;
-use super::private_etcd::{PrivateEtcd, PrivateEtcdError};
+use super::DEFAULT_BUMP_REVISION;
+use super::builder::{BuildError, Builder, Input, RESERVED_BYTES, Source, next_batch};
+use super::files::{Checkpoint, Origin};
 use super::requests::save_checkpoint;
 use super::state::Recovery;
 use super::steps::switch_record;
 use super::view::version_mismatch;
-use super::{DEFAULT_BUMP_REVISION, files};
 use crate::child::Child;
 use crate::cluster::{REQUEST_TIMEOUT, count_voters};
 use crate::error::StepError;
 use crate::member::Member;
 use crate::record::{ClusterRecord, RecordError, random_identifier};
-use crate::volume::{
-    LOG_SEGMENT_BYTES, MIB, MIN_FREE_BYTES, VolumeError, VolumeFiles, io_error, remove_directory,
-};
+use crate::volume::{LOG_SEGMENT_BYTES, MIB, VolumeError, VolumeFiles, io_error, remove_directory};
 
 /// Longer than the command takes to stop the API servers and to store the last write.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// The time to stop etcd and to rename its data directory.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The space that a restore leaves to the running etcd.
-const RESERVED_BYTES: u64 = MIN_FREE_BYTES + LOG_SEGMENT_BYTES;
 /// All keys that begin with a slash, so that any `--etcd-prefix` is covered.
 const OBJECTS: (&str, &str) = ("/", "0");
 
@@ -61,9 +54,7 @@ enum SessionError {
     #[error(transparent)]
     Step(#[from] StepError),
     #[error(transparent)]
-    Etcdutl(#[from] EtcdutlError),
-    #[error(transparent)]
-    Start(#[from] PrivateEtcdError),
+    Build(#[from] BuildError),
     #[error(transparent)]
     Etcd(#[from] EtcdError),
     #[error("{0}; choose another time, or change etcd.version first")]
@@ -71,8 +62,6 @@ enum SessionError {
     #[error("the volume has {} MiB free, but the restore needs {} MiB; expand the volume, or try \
          --yes, which first deletes old quarantined data", free / MIB, needed / MIB)]
     Space { free: u64, needed: u64 },
-    #[error("the restored data has {} MiB, which exceeds etcd.quota; raise that value first", .0 / MIB)]
-    Quota(u64),
     #[error("the member is still starting or recovering; `pilothouse status` shows why")]
     Unfinished,
     #[error("etcd has lost or regained its quorum, or was recovered meanwhile; run the command again")]
@@ -127,13 +116,20 @@ impl Session<'_> {
         if let Some(current) = &current {
             known = known.max(current.status(REQUEST_TIMEOUT).await?.revision);
         }
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let (first, token) = (first_revision(known, DEFAULT_BUMP_REVISION, now), random_identifier());
-        let etcd =
-            Box::pin(self.start_private_etcd(&token, first.abs_diff(transfer.summary.revision))).await?;
+        let token = random_identifier();
+        let input = Input {
+            source: Source::InPlace,
+            database: member.volume.received_snapshot(),
+            directory: member.volume.restored_data(),
+            token: &token,
+            revision: transfer.summary.revision,
+            highest_revision: known,
+            bump_revision: DEFAULT_BUMP_REVISION,
+        };
+        let builder = Box::pin(Builder::start(member, self.recovery, input)).await?;
         channel.send((), &[]).await?;
-        Box::pin(self.serve_data(channel, &etcd.client, current, may_reclaim)).await?;
-        Box::pin(self.finish(etcd)).await?;
+        Box::pin(self.serve_data(channel, builder.client(), current, may_reclaim)).await?;
+        let first_revision = Box::pin(builder.finish()).await?;
         channel.send((), &[]).await?;
 
         let (Request::Commit { id, may_serve }, _) = channel.receive().await? else { return unexpected() };
@@ -141,7 +137,14 @@ impl Session<'_> {
         if !may_serve && Box::pin(self.serving_client()).await.is_some() {
             return Err(SessionError::Changed);
         }
-        Box::pin(self.commit(checkpoint(id, token, state.recovery, first), deadline)).await?;
+        let checkpoint = Checkpoint {
+            origin: Origin::InPlace { id },
+            phase: Phase::Built,
+            token,
+            previous: state.recovery,
+            first_revision,
+        };
+        Box::pin(self.commit(checkpoint, deadline)).await?;
         Ok(channel.send((), &[]).await?)
     }
 
@@ -231,19 +234,6 @@ impl Session<'_> {
         }
     }
 
-    async fn start_private_etcd(&self, token: &str, bump_revision: u64) -> Result<PrivateEtcd, SessionError> {
-        let Member { name, volume, desired, .. } = self.member;
-        let cluster = NewCluster { name, peer_url: &desired.me().peer_url, token, bump_revision };
-        let (snapshot, data) = (volume.received_snapshot(), volume.restored_data());
-        timed("run etcdutl", self.recovery.etcdutl.restore(&snapshot, true, &data, &cluster)).await?;
-        volume.blocking(move |_| Ok(base_fs::remove_file(&snapshot)?)).await?;
-        Ok(Box::pin(timed(
-            "start a private etcd",
-            PrivateEtcd::start(self.member, &self.recovery.context, data),
-        ))
-        .await?)
-    }
-
     /// Responds to reads and writes until [`Request::Finish`] arrives.
     async fn serve_data(
         &self,
@@ -277,24 +267,6 @@ impl Session<'_> {
             };
             channel.send((), &response).await?;
         }
-    }
-
-    async fn finish(&self, etcd: PrivateEtcd) -> Result<(), SessionError> {
-        update_credentials(&self.recovery.context.published, &etcd.client).await?;
-        let (mut status, quota) =
-            (etcd.client.status(REQUEST_TIMEOUT).await?, self.member.config.etcd.quota.0);
-        // The file also holds the values that the log and the new encryption have replaced.
-        if status.database_bytes > quota / 4 * 3 {
-            self.check_space(status.used_bytes).await?;
-            etcd.client.compact(status.revision).await?;
-            etcd.client.defragment().await?;
-            status = etcd.client.status(REQUEST_TIMEOUT).await?;
-        }
-        if status.database_bytes > quota {
-            return Err(SessionError::Quota(status.database_bytes));
-        }
-        etcd.stop().await?;
-        Ok(self.member.volume.blocking(VolumeFiles::sync).await?)
     }
 
     async fn commit(&self, checkpoint: Checkpoint, deadline: Instant) -> Result<(), SessionError> {
@@ -334,34 +306,6 @@ fn unexpected() -> Result<(), SessionError> {
 
 async fn next_page(pages: &mut Scan) -> Result<Vec<u8>, EtcdError> {
     Ok(Change::encode_all(pages.next().await?.unwrap_or_default()))
-}
-
-/// The checkpoint has no snapshot, so it never passes a validation. A supervisor that restarts before the
-/// record has changed therefore aborts the restore, instead of dropping later writes.
-fn checkpoint(id: String, token: String, previous: Option<String>, first_revision: i64) -> Checkpoint {
-    let request = files::Request {
-        nonce: id,
-        options: RecoveryRequest {
-            source: RecoverySource::Snapshot,
-            lost: Vec::new(),
-            discard_data: Vec::new(),
-        },
-        bump_revision: DEFAULT_BUMP_REVISION,
-        confirmed: true,
-        staged: false,
-        highest_revision: 0,
-    };
-    Checkpoint {
-        request,
-        phase: Phase::Built,
-        token,
-        previous,
-        report: String::new(),
-        position: None,
-        others: Vec::new(),
-        snapshot: None,
-        first_revision: Some(first_revision),
-    }
 }
 
 impl VolumeFiles {

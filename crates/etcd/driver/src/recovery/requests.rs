@@ -3,7 +3,7 @@
 use etcd_planner::recovery::{Phase, RecordState, Rejection, report, validate};
 
 use super::etcdutl::Etcdutl;
-use super::files::{Checkpoint, Response, Stage};
+use super::files::{AcceptedRequest, Checkpoint, Origin, Response, Stage};
 use super::view::observe;
 use crate::error::StepError;
 use crate::member::Member;
@@ -19,10 +19,11 @@ pub(super) async fn handle_request(member: &Member, etcdutl: &Etcdutl) -> Result
     let Some(request) = volume.blocking(VolumeFiles::recovery_request).await? else { return Ok(()) };
     if let Some(checkpoint) = volume.blocking(VolumeFiles::recovery_checkpoint).await? {
         // An earlier supervisor may have accepted this request and exited before responding.
-        let (stage, text) = if checkpoint.request.nonce == request.nonce {
-            (Stage::InProgress, checkpoint.report)
-        } else {
-            (Stage::Rejected, format!("{} is already being recovered\n", member.name))
+        let (stage, text) = match checkpoint.origin {
+            Origin::Request(accepted) if accepted.request.nonce == request.nonce => {
+                (Stage::InProgress, accepted.report)
+            }
+            _ => (Stage::Rejected, format!("{} is already being recovered\n", member.name)),
         };
         respond(member, request.nonce, stage, text).await?;
         return Ok(volume.blocking(VolumeFiles::remove_recovery_request).await?);
@@ -41,15 +42,18 @@ pub(super) async fn handle_request(member: &Member, etcdutl: &Etcdutl) -> Result
             RecordState::Present { recovery } => recovery,
             RecordState::Absent | RecordState::Unreadable(_) => None,
         };
-        let checkpoint = Checkpoint {
+        let accepted = AcceptedRequest {
             request: request.clone(),
-            phase: Phase::Requested,
-            token: random_identifier(),
-            previous,
             report: text.clone(),
             position: view.position.map(Into::into),
             others: view.others.into_iter().map(|other| other.name).collect(),
             snapshot: view.snapshot.and_then(Result::ok),
+        };
+        let checkpoint = Checkpoint {
+            origin: Origin::Request(Box::new(accepted)),
+            phase: Phase::Requested,
+            token: random_identifier(),
+            previous,
             first_revision: None,
         };
         save_checkpoint(member, checkpoint).await?;

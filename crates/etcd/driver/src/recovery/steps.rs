@@ -1,13 +1,12 @@
 //! Carries out the planner's recovery steps on the volume and the record while etcd is stopped.
 
 use base_telemetry::error_chain;
-use etcd_api::staging::timed;
 use etcd_planner::recovery::{
     Phase, RecoveryProgress, RecoverySource, RecoveryStep, Verdict, next_recovery_step, validate,
 };
 
 use super::build::build;
-use super::files::{Checkpoint, Stage};
+use super::files::{Checkpoint, Origin, Stage};
 use super::requests::{RECOVERY_DETAIL, describe, handle_request, respond, save_checkpoint};
 use super::state::Recovery;
 use super::view::{observe, record_state};
@@ -38,11 +37,7 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
     let mut progress = progress(member, recovery, &checkpoint).await?;
     let mut step = next_recovery_step(&progress);
     if step == RecoveryStep::Validate {
-        let view =
-            Box::pin(observe(member, &recovery.etcdutl, &checkpoint.request, Some(&checkpoint))).await?;
-        let rejections = validate(&checkpoint.request.options, &view);
-        progress.verdict =
-            if rejections.is_empty() { Verdict::Allowed } else { Verdict::Rejected(describe(&rejections)) };
+        progress.verdict = validate_again(member, recovery, &checkpoint.origin).await?;
         step = next_recovery_step(&progress);
     }
     match step {
@@ -55,9 +50,12 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
         }
         RecoveryStep::Build => {
             let mut first_revision = None;
-            if checkpoint.request.options.source != RecoverySource::Nothing {
+            if let Origin::Request(accepted) = &checkpoint.origin
+                && checkpoint.source() != RecoverySource::Nothing
+            {
                 volume.blocking(VolumeFiles::remove_built).await?;
-                match Box::pin(build(member, recovery, &checkpoint)).await {
+                let built = Box::pin(build(member, recovery, accepted, &checkpoint.token)).await;
+                match built {
                     Ok(revision) => first_revision = revision,
                     Err(error) => {
                         let reason = error_chain(&error);
@@ -65,7 +63,6 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
                         return Ok(Advance::Completed(RecoveryStep::Abandon(reason)));
                     }
                 }
-                timed("sync the volume", volume.blocking(VolumeFiles::sync)).await?;
             }
             save_checkpoint(member, Checkpoint { phase: Phase::Built, first_revision, ..checkpoint }).await?;
         }
@@ -84,13 +81,33 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
         RecoveryStep::Abandon(ref reason) => abort(member, checkpoint, reason).await?,
         RecoveryStep::Finish => {
             let text = "the new cluster's data is installed".to_owned();
-            respond(member, checkpoint.request.nonce, Stage::Installed, text).await?;
+            respond(member, checkpoint.nonce().to_owned(), Stage::Installed, text).await?;
             volume.blocking(VolumeFiles::remove_recovery_snapshots).await?;
             volume.blocking(VolumeFiles::remove_staging).await?;
             volume.blocking(VolumeFiles::remove_recovery_checkpoint).await?;
         }
     }
     Ok(Advance::Completed(step))
+}
+
+/// Decides whether a recovery that has not switched the cluster record may continue.
+async fn validate_again(member: &Member, recovery: &Recovery, origin: &Origin) -> Result<Verdict, StepError> {
+    match origin {
+        Origin::Request(accepted) => {
+            let view =
+                Box::pin(observe(member, &recovery.etcdutl, &accepted.request, Some(accepted))).await?;
+            let rejections = validate(&accepted.request.options, &view);
+            Ok(if rejections.is_empty() {
+                Verdict::Allowed
+            } else {
+                Verdict::Rejected(describe(&rejections))
+            })
+        }
+        // The API servers may have started again, and a late switch would drop their writes.
+        Origin::InPlace { .. } => {
+            Ok(Verdict::Rejected("the restore was interrupted before the switch".to_owned()))
+        }
+    }
 }
 
 async fn progress(
@@ -102,8 +119,8 @@ async fn progress(
     let data = member.volume.blocking(VolumeFiles::read).await?.data;
     let built = member.volume.blocking(|volume| Ok(volume.built().exists())).await?;
     Ok(RecoveryProgress {
-        nonce: checkpoint.request.nonce.clone(),
-        source: checkpoint.request.options.source,
+        nonce: checkpoint.nonce().to_owned(),
+        source: checkpoint.source(),
         phase: checkpoint.phase,
         previous: checkpoint.previous.clone(),
         record,
@@ -124,7 +141,7 @@ pub(super) async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> R
         volume = member.volume.blocking(VolumeFiles::read).await?;
     }
     let old_cluster = volume.identity.map(|identity| identity.cluster.to_string());
-    let (members, survivor) = match checkpoint.request.options.source {
+    let (members, survivor) = match checkpoint.source() {
         RecoverySource::Nothing => (initial_members(&member.desired.known()), None),
         _ => (
             initial_members(std::slice::from_ref(member.desired.me())),
@@ -134,7 +151,7 @@ pub(super) async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> R
     let switch = |record: &mut ClusterRecord| {
         // If another recovery has changed the record in the meantime, that recovery wins.
         if record.recovery == checkpoint.previous {
-            let nonce = &checkpoint.request.nonce;
+            let nonce = checkpoint.nonce();
             record.apply_recovery(nonce, &checkpoint.token, members.clone(), survivor, old_cluster.clone());
             record.first_revision = record.first_revision.max(checkpoint.first_revision);
         }
@@ -144,7 +161,7 @@ pub(super) async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> R
         switch(&mut record);
         return Ok(member.record.create(&record).await? == Creation::Created);
     }
-    Ok(member.record.change(switch).await?.recovery.as_ref() == Some(&checkpoint.request.nonce))
+    Ok(member.record.change(switch).await?.recovery.as_deref() == Some(checkpoint.nonce()))
 }
 
 async fn abort(member: &Member, checkpoint: Checkpoint, reason: &str) -> Result<(), StepError> {
@@ -153,7 +170,7 @@ async fn abort(member: &Member, checkpoint: Checkpoint, reason: &str) -> Result<
     // Remove the checkpoint first, so that a recovery that was reported as aborted cannot resume.
     member.volume.blocking(VolumeFiles::remove_recovery_checkpoint).await?;
     let text = format!("The recovery was aborted and nothing was changed: {reason}\n");
-    respond(member, checkpoint.request.nonce, Stage::Rejected, text).await?;
+    respond(member, checkpoint.nonce().to_owned(), Stage::Rejected, text).await?;
     member.volume.blocking(VolumeFiles::remove_recovery_snapshots).await?;
     Ok(member.volume.blocking(VolumeFiles::remove_built).await?)
 }

@@ -12,7 +12,7 @@ use supervisor_flags::Release;
 use supervisor_flags::skew::{self, SkewCheck};
 
 use super::etcdutl::Etcdutl;
-use super::files::{Checkpoint, Request};
+use super::files::{AcceptedRequest, Request};
 use crate::cluster::REQUEST_TIMEOUT;
 use crate::error::StepError;
 use crate::member::{Member, RECORD_TIMEOUT};
@@ -20,13 +20,13 @@ use crate::record::ClusterRecord;
 use crate::snapshot::verify_file;
 use crate::volume::{DATABASE, MIB, MIN_FREE_BYTES, VolumeError, VolumeFiles, WORKING_BYTES, io_error};
 
-/// Observes the member, its peers and the record. Once etcd is stopped, `checkpoint` supplies what
+/// Observes the member, its peers and the record. Once etcd is stopped, `accepted` supplies what
 /// etcd reported earlier.
 pub(super) async fn observe(
     member: &Member,
     etcdutl: &Etcdutl,
     request: &Request,
-    checkpoint: Option<&Checkpoint>,
+    accepted: Option<&AcceptedRequest>,
 ) -> Result<RecoveryView, StepError> {
     let volume = member.volume.blocking(VolumeFiles::read).await?;
     let local = async {
@@ -45,16 +45,16 @@ pub(super) async fn observe(
     let (local, mut others) = tokio::join!(local, member.peers.for_recovery());
     let (status, serves, listed) = local.unwrap_or_default();
     let is_surplus = |name: &str| name != member.name && !others.iter().any(|other| other.name == name);
-    let earlier = checkpoint.map(|checkpoint| checkpoint.others.as_slice()).unwrap_or_default();
+    let earlier = accepted.map(|accepted| accepted.others.as_slice()).unwrap_or_default();
     let surplus = surplus_voters(listed, earlier, is_surplus);
     others.extend(surplus);
     let record = record_state(member).await;
-    let snapshot = match (request.options.source, checkpoint.and_then(|it| it.snapshot.clone())) {
+    let snapshot = match (request.options.source, accepted.and_then(|it| it.snapshot.clone())) {
         (_, Some(inspected)) => Some(Ok(inspected)),
         (RecoverySource::Snapshot, None) => Some(inspect_snapshot(member, etcdutl, request).await?),
         _ => None,
     };
-    let stored = checkpoint.and_then(|checkpoint| checkpoint.position).map(Position::from);
+    let stored = accepted.and_then(|accepted| accepted.position).map(Position::from);
     let mut position = status.map(|status| status.position()).or(stored);
     if let (None, Data::Present, Some(identity)) = (position, volume.data, &volume.identity) {
         position = read_position(member, etcdutl, request, identity.cluster).await?;

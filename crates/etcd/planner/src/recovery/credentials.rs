@@ -3,21 +3,24 @@
 //! Objects are selected by their key, because their values may be encrypted.
 
 use base_names::bindings::{ADMINISTRATORS, CLIENT_PREFIX, FIELD_MANAGER};
+use prost::Message;
+use serde::Deserialize;
 use serde_json::json;
 
-use crate::protobuf::{protobuf_field, split_protobuf_field};
+use crate::stored::{KeySpace, StoredValue};
 
-const CLUSTER_BINDINGS: &str = "/registry/clusterrolebindings/";
-const BINDINGS: &str = "/registry/rolebindings/";
+const CLUSTER_BINDINGS: &str = "clusterrolebindings/";
+const BINDINGS: &str = "rolebindings/";
 /// The client CAs of aggregated API servers. kube-apiserver creates this ConfigMap if it is missing, but
 /// removes no CA from it before that CA expires.
-const CLIENT_AUTHORITIES: &str = "/registry/configmaps/kube-system/extension-apiserver-authentication";
+const CLIENT_AUTHORITIES: &str = "configmaps/kube-system/extension-apiserver-authentication";
 const RBAC: &str = "rbac.authorization.k8s.io";
 const ADMIN_ROLE: &str = "cluster-admin";
 
 /// Compares restored objects with the credentials that are valid now.
 #[derive(Debug)]
 pub struct CredentialUpdate {
+    keys: KeySpace,
     admin_group: Option<String>,
     has_rotated_authorities: bool,
     has_bindings: bool,
@@ -25,27 +28,30 @@ pub struct CredentialUpdate {
 }
 
 impl CredentialUpdate {
-    /// The prefixes of all keys that [`Self::keeps`] has to see.
-    pub const PREFIXES: [&str; 3] = [CLUSTER_BINDINGS, BINDINGS, CLIENT_AUTHORITIES];
+    /// Returns the prefixes of all keys that [`Self::keeps`] has to see.
+    #[must_use]
+    pub fn prefixes(&self) -> [String; 3] {
+        [CLUSTER_BINDINGS, BINDINGS, CLIENT_AUTHORITIES].map(|path| self.keys.key(path))
+    }
 
     /// `admin_group` is the group of the current admin kubeconfigs, if a certificate authority issues any.
     #[must_use]
-    pub fn new(admin_group: Option<String>, has_rotated_authorities: bool) -> Self {
-        Self { admin_group, has_rotated_authorities, has_bindings: false, is_admin_bound: false }
+    pub fn new(keys: KeySpace, admin_group: Option<String>, has_rotated_authorities: bool) -> Self {
+        Self { keys, admin_group, has_rotated_authorities, has_bindings: false, is_admin_bound: false }
     }
 
     /// Takes account of one stored object. Returns `false` if it must be deleted.
     pub fn keeps(&mut self, key: &[u8], value: &[u8]) -> bool {
-        let key = String::from_utf8_lossy(key);
-        let cluster_binding = key.strip_prefix(CLUSTER_BINDINGS);
+        let Some(path) = self.keys.path(key).map(String::from_utf8_lossy) else { return true };
+        let cluster_binding = path.strip_prefix(CLUSTER_BINDINGS);
         self.has_bindings |= cluster_binding.is_some();
         if cluster_binding == Some(ADMINISTRATORS) {
             self.is_admin_bound = self.admin_group.as_deref().is_some_and(|group| binds_only(value, group));
         }
-        match cluster_binding.or_else(|| Some(key.strip_prefix(BINDINGS)?.split_once('/')?.1)) {
+        match cluster_binding.or_else(|| Some(path.strip_prefix(BINDINGS)?.split_once('/')?.1)) {
             // Only cluster-bootstrap knows the current users, and it binds them again.
             Some(name) => !name.starts_with(CLIENT_PREFIX),
-            None => !(self.has_rotated_authorities && key == CLIENT_AUTHORITIES),
+            None => !(self.has_rotated_authorities && path == CLIENT_AUTHORITIES),
         }
     }
 
@@ -54,7 +60,7 @@ impl CredentialUpdate {
     #[must_use]
     pub fn admin_binding(&self, unique: u32) -> Option<(String, String)> {
         let group = self.admin_group.as_deref().filter(|_| self.has_bindings && !self.is_admin_bound)?;
-        Some((format!("{CLUSTER_BINDINGS}{ADMINISTRATORS}"), binding(group, unique).to_string()))
+        Some((self.keys.key(CLUSTER_BINDINGS) + ADMINISTRATORS, binding(group, unique).to_string()))
     }
 }
 
@@ -85,19 +91,34 @@ fn binding(group: &str, unique: u32) -> serde_json::Value {
 
 /// Whether a stored binding is known to grant the admin role to `group` and to no other subject.
 fn binds_only(stored: &[u8], group: &str) -> bool {
-    let Some(envelope) = stored.strip_prefix(b"k8s\0") else {
-        let expected = binding(group, 0);
-        return serde_json::from_slice::<serde_json::Value>(stored)
-            .is_ok_and(|it| it["roleRef"] == expected["roleRef"] && it["subjects"] == expected["subjects"]);
-    };
-    // The fields are `raw` of runtime.Unknown, and `subjects`, which only `roleRef` (3) may follow.
-    let first = protobuf_field(envelope, 2).and_then(|object| split_protobuf_field(object, 2));
-    first.is_some_and(|(subject, rest)| {
-        protobuf_field(subject, 1) == Some(b"Group".as_slice())
-            && protobuf_field(subject, 3) == Some(group.as_bytes())
-            && protobuf_field(rest, 2).is_none()
-            && protobuf_field(rest, 3).and_then(|role| protobuf_field(role, 3)) == Some(ADMIN_ROLE.as_bytes())
+    StoredValue::parse(stored).decode::<Binding>().is_some_and(|binding| {
+        binding.role_ref.name == ADMIN_ROLE
+            && matches!(&binding.subjects[..], [subject] if subject.kind == "Group" && subject.name == group)
     })
+}
+
+/// A `ClusterRoleBinding`. The tags are from k8s.io/api, `rbac/v1/generated.proto`.
+#[derive(Message, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Binding {
+    #[prost(message, repeated, tag = "2")]
+    subjects: Vec<Subject>,
+    #[prost(message, required, tag = "3")]
+    role_ref: RoleRef,
+}
+
+#[derive(Message, Deserialize)]
+struct Subject {
+    #[prost(string, tag = "1")]
+    kind: String,
+    #[prost(string, tag = "3")]
+    name: String,
+}
+
+#[derive(Message, Deserialize)]
+struct RoleRef {
+    #[prost(string, tag = "3")]
+    name: String,
 }
 
 #[cfg(test)]
@@ -111,7 +132,8 @@ mod tests {
     type Data = BTreeMap<String, Vec<u8>>;
 
     fn updated(mut data: Data, has_rotated: bool, unique: u32) -> Data {
-        let mut update = CredentialUpdate::new(Some("current".to_owned()), has_rotated);
+        let mut update =
+            CredentialUpdate::new(KeySpace::new("/shop"), Some("current".to_owned()), has_rotated);
         data.retain(|key, value| update.keeps(key.as_bytes(), value));
         data.extend(update.admin_binding(unique).map(|(key, value)| (key, value.into_bytes())));
         data
@@ -141,14 +163,14 @@ mod tests {
             form in 0..4_usize,
             has_rotated in any::<bool>(),
         ) {
-            let admin = format!("{CLUSTER_BINDINGS}{ADMINISTRATORS}");
+            let admin = format!("/shop/{CLUSTER_BINDINGS}{ADMINISTRATORS}");
             let others = [
-                (format!("{CLUSTER_BINDINGS}tenant"), true),
-                (format!("{CLUSTER_BINDINGS}{CLIENT_PREFIX}ci:view"), false),
-                (format!("{BINDINGS}shop/{CLIENT_PREFIX}ci:edit"), false),
-                (format!("{BINDINGS}shop/{ADMINISTRATORS}"), true),
-                (format!("{CLIENT_AUTHORITIES}-copy"), true),
-                (CLIENT_AUTHORITIES.to_owned(), !has_rotated),
+                (format!("/shop/{CLUSTER_BINDINGS}tenant"), true),
+                (format!("/shop/{CLUSTER_BINDINGS}{CLIENT_PREFIX}ci:view"), false),
+                (format!("/shop/{BINDINGS}shop/{CLIENT_PREFIX}ci:edit"), false),
+                (format!("/shop/{BINDINGS}shop/{ADMINISTRATORS}"), true),
+                (format!("/shop/{CLIENT_AUTHORITIES}-copy"), true),
+                (format!("/shop/{CLIENT_AUTHORITIES}"), !has_rotated),
             ];
             let as_json = |group: &str| binding(group, 1).to_string().into_bytes();
             // In the fourth form, the binding is missing.

@@ -117,7 +117,7 @@ fn effects(request: &RecoveryRequest, view: &RecoveryView) -> String {
              \nWhat the recovery does:\n\
              - It restores the snapshot into a new cluster with {me} as the only member.\n\
              - The new cluster starts at a revision far above the snapshot's revision.\n\
-             - It stops without a change if Secrets in the snapshot need an encryption key that is missing.\n{OTHERS}"
+             - It stops without a change if the API servers could not use the data.\n{OTHERS}"
         ),
         RecoverySource::Nothing => "\nWhat is lost: every stored object.\n\
              \nWhat the recovery does:\n\

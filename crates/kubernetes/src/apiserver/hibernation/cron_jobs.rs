@@ -14,7 +14,7 @@ pub(super) struct CronJobs {
 impl CronJobs {
     /// `arguments` are the operator's arguments for kube-apiserver.
     pub(super) fn new(etcd: EtcdQuorum, arguments: &[String]) -> Self {
-        Self { prefix: key_prefix(&etcd.prefix, arguments), etcd }
+        Self { prefix: etcd.key_space(arguments).key("cronjobs/"), etcd }
     }
 
     /// Returns why `CronJobs` keep the control plane awake, if they do.
@@ -29,25 +29,5 @@ impl CronJobs {
     async fn count(&self) -> Result<i64, EtcdError> {
         let options = GetOptions::new().with_prefix().with_count_only();
         Ok(self.etcd.client().await?.get(self.prefix.as_str(), Some(options)).await?.count())
-    }
-}
-
-/// `external` is the prefix in an external etcd, or empty.
-fn key_prefix(external: &str, arguments: &[String]) -> String {
-    let given = supervisor_flags::flag_value(arguments, "etcd-prefix");
-    let root = if external.is_empty() { given.as_deref().unwrap_or("registry") } else { external };
-    let names: Vec<_> = root.split('/').filter(|it| !it.is_empty()).chain(["cronjobs"]).collect();
-    format!("/{}/", names.join("/"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_prefix_is_that_of_the_api_server() {
-        assert_eq!(key_prefix("", &[]), "/registry/cronjobs/");
-        assert_eq!(key_prefix("/tenants/a/", &[]), "/tenants/a/cronjobs/");
-        assert_eq!(key_prefix("", &["--etcd-prefix=kubernetes.io".to_owned()]), "/kubernetes.io/cronjobs/");
     }
 }

@@ -90,7 +90,8 @@ mod tests {
     #[test]
     fn a_restore_writes_the_desired_admin_binding() {
         let group = identities::administrators_group(2);
-        let mut update = etcd_planner::recovery::CredentialUpdate::new(Some(group), false);
+        let keys = etcd_planner::stored::KeySpace::default();
+        let mut update = etcd_planner::recovery::CredentialUpdate::new(keys, Some(group), false);
         assert!(update.keeps(b"/registry/clusterrolebindings/cluster-admin", b""));
         let mut written: Value = serde_json::from_str(&update.admin_binding(0).unwrap().1).unwrap();
         written["metadata"].as_object_mut().unwrap().retain(|key, _| key != "uid" && key != "managedFields");

@@ -1,0 +1,16 @@
+//! The data that kube-apiserver stores in etcd, and whether a control plane can use it (ADR 90). No I/O.
+//!
+//! [`KeySpace`] interprets keys, and [`StoredValue`] interprets values. Every way to replace etcd's data
+//! collects an [`Inventory`] of the new data, and passes it to [`check()`].
+
+mod check;
+mod inventory;
+mod keys;
+#[cfg(test)]
+mod tests;
+mod value;
+
+pub use check::{Expected, Objection, Objections, check};
+pub use inventory::{Inventory, Sampler};
+pub use keys::{KeySpace, Resource, SECRETS, is_encrypted_resource};
+pub use value::{StoredValue, stored_service_subnet};

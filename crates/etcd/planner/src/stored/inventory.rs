@@ -1,0 +1,146 @@
+//! A summary of the data in etcd. Its size is limited, whatever the data holds. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipnet::IpNet;
+
+use super::keys::{KeySpace, SECRETS, printable};
+use super::value::{StoredValue, stored_service_subnet};
+use crate::encryption::NeededKey;
+
+/// The most entries of each collection. Clusters with many operators have about 1,000 resources.
+pub(super) const MAX_ENTRIES: usize = 2048;
+/// The most unreadable objects that are named.
+const MAX_UNREADABLE: usize = 10;
+/// kube-apiserver rejects a longer key ID (`KeyIDMaxSize`).
+const MAX_KMS_KEY_ID_BYTES: usize = 1024;
+/// Stands for all resources beyond [`MAX_ENTRIES`].
+const OTHER_RESOURCES: &str = "(other resources)";
+/// A [`Sampler`] leaves an unencrypted resource after this many objects, or after [`SAMPLE_BYTES`].
+pub(super) const SAMPLE_OBJECTS: usize = 1000;
+const SAMPLE_BYTES: usize = 8 << 20;
+
+/// What the data needs from the control plane that serves it.
+#[derive(Debug, Default)]
+pub struct Inventory {
+    /// The size of the database file, or 0 if it is unknown.
+    pub database_bytes: u64,
+    keys: KeySpace,
+    /// Another key space that has namespaces.
+    pub(super) other_keys: Option<KeySpace>,
+    pub(super) has_namespaces: bool,
+    resources: BTreeMap<String, u64>,
+    /// The number of encrypted objects, by their key and their resource.
+    pub(super) encrypted: BTreeMap<(NeededKey, String), u64>,
+    kms_key_ids: BTreeSet<String>,
+    /// The etcd keys of the first unreadable objects.
+    pub(super) unreadable: Vec<String>,
+    service_subnet: Option<IpNet>,
+}
+
+impl Inventory {
+    /// `keys` is where the API servers will look for their objects.
+    #[must_use]
+    pub fn new(keys: KeySpace) -> Self {
+        Self { keys, ..Self::default() }
+    }
+
+    /// Records one etcd key, which can have any prefix. Returns the name of its resource if it is an
+    /// object in [`Self::keys`].
+    pub fn add(&mut self, key: &[u8], value: &[u8]) -> Option<String> {
+        if self.other_keys.is_none() {
+            self.other_keys = KeySpace::of_default_namespace(key).filter(|found| *found != self.keys);
+        }
+        let resource = self.keys.resource(key)?.name;
+        self.has_namespaces |= resource == "namespaces";
+        if resource == "servicecidrs" && key == self.keys.default_service_cidr().as_bytes() {
+            self.service_subnet = stored_service_subnet(value);
+        }
+        match StoredValue::parse(value) {
+            StoredValue::Encrypted { key: needed, ciphertext } => {
+                if self.kms_key_ids.len() < MAX_ENTRIES {
+                    let id = needed.kms_key_id(ciphertext);
+                    self.kms_key_ids.extend(id.filter(|id| id.len() <= MAX_KMS_KEY_ID_BYTES));
+                }
+                // An object that does not fit must not pass unchecked. A tenant cannot cause this, because
+                // the operator chooses the keys and the encrypted resources.
+                if !count(&mut self.encrypted, (needed, resource.clone())) {
+                    self.add_unreadable(key);
+                }
+            }
+            // One such Secret keeps every API server from becoming ready.
+            StoredValue::Unknown if resource == SECRETS => self.add_unreadable(key),
+            _ => {}
+        }
+        if !count(&mut self.resources, resource.clone()) {
+            *self.resources.entry(OTHER_RESOURCES.to_owned()).or_default() += 1;
+        }
+        Some(resource)
+    }
+
+    /// Records that the object at `key` did not decrypt. [`Self::add`] only notes the name of its key.
+    pub fn add_unreadable(&mut self, key: &[u8]) {
+        if self.unreadable.len() < MAX_UNREADABLE {
+            self.unreadable.push(printable(key));
+        }
+    }
+
+    /// The key space of the recorded objects.
+    #[must_use]
+    pub fn keys(&self) -> &KeySpace {
+        &self.keys
+    }
+
+    /// The number of recorded objects of each resource.
+    #[must_use]
+    pub fn resources(&self) -> &BTreeMap<String, u64> {
+        &self.resources
+    }
+
+    /// The IDs of the keys that the KMS must have.
+    #[must_use]
+    pub fn kms_key_ids(&self) -> &BTreeSet<String> {
+        &self.kms_key_ids
+    }
+
+    /// The first subnet of the default `ServiceCIDR`, if that object exists and is not encrypted.
+    #[must_use]
+    pub fn service_subnet(&self) -> Option<IpNet> {
+        self.service_subnet
+    }
+}
+
+/// Increments the count of `entry`. Returns `false` if the map is full.
+fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, entry: K) -> bool {
+    let fits = counts.len() < MAX_ENTRIES || counts.contains_key(&entry);
+    if fits {
+        *counts.entry(entry).or_default() += 1;
+    }
+    fits
+}
+
+/// Chooses the objects that are read for an inventory while the API is down (ADR 90).
+///
+/// Encryption is configured per resource. If the first objects of a large resource are all plain text, its
+/// other objects are skipped.
+#[derive(Debug, Default)]
+pub struct Sampler {
+    resource: String,
+    objects: usize,
+    bytes: usize,
+    is_needed: bool,
+}
+
+impl Sampler {
+    /// Takes the objects in the order of their keys. Returns whether the rest of `resource` can be skipped.
+    pub fn has_enough(&mut self, resource: String, value: &[u8]) -> bool {
+        if resource != self.resource {
+            let is_needed = resource == SECRETS || resource == "servicecidrs";
+            *self = Self { resource, is_needed, ..Self::default() };
+        }
+        self.objects += 1;
+        self.bytes += value.len();
+        self.is_needed |= NeededKey::split(value).is_some();
+        !self.is_needed && (self.objects >= SAMPLE_OBJECTS || self.bytes >= SAMPLE_BYTES)
+    }
+}
