@@ -28,6 +28,7 @@ mod metrics;
 mod missing_keys;
 mod mode;
 mod node_proxy;
+mod outdated_encryption;
 mod readiness;
 mod recorded_settings;
 mod reload;

@@ -144,10 +144,10 @@ fn newest_key_hash(metrics: &str) -> Option<&str> {
 }
 
 /// A value at which a scan has stopped.
-pub(crate) struct Found {
+pub(crate) struct Found<T = NeededKey> {
     /// Shortened and escaped for a status message.
     pub(crate) etcd_key: String,
-    pub(crate) needs: NeededKey,
+    pub(crate) needs: T,
 }
 
 /// One pass over all values. It never goes back, because nothing writes with the old keys any more.
@@ -170,13 +170,13 @@ impl Scan {
         Self { next, end, client: None }
     }
 
-    /// Returns the next value for which `check` returns a key, or `None` at the end. Cancel-safe.
-    pub(crate) async fn advance(
+    /// Returns the next value for which `check` returns `Some`, or `None` at the end. Cancel-safe.
+    pub(crate) async fn advance<T>(
         &mut self,
         etcd: &EtcdQuorum,
         external: Option<&ExternalEtcd>,
-        check: impl Fn(&[u8]) -> Option<NeededKey>,
-    ) -> Result<Option<Found>, EtcdError> {
+        check: impl Fn(&[u8]) -> Option<T>,
+    ) -> Result<Option<Found<T>>, EtcdError> {
         let mut client = if let Some(client) = self.client.take() {
             client
         } else {

@@ -15,6 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::apiserver::config_files::MAX_FILE_SIZE;
 use crate::apiserver::etcd_read::EtcdQuorum;
 use crate::apiserver::key_scan::{ATTEMPT_TIMEOUT, Found, Scan, kms_plugin};
+use crate::apiserver::outdated_encryption::report_until_rotated;
 
 const CHECK: &str = "missingEncryptionKey";
 /// A start that takes longer is a reason to scan Pilothouse's own etcd.
@@ -41,13 +42,18 @@ impl MissingKeys {
                 .iter()
                 .any(|it| it.reason == Reason::EncryptionKeyMissing);
             // An external etcd can be restored without any check by Pilothouse.
-            if !context.config.etcd.external.is_enabled() && !is_reported {
+            let is_external = context.config.etcd.external.is_enabled();
+            let is_urgent = is_external || is_reported;
+            if !is_urgent {
                 sleep(SLOW_START).await;
-                if was_ready.get() {
-                    return;
-                }
             }
-            Box::pin(report_until_readable(&etcd, &context)).await;
+            if is_urgent || !was_ready.get() {
+                Box::pin(report_until_readable(&etcd, &context)).await;
+            }
+            // Every restore and recovery restarts the child, so one search per start is enough.
+            if !is_external {
+                Box::pin(report_until_rotated(&etcd, &context)).await;
+            }
         });
         self.search.replace(Some(AbortOnDropHandle::new(search)));
     }

@@ -158,7 +158,7 @@ pub enum Reason {
     RotationInProgress,
     /// A Node is less than 5 minutes old, and it or its add-ons are not ready yet.
     NodesJoining,
-    /// A setting applies only after the next rotation.
+    /// A setting applies only after the next rotation. A restore can bring back objects from before it.
     RotationNeeded,
     /// The components emulate the previous Kubernetes version.
     EmulatingVersion,

@@ -12,7 +12,7 @@ use pki_certificates::RotationTarget::{Encryption, ServiceAccount};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_harness::{
-    EtcdMember, LocalPlane, Phase, Plane, SMALLEST, Verdict, component, eventually, stored_objects,
+    Backups, EtcdMember, LocalPlane, Phase, Plane, SMALLEST, Verdict, component, eventually, stored_objects,
 };
 
 use crate::local::at_phase;
@@ -384,4 +384,43 @@ async fn a_kms_key_and_its_plugin_stay_while_an_unserved_resource_needs_them() {
     apply(&plane, &widget_definition(true)).await;
     plane.until_rotation(Encryption, TIMEOUT, at_phase(Phase::Settled, 2)).await;
     assert_stored(&plane, "example.com/widgets", &format!("{SECRETBOX}key2:")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_in_place_names_unused_kms_keys_and_weaker_encryption() {
+    const SECRET: &str = "/registry/secrets/default/new";
+    let (backups, directory) = (Backups::in_directory(), TempDir::new().unwrap());
+    let mut plane = backups.source(&SMALLEST);
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+    plane.until_backup("the first base", |backup| backup.latest_revision.is_some()).await;
+    let admin = test_harness::client(&plane.kubeconfig()).await;
+    let local_key = test_harness::create_secret(&admin, "default", "old").await;
+    kubectl(&plane, "delete secret old").await;
+    let (_plugin, socket) = kms_plugin(&directory);
+    restart(&mut plane, &[&socket, "--set=apiServer.encryption.resources={configmaps}"]).await;
+
+    // For one revision, a Secret has the ID of an earlier KMS key.
+    kubectl(&plane, "create secret generic new --from-literal=key=value").await;
+    let mut etcd = plane.etcd().await;
+    let current = etcd.get(SECRET, None).await.unwrap().kvs()[0].value().to_vec();
+    let (mut past, id) = (current.clone(), current.windows(8).position(|it| it == b"fake-key").unwrap());
+    past[id..id + 8].copy_from_slice(b"past-key");
+    let past_key = etcd.put(SECRET, past, None).await.unwrap().header().unwrap().revision();
+    backups.until_stored(etcd.put(SECRET, current, None).await.unwrap().header().unwrap().revision()).await;
+    let target = format!("--revision={past_key}");
+    let error = backups.restore_in_place(&plane, &[&target, "--yes"]).await.unwrap_err();
+    assert!(
+        error.contains("the data was not changed") && error.contains("--kms-key-id='past-key'"),
+        "{error}"
+    );
+    backups.restore_in_place(&plane, &[&target, "--kms-key-id=past-key"]).await.unwrap();
+
+    let output =
+        backups.restore_in_place(&plane, &[&format!("--revision={local_key}"), "--yes"]).await.unwrap();
+    assert!(output.contains("come back as plain text or with a local key"), "{output}");
+    let names = |key: &'static str| move |it: &Verdict| it.find(Reason::RotationNeeded, key).is_some();
+    plane.until_verdict("the local key is reported", TIMEOUT, names("/secrets/default/old")).await;
+    kubectl(&plane, "delete secret old").await;
+    plane.until_verdict("the plain text is reported", TIMEOUT, names("/configmaps/")).await;
 }
