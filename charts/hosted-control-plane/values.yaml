@@ -33,7 +33,7 @@ clusterName: ""
 
 # -- Version of kube-apiserver, kube-controller-manager and kube-scheduler: 1.35.x, 1.36.x or
 # 1.37.x. Defaults to 1.37.2.
-# @schema {pattern: '^([0-9]+\.[0-9]+\.[0-9]+)?$'}
+# @schema {pattern: '^([0-9]+\.[0-9]+\.[0-9]+(-(alpha|beta|rc)\.(0|[1-9][0-9]?))?)?$'}
 # @change one-way. Raise it by one minor version at a time. You can go back only if you set
 #   `emulatedVersion` in the same change. If the value is empty and the default is a newer minor
 #   version, `helm upgrade` fails.
@@ -42,7 +42,7 @@ kubernetesVersion: ""
 # -- Version whose APIs, features and storage formats the components keep, so that you can roll back
 # a minor upgrade. Set it to your previous `kubernetesVersion`, such as 1.36.3, and clear it to finish
 # the upgrade. Must be one minor version below `kubernetesVersion`. See docs/how-to/upgrade.md.
-# @schema {pattern: '^(1\.[1-9][0-9]*\.(0|[1-9][0-9]*))?$'}
+# @schema {pattern: '^(1\.[1-9][0-9]*\.(0|[1-9][0-9]*)(-(alpha|beta|rc)\.(0|[1-9][0-9]?))?)?$'}
 # @change one-way. Clearing it finishes the upgrade.
 emulatedVersion: ""
 

@@ -147,7 +147,7 @@
   {{- $running := dict }}
   {{- if not (or .Values.kubernetesVersion .Values.emulatedVersion) }}
     {{- $record := lookup "v1" "ConfigMap" $namespace (printf "%s-version-record" $release) }}
-    {{- $version := dig "data" "kubernetes" "" $record | regexFind `^[0-9]+\.[0-9]+\.[0-9]+` }}
+    {{- $version := dig "data" "kubernetes" "" $record | regexFind `^[0-9]+\.[0-9]+\.[0-9]+(-[a-z]+\.[0-9]+)?` }}
     {{- $_ := set $running "kubernetesVersion" $version }}
   {{- end }}
   {{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace (printf "%s-etcd" $release) }}

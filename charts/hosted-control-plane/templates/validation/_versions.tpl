@@ -12,7 +12,7 @@
 
   {{- with $emulated := .Values.emulatedVersion }}
     {{- $distance := sub (semver $kubernetes).Minor (semver $emulated).Minor }}
-    {{- if or (semverCompare "<1.35.0" $emulated) (ne $distance 1) }}
+    {{- if or (semverCompare "<1.35.0-0" $emulated) (ne $distance 1) }}
       - Kubernetes {{ $kubernetes }} cannot emulate {{ $emulated }}, only the previous minor version from 1.35 on.
         To roll back or to finish an upgrade, remove emulatedVersion.
     {{- end }}
@@ -40,6 +40,9 @@
     {{- $version := last $keyAndVersion }}
     {{- $image := (get $.Values $section).image | default dict }}
     {{- $pattern := printf `^v?%d\.[0-9]+\.[0-9]+` (semver $version).Major }}
+    {{- if eq (first $keyAndVersion) "kubernetesVersion" }}
+      {{- $pattern = print $pattern `(-(alpha|beta|rc)\.[0-9]+)?` }}
+    {{- end }}
     {{- $tagged := regexFind $pattern ($image.tag | default "") | trimPrefix "v" }}
     {{- if and $tagged (ne $tagged $version) }}
       - {{ $section }}.image.tag has the version {{ $tagged }}, but {{ first $keyAndVersion }} is {{ $version }}. Set

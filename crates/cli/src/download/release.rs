@@ -4,13 +4,15 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use supervisor_flags::{KubernetesVersion, Stage};
+
 /// The pinned Kubernetes and etcd versions, oldest first. Each minor version of Kubernetes uses the
 /// same minor version of etcd as kubeadm. A test compares this table with the `go.mod` files in
 /// `tests/support/upstream`, so users download the versions that the test suites run.
 const PINNED: [Release; 3] = [
-    Release { minor: 35, patch: 4, etcd: "3.6.16" },
-    Release { minor: 36, patch: 3, etcd: "3.6.16" },
-    Release { minor: 37, patch: 2, etcd: "3.7.3" },
+    Release { kubernetes: KubernetesVersion::new(35, 4, Stage::Final), etcd: "3.6.16" },
+    Release { kubernetes: KubernetesVersion::new(36, 3, Stage::Final), etcd: "3.6.16" },
+    Release { kubernetes: KubernetesVersion::new(37, 2, Stage::Final), etcd: "3.7.3" },
 ];
 
 pub(crate) const KUBERNETES_BINARIES: [&str; 4] =
@@ -24,8 +26,7 @@ pub(crate) const ETCD_BINARIES: [&str; 3] = ["etcd", "etcdutl", "etcdctl"];
 /// with the newest pinned etcd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Release {
-    minor: u32,
-    patch: u32,
+    kubernetes: KubernetesVersion,
     etcd: &'static str,
 }
 
@@ -33,7 +34,7 @@ pub struct Release {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "unsupported Kubernetes version; use {}, optionally with a patch version, or a newer release with its patch version",
-    PINNED.map(|release| format!("1.{}", release.minor)).join(", ")
+    PINNED.map(|release| release.series()).join(", ")
 )]
 pub struct UnsupportedVersion;
 
@@ -48,7 +49,11 @@ impl Release {
     /// The Kubernetes version, such as `1.37.2`.
     #[must_use]
     pub fn kubernetes(&self) -> String {
-        format!("1.{}.{}", self.minor, self.patch)
+        self.kubernetes.to_string()
+    }
+
+    fn series(&self) -> String {
+        self.kubernetes.effective().series()
     }
 
     /// The etcd version, such as `3.7.3`.
@@ -90,18 +95,13 @@ impl FromStr for Release {
     type Err = UnsupportedVersion;
 
     fn from_str(text: &str) -> Result<Self, UnsupportedVersion> {
-        let numbers = text.strip_prefix('v').unwrap_or(text).split('.').map(str::parse);
-        let numbers: Vec<u32> = numbers.collect::<Result<_, _>>().map_err(|_| UnsupportedVersion)?;
-        let pinned = |minor| PINNED.into_iter().find(|release| release.minor == minor);
-        match numbers[..] {
-            [1, minor] => pinned(minor),
-            [1, minor, patch] if minor > Self::default().minor => {
-                Some(Self { minor, patch, ..Self::default() })
-            }
-            [1, minor, patch] => pinned(minor).map(|release| Self { patch, ..release }),
-            _ => None,
+        let text = text.strip_prefix('v').unwrap_or(text);
+        if let Some(pinned) = PINNED.into_iter().find(|it| it.series() == text) {
+            return Ok(pinned);
         }
-        .ok_or(UnsupportedVersion)
+        let kubernetes: KubernetesVersion = text.parse().map_err(|_| UnsupportedVersion)?;
+        let closest = PINNED.into_iter().rfind(|it| it.kubernetes.minor() <= kubernetes.minor());
+        closest.map(|pinned| Self { kubernetes, ..pinned }).ok_or(UnsupportedVersion)
     }
 }
 
@@ -190,7 +190,7 @@ mod tests {
         };
         let xtask = fs::read_to_string(root.join("xtask/src/components/release.rs")).unwrap();
         for release in PINNED {
-            let minor = format!("1.{}", release.minor);
+            let minor = release.series();
             let etcd_folder = format!("etcd-{}", release.etcd.rsplit_once('.').unwrap().0);
             assert_eq!(release.kubernetes(), pin(&format!("kubernetes-{minor}"), "k8s.io/kubernetes"));
             assert_eq!(release.etcd, pin(&etcd_folder, "go.etcd.io/etcd/server/v3"));
@@ -205,16 +205,21 @@ mod tests {
     #[test]
     fn a_minor_version_selects_the_pinned_patch_version() {
         assert_eq!("1.35".parse(), Ok(PINNED[0]));
-        assert_eq!("v1.35.99".parse(), Ok(Release { patch: 99, ..PINNED[0] }));
-        assert_eq!("1.99.1".parse(), Ok(Release { minor: 99, patch: 1, ..Release::default() }));
-        for invalid in ["", "1", "1.30", "1.370", "2.37", "1.37.", "1.37.2.1", "1.37.0-rc.1", "latest"] {
+        for (version, pinned) in [("1.35.99", 0), ("1.36.0-rc.1", 1), ("1.99.1", PINNED.len() - 1)] {
+            let release: Release = format!("v{version}").parse().unwrap();
+            assert_eq!((release.kubernetes().as_str(), release.etcd), (version, PINNED[pinned].etcd));
+        }
+        for invalid in ["", "1", "1.30", "1.370", "2.37", "1.37.", "1.37.2.1", "1.37.0-gke.1", "latest"] {
             assert_eq!(invalid.parse::<Release>(), Err(UnsupportedVersion), "{invalid}");
         }
     }
 
     #[test]
     fn urls_point_to_the_official_hosts_or_the_mirror() {
-        let (release, arch) = (Release { minor: 37, patch: 2, etcd: "3.7.3" }, architecture());
+        let (release, arch) = (
+            Release { kubernetes: KubernetesVersion::new(37, 2, Stage::Final), etcd: "3.7.3" },
+            architecture(),
+        );
         assert_eq!(
             release.kubernetes_binary("kubectl", None).checksum_url,
             format!("https://dl.k8s.io/release/v1.37.2/bin/linux/{arch}/kubectl.sha256")

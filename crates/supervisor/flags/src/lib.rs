@@ -39,4 +39,4 @@ pub use konnectivity::{KonnectivityFlags, konnectivity_server};
 pub use leader_elected::{LeaderElectedFlags, RequestHeader};
 pub use reserved::Reservation;
 pub use scheduler::{SchedulerFlags, kube_scheduler};
-pub use version::{EtcdVersion, KubernetesVersion, Release, VersionError};
+pub use version::{EtcdVersion, KubernetesVersion, Release, Stage, VersionError};

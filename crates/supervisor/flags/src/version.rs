@@ -26,7 +26,7 @@ pub enum VersionError {
         /// The supported versions.
         supported: &'static str,
     },
-    /// A setting that is not exactly three numbers.
+    /// A setting that is not exactly three numbers and an optional [`Stage`].
     #[error("expected a version with three numbers, such as 1.36.3")]
     Malformed,
     /// A binary that is not exactly one minor version newer than the emulated version.
@@ -45,27 +45,31 @@ pub enum VersionError {
 /// A Kubernetes version that is tested or newer than those. Older versions sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KubernetesVersion {
-    minor: u32,
-    patch: u32,
+    binary: Release,
     emulated: Option<Release>,
 }
 
 impl KubernetesVersion {
     /// The first release of the newest tested minor version.
-    pub const NEWEST: Self = Self { minor: *TESTED_KUBERNETES.end(), patch: 0, emulated: None };
+    pub const NEWEST: Self = Self::new(*TESTED_KUBERNETES.end(), 0, Stage::Final);
+
+    /// Returns version 1.`minor`.`patch` for a constant. Unlike [`Self::parse`], it checks nothing.
+    #[must_use]
+    pub const fn new(minor: u32, patch: u32, stage: Stage) -> Self {
+        Self { binary: Release { major: 1, minor, patch, stage }, emulated: None }
+    }
 
     /// Reads `kube-apiserver --version` ("Kubernetes v1.37.2") or a `gitVersion` ("v1.37.2+vendor").
     pub fn parse(output: &str) -> Result<Self, VersionError> {
-        let [major, minor, patch] = numbers(output)?;
-        if major != 1 || minor < *TESTED_KUBERNETES.start() {
-            let found = format!("{major}.{minor}.{patch}");
+        let binary = Release::parse(output)?;
+        if binary.major != 1 || binary.minor < *TESTED_KUBERNETES.start() {
             return Err(VersionError::Unsupported {
                 product: "Kubernetes",
-                found,
+                found: binary.to_string(),
                 supported: "1.35, 1.36 or 1.37",
             });
         }
-        Ok(Self { minor, patch, emulated: None })
+        Ok(Self { binary, emulated: None })
     }
 
     /// Applies `emulatedVersion` to the version of a binary (ADR 14). The binary's own minor version is
@@ -73,7 +77,7 @@ impl KubernetesVersion {
     pub fn emulating(self, emulated: Option<Self>) -> Result<Self, VersionError> {
         let binary = Self { emulated: None, ..self };
         let Some(emulated) = emulated.map(Self::effective) else { return Ok(binary) };
-        match self.minor.checked_sub(emulated.minor) {
+        match self.minor().checked_sub(emulated.minor) {
             Some(1) => Ok(Self { emulated: Some(emulated), ..self }),
             _ => Err(VersionError::CannotEmulate { binary: binary.effective(), emulated }),
         }
@@ -88,19 +92,19 @@ impl KubernetesVersion {
     /// Returns the version whose APIs and storage formats apply. The skew rules compare these.
     #[must_use]
     pub fn effective(self) -> Release {
-        self.emulated.unwrap_or(Release { major: 1, minor: self.minor, patch: self.patch })
+        self.emulated.unwrap_or(self.binary)
     }
 
     /// Returns whether Pilothouse has been tested with this minor version.
     #[must_use]
     pub fn is_tested(self) -> bool {
-        TESTED_KUBERNETES.contains(&self.minor)
+        TESTED_KUBERNETES.contains(&self.minor())
     }
 
     /// Returns 37 for 1.37.2.
     #[must_use]
     pub const fn minor(self) -> u32 {
-        self.minor
+        self.binary.minor
     }
 }
 
@@ -115,7 +119,7 @@ impl std::str::FromStr for KubernetesVersion {
 
 impl fmt::Display for KubernetesVersion {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "1.{}.{}", self.minor, self.patch)
+        write!(formatter, "{}", self.binary)
     }
 }
 
@@ -130,7 +134,7 @@ impl EtcdVersion {
     /// Reads `etcd --version` ("etcd Version: 3.7.3" and more lines) or a bare "3.7.3".
     pub fn parse(output: &str) -> Result<Self, VersionError> {
         let first_line = output.lines().next().unwrap_or_default();
-        let [major, minor, patch] = numbers(first_line)?;
+        let Release { major, minor, patch, .. } = Release::parse(first_line)?;
         if major != 3 || !SUPPORTED_ETCD.contains(&minor) {
             let found = format!("{major}.{minor}.{patch}");
             return Err(VersionError::Unsupported { product: "etcd", found, supported: "3.6 or 3.7" });
@@ -151,13 +155,24 @@ pub struct Release {
     major: u32,
     minor: u32,
     patch: u32,
+    stage: Stage,
 }
 
 impl Release {
-    /// Parses a bare "1.37.2", a `gitVersion` or the output of `--version`.
+    /// Parses a bare "1.37.2", a `gitVersion` or the output of `--version`. A [`Stage`] is kept, because it
+    /// is part of upstream's image tags. A vendor's suffix is dropped.
     pub fn parse(text: &str) -> Result<Self, VersionError> {
-        let [major, minor, patch] = numbers(text)?;
-        Ok(Self { major, minor, patch })
+        text.split_whitespace()
+            .find_map(Self::of_word)
+            .ok_or_else(|| VersionError::Unreadable { output: text.chars().take(200).collect() })
+    }
+
+    fn of_word(word: &str) -> Option<Self> {
+        let without_build = word.strip_prefix('v').unwrap_or(word).split('+').next()?;
+        let (core, suffix) = without_build.split_once('-').unwrap_or((without_build, ""));
+        let numbers: Vec<u32> = core.split('.').map(|it| it.parse().ok()).collect::<Option<_>>()?;
+        let [major, minor, patch] = numbers[..] else { return None };
+        Some(Self { major, minor, patch, stage: Stage::of_suffix(suffix) })
     }
 
     /// Returns the effective version from the fields of an API server's /version. They have no
@@ -165,7 +180,7 @@ impl Release {
     pub fn served(git_version: &str, emulation_minor: Option<&str>) -> Result<Self, VersionError> {
         let binary = Self::parse(git_version)?;
         let emulated = emulation_minor.and_then(|it| it.parse().ok()).filter(|it| *it < binary.minor);
-        Ok(emulated.map_or(binary, |minor| Self { minor, patch: 0, ..binary }))
+        Ok(emulated.map_or(binary, |minor| Self { minor, patch: 0, stage: Stage::Final, ..binary }))
     }
 
     /// Returns 37 for 1.37.2.
@@ -183,35 +198,51 @@ impl Release {
     /// The first release of the next minor version.
     #[must_use]
     pub const fn next_minor(self) -> Self {
-        Self { major: self.major, minor: self.minor + 1, patch: 0 }
+        Self { major: self.major, minor: self.minor + 1, patch: 0, stage: Stage::Final }
     }
 }
 
 impl fmt::Display for Release {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}.{}.{}", self.major, self.minor, self.patch)
+        write!(formatter, "{}.{}.{}", self.major, self.minor, self.patch)?;
+        match self.stage {
+            Stage::Alpha(number) => write!(formatter, "-alpha.{number}"),
+            Stage::Beta(number) => write!(formatter, "-beta.{number}"),
+            Stage::Candidate(number) => write!(formatter, "-rc.{number}"),
+            Stage::Final => Ok(()),
+        }
     }
 }
 
 impl From<EtcdVersion> for Release {
     fn from(EtcdVersion { minor, patch }: EtcdVersion) -> Self {
-        Self { major: 3, minor, patch }
+        Self { major: 3, minor, patch, stage: Stage::Final }
     }
 }
 
-/// Finds the first `X.Y.Z` in a text, ignoring pre-release and build suffixes.
-fn numbers(text: &str) -> Result<[u32; 3], VersionError> {
-    text.split_whitespace()
-        .find_map(|word| {
-            let word = word.strip_prefix('v').unwrap_or(word);
-            let core = word.split(['-', '+']).next().unwrap_or_default();
-            let mut parts = core.split('.').map(str::parse::<u32>);
-            match (parts.next(), parts.next(), parts.next(), parts.next()) {
-                (Some(Ok(major)), Some(Ok(minor)), Some(Ok(patch)), None) => Some([major, minor, patch]),
-                _ => None,
-            }
-        })
-        .ok_or_else(|| VersionError::Unreadable { output: text.chars().take(200).collect() })
+/// A step in upstream's release cycle. Earlier steps sort first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Stage {
+    /// The suffix `-alpha.N`.
+    Alpha(u16),
+    /// The suffix `-beta.N`.
+    Beta(u16),
+    /// The suffix `-rc.N`.
+    Candidate(u16),
+    /// No suffix, or that of a vendor.
+    Final,
+}
+
+impl Stage {
+    fn of_suffix(suffix: &str) -> Self {
+        let mut parts = suffix.split(['.', '-']);
+        match (parts.next(), parts.next().and_then(|number| number.parse().ok())) {
+            (Some("alpha"), Some(number)) => Self::Alpha(number),
+            (Some("beta"), Some(number)) => Self::Beta(number),
+            (Some("rc"), Some(number)) => Self::Candidate(number),
+            _ => Self::Final,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -222,7 +253,9 @@ mod tests {
     fn parses_the_output_of_the_binaries() {
         for (output, shown) in [
             ("Kubernetes v1.37.2\n", "1.37.2"),
-            ("Kubernetes v1.36.0-rc.1", "1.36.0"),
+            ("Kubernetes v1.36.0-rc.1", "1.36.0-rc.1"),
+            ("v1.36.0-alpha.2.17+0123abc", "1.36.0-alpha.2"),
+            ("v1.36.3-gke.100", "1.36.3"),
             ("v1.35.4+k3s1", "1.35.4"),
         ] {
             assert_eq!(KubernetesVersion::parse(output).unwrap().to_string(), shown);
@@ -250,7 +283,7 @@ mod tests {
     #[test]
     fn a_release_need_not_be_supported() {
         let other = Release::parse("v1.52.0-beta.1").unwrap();
-        assert_eq!((other.to_string().as_str(), other.series().as_str()), ("1.52.0", "1.52"));
+        assert_eq!((other.to_string().as_str(), other.series().as_str()), ("1.52.0-beta.1", "1.52"));
         assert_eq!(other.next_minor().to_string(), "1.53.0");
         let own = KubernetesVersion::parse("v1.37.2").unwrap();
         assert!(own.effective() < other);
@@ -265,7 +298,7 @@ mod tests {
             Ok::<_, VersionError>(version.effective().to_string())
         };
         assert_eq!(effective("1.36.3").unwrap(), "1.36.3");
-        for rejected in ["1.38.0", "1.37.0", "1.35.4", "1.36", "v1.36.3", "1.36.3-rc.1"] {
+        for rejected in ["1.38.0", "1.37.0", "1.35.4", "1.36", "v1.36.3", "1.36.3-gke.1"] {
             assert!(effective(rejected).is_err(), "{rejected}");
         }
     }
@@ -274,6 +307,7 @@ mod tests {
     fn an_api_server_counts_as_the_version_that_it_emulates() {
         let served = |minor| Release::served("v1.37.2", minor).unwrap().to_string();
         assert_eq!([None, Some("37"), Some("36")].map(served), ["1.37.2", "1.37.2", "1.36.0"]);
+        assert_eq!(Release::served("v1.38.0-rc.0", Some("37")).unwrap().to_string(), "1.37.0");
     }
 
     #[test]
@@ -281,5 +315,7 @@ mod tests {
         let version = |text| KubernetesVersion::parse(text).unwrap();
         assert!(version("v1.35.9") < version("v1.36.0"));
         assert!(version("v1.37.2") < version("v1.37.10"));
+        let stages = ["1.37.9", "1.38.0-alpha.3", "1.38.0-beta.0", "1.38.0-rc.2", "1.38.0-rc.10", "1.38.0"];
+        assert!(stages.map(version).is_sorted_by(|older, newer| older < newer));
     }
 }

@@ -127,7 +127,7 @@ impl Upgrade<'_> {
 /// Returns the minor version, such as 1.36 for 1.36.3.
 #[must_use]
 pub fn series(version: &str) -> &str {
-    version.rsplit_once('.').map_or(version, |(series, _patch)| series)
+    version.match_indices('.').nth(1).map_or(version, |(end, _)| &version[..end])
 }
 
 fn last_observation(row: &Instance) -> &str {

@@ -12,6 +12,7 @@ use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use net::health::Reason;
+use test_harness::hosted::series;
 use test_harness::{
     LocalPlane, RowState, SMALLEST, Verdict, client, components, create_namespace, eventually,
     older_components,
@@ -144,11 +145,6 @@ fn mixed(kubernetes: &Binaries, etcd: &Binaries) -> tempfile::TempDir {
         symlink(fs::canonicalize(from.directory.join(&name)).unwrap(), mixed.path().join(&name)).unwrap();
     }
     mixed
-}
-
-/// The minor series of a version, such as 3.6 for 3.6.16.
-fn series(version: &str) -> &str {
-    version.rsplit_once('.').unwrap().0
 }
 
 impl Binaries {
