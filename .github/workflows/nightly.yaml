@@ -17,6 +17,7 @@ jobs:
       matrix:
         arguments:
           - test --suite chart --long -- --ignored
+          - test --suite smoke --kubernetes 1.38
           - test --suite local
           - test --suite hosted
           - test --suite local --long

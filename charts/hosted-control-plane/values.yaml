@@ -31,8 +31,8 @@ nameOverride: ""
 # @change conditional. Fixed while a cloud controller manager runs.
 clusterName: ""
 
-# -- Version of kube-apiserver, kube-controller-manager and kube-scheduler: 1.35.x, 1.36.x or
-# 1.37.x. Defaults to 1.37.2.
+# -- Version of kube-apiserver, kube-controller-manager and kube-scheduler: 1.35.x to 1.38.x, or
+# a pre-release such as 1.38.0-rc.0. Defaults to 1.37.2.
 # @schema {pattern: '^([0-9]+\.[0-9]+\.[0-9]+(-(alpha|beta|rc)\.(0|[1-9][0-9]?))?)?$'}
 # @change one-way. Raise it by one minor version at a time. You can go back only if you set
 #   `emulatedVersion` in the same change. If the value is empty and the default is a newer minor

@@ -16,7 +16,7 @@ pub(crate) struct Arguments {
     /// Cargo profile of the measured binaries. `ci` has no link-time optimization and builds much faster.
     #[arg(long, default_value = "release", value_parser = ["release", products::TEST_PROFILE])]
     profile: String,
-    /// Kubernetes version of a benchmark on this machine: 1.35, 1.36 or 1.37.
+    /// Kubernetes version of a benchmark on this machine: 1.35 to 1.38.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
     /// The benchmark and its options. `help` lists the benchmarks, and `help NAME` the options.

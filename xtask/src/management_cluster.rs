@@ -15,7 +15,7 @@ use crate::{checkout, images, products, program};
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Arguments {
-    /// Kubernetes version of a new cluster and its nodes: 1.35, 1.36 or 1.37.
+    /// Kubernetes version of a new cluster and its nodes: 1.35 to 1.38.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
     /// The subcommand and its flags.

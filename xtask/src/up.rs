@@ -17,7 +17,7 @@ const UNREACHABLE: i32 = 69;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Kubernetes version: 1.35, 1.36 or 1.37. An existing control plane is upgraded to it.
+    /// Kubernetes version: 1.35 to 1.38. An existing control plane is upgraded to it.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
     /// Build Kubernetes and etcd from source without trying to download them. Needs Go.

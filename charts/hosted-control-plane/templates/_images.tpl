@@ -16,7 +16,7 @@
 
 {{/* "true" if the Kubernetes version is newer than the tested ones, or nothing. Argument: context. */}}
 {{- define "pilothouse.untestedKubernetes" }}
-  {{- if semverCompare ">=1.38.0-0 <2.0.0-0" (include "pilothouse.kubernetesVersion" .) }}true{{ end }}
+  {{- if semverCompare ">=1.39.0-0 <2.0.0-0" (include "pilothouse.kubernetesVersion" .) }}true{{ end }}
 {{- end }}
 
 {{/* A repository after `global.imageRegistry` has replaced its registry host. The host is the first path

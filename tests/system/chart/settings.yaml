@@ -7,7 +7,8 @@
 valid:
   - {}
   - {clusterName: Shop_1, cloudControllerManager.serviceAccounts: [cloud-provider, a.b]}
-  - {kubernetesVersion: 1.38.0, allowUntestedKubernetes: true, konnectivity.enabled: false}
+  - {kubernetesVersion: 1.38.0-rc.0, emulatedVersion: 1.37.2}
+  - {kubernetesVersion: 1.39.0, allowUntestedKubernetes: true, konnectivity.enabled: false}
   - {emulatedVersion: 1.36.3}
   - {acceptedChanges: [remove-access/a, end-backup/1, drop-timeline/a, use-older-keys/a, import/a.b]}
   - {acceptedChanges: [forget-nodes/1, "ignore-recorded/a.example:443"]}
@@ -143,7 +144,7 @@ invalid:
     - ["--listen-metrics-urls=http://[::1]:8686,http://127.0.0.1:2382"]
   cloudControllerManager.extraArgs: [[--webhook-secure-port=10258]]
 
-  kubernetesVersion: [1.34.9, 1.38.0, {kubernetesVersion: 1.34.9, allowUntestedKubernetes: true}]
+  kubernetesVersion: [1.34.9, 1.39.0, 1.39.0-rc.0, {kubernetesVersion: 1.34.9, allowUntestedKubernetes: true}]
   logging.level: [verbose]
   logging.format: [xml]
   cloudControllerManager.serviceAccounts: [[Cloud_Provider], ["*"], [""]]

@@ -1,13 +1,16 @@
-//! Reads the `go`, `require` and `tool` directives of a go.mod. `go build` validates the rest.
+//! Reads the `go`, `toolchain`, `require` and `tool` directives of a go.mod. `go build` validates the rest.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+/// The first Go version that downloads the toolchain that a go.mod names.
+const DOWNLOADS_TOOLCHAINS: &str = "1.21.0";
+
 pub(crate) struct GoModule {
     pub(crate) folder: PathBuf,
-    /// The `go` directive: the minimum Go version.
+    /// The minimum Go version that must be installed: the `go` directive, unless there is a `toolchain`.
     pub(crate) go: String,
     /// The import paths of the programs to build, in the order of the file.
     pub(crate) tools: Vec<String>,
@@ -48,6 +51,8 @@ impl GoModule {
     fn directive(&mut self, directive: &str, rest: &str) {
         match directive {
             "go" => rest.clone_into(&mut self.go),
+            // `go mod tidy` writes it after the `go` directive.
+            "toolchain" => DOWNLOADS_TOOLCHAINS.clone_into(&mut self.go),
             "tool" => self.tools.push(rest.to_owned()),
             "require" => {
                 if let Some((path, version)) = rest.split_once(' ') {
@@ -103,6 +108,12 @@ replace (
         assert_eq!(module.version_of("example.test/server/v3").unwrap(), "3.7.3");
         assert_eq!(module.version_of("example.test/other").unwrap(), "0.1.0");
         assert_eq!(module.version_of("example.test/single").unwrap(), "1.2.3");
+    }
+
+    #[test]
+    fn a_named_toolchain_need_not_be_installed() {
+        let module = GoModule::parse(Path::new("folder"), "go 1.27.0\n\ntoolchain go1.27.3\n").unwrap();
+        assert_eq!(module.go, DOWNLOADS_TOOLCHAINS);
     }
 
     #[test]

@@ -26,7 +26,7 @@ use crate::stopwatch::Stopwatch;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Kubernetes version: 1.35, 1.36, 1.37, or the pinned patch version.
+    /// Kubernetes version: 1.35 to 1.38, or the pinned patch version.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
     /// Build a set of test tools instead of the control plane components.
@@ -59,7 +59,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// The binaries that `pilothouse up` needs. The newest release has a quick build.
+/// The binaries that `pilothouse up` needs. The default release has a quick build.
 pub(crate) fn ensure_minimal(release: &Release) -> Result<PathBuf> {
     build_set(&minimal(release)?)
 }
@@ -70,8 +70,8 @@ pub(crate) fn minimum_go(release: &Release) -> Result<String> {
 }
 
 fn minimal(release: &Release) -> Result<ComponentSet> {
-    let is_newest = release.kubernetes_version == Release::pinned(DEFAULT_KUBERNETES)?.kubernetes_version;
-    if is_newest { quick::minimal() } else { ComponentSet::minimal(release) }
+    let is_default = release.kubernetes_version == Release::pinned(DEFAULT_KUBERNETES)?.kubernetes_version;
+    if is_default { quick::minimal() } else { ComponentSet::minimal(release) }
 }
 
 /// The quick build of the control plane that the demo runs.
@@ -94,7 +94,7 @@ pub(crate) fn ensure_older() -> Result<Vec<PathBuf>> {
     Release::older()?.iter().map(ensure).collect()
 }
 
-/// The servers of the previous Kubernetes release with the newest etcd: the start of an upgrade.
+/// The servers of the previous Kubernetes release with the default etcd: the start of an upgrade.
 pub(crate) fn ensure_previous_servers() -> Result<PathBuf> {
     let before = Release::older()?.pop().context("only one release is pinned")?;
     let release = before.with_etcd_of(Release::pinned(DEFAULT_KUBERNETES)?);

@@ -1,4 +1,4 @@
-//! The quick build of the newest release, for `up`, `demo` and the smoke and chart suites.
+//! The quick build of the default release, for `up`, `demo` and the smoke and chart suites.
 //!
 //! All its programs come from one Go module, so that a shared dependency is compiled once. Only the
 //! standard library is compiled with inlining, which saves a quarter of the compiler's time.

@@ -10,15 +10,16 @@ use super::go_module::GoModule;
 use crate::checkout;
 use crate::requirements::compare_versions;
 
-/// The newest pinned version.
+/// The version that the chart, the command line and the tests use unless another is chosen.
 pub(crate) const DEFAULT_KUBERNETES: &str = "1.37";
 
 /// Minor version, etcd folder and node folder, oldest first. The etcd version is the one that
 /// kubeadm installs for that minor version.
-const MINORS: [(&str, &str, &str); 3] = [
+const MINORS: [(&str, &str, &str); 4] = [
     ("1.35", "etcd-3.6", "kubernetes-node-1.35"),
     ("1.36", "etcd-3.6", "kubernetes-node-1.36"),
     ("1.37", "etcd-3.7", "kubernetes-node-1.37"),
+    ("1.38", "etcd-3.7", "kubernetes-node-1.38"),
 ];
 
 /// One Kubernetes version with its etcd, as pinned in tests/support/upstream/.
@@ -52,9 +53,10 @@ impl Release {
         Ok(Self { kubernetes, kubernetes_version, etcd, etcd_version, node_folder })
     }
 
-    /// All releases except the newest, oldest first.
+    /// All releases before the default, oldest first.
     pub(crate) fn older() -> Result<Vec<Self>> {
-        MINORS[..MINORS.len() - 1].iter().map(|(minor, ..)| Self::pinned(minor)).collect()
+        let minors = MINORS.iter().map(|(minor, ..)| *minor);
+        minors.take_while(|minor| *minor != DEFAULT_KUBERNETES).map(Self::pinned).collect()
     }
 
     /// This Kubernetes version with the etcd version of another release.
@@ -102,16 +104,16 @@ mod tests {
     }
 
     #[test]
-    fn the_older_releases_are_all_but_the_newest_in_order() {
-        let newest = Release::pinned(DEFAULT_KUBERNETES).unwrap();
+    fn the_older_releases_precede_the_default_in_order() {
+        let default = Release::pinned(DEFAULT_KUBERNETES).unwrap();
         let older = Release::older().unwrap();
-        assert_eq!(older.len(), MINORS.len() - 1);
-        let versions = older.iter().chain([&newest]).map(|release| &release.kubernetes_version);
+        assert_eq!(MINORS[older.len()].0, DEFAULT_KUBERNETES);
+        let versions = older.iter().chain([&default]).map(|release| &release.kubernetes_version);
         assert!(versions.is_sorted_by(|one, next| compare_versions(one, next).is_lt()));
     }
 
     #[test]
-    fn the_upstream_types_come_from_the_newest_minor_version() {
+    fn the_upstream_types_come_from_the_default_minor_version() {
         let module = GoModule::read(&pins().join("configuration-types")).unwrap();
         let version = module.version_of("k8s.io/api").unwrap().replacen("0.", "1.", 1);
         let remedy = "update tests/support/upstream/configuration-types, and run it";
@@ -127,7 +129,7 @@ mod tests {
     #[test]
     fn an_unknown_version_is_rejected_with_the_known_ones() {
         let error = |asked| Release::pinned(asked).err().unwrap().to_string();
-        assert!(error("1.30").ends_with("use one of 1.35, 1.36, 1.37"));
+        assert!(error("1.30").ends_with("use one of 1.35, 1.36, 1.37, 1.38"));
         assert!(error("1.370").contains("is not supported"));
         let pinned = Release::pinned("1.37").unwrap().kubernetes_version;
         assert!(error("1.37.999").contains(&format!("use {pinned}")));

@@ -188,7 +188,7 @@ impl ComponentSet {
         })
     }
 
-    /// A set of test tools. Node binaries are those of the newest release.
+    /// A set of test tools. Node binaries are those of the default release.
     pub(crate) fn of_tools(tools: Tools) -> Result<Self> {
         match tools {
             Tools::Node => Self::of_node(&Release::pinned(DEFAULT_KUBERNETES)?),
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn kubeadm_has_the_newest_version() {
+    fn kubeadm_has_the_default_version() {
         let set = ComponentSet::of_tools(Tools::Workers).unwrap();
         let kubeadm = set.recipes.iter().find(|recipe| recipe.name == "kubeadm").unwrap();
         assert_eq!(kubeadm.version, Release::pinned(DEFAULT_KUBERNETES).unwrap().kubernetes_version);
@@ -280,8 +280,8 @@ mod tests {
 
     #[test]
     fn the_kubelet_has_the_version_of_its_control_plane() {
-        let newest = Release::pinned(DEFAULT_KUBERNETES).unwrap();
-        for release in Release::older().unwrap().iter().chain([&newest]) {
+        let default = Release::pinned(DEFAULT_KUBERNETES).unwrap();
+        for release in Release::older().unwrap().iter().chain([&default]) {
             let set = ComponentSet::of_node(release).unwrap();
             let kubelet = set.recipes.iter().find(|recipe| recipe.name == "kubelet").unwrap();
             assert_eq!(kubelet.version, release.kubernetes_version);

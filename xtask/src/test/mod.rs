@@ -32,7 +32,7 @@ pub(crate) struct Arguments {
     /// Add the long tests, and repeat faults more often. For `unit`, add the tests that need root.
     #[arg(long)]
     long: bool,
-    /// Kubernetes version: 1.35, 1.36 or 1.37. The hosted suite always runs the newest.
+    /// Kubernetes version: 1.35 to 1.38. The hosted suite always runs the default.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
     /// Parts of test names, such as `etcd::`, and options such as --skip, --list and --ignored.

@@ -144,8 +144,8 @@ impl Context<'_> {
     }
 
     fn run_batch(&self, suite: Suite, batch: &Batch) -> Result<()> {
-        let newest = Release::pinned(DEFAULT_KUBERNETES)?;
-        let release = if suite == Suite::Hosted { &newest } else { &self.release };
+        let default = Release::pinned(DEFAULT_KUBERNETES)?;
+        let release = if suite == Suite::Hosted { &default } else { &self.release };
         let mut command = self.cargo_test(suite);
         for fixture in fixtures_of(names(&batch.tests)) {
             fixture.provide(&mut command, &self.workspace, release)?;

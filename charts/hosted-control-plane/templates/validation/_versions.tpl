@@ -3,11 +3,11 @@
   {{- $kubernetes := include "pilothouse.kubernetesVersion" . }}
   {{- if include "pilothouse.untestedKubernetes" . }}
     {{- if not .Values.allowUntestedKubernetes }}
-      - Pilothouse has not been tested with Kubernetes {{ $kubernetes }}. Set kubernetesVersion to 1.35.x, 1.36.x
-        or 1.37.x, or set allowUntestedKubernetes to true.
+      - Pilothouse has not been tested with Kubernetes {{ $kubernetes }}. Set kubernetesVersion to 1.35.x, 1.36.x,
+        1.37.x or 1.38.x, or set allowUntestedKubernetes to true.
     {{- end }}
-  {{- else if not (regexMatch `^1\.(35|36|37)\.` $kubernetes) }}
-    - Kubernetes {{ $kubernetes }} is not supported. Set kubernetesVersion to 1.35.x, 1.36.x or 1.37.x.
+  {{- else if not (regexMatch `^1\.(35|36|37|38)\.` $kubernetes) }}
+    - Kubernetes {{ $kubernetes }} is not supported. Set kubernetesVersion to 1.35.x, 1.36.x, 1.37.x or 1.38.x.
   {{- end }}
 
   {{- with $emulated := .Values.emulatedVersion }}

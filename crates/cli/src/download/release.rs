@@ -9,11 +9,13 @@ use supervisor_flags::{KubernetesVersion, Stage};
 /// The pinned Kubernetes and etcd versions, oldest first. Each minor version of Kubernetes uses the
 /// same minor version of etcd as kubeadm. A test compares this table with the `go.mod` files in
 /// `tests/support/upstream`, so users download the versions that the test suites run.
-const PINNED: [Release; 3] = [
+const PINNED: [Release; 4] = [
     Release { kubernetes: KubernetesVersion::new(35, 4, Stage::Final), etcd: "3.6.16" },
     Release { kubernetes: KubernetesVersion::new(36, 3, Stage::Final), etcd: "3.6.16" },
-    Release { kubernetes: KubernetesVersion::new(37, 2, Stage::Final), etcd: "3.7.3" },
+    DEFAULT,
+    Release { kubernetes: KubernetesVersion::new(38, 0, Stage::Candidate(0)), etcd: "3.7.3" },
 ];
+const DEFAULT: Release = Release { kubernetes: KubernetesVersion::DEFAULT, etcd: "3.7.3" };
 
 pub(crate) const KUBERNETES_BINARIES: [&str; 4] =
     ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"];
@@ -21,8 +23,8 @@ pub(crate) const ETCD_BINARIES: [&str; 3] = ["etcd", "etcdutl", "etcdctl"];
 
 /// A Kubernetes version and the etcd version that runs with it.
 ///
-/// Parses from `1.37`, which selects the pinned patch version, or from `1.37.2` or `v1.37.2`. The
-/// default is the newest pinned release. A newer minor version needs its patch version, and runs
+/// Parses from `1.37`, which selects the pinned patch version, or from `1.37.2`, `v1.37.2` or
+/// `1.38.0-rc.0`. A minor version that is newer than the pinned ones needs its patch version, and runs
 /// with the newest pinned etcd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Release {
@@ -87,7 +89,7 @@ impl Release {
 
 impl Default for Release {
     fn default() -> Self {
-        PINNED[PINNED.len() - 1]
+        DEFAULT
     }
 }
 

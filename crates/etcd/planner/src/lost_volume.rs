@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::quorum::may_delete_copy;
 
-/// The scheduler's reason for a node that cannot reach a bound volume, in Kubernetes 1.35 to 1.37.
+/// The scheduler's reason for a node that cannot reach a bound volume, in Kubernetes 1.35 to 1.38.
 const VOLUME_CONFLICT: &str = "node(s) didn't match PersistentVolume's node affinity";
 
 /// Where a member's Pod is.

@@ -26,7 +26,7 @@ use tokio_util::task::AbortOnDropHandle;
 use self::claim::{Claim, Conflict, Content, Step};
 use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum, put_if_unchanged};
 
-/// kubeadm's `MinExternalEtcdVersion` in Kubernetes 1.35 to 1.37.
+/// kubeadm's `MinExternalEtcdVersion` in Kubernetes 1.35 to 1.38.
 const MIN_VERSION: &str = "3.5.24";
 /// A member that is down delays a start by at most this time.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);

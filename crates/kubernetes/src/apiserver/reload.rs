@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::apiserver::config_files::{ConfigFiles, FileHashes};
 use crate::apiserver::metrics::scrape;
 
-/// An alpha metric, unchanged in 1.35 to 1.37 (k8s.io/apiserver
+/// An alpha metric, unchanged in 1.35 to 1.38 (k8s.io/apiserver
 /// `pkg/server/options/encryptionconfig/metrics`).
 const ENCRYPTION_METRIC: &str = "apiserver_encryption_config_controller_last_config_info{";
 /// Also alpha and unchanged (`pkg/server/options/authenticationconfig/metrics`).

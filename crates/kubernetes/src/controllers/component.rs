@@ -127,7 +127,7 @@ impl Controller {
         let extra_arguments = &self.context.child.extra_arguments;
         let render = |version| self.configuration.argv(version, &self.context.paths, extra_arguments);
         if self.configuration.kind == Kind::CloudControllerManager {
-            let argv = render(KubernetesVersion::NEWEST)
+            let argv = render(KubernetesVersion::DEFAULT)
                 .map_err(supervisor_runtime::probes::preflight::BinaryError::Argument)?;
             self.binary.validate_flags(&argv, extra_arguments, &Silent).await?;
             return Ok((argv, None));

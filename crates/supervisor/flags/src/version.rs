@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Tested Kubernetes minor versions. Newer ones are allowed on request.
-const TESTED_KUBERNETES: std::ops::RangeInclusive<u32> = 35..=37;
+const TESTED_KUBERNETES: std::ops::RangeInclusive<u32> = 35..=38;
 /// Supported etcd minor versions.
 const SUPPORTED_ETCD: std::ops::RangeInclusive<u32> = 6..=7;
 
@@ -50,8 +50,8 @@ pub struct KubernetesVersion {
 }
 
 impl KubernetesVersion {
-    /// The first release of the newest tested minor version.
-    pub const NEWEST: Self = Self::new(*TESTED_KUBERNETES.end(), 0, Stage::Final);
+    /// The version that runs unless the user chooses another.
+    pub const DEFAULT: Self = Self::new(37, 2, Stage::Final);
 
     /// Returns version 1.`minor`.`patch` for a constant. Unlike [`Self::parse`], it checks nothing.
     #[must_use]
@@ -66,7 +66,7 @@ impl KubernetesVersion {
             return Err(VersionError::Unsupported {
                 product: "Kubernetes",
                 found: binary.to_string(),
-                supported: "1.35, 1.36 or 1.37",
+                supported: "1.35 to 1.38",
             });
         }
         Ok(Self { binary, emulated: None })
@@ -268,9 +268,9 @@ mod tests {
     fn unsupported_versions_and_other_texts_are_errors() {
         assert_eq!(
             KubernetesVersion::parse("Kubernetes v1.34.9").unwrap_err().to_string(),
-            "Kubernetes 1.34.9 is not supported; use 1.35, 1.36 or 1.37"
+            "Kubernetes 1.34.9 is not supported; use 1.35 to 1.38"
         );
-        assert!(!KubernetesVersion::parse("Kubernetes v1.38.0").unwrap().is_tested());
+        assert!(!KubernetesVersion::parse("Kubernetes v1.39.0-alpha.1").unwrap().is_tested());
         assert!(KubernetesVersion::parse("Kubernetes v2.38.0").is_err());
         assert!(matches!(
             KubernetesVersion::parse("command not found"),

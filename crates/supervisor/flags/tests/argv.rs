@@ -124,7 +124,7 @@ fn etcd_bootstrapping_and_joining() {
 
 #[test]
 fn apiserver_of_every_version() {
-    for minor in [35, 36, 37] {
+    for minor in [35, 36, 37, 38] {
         let argv =
             supervisor_flags::kube_apiserver(version(&format!("v1.{minor}.0")), &apiserver_flags(), &[]);
         insta::assert_snapshot!(format!("kube-apiserver-1.{minor}"), argv.unwrap().join("\n"));
@@ -185,7 +185,7 @@ fn the_emulated_version_selects_the_flags_and_is_no_extra_argument() {
 
 #[test]
 fn controllers_of_every_version() {
-    for minor in [35, 36, 37] {
+    for minor in [35, 36, 37, 38] {
         let version = version(&format!("v1.{minor}.0"));
         let argv = supervisor_flags::kube_controller_manager(version, &controller_manager_flags(), &[]);
         insta::assert_snapshot!(format!("kube-controller-manager-1.{minor}"), argv.unwrap().join("\n"));

@@ -100,7 +100,7 @@ async fn missing_outdated_or_invalid_binaries_are_named() {
         &up,
         &state,
         1,
-        &[server.to_str().unwrap(), "1.29.0", "use 1.35, 1.36 or 1.37", "xtask components"],
+        &[server.to_str().unwrap(), "1.29.0", "use 1.35 to 1.38", "xtask components"],
     )
     .await;
     real("kube-apiserver");

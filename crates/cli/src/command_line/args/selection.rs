@@ -108,7 +108,7 @@ impl ControlPlane {
 
 #[derive(Debug, Args)]
 pub(crate) struct DownloadArguments {
-    /// Kubernetes version to download, such as 1.36 or 1.36.3 [default: the newest supported version]
+    /// Kubernetes version to download, such as 1.36 or 1.36.3 [default: 1.37]
     ///
     /// A minor version selects the patch version that Pilothouse is tested with. An existing control
     /// plane keeps its version unless you pass this flag to `up`.

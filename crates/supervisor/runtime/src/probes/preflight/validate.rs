@@ -18,9 +18,9 @@ impl UpstreamBinary {
         extra_arguments: &[String],
         progress: &dyn Progress,
     ) -> Result<Validated, BinaryError> {
-        // Most binaries have the newest version. Guessing it saves one run, about 80 ms per start.
-        let newest = KubernetesVersion::NEWEST;
-        let guess = render(newest.emulating(emulated).unwrap_or(newest)).map_err(BinaryError::Argument)?;
+        // Most binaries have the default version. Guessing it saves one run, about 80 ms per start.
+        let default = KubernetesVersion::DEFAULT;
+        let guess = render(default.emulating(emulated).unwrap_or(default)).map_err(BinaryError::Argument)?;
         if let Some(validated) = self.cached(&guess) {
             return Ok(validated);
         }
