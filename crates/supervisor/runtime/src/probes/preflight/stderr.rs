@@ -44,10 +44,10 @@ pub(crate) fn rejected_flag<'a>(message: &str, argv: &'a [String]) -> Option<&'a
         })
         .max_by_key(|name| name.len())
         .or_else(|| {
-            let gate = message.split_once("feature gate: ")?.1;
-            argv.iter()
-                .find(|argument| argument.starts_with("--feature-gates") && argument.contains(gate))
-                .map(|_| "--feature-gates")
+            // A message about gates names only the gates, which can be unknown, locked or too new.
+            let entries = supervisor_flags::flag_entries(argv, "feature-gates").ok()?;
+            let mut gates = entries.iter().filter_map(|it| it.trim_start_matches("kube:").split_once('='));
+            gates.any(|(gate, _)| words.contains(&gate)).then_some("--feature-gates")
         })
 }
 
@@ -88,7 +88,13 @@ mod tests {
             ["--v=2".to_owned(), "--no-such=1".to_owned(), "--feature-gates=A=true,Bla=true".to_owned()];
         assert_eq!(rejected_flag("unknown flag: --no-such", &argv), Some("--no-such"));
         assert_eq!(rejected_flag("flag provided but not defined: -no-such", &argv), Some("--no-such"));
-        assert_eq!(rejected_flag("unrecognized feature gate: Bla", &argv), Some("--feature-gates"));
+        for message in [
+            "unrecognized feature gate: Bla",
+            "cannot set feature gate Bla to true, feature is locked to false",
+            "Bla is enabled, but depends on features that are disabled: [Other]",
+        ] {
+            assert_eq!(rejected_flag(message, &argv), Some("--feature-gates"), "{message}");
+        }
         assert_eq!(rejected_flag("something else", &argv), None);
     }
 }
