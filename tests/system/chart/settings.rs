@@ -159,6 +159,7 @@ fn a_value_rolls_exactly_the_components_that_read_it() -> Result<()> {
         ("apiServer.anonymousIssuerDiscovery=true", &[Api, Bootstrap]),
         (r#"apiServer.encryption.resources=["configmaps"]"#, &[Authority, Api, Bootstrap]),
         (r#"allowUnknownFields=["newField"]"#, &[Api, Bootstrap]),
+        ("nodes.kubeletConfiguration.featureGates.One=true", &[Api, Bootstrap]),
         ("nodes.delayCARotation=false", &[Authority]),
         ("nodes.kubeletConfiguration.maxPods=9,addons.coreDNS.replicas=9", &[Bootstrap]),
     ] {

@@ -128,6 +128,20 @@ allowUnknownFields: {{ toJson .Values.allowUnknownFields }}
 kubernetesVersion: {{ include "pilothouse.kubernetesVersion" . | quote }}
 emulatedVersion: {{ toJson .Values.emulatedVersion }}
 featureGates: {{ toJson .Values.featureGates }}
+{{- /* The supervisor rejects a version that does not accept the gates for the nodes (ADR 93). */}}
+{{- with (.Values.nodes.kubeletConfiguration).featureGates }}
+nodes:
+  kubeletConfiguration:
+    featureGates: {{ toJson . }}
+{{- end }}
+{{- $proxy := .Values.addons.kubeProxy }}
+{{- $followsVersion := and $proxy.enabled (not (or ($proxy.image).tag ($proxy.image).digest)) }}
+{{- if and $followsVersion ($proxy.configuration).featureGates }}
+addons:
+  kubeProxy:
+    configuration:
+      featureGates: {{ toJson $proxy.configuration.featureGates }}
+{{- end }}
 network: {{ pick .Values.network "serviceSubnets" | toJson }}
 {{- if (.Values.hibernation).after }}
 hibernation: {{ toJson .Values.hibernation }}

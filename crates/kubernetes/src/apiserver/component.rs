@@ -220,10 +220,12 @@ impl Apiserver {
         let all = external_etcd_arguments(&self.context.config.etcd.external, extra_arguments);
         let render = |version| kube_apiserver(version, &flags, &all);
         // Silent, so that the status shows the concurrent wait for etcd.
-        Ok(self
+        let validated = self
             .binary
             .validate(self.context.config.emulated_version(), render, extra_arguments, &Silent)
-            .await?)
+            .await?;
+        self.binary.validate_node_gates(validated.version, self.context.config.node_gates(), &Silent).await?;
+        Ok(validated)
     }
 }
 

@@ -6,6 +6,7 @@
 mod addon_health;
 mod cluster_api;
 mod dns_budget;
+mod feature_gates;
 mod inventory;
 mod kubeadm;
 pub(crate) mod manifests;

@@ -11,6 +11,7 @@ use supervisor_flags::{
     KubernetesVersion, LeaderElectedFlags, RequestHeader, SchedulerFlags, ServiceAccountFiles,
     TlsServerFiles, kube_apiserver, kube_controller_manager, kube_scheduler,
 };
+use supervisor_runtime::config::NodeGates;
 use supervisor_runtime::lifecycle::PrepareError;
 use supervisor_runtime::probes::preflight::{BinaryError, UpstreamBinary, VersionOutput};
 
@@ -128,6 +129,21 @@ async fn a_rejected_flag_is_named_in_the_error() {
             assert!(text.contains(name) && text.contains("extraArgs"), "{text}");
         }
     }
+}
+
+#[tokio::test]
+async fn the_api_server_checks_the_gates_of_the_nodes() {
+    let (binary, key) = (binary("kube-apiserver"), "nodes.kubeletConfiguration.featureGates");
+    let version = binary.version(&Silent).await.unwrap();
+    let check = async |names: &[&str]| {
+        let gates = names.iter().map(|name| ((*name).to_owned(), true)).collect();
+        let all = vec![NodeGates { key, object: "kubelet-config", gates }];
+        binary.validate_node_gates(version, all, &Silent).await
+    };
+    check(&["GracefulNodeShutdown"]).await.unwrap();
+    // Kubernetes 1.26 removed the first gate.
+    let error = check(&["DynamicKubeletConfig", "GracefulNodeShutdown"]).await.unwrap_err().to_string();
+    assert!(error.contains(key) && error.contains("DynamicKubeletConfig"), "{error}");
 }
 
 #[tokio::test]

@@ -26,6 +26,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::addon_health::{self, Unready};
 use super::dns_budget;
+use super::feature_gates::{self, GateError};
 use super::kubeadm::CLUSTER_INFO;
 use super::tunnel_webhooks;
 use crate::bootstrap::bounded::{self, Projection, RequestError, failed, one_line};
@@ -62,6 +63,8 @@ enum RoundError {
     Bundle(#[from] BundleError),
     #[error(transparent)]
     Client(#[from] TlsError),
+    #[error(transparent)]
+    Gates(#[from] GateError),
     #[error(transparent)]
     Request(#[from] RequestError),
     #[error("the API server did not respond within {LOOKUP_TIMEOUT:?}")]
@@ -177,6 +180,8 @@ impl RecordedVersion {
 struct RoundState {
     /// The join address that the API servers' certificate was found to cover.
     verified_address: Option<HostPort>,
+    /// The version that was found to have all feature gates for the nodes.
+    version_with_gates: Option<Release>,
     /// The cluster CA bundle as PEM.
     bundle: String,
     /// Identifies the bundle that new Pods get.
@@ -319,6 +324,7 @@ impl NodeSupport {
         };
         let has_cluster_info = inputs.join_address.is_some();
         let mut objects = inputs.desired();
+        let gates = self.withhold_unknown_gates(version, state, &mut objects).await;
         for object in objects.iter_mut().filter(|it| it.exists) {
             object.has_no_manifest = self.settings.manifests.is_empty()
                 || shared.without_manifest.borrow().contains(&object.path());
@@ -331,8 +337,29 @@ impl NodeSupport {
         if self.network.dns_address().is_none() {
             return Err(RoundError::NoDnsAddress);
         }
+        gates?;
         join_address?;
         tunnel_address?;
+        Ok(())
+    }
+
+    /// Removes the objects with feature gates from this round, unless `version` has all of the gates. An
+    /// unknown gate would stop kube-proxy on one node after another, and the kubelet of each new node.
+    async fn withhold_unknown_gates(
+        &self,
+        version: Release,
+        state: &mut RoundState,
+        objects: &mut Vec<Desired>,
+    ) -> Result<(), GateError> {
+        if state.version_with_gates == Some(version) {
+            return Ok(());
+        }
+        let gates = self.settings.node_gates();
+        if let Err(error) = Box::pin(feature_gates::check(&self.server, &self.identity, &gates)).await {
+            objects.retain(|object| gates.iter().all(|it| object.name != it.object));
+            return Err(error);
+        }
+        state.version_with_gates = Some(version);
         Ok(())
     }
 

@@ -113,6 +113,14 @@ fn set_overrides_json_and_keeps_strings() {
 }
 
 #[test]
+fn the_gates_of_kube_proxy_are_checked_only_if_it_follows_the_api_servers() {
+    for (setting, expected) in [("enabled=true", 1), ("enabled=false", 0), ("image.tag=v1.36.3", 0)] {
+        let values = format!("addons.kubeProxy.configuration.featureGates.A=true,addons.kubeProxy.{setting}");
+        assert_eq!(config(&values).unwrap().node_gates().len(), expected, "{setting}");
+    }
+}
+
+#[test]
 fn feature_gates_reach_only_the_kubernetes_components() {
     let config = config("featureGates.A=true,featureGates.B=false,scheduler.extraArgs={--v=2}").unwrap();
     assert_eq!(config.child_arguments(Component::KubeScheduler), ["--feature-gates=A=true,B=false", "--v=2"]);

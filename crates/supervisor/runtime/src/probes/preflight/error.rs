@@ -41,6 +41,16 @@ pub enum BinaryError {
     /// The supervisor rejects an extra argument.
     #[error("invalid extra argument")]
     Argument(#[source] ArgumentError),
+    /// The kubelet or kube-proxy of the binary's version would exit because of a feature gate.
+    #[error("Kubernetes {version} does not accept {key}: {message}")]
+    NodeGates {
+        /// The key in the values.
+        key: &'static str,
+        /// The binary's version.
+        version: KubernetesVersion,
+        /// The binary's error message, which names the gate.
+        message: String,
+    },
     /// The binary rejects its flags.
     #[error("{}{} rejected its flags: {message}", program.display(), in_version(*version))]
     Flags {
@@ -69,6 +79,7 @@ impl BinaryError {
             Self::Version { .. } => "use a supported release",
             Self::Emulation(_) => "correct that value or the binary",
             Self::Argument(_) => "correct the component's extraArgs",
+            Self::NodeGates { .. } => "remove the gate from that value",
             Self::Flags { from_operator: true, .. } => "correct the component's extraArgs, or featureGates",
             Self::Flags { from_operator: false, .. } => {
                 "the supervisor sets this flag; use an unmodified upstream binary of a supported release"
@@ -85,7 +96,7 @@ impl From<BinaryError> for PrepareError {
             BinaryError::Run { source, .. } => Some(Box::new(source)),
             BinaryError::Version { source, .. } | BinaryError::Emulation(source) => Some(Box::new(source)),
             BinaryError::Argument(source) => Some(Box::new(source)),
-            BinaryError::NoVersion { .. } | BinaryError::Flags { .. } => None,
+            BinaryError::NoVersion { .. } | BinaryError::NodeGates { .. } | BinaryError::Flags { .. } => None,
         };
         Self { what, remedy, source }
     }

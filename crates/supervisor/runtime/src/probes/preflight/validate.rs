@@ -7,6 +7,7 @@ use supervisor_flags::{ArgumentError, EtcdVersion, KubernetesVersion};
 use super::binary::Validated;
 use super::stderr::rejected_flag;
 use super::{BinaryError, UpstreamBinary, VersionOutput};
+use crate::config::NodeGates;
 
 impl UpstreamBinary {
     /// Renders the argv for a Kubernetes binary's version and checks that the binary accepts it.
@@ -45,6 +46,25 @@ impl UpstreamBinary {
                 Err(self.flags_error(Some(version), message, extra_arguments))
             }
         }
+    }
+
+    /// Checks that this kube-apiserver, which has `version`, accepts the gates for the nodes. The kubelet
+    /// and kube-proxy of that version have the same table of gates.
+    pub async fn validate_node_gates(
+        &self,
+        version: KubernetesVersion,
+        all: Vec<NodeGates>,
+        progress: &dyn Progress,
+    ) -> Result<(), BinaryError> {
+        for NodeGates { key, gates, .. } in all {
+            let mut argv: Vec<_> =
+                gates.iter().map(|(name, on)| format!("--feature-gates={name}={on}")).collect();
+            argv.extend(version.emulated().map(|it| format!("--emulated-version={}", it.series())));
+            if let VersionOutput::Rejected(message) = self.run_version(&argv, progress).await? {
+                return Err(BinaryError::NodeGates { key, version, message });
+            }
+        }
+        Ok(())
     }
 
     /// Checks that a binary of any version accepts `argv`. A binary without `--version` passes.
