@@ -16,6 +16,12 @@ pub fn older_components() -> Vec<PathBuf> {
         .collect()
 }
 
+/// The directory with the servers and kube-proxy of the Kubernetes version after the default.
+#[must_use]
+pub fn next_components() -> PathBuf {
+    directory("PILOTHOUSE_UPGRADE_TO")
+}
+
 /// The etcd binary of the previous minor version.
 #[must_use]
 pub fn older_etcd() -> PathBuf {

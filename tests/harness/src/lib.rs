@@ -67,8 +67,8 @@ pub use change::{Change, Values, values};
 pub use child::{ChildPort, open_process};
 pub use disk::{Disk, FullDisk, SlowDisk, delete_directory};
 pub use environment::{
-    binary, binary_for, component, components, fake_clock, kine, node_tool, older_components, older_etcd,
-    postgresql_tool, supervisor_of, worker_tool,
+    binary, binary_for, component, components, fake_clock, kine, next_components, node_tool,
+    older_components, older_etcd, postgresql_tool, supervisor_of, worker_tool,
 };
 pub use etcd::{EtcdCredentials, EtcdMember, check_encrypted_with, stored_objects};
 pub use evidence::{Credentials, create_secret, create_token, has_secret};

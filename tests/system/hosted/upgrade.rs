@@ -3,14 +3,81 @@
 //! Broken settings, skipped versions and downgrades must be rejected while the old Pods keep
 //! serving. The `rollouts` test covers the last of these upgrades.
 
+use base_names::{Component, ports};
 use management_cluster::ComponentVersions;
+use test_harness::hosted::samples::PORT;
 use test_harness::hosted::{
-    HostedPlane, Release, Tenant, TestNodes, Upgrade, etcd_version, kubernetes_version, series,
-    with_release_on,
+    HostedPlane, Release, Tenant, TestNodes, Upgrade, WORKER_TIMEOUT, Workers, etcd_version,
+    kubernetes_version, series, with_release_on, with_workers,
 };
+use test_harness::{components, eventually, next_components};
 use tokio::time::Instant;
 
 const HA_PODS: usize = 14;
+/// A feature gate that the default version has, and the next one does not.
+const REMOVED_GATE: &str = "NFTablesProxyMode";
+const PROXY_GATES: &str = "addons.kubeProxy.configuration.featureGates";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_next_version_rejects_removed_gates_and_serves_workers() {
+    let older = &ComponentVersions::of(&components()).await.unwrap();
+    let newer = &ComponentVersions::of(&next_components()).await.unwrap();
+    let nodes = TestNodes::with_options("next", |options| {
+        options.nodes = 2;
+        options.extra_components = vec![next_components()];
+    })
+    .await;
+    let test = async |workers: &Workers<'_>| {
+        let upgrade = Upgrade { plane: &workers.plane, tenant: workers.tenant, older, newer };
+        let release = workers.plane.release;
+        Box::pin(workers.load_kube_proxy(&next_components())).await;
+        workers.join_all().await;
+        upgrade.recorded(older).await;
+
+        let all = [Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler];
+        upgrade.check_removed_gate_rejected("featureGates", REMOVED_GATE, &all).await;
+        upgrade.check_removed_gate_rejected(PROXY_GATES, REMOVED_GATE, &[Component::KubeApiserver]).await;
+
+        let emulated = format!("--set=emulatedVersion={}", older.kubernetes);
+        release.change(&[&kubernetes_version(newer), &emulated]).await;
+        upgrade.until_running(newer, older).await;
+        upgrade.until_nodes_follow(older).await;
+        release.roll_back().await;
+        upgrade.until_running(older, older).await;
+
+        release.change(&[&kubernetes_version(newer)]).await;
+        upgrade.until_running(newer, newer).await;
+        upgrade.until_nodes_follow(newer).await;
+        workers.until_add_ons_ready().await;
+        check_removed_gate_withheld(workers).await;
+
+        // The Service is new, so only the new kube-proxy can have written its rules.
+        workers.start_samples().await;
+        let request = format!("curl --fail --silent --max-time 5 http://web:{PORT}/hostname");
+        let answer =
+            workers.until(&["-n=samples", "exec", "deployment/metrics", "--", "sh", "-c", &request]).await;
+        assert!(answer.starts_with("web-"), "{answer}");
+    };
+    Box::pin(with_workers(&nodes, &[], test)).await;
+}
+
+/// Adds the removed gate after the upgrade, as a rollback to an old revision could.
+async fn check_removed_gate_withheld(workers: &Workers<'_>) {
+    let plane = &workers.plane;
+    plane.release.change(&[&format!("--set={PROXY_GATES}.{REMOVED_GATE}=true")]).await;
+    eventually("cluster-bootstrap names the gate", WORKER_TIMEOUT, async || {
+        for pod in plane.pods_of(Component::ClusterBootstrap).await {
+            let status = plane.get(&pod, ports::HEALTH, "/statusz").await;
+            if status.is_ok_and(|it| it.contains(&format!("has no feature gate {REMOVED_GATE}"))) {
+                return Ok(());
+            }
+        }
+        Err(())
+    })
+    .await;
+    let published = workers.until(&["-n=kube-system", "get", "configmap/kube-proxy", "-o=yaml"]).await;
+    assert!(!published.contains(REMOVED_GATE), "{published}");
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_emulated_upgrade_is_rolled_back_and_finished_under_load() {

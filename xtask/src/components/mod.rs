@@ -101,6 +101,15 @@ pub(crate) fn ensure_previous_servers() -> Result<PathBuf> {
     build_set(&ComponentSet::of_servers(&release)?)
 }
 
+/// The servers and kube-proxy of the release after the default: all that an upgrade of the chart replaces.
+pub(crate) fn ensure_next() -> Result<PathBuf> {
+    let release = Release::next()?;
+    let mut set = ComponentSet::of_servers(&release)?;
+    let node = ComponentSet::of_node(&release)?;
+    set.recipes.extend(node.recipes.into_iter().filter(|recipe| recipe.name == "kube-proxy"));
+    build_set(&set)
+}
+
 /// The etcd server of the oldest release.
 pub(crate) fn ensure_older_etcd() -> Result<PathBuf> {
     build_set(&ComponentSet::of_etcd(Release::older()?.first().context("only one release is pinned")?)?)

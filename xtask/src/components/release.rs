@@ -4,7 +4,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 
 use super::go_module::GoModule;
 use crate::checkout;
@@ -57,6 +57,13 @@ impl Release {
     pub(crate) fn older() -> Result<Vec<Self>> {
         let minors = MINORS.iter().map(|(minor, ..)| *minor);
         minors.take_while(|minor| *minor != DEFAULT_KUBERNETES).map(Self::pinned).collect()
+    }
+
+    /// The release after the default.
+    pub(crate) fn next() -> Result<Self> {
+        let (minor, ..) =
+            MINORS.get(Self::older()?.len() + 1).context("no release after the default is pinned")?;
+        Self::pinned(minor)
     }
 
     /// This Kubernetes version with the etcd version of another release.

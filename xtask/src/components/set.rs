@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn the_kubelet_has_the_version_of_its_control_plane() {
         let default = Release::pinned(DEFAULT_KUBERNETES).unwrap();
-        for release in Release::older().unwrap().iter().chain([&default]) {
+        for release in Release::older().unwrap().iter().chain([&default, &Release::next().unwrap()]) {
             let set = ComponentSet::of_node(release).unwrap();
             let kubelet = set.recipes.iter().find(|recipe| recipe.name == "kubelet").unwrap();
             assert_eq!(kubelet.version, release.kubernetes_version);

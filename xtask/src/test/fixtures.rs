@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use self::Fixture::{
     Calico, CertManager, Cilium, ClusterApi, DebugBinaries, Emulator, EveryStore, FaultTools, Flux, Helm,
-    Kine, Kubeadm, Minio, NodeTools, Nodes, OlderEtcd, OlderNodes, OlderVersions, OldestCluster,
+    Kine, Kubeadm, Minio, NextVersion, NodeTools, Nodes, OlderEtcd, OlderNodes, OlderVersions, OldestCluster,
     PreviousBuild, PreviousServers, Prometheus, Registry, Routers, StaticBinaries, UpstreamTests, Workers,
 };
 use super::{previous, routes, stores};
@@ -68,6 +68,7 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::tenants::", &[FaultTools]),
     ("hosted::test_nodes::", &[FaultTools]),
     ("hosted::upgrade::an_emulated_upgrade", &[PreviousServers]),
+    ("hosted::upgrade::the_next_version", &[NextVersion, Workers]),
     ("hosted::upgrade::upgrades_through_every_minor_version", &[OlderVersions]),
     ("hosted::workers::", &[Workers]),
     ("hosted::workers::upstream_tests", &[UpstreamTests]),
@@ -98,6 +99,8 @@ pub(crate) enum Fixture {
     CertManager,
     /// Upstream's end-to-end tests. Their directory replaces that of the workers' tools above.
     UpstreamTests,
+    /// The servers and kube-proxy of the Kubernetes version after the default.
+    NextVersion,
     /// The control planes of all older Kubernetes versions.
     OlderVersions,
     /// Only the etcd server of the previous minor version.
@@ -183,6 +186,7 @@ impl Fixture {
             Kubeadm | Workers => management_cluster::use_workers(command)?,
             UpstreamTests => management_cluster::use_upstream_tests(command)?,
             OlderVersions => _ = command.env(UPGRADE_FROM, env::join_paths(components::ensure_older()?)?),
+            NextVersion => _ = command.env("PILOTHOUSE_UPGRADE_TO", components::ensure_next()?),
             OlderEtcd => _ = command.env("PILOTHOUSE_OLDER_ETCD", components::ensure_older_etcd()?),
             OlderNodes => {
                 command

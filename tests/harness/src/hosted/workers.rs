@@ -5,7 +5,7 @@ pub mod samples;
 pub mod upstream_tests;
 
 use std::panic::AssertUnwindSafe;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -197,6 +197,13 @@ impl Workers<'_> {
     pub async fn sample_containers(&self) -> String {
         let output = "--output=jsonpath={..containerStatuses[*]['containerID', 'restartCount']}";
         self.until(&["--namespace", samples::NAMESPACE, "get", "pods", output]).await
+    }
+
+    /// Gives all workers the image of the kube-proxy in `components`.
+    pub async fn load_kube_proxy(&self, components: &Path) {
+        for worker in &self.machines {
+            worker.load_kube_proxy(components, &variable("PILOTHOUSE_IMAGE_CACHE")).await.unwrap();
+        }
     }
 
     /// Joins all workers at once, and waits for the add-ons.

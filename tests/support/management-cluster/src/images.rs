@@ -16,7 +16,7 @@ use std::time::Duration;
 use aws_lc_rs::digest::{Context, SHA256};
 use files::{Entry, Files};
 pub use workers::AGNHOST_IMAGE;
-pub(crate) use workers::{of_add_ons, of_tests};
+pub(crate) use workers::{of_add_ons, of_kube_proxy, of_tests};
 
 use crate::command::Command;
 use crate::error::{ClusterError, Result};

@@ -180,6 +180,12 @@ impl Worker {
         self.load(&images::network::of_flannel(tools, &self.record.binaries).await?, image_cache).await
     }
 
+    /// Loads the image of the kube-proxy in `components`, which also holds the servers of its version.
+    pub async fn load_kube_proxy(&self, components: &Path, image_cache: &Path) -> Result<()> {
+        let versions = ComponentVersions::of(components).await?;
+        self.load(&[images::of_kube_proxy(components, &versions).await?], image_cache).await
+    }
+
     async fn load(&self, stand_ins: &[images::StandIn], cache: &Path) -> Result<()> {
         for archive in images::build_all(stand_ins, cache).await? {
             self.containerd().load(&archive).await?;

@@ -43,7 +43,7 @@ impl Upgrade<'_> {
     }
 
     /// Waits until only these versions run, and the API servers' supervisors have updated the record.
-    async fn until_running(&self, binary: &ComponentVersions, effective: &ComponentVersions) {
+    pub async fn until_running(&self, binary: &ComponentVersions, effective: &ComponentVersions) {
         let expected = (binary.kubernetes != effective.kubernetes).then(|| series(&effective.kubernetes));
         for component in [Component::KubeApiserver].into_iter().chain(CONTROLLERS) {
             eventually(&format!("{component} is replaced"), TIMEOUT, async || {
@@ -72,7 +72,8 @@ impl Upgrade<'_> {
         self.recorded(effective).await;
     }
 
-    async fn until_nodes_follow(&self, ComponentVersions { kubernetes, .. }: &ComponentVersions) {
+    /// Waits until kube-proxy's `DaemonSet` and kubeadm's configuration have this version.
+    pub async fn until_nodes_follow(&self, ComponentVersions { kubernetes, .. }: &ComponentVersions) {
         for (object, field) in [
             ("daemonset/kube-proxy", "--output=jsonpath={.spec.template.spec.containers[0].image}"),
             ("configmap/kubeadm-config", "--output=jsonpath={.data.ClusterConfiguration}"),

@@ -41,6 +41,19 @@ impl Upgrade<'_> {
         assert_no_disruption(&load.finish("two broken upgrades rolled back").await);
     }
 
+    /// Starts an emulated upgrade with a `gate` in the value `key` that the new version has removed. Checks
+    /// that the `components` name the gate while the old API servers serve, and rolls back.
+    pub async fn check_removed_gate_rejected(&self, key: &str, gate: &str, components: &[Component]) {
+        let values = format!("--set=emulatedVersion={},{key}.{gate}=true", self.older.kubernetes);
+        self.set(&[&kubernetes_version(self.newer), &values]).await;
+        for &component in components {
+            let row = self.row_of(component, "the gate is rejected", |row| row.reason.contains(gate));
+            print_row(&row.await);
+        }
+        self.check_old_servers_ready().await;
+        self.roll_back().await;
+    }
+
     /// Checks that skipping a minor version is rejected while the old Pods keep serving.
     ///
     /// It rolls back and sets the version again, so that [`Self::upgrade_kubernetes`] starts from

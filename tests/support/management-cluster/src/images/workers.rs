@@ -29,21 +29,25 @@ const GROUPS: &str = "root:x:0:\nnobody:x:65534:\nuser-defined-in-image:x:1000:\
 /// The images that every worker needs.
 pub(crate) async fn of_add_ons(binaries: &Binaries, versions: &ComponentVersions) -> Result<Vec<StandIn>> {
     let [pause, dns] = of_nodes(binaries);
+    Ok(vec![
+        StandIn { aliases: vec!["registry.k8s.io/pause:3.10.2".to_owned()], ..pause },
+        StandIn { aliases: vec![HOSTED_DNS_IMAGE.to_owned()], ..dns },
+        of_konnectivity(binaries, "proxy-agent"),
+        of_kube_proxy(&binaries.node_tools, versions).await?,
+    ])
+}
+
+/// The image of the kube-proxy in `directory`.
+pub(crate) async fn of_kube_proxy(directory: &Path, versions: &ComponentVersions) -> Result<StandIn> {
     let reference = format!("registry.k8s.io/kube-proxy:v{}", versions.kubernetes);
     // Without this file, nft lists protocols by number. A restarted kube-proxy then takes the
     // entries of all Services for stale, and deletes them.
     let protocols = Entry::Text("tcp 6 TCP\nudp 17 UDP\nsctp 132 SCTP\n".to_owned());
     let files = Files::default().with("/etc/protocols", protocols).with("/tmp", Entry::Scratch);
-    let kube_proxy = StandIn {
+    Ok(StandIn {
         files: files.with_programs(&["nft"]).await?,
-        ..StandIn::new(&reference, binaries.node_tools.join("kube-proxy"), "/usr/local/bin/kube-proxy")
-    };
-    Ok(vec![
-        StandIn { aliases: vec!["registry.k8s.io/pause:3.10.2".to_owned()], ..pause },
-        StandIn { aliases: vec![HOSTED_DNS_IMAGE.to_owned()], ..dns },
-        of_konnectivity(binaries, "proxy-agent"),
-        kube_proxy,
-    ])
+        ..StandIn::new(&reference, directory.join("kube-proxy"), "/usr/local/bin/kube-proxy")
+    })
 }
 
 /// The images of upstream's tests, from the programs and files in `tools`. The demo's tools have no
