@@ -91,6 +91,17 @@ pub(crate) enum ReconcileError {
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
+    /// An object remains in a namespace whose finalizers were removed by force.
+    #[error(
+        "cannot update {object}, because its namespace no longer exists; run `kubectl create namespace \
+         {namespace}` in the hosted cluster"
+    )]
+    MissingNamespace {
+        /// Kind and name.
+        object: String,
+        /// The name of the namespace.
+        namespace: String,
+    },
     /// The round timed out.
     #[error(
         "the round timed out after {limit:?} while waiting for the API server at {server} to respond about {object}",

@@ -244,18 +244,25 @@ impl Reencryptor {
         let path = object_path(&resource.api_version, &resource.plural, namespace, name);
         let write =
             async { bounded::write(client, request(Method::PATCH, &path, MERGE, "{}".to_owned())?).await };
+        let object = || format!("{} {namespace}/{name}", resource.kind);
         match write.await {
+            // Before Kubernetes 1.37, admission rejects the update of an object that has outlived its namespace.
+            Err(kube::Error::Api(status)) if !namespace.is_empty() && is_missing_namespace(&status) => {
+                Err(ReconcileError::MissingNamespace { object: object(), namespace: namespace.to_owned() })
+            }
             // Deleted in the meantime.
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-            other => {
-                other.map_err(|source| self.failed(format!("{} {namespace}/{name}", resource.kind), source))
-            }
+            other => other.map_err(|source| self.failed(object(), source)),
         }
     }
 
     fn failed(&self, object: String, source: kube::Error) -> ReconcileError {
         ReconcileError::Request { server: self.server.clone(), object, source: kube_cause(source) }
     }
+}
+
+fn is_missing_namespace(status: &kube::core::Status) -> bool {
+    status.code == 404 && status.details.as_ref().is_some_and(|it| it.kind == "namespaces")
 }
 
 impl Pass {
@@ -400,6 +407,26 @@ mod tests {
             let written = &fake.borrow().written;
             assert!(written.len() == SECRETS && written.values().all(|times| *times == 1), "{written:?}");
         })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn a_secret_without_its_namespace_is_reported_and_a_deleted_one_is_skipped() {
+        let answer = |request: &Request| {
+            let (code, mut status) = rejection(404, "NotFound");
+            let missing = if request.path.ends_with("/orphan") { "namespaces" } else { "secrets" };
+            status["details"] = json!({"kind": missing});
+            (code, status)
+        };
+        Box::pin(fake_api_server::against(answer, async |server, client| {
+            let registry = StatusRegistry::new("cluster-bootstrap-0", Component::ClusterBootstrap, "0");
+            let reencryptor = Reencryptor::new(server, unused_files(), PathBuf::new(), registry);
+            let secrets = ApiResource::erase::<Secret>(&());
+            reencryptor.reencrypt_one(&client, &secrets, "gone", "deleted").await.unwrap();
+            let error = reencryptor.reencrypt_one(&client, &secrets, "gone", "orphan").await.unwrap_err();
+            let text = error.to_string();
+            assert!(text.contains("Secret gone/orphan") && text.contains("create namespace gone"), "{text}");
+        }))
         .await;
     }
 
