@@ -13,6 +13,7 @@ mod encryption;
 mod etcd;
 mod etcd_environment;
 mod extra_arguments;
+mod feature_gates;
 mod konnectivity;
 mod leader_elected;
 mod peer_proxy;

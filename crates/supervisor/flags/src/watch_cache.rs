@@ -1,8 +1,17 @@
-//! The resources that have no watch cache with `lowPower` (ADR 83).
+//! The settings of the watch caches with `lowPower` (ADR 83).
 //!
 //! Each cache wakes kube-apiserver once per second, even if it is empty. Without a cache, a watch has no
 //! bookmarks, so its client lists again after a compaction. Resources that are numerous, large or often
 //! changed in a small cluster therefore keep their cache.
+
+use crate::feature_gates::beta_gate;
+use crate::version::KubernetesVersion;
+
+/// Pauses a slow watch instead of closing it, at the cost of a 100 ms timer in each cache.
+const STALL_RESUME: &str = "WatchCacheStallResume";
+/// The minor versions in which that gate is known to be beta. A later version may lock or remove it, and
+/// would then reject the flag.
+const STALL_RESUME_MINORS: &[u32] = &[38];
 
 /// kube-apiserver ignores a resource that its version does not have.
 const UNCACHED: &[&str] = &[
@@ -57,4 +66,14 @@ const UNCACHED: &[&str] = &[
 /// Returns the value of `--watch-cache-sizes`.
 pub(crate) fn low_power_sizes() -> String {
     UNCACHED.iter().map(|resource| format!("{resource}#0")).collect::<Vec<_>>().join(",")
+}
+
+/// Returns the argument that turns [`STALL_RESUME`] off, unless the `user_gates` decide on it.
+/// kube-apiserver merges repeated `--feature-gates`.
+pub(crate) fn low_power_gate(version: KubernetesVersion, user_gates: &[String]) -> Option<String> {
+    let has_gate = STALL_RESUME_MINORS.contains(&version.effective().minor());
+    // kube-apiserver rejects a mix of gates with and without the prefix.
+    let prefix = if user_gates.iter().any(|it| it.starts_with("kube:")) { "kube:" } else { "" };
+    (has_gate && beta_gate(STALL_RESUME, user_gates).is_none())
+        .then(|| format!("--feature-gates={prefix}{STALL_RESUME}=false"))
 }

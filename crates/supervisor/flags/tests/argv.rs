@@ -166,6 +166,25 @@ fn a_single_apiserver_without_peer_proxy() {
 }
 
 #[test]
+fn low_power_turns_stall_resume_off_where_the_version_and_the_user_allow_it() {
+    let flags = ApiserverFlags { low_power: true, ..apiserver_flags() };
+    let with_gate = version("1.38.0-rc.0");
+    for (binary, user, added) in [
+        (with_gate, "A=true", ",WatchCacheStallResume=false"),
+        (with_gate, "kube:A=true", ",kube:WatchCacheStallResume=false"),
+        (with_gate, "WatchCacheStallResume=true", ""),
+        (with_gate, "AllBeta=true", ""),
+        (with_gate.emulating(Some(version("1.37.2"))).unwrap(), "A=true", ""),
+        (version("1.37.2"), "A=true", ""),
+        (version("1.99.0"), "A=true", ""),
+    ] {
+        let argv = supervisor_flags::kube_apiserver(binary, &flags, &[format!("--feature-gates={user}")]);
+        let gates = supervisor_flags::flag_entries(&argv.unwrap(), "feature-gates").unwrap();
+        assert_eq!(gates.join(","), format!("{user}{added}"), "{binary:?}");
+    }
+}
+
+#[test]
 fn the_emulated_version_selects_the_flags_and_is_no_extra_argument() {
     let version = version("1.36.3").emulating(Some(version("1.35.4"))).unwrap();
     let all = |user: &[String]| {
