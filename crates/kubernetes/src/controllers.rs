@@ -7,6 +7,7 @@
 mod api_server;
 mod component;
 mod configuration;
+mod delegation;
 mod health;
 mod kind;
 mod leadership;

@@ -1,5 +1,6 @@
-//! The API servers as proxy backends, probed with the component's own certificate. If the hosted
-//! cluster's RBAC or flow control blocks a probe, the API server's supervisor answers instead.
+//! The API servers as proxy backends, probed with the component's own certificate. The API server's
+//! supervisor answers instead for most probes of a healthy API server, and if the hosted cluster's RBAC
+//! or flow control blocks a probe.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -11,8 +12,10 @@ use net::proxy::{BackendState, Backends, DisconnectAfter, LookupError, Resolved,
 use net::tls::TlsFiles;
 use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
 use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
+use tokio::time::Instant;
 
 use crate::controllers::api_server::QUEUED_AFTER;
+use crate::controllers::delegation::{Delegation, confirms_health};
 
 /// An API server that reports not ready may be draining, and closes its connections itself. An
 /// unresponsive one is disconnected well within the leader's renew deadline of 10 s.
@@ -40,6 +43,9 @@ pub(crate) struct BackendProbe {
     pending: Cell<bool>,
     /// Whether the previous probe found the API server serving.
     serving: Cell<bool>,
+    delegation: Cell<Delegation>,
+    /// The origin of the times in `delegation`.
+    created: Instant,
 }
 
 impl Backends for ApiServerBackends {
@@ -69,10 +75,21 @@ impl Backends for ApiServerBackends {
                 in_doubt: Cell::new(false),
                 pending: Cell::new(false),
                 serving: Cell::new(false),
+                delegation: Cell::default(),
+                created: Instant::now(),
             })
         });
+        let (began, now) = (Instant::now(), probe.created.elapsed());
+        if probe.delegation.get().is_allowed(now) {
+            if self.supervisors.status(server).await.as_ref().is_some_and(confirms_health) {
+                return (BackendState::Serving, Some(probe));
+            }
+            probe.delegation.update(|it| it.after_doubt(now));
+        }
         let was_in_doubt = probe.in_doubt.get();
-        let response = probe.readyz.poll(if was_in_doubt { WAIT_IN_DOUBT } else { QUEUED_AFTER }).await;
+        let wait = if was_in_doubt { WAIT_IN_DOUBT } else { QUEUED_AFTER };
+        // The proxy's timeout also covers the request to the supervisor.
+        let response = probe.readyz.poll(wait.saturating_sub(began.elapsed())).await;
         let is_late = probe.pending.replace(response.is_none());
         let response = response.unwrap_or(HealthResponse::TimedOut);
         let is_silent = response == HealthResponse::TimedOut;
@@ -84,6 +101,8 @@ impl Backends for ApiServerBackends {
         let supervisor = if asks { self.supervisors.status(server).await } else { None };
         let state = backend_state(&response, is_late, supervisor.as_ref());
         probe.serving.set(state == BackendState::Serving);
+        let passed = response == HealthResponse::Healthy && probe.serving.get();
+        probe.delegation.update(|it| if passed { it.after_pass(now) } else { it.after_doubt(now) });
         (state, Some(probe))
     }
 }
