@@ -27,9 +27,12 @@ const SLOW_AFTER: Duration = Duration::from_millis(800);
 const SLOW_FOR: Duration = Duration::from_secs(3);
 /// Interval for /livez while /readyz passes. Its only check that /readyz lacks is the expiry of the
 /// loopback certificate, after years.
-const LIVEZ_INTERVAL: Duration = Duration::from_secs(10);
+const LIVEZ_INTERVAL: Duration = Duration::from_secs(30);
 /// If /readyz has not passed by then, /livez is probed too. An idle API server needs milliseconds.
 const LIVEZ_AFTER: Duration = Duration::from_millis(100);
+/// Time for which a /readyz that passed within [`LIVEZ_AFTER`] is reused. Every second poll of the
+/// lifecycle sends a request.
+const REUSE_FOR: Duration = Duration::from_millis(750);
 
 /// The health probes of one kube-apiserver.
 #[derive(Debug)]
@@ -38,6 +41,8 @@ pub(crate) struct Probes {
     readyz: HealthProbe,
     /// When /livez last passed, if both endpoints have passed ever since.
     livez_passed: Cell<Option<Instant>>,
+    /// When the last request was sent, if its result may be reused.
+    reusable: Cell<Option<Instant>>,
     readiness: RefCell<Readiness>,
     began: Instant,
     last_slow: Cell<Option<Instant>>,
@@ -62,6 +67,7 @@ impl Probes {
             livez: probe(format!("{base}/livez?exclude=etcd")),
             readyz: probe(format!("{base}/readyz")),
             livez_passed: Cell::new(None),
+            reusable: Cell::new(None),
             readiness: RefCell::default(),
             began: Instant::now(),
             last_slow: Cell::new(None),
@@ -79,6 +85,7 @@ impl Probes {
         self.livez.reset();
         self.readyz.reset();
         self.livez_passed.take();
+        self.reusable.take();
         self.readiness.take();
         self.etcd_read.take();
         self.last_slow.take();
@@ -98,6 +105,9 @@ impl Probes {
             // Each replica says that it is slow before it asks the others. Of two replicas that ask
             // at the same time, at least one therefore sees that the other is slow, and stays.
             self.report_slow();
+            // An eviction reads this 2.9 s after a partition at the earliest (ADR 56). kube-apiserver
+            // reuses its own etcd check for 1 s, so this poll may have begun 2 s after the partition.
+            self.registry.signal(|it| it.suspects_etcd = true);
             tokio::select! {
                 biased;
                 found = self.another_is_responsive() => {
@@ -131,11 +141,15 @@ impl Probes {
     /// /readyz stands for both.
     async fn responses(&self) -> (Option<HealthResponse>, Option<HealthResponse>) {
         const PASSED: Option<HealthResponse> = Some(HealthResponse::Healthy);
+        if self.reusable.take().is_some_and(|at| at.elapsed() < REUSE_FOR) {
+            return (PASSED, PASSED);
+        }
         let (began, mut early) = (Instant::now(), None);
         if let Some(at) = self.livez_passed.take().filter(|at| at.elapsed() < LIVEZ_INTERVAL) {
             early = self.readyz.poll(LIVEZ_AFTER).await;
             if early == PASSED {
                 self.livez_passed.set(Some(at));
+                self.reusable.set(self.last_slow.get().is_none().then_some(began));
                 return (PASSED, PASSED);
             }
         }

@@ -17,8 +17,8 @@ pub(crate) const TWO_API_SERVERS: [&str; 4] =
 const API_SERVERS: [&str; 2] = ["kube-apiserver-0", "kube-apiserver-1"];
 const SOON: Duration = Duration::from_secs(90);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
-/// One probe interval of 0.5 s and one poll of 1.2 s, plus a margin.
-const LEAVES_WITHIN: Duration = Duration::from_millis(2500);
+/// One probe interval of 1 s and one poll of 1.2 s, plus a margin.
+const LEAVES_WITHIN: Duration = Duration::from_secs(3);
 
 fn health() -> HealthClient {
     net::tls::install_provider();
