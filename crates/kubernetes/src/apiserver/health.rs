@@ -39,6 +39,8 @@ const REUSE_FOR: Duration = Duration::from_millis(750);
 pub(crate) struct Probes {
     livez: HealthProbe,
     readyz: HealthProbe,
+    /// Confirms that a healthy child is still healthy. See [`confirmation_path`].
+    confirmation: HealthProbe,
     /// When /livez last passed, if both endpoints have passed ever since.
     livez_passed: Cell<Option<Instant>>,
     /// When the last request was sent, if its result may be reused.
@@ -66,6 +68,7 @@ impl Probes {
         Self {
             livez: probe(format!("{base}/livez?exclude=etcd")),
             readyz: probe(format!("{base}/readyz")),
+            confirmation: probe(format!("{base}{}", confirmation_path(&context.child.extra_arguments))),
             livez_passed: Cell::new(None),
             reusable: Cell::new(None),
             readiness: RefCell::default(),
@@ -84,6 +87,7 @@ impl Probes {
     pub(crate) fn reset(&self) {
         self.livez.reset();
         self.readyz.reset();
+        self.confirmation.reset();
         self.livez_passed.take();
         self.reusable.take();
         self.readiness.take();
@@ -144,18 +148,18 @@ impl Probes {
         if self.reusable.take().is_some_and(|at| at.elapsed() < REUSE_FOR) {
             return (PASSED, PASSED);
         }
-        let (began, mut early) = (Instant::now(), None);
+        let began = Instant::now();
         if let Some(at) = self.livez_passed.take().filter(|at| at.elapsed() < LIVEZ_INTERVAL) {
-            early = self.readyz.poll(LIVEZ_AFTER).await;
-            if early == PASSED {
+            // The timeout cancels the request, so that no later poll receives an old response.
+            let confirmed = timeout(LIVEZ_AFTER, self.confirmation.poll(PROBE_WAIT)).await;
+            if confirmed == Ok(PASSED) {
                 self.livez_passed.set(Some(at));
                 self.reusable.set(self.last_slow.get().is_none().then_some(began));
                 return (PASSED, PASSED);
             }
         }
         let wait = PROBE_WAIT.saturating_sub(began.elapsed());
-        let readyz = async { if early.is_some() { early } else { self.readyz.poll(wait).await } };
-        let responses = tokio::join!(self.livez.poll(wait), readyz);
+        let responses = tokio::join!(self.livez.poll(wait), self.readyz.poll(wait));
         self.livez_passed.set((responses == (PASSED, PASSED)).then_some(began));
         responses
     }
@@ -186,6 +190,14 @@ impl Probes {
             }
         })));
     }
+}
+
+/// The checks `etcd` and `etcd-readiness` send the same read, so one is enough. But the latter reuses
+/// its result for half of `--etcd-readycheck-timeout`, which would hide a lost etcd if that is raised.
+fn confirmation_path(arguments: &[String]) -> &'static str {
+    let sets_timeout =
+        arguments.iter().any(|it| it.replace('_', "-").starts_with("--etcd-readycheck-timeout"));
+    if sets_timeout { "/readyz" } else { "/readyz?exclude=etcd" }
 }
 
 impl Drop for Probes {
