@@ -82,6 +82,8 @@ impl Controller {
     /// Creates the hooks and starts polling the Lease and the API servers. Must be called in a
     /// `LocalSet`. Fails if the API server proxy cannot be started.
     pub fn new(configuration: ControllerConfiguration, context: Context) -> Result<Self, RuntimeError> {
+        // Neither traffic nor a takeover depends on the probes and file checks of a controller.
+        context.registry.set_low_power(true);
         let kind = configuration.kind;
         let identity = context.paths.tls_files(kind.client(), Authority::Cluster);
         let bundle = context.paths.trust(Authority::Cluster);

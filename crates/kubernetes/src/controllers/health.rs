@@ -14,7 +14,8 @@ use crate::controllers::Kind;
 
 /// Time a health poll waits for a response. The lifecycle allows 1.4 s per poll.
 pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(1200);
-/// Time for which a passed probe is reused. Every third poll of the lifecycle sends a request.
+/// Time for which a passed probe is reused. Every third poll of the lifecycle sends a request, until the
+/// polls slow down after 30 s of health.
 const REUSE_FOR: Duration = Duration::from_millis(1250);
 /// Time a poll waits for a child that was healthy. It is short, so that the liveness timeout of a
 /// frozen child starts as early as with a request in every poll.

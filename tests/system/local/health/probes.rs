@@ -18,8 +18,10 @@ const LONGEST_FREEZE: Duration = Duration::from_secs(7);
 const FEWEST_REQUESTS: usize = 100;
 /// Spreads the requests over all phases of the supervisor's own probes, which time out after 1.4 s.
 const PAUSE: Duration = Duration::from_millis(12);
-/// A controller is probed every 1.5 s, and is unready 1.7 s after a probe that gets no response.
+/// etcd is probed every 1.5 s and an API server every second. A probe times out after 1.4 s.
 const UNREADY_TIMEOUT: Duration = Duration::from_secs(5);
+/// A controller is probed every 4 s, and is unready 1.7 s after a probe that gets no response.
+const CONTROLLER_UNREADY_TIMEOUT: Duration = Duration::from_secs(7);
 /// Covers 30 s of failing liveness, the kill, a start on a busy machine and a leader election.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -73,7 +75,7 @@ async fn answers_while_frozen(instance: &Instance) {
     let began = Instant::now();
     let mut unready_after = None;
     let mut taken: [Vec<Duration>; 2] = Default::default();
-    while taken[0].len() < REQUESTS && began.elapsed() < LONGEST_FREEZE {
+    while (taken[0].len() < REQUESTS || unready_after.is_none()) && began.elapsed() < LONGEST_FREEZE {
         let (code, body, took) = probes.ask("/readyz").await;
         taken[0].push(took);
         if code == 503 {
@@ -104,7 +106,10 @@ async fn answers_while_frozen(instance: &Instance) {
         assert!(p99 < MAX_LATENCY, "{path} of {}: {p99:?}", instance.name);
     }
     println!("{} unready after {after:?}: {}", instance.name, reason.lines().next().unwrap_or_default());
-    assert!(after < UNREADY_TIMEOUT, "{} was ready for {after:?}", instance.name);
+    let is_controller =
+        instance.component == "kube-controller-manager" || instance.component == "kube-scheduler";
+    let bound = if is_controller { CONTROLLER_UNREADY_TIMEOUT } else { UNREADY_TIMEOUT };
+    assert!(after < bound, "{} was ready for {after:?}", instance.name);
     drop(frozen);
     eventually(&format!("{} is ready again", instance.name), Duration::from_secs(30), async || match probes
         .ask("/readyz")
