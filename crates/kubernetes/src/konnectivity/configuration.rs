@@ -32,5 +32,7 @@ pub(crate) const CREDENTIALS: Credentials = Credentials {
 pub(crate) fn policy() -> Configuration {
     let mut policy = Configuration::new(CleanExits::EXIT_ZERO_OR_SIGTERM);
     policy.timings.shutdown_timeout = Duration::from_secs(10);
+    // The kubelet and the API servers read the result only once per second.
+    policy.timings.probe_interval = Duration::from_secs(1);
     policy
 }
