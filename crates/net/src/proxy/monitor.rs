@@ -247,10 +247,16 @@ impl<B: Backends> Monitor<'_, B> {
     ) {
         let Some(backend) = self.known.get(&address).map(Rc::clone) else { return };
         let (backends, reprobe, spares) = (self.backends, self.reprobe, self.spares);
+        // Probes of healthy backends share one wake of the thread with the process's other checks.
+        let is_routine = pause == PROBE_INTERVAL && !self.pool.all_serving().is_empty();
         self.pending.insert(address);
         self.probes.push(Box::pin(async move {
             let due = async {
-                sleep(pause).await;
+                if is_routine {
+                    next_tick(pause).await;
+                } else {
+                    sleep(pause).await;
+                }
                 OptionFuture::from(spares.map(|spares| spares.pause(address))).await;
             };
             tokio::select! {
