@@ -253,7 +253,11 @@ readinessProbe:
   httpGet: {path: /readyz, port: health}
   {{- /* With hibernation, the supervisor holds connections while its only API server starts. */}}
   {{- $routes := and (eq .name "kube-apiserver") (not (and $lowPower (.root.Values.hibernation).after)) }}
-  periodSeconds: {{ $routes | ternary 1 .root.Values.readinessProbePeriodSeconds }}
+  {{- /* No traffic is routed by the readiness of these components. The new replicas of a controller must
+         still become ready well within the 8 s for which the old leader waits (ADR 24). */}}
+  {{- $unrouted := append (include "pilothouse.componentNames" "leaderElected" | fromYamlArray) "cluster-bootstrap" }}
+  {{- $period := max (has .name $unrouted | ternary 3 1) .root.Values.readinessProbePeriodSeconds }}
+  periodSeconds: {{ $routes | ternary 1 $period }}
   timeoutSeconds: 2
   failureThreshold: 2
 {{- end }}
