@@ -15,7 +15,7 @@ const PROGRESS_REQUESTS: u64 = 30;
 /// Clients time out an unresponsive connection after 8 s, and a request after 10 s.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A lease expires after 15 s, and an unsupervised standby polls it at least every 4.4 s.
+/// A lease expires after 15 s, and a standby polls it at least every 4.4 s.
 const LEASE_EXPIRY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Longer than any change takes with any fault, so that the load covers the whole change.
@@ -23,9 +23,9 @@ const MAX_LOAD_DURATION: Duration = Duration::from_secs(3600);
 
 /// The longest allowed time without a renewal of a controller's lease, excluding stalls.
 ///
-/// On two CPUs, a handover took 1.1 to 2.9 s, and once 3.7 s under eight times the load. A renewal
-/// that etcd drops takes at least 6 s, and an expired lease at least 13 s.
-const MAX_PAUSE_SECONDS: f64 = 5.0;
+/// A leader stops up to 2 s after its last renewal, and a standby polls at least every 4.4 s. The exit
+/// and the release get 1.8 s. An expired lease takes at least 13 s.
+const MAX_PAUSE_SECONDS: f64 = 8.2;
 /// The longest allowed time until a controller processes a new object, excluding stalls.
 ///
 /// The slowest documented case takes 7.2 s (both controllers rolled), or 12.2 s on a machine that

@@ -9,7 +9,7 @@ use crate::service::clock::Moment;
 use crate::service::witness::Witness;
 use crate::store::{Revision, SealedSegment, SegmentBuilder};
 
-/// How long renewals of Leases may wait. An idle control plane renews some every second, and
+/// How long renewals of Leases may wait. An idle control plane renews some every 2 s, and
 /// storing each batch would cost over a million uploads a month.
 const HEARTBEAT_DELAY: Duration = Duration::seconds(60);
 

@@ -17,7 +17,7 @@ use crate::controllers::lease::{
 use crate::controllers::restore::RestoreDetector;
 use crate::controllers::standby::Standby;
 
-/// Poll interval for the Lease. A standby itself polls every 1.0 to 2.2 s.
+/// Poll interval for the Lease. A standby itself polls every 2.0 to 4.4 s.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of polls that are skipped in a row while the child leads. A child that loses the Lease
 /// exits, so the remaining polls only detect a restore.
@@ -43,7 +43,7 @@ impl Leadership {
                 tracing::info!(%error, "lease release is off");
                 let problem = Problem::new(
                     Reason::SlowFailover,
-                    "lease release is off, so a failover takes 15 s instead of 3 s",
+                    "lease release is off, so a failover takes 15 s instead of about 2 s",
                     "give each instance its name as its hostname; on one machine, that needs root or user \
                      namespaces",
                 );

@@ -9,10 +9,11 @@ use k8s_openapi::api::coordination::v1::LeaseSpec;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
 use k8s_openapi::jiff::SignedDuration;
 
-/// A leader renews its Lease every second, so a standby that polls this often sees a change each time.
-pub(crate) const OVERDUE_AFTER: Duration = Duration::from_millis(1250);
-/// A kubelet reports an exit within about 2 s. Until then, a standby polls at the short interval.
-const REPORTED_AFTER: Duration = Duration::from_secs(3);
+/// A leader renews its Lease every 2 s, so a standby that polls this often sees a change each time.
+pub(crate) const OVERDUE_AFTER: Duration = Duration::from_millis(2250);
+/// A leader exits up to 2 s after its last renewal, and a kubelet reports that within about 2 s. Until
+/// then, a standby polls at the short interval.
+const REPORTED_AFTER: Duration = Duration::from_secs(4);
 const SHORT_INTERVAL: Duration = Duration::from_millis(250);
 /// After this time the Lease has expired, and a release gains nothing.
 const LEASE_DURATION: Duration = Duration::from_secs(15);
@@ -127,11 +128,11 @@ mod tests {
     fn slow_renewals_leave_lookups_for_an_exit() {
         let mut renewals = Renewals::default();
         for version in 0..100 {
-            let renewed = Duration::from_secs(2 * version);
+            let renewed = Duration::from_secs(3 * version);
             assert_eq!(renewals.observe(version, renewed), None);
             renewals.observe(version, renewed + OVERDUE_AFTER);
         }
-        assert!(renewals.observe(99, Duration::from_secs(198) + REPORTED_AFTER).is_some());
+        assert!(renewals.observe(99, Duration::from_secs(297) + REPORTED_AFTER).is_some());
     }
 
     proptest! {

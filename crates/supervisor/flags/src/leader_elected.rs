@@ -69,10 +69,10 @@ pub(crate) const RESERVED: Reserved = &[
 
 impl LeaderElectedFlags {
     pub(crate) fn arguments(&self) -> Arguments {
-        // A standby polls every 1.0 to 2.2 retry periods. With 1 s instead of the default of 2 s, it
-        // takes over within 3 s of a released Lease.
+        // Without low power, these are upstream's defaults. A standby polls every 1.0 to 2.2 retry
+        // periods, so it takes over within 4.4 s of a released Lease.
         let [duration, deadline, retry] =
-            if self.low_power { ["30s", "20s", "5s"] } else { ["15s", "10s", "1s"] };
+            if self.low_power { ["30s", "20s", "5s"] } else { ["15s", "10s", "2s"] };
         let mut arguments = Arguments::default();
         arguments
             .file("kubeconfig", &self.kubeconfig)

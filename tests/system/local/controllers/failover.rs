@@ -1,8 +1,8 @@
-//! A terminated leader is replaced within three seconds, and no live leader loses its lease.
+//! A terminated leader is replaced within seconds, and no live leader loses its lease.
 
 use std::time::Duration;
 
-use test_harness::{Frozen, LocalPlane, client, rounds};
+use test_harness::{Frozen, LocalPlane, client, median, rounds};
 use tokio::time::sleep;
 
 use crate::local::controllers::leader_election::{MAX_FAILOVER, Replicas, TERMINATIONS, Termination};
@@ -10,9 +10,11 @@ use crate::local::controllers::leader_election::{MAX_FAILOVER, Replicas, TERMINA
 /// How long the API servers are frozen while a leader stops. This exceeds the 1.5 s for which every
 /// shutdown tries to clear its lease.
 const OUTAGE: Duration = Duration::from_secs(3);
+/// The bound for the median of all rounds with one kind of termination.
+const MAX_MEDIAN: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failover_takes_under_three_seconds_however_the_leader_is_terminated() {
+async fn failover_takes_a_few_seconds_however_the_leader_is_terminated() {
     // Per component and kind of termination. The first two rounds block the old leader's restart.
     let rounds = rounds(3, 20);
     let plane = LocalPlane::ready(&[]).await;
@@ -25,6 +27,8 @@ async fn failover_takes_under_three_seconds_however_the_leader_is_terminated() {
         // The two components are independent.
         let (of_manager, of_scheduler) =
             tokio::join!(manager.fail_over(termination, rounds), scheduler.fail_over(termination, rounds));
+        let typical = median(&[of_manager.taken.as_slice(), of_scheduler.taken.as_slice()].concat());
+        assert!(typical <= MAX_MEDIAN, "{termination:?}: {of_manager:?}, {of_scheduler:?}");
         for (component, failovers) in
             [("kube-controller-manager", of_manager), ("kube-scheduler", of_scheduler)]
         {

@@ -15,8 +15,9 @@ use test_harness::{
 };
 use tokio::time::{Instant, sleep};
 
-/// Without a supervisor, a failover takes at least the lease duration of 15 s.
-pub(crate) const MAX_FAILOVER: Duration = Duration::from_secs(3);
+/// A standby polls at least every 4.4 s, and the exit and the release get 0.8 s. Without a supervisor, a
+/// failover takes at least the lease duration of 15 s.
+pub(crate) const MAX_FAILOVER: Duration = Duration::from_millis(5200);
 /// A round with a longer API outage does not measure the failover, so it is repeated.
 const OUTAGE: Duration = Duration::from_millis(500);
 /// At most one round may be repeated for this many valid rounds.
@@ -192,7 +193,7 @@ fn is_of(instance: &Instance, holder: &str) -> bool {
 #[derive(Debug, Default)]
 pub(crate) struct Failovers {
     /// The durations of the valid rounds.
-    taken: Vec<Duration>,
+    pub(crate) taken: Vec<Duration>,
     /// The number of rounds that were repeated because of an API outage.
     disturbed: usize,
     won_by_standby: usize,
