@@ -6,6 +6,7 @@ use base_names::Component;
 use base_telemetry::error_chain;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
 use net::management_api::{ManagementApi, find};
 use supervisor_runtime::config::process::Location;
 use supervisor_runtime::{Context, RuntimeError};
@@ -40,7 +41,12 @@ impl Standby {
     /// no other replica holds it.
     pub(crate) async fn check(&mut self, lease: &Lease, client: &LeaderLease) -> Option<Duration> {
         let (pod, spec) = (replica_of(holder_of(lease), &self.own_pod)?, lease.spec.as_ref()?);
-        let Some(pause) = self.renewals.observe(version_of(lease)?, self.origin.elapsed()) else {
+        let (version, now) = (version_of(lease)?, self.origin.elapsed());
+        let age = spec.renew_time.as_ref().map(|at| Timestamp::now().duration_since(at.0));
+        if let Some(pause) = age.and_then(|age| self.renewals.renewed(version, age, now)) {
+            return Some(pause);
+        }
+        let Some(pause) = self.renewals.observe(version, now) else {
             return Some(OVERDUE_AFTER);
         };
         let error = match find::<Pod>(&self.api, pod).await {

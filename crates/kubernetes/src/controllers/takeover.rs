@@ -9,7 +9,9 @@ use k8s_openapi::api::coordination::v1::LeaseSpec;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
 use k8s_openapi::jiff::SignedDuration;
 
-/// A leader renews its Lease every 2 s, so a standby that polls this often sees a change each time.
+/// The retry period, at which a leader renews its Lease.
+const RENEW_INTERVAL: Duration = Duration::from_secs(2);
+/// The time from one renewal until the next one is overdue.
 pub(crate) const OVERDUE_AFTER: Duration = Duration::from_millis(2250);
 /// A leader exits up to 2 s after its last renewal, and a kubelet reports that within about 2 s. Until
 /// then, a standby polls at the short interval.
@@ -24,13 +26,24 @@ const BURST: u32 = 40;
 /// Tracks the renewals of another replica. Times are monotonic, from any origin.
 #[derive(Debug, Default)]
 pub(crate) struct Renewals {
-    /// The Lease's resource version, and when it was first seen.
+    /// The Lease's resource version, and when it was written or else first seen.
     last: Option<(u64, Duration)>,
     /// When all lookups so far will have been earned.
     earned_at: Duration,
 }
 
 impl Renewals {
+    /// Records a new version that was written `age` ago, and returns the time until the next one is
+    /// overdue. Returns `None` for a known version or an implausible age.
+    ///
+    /// The age compares the clocks of two nodes. It only times the next read, and is no part of the proof.
+    pub(crate) fn renewed(&mut self, version: u64, age: SignedDuration, now: Duration) -> Option<Duration> {
+        let is_new = self.last.is_none_or(|(seen, _)| seen != version);
+        let age = Duration::try_from(age).ok().filter(|age| is_new && *age <= RENEW_INTERVAL)?;
+        self.last = Some((version, now.checked_sub(age)?));
+        Some(OVERDUE_AFTER.saturating_sub(age))
+    }
+
     /// Records a read of the Lease. If the holder's Pod should be looked up now, returns the pause
     /// before the next read.
     pub(crate) fn observe(&mut self, version: u64, now: Duration) -> Option<Duration> {
@@ -136,6 +149,16 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn the_next_read_finds_a_missing_renewal_with_any_clock(age in -5000..5000_i64) {
+            let (mut renewals, now) = (Renewals::default(), Duration::from_secs(10));
+            let pause = renewals.renewed(1, SignedDuration::from_millis(age), now);
+            prop_assert_eq!(pause.is_some(), (0..=2000).contains(&age));
+            prop_assert_eq!(renewals.observe(1, now), None);
+            let pause = pause.unwrap_or(OVERDUE_AFTER);
+            prop_assert!(pause >= SHORT_INTERVAL && renewals.observe(1, now + pause).is_some());
+        }
+
         #[test]
         fn an_outdated_status_proves_nothing_about_a_later_run(later in 50_000..53_000_i64) {
             let status = json!({"name": "main", "state": terminated("Error")});
