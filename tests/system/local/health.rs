@@ -4,6 +4,7 @@ mod clock;
 mod commands;
 mod false_alarms;
 mod full_disk;
+mod idle;
 mod large_responses;
 mod probes;
 mod real_size;
