@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_names::timings::Keepalive;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -34,10 +35,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const CLIENT_KEEPALIVE: (u32, u32, u32) = (30, 10, 3);
 /// TCP keepalive for backends. A connection to a dead machine is closed within five seconds, even
 /// if it is idle and no health probe is running.
-const BACKEND_KEEPALIVE: (u32, u32, u32) = (2, 1, 3);
+const BACKEND_KEEPALIVE: (u32, u32, u32) =
+    (Keepalive::PROXY_BACKEND.idle_seconds, 1, Keepalive::PROXY_BACKEND.timeout_seconds);
 /// `TCP_USER_TIMEOUT` for backends in milliseconds: how long data may stay unacknowledged or
 /// blocked by a zero window.
-const BACKEND_USER_TIMEOUT_MS: u32 = 5000;
+const BACKEND_USER_TIMEOUT_MS: u32 = Keepalive::PROXY_BACKEND.total_seconds() * 1000;
 
 /// Chooses round-robin among the usable backends that were not tried yet.
 fn choose(usable: &[SocketAddr], tried: &[SocketAddr], sequence: usize) -> Option<SocketAddr> {
