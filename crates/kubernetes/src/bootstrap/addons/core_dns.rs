@@ -25,7 +25,7 @@ pub(super) fn desired(objects: &NodeObjects<'_>) -> Vec<Desired> {
     let deployment = deployment(objects);
     let corefile = settings.corefile.clone().unwrap_or_else(|| default_corefile(&objects.network.dns_domain));
     list.push(Desired {
-        editable: Vec::from_iter(settings.corefile.is_none().then_some(".data.Corefile")),
+        editable: Vec::from_iter(settings.corefile.is_none().then(|| ".data.Corefile".to_owned())),
         configures: Some(deployment.path()),
         ..object(Resource::ConfigMap, KUBE_SYSTEM, NAME, json!({ "data": { "Corefile": corefile } }))
     });
@@ -103,7 +103,7 @@ fn deployment(objects: &NodeObjects<'_>) -> Desired {
         }),
     };
     let mut deployment = workload.desired(objects, &settings.pod);
-    deployment.editable.extend(settings.replicas.is_none().then_some(".spec.replicas"));
+    deployment.editable.extend(settings.replicas.is_none().then(|| ".spec.replicas".to_owned()));
     deployment
 }
 

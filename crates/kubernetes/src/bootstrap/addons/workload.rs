@@ -1,5 +1,6 @@
 //! What the objects of all add-ons have in common.
 
+use base_names::timings::Keepalive;
 use serde_json::{Value, json};
 use supervisor_runtime::config::nodes::Scheduling;
 
@@ -41,17 +42,18 @@ impl Workload<'_> {
         container["name"] = self.name.into();
         container["imagePullPolicy"] = "IfNotPresent".into();
         container["resources"] = self.resources;
+        let is_api_client = pod["automountServiceAccountToken"] != false;
+        let mut editable = if is_api_client { add_keepalive(&mut container, self.name) } else { Vec::new() };
         pod["containers"] = json!([container]);
         pod["serviceAccountName"] = self.name.into();
         pod["nodeSelector"] = json!({ "kubernetes.io/os": "linux" });
-        let mut editable = Vec::new();
         for (path, given) in [
             (".spec.template.spec.nodeSelector", json!(scheduling.node_selector)),
             (".spec.template.spec.tolerations", json!(scheduling.tolerations)),
             (".spec.template.spec.affinity", json!(scheduling.affinity)),
         ] {
             if given == json!({}) || given == json!([]) {
-                editable.push(path);
+                editable.push(path.to_owned());
             } else {
                 pod[path.trim_start_matches(".spec.template.spec.")] = given;
             }
@@ -75,4 +77,19 @@ impl Workload<'_> {
         desired.body["metadata"]["annotations"] = json!({ "pilothouse.io/spec-hash": hash });
         Desired { editable, ..desired }
     }
+}
+
+/// Adds the variables with which client-go notices a dead API server. Returns the paths of their
+/// values, which a tenant may change.
+fn add_keepalive(container: &mut Value, container_name: &str) -> Vec<String> {
+    let mut variables = container["env"].as_array().cloned().unwrap_or_default();
+    let mut paths = Vec::new();
+    for (name, value) in Keepalive::API_CLIENT.client_go_variables() {
+        variables.push(json!({ "name": name, "value": value }));
+        paths.push(format!(
+            r#".spec.template.spec.containers[name="{container_name}"].env[name="{name}"].value"#
+        ));
+    }
+    container["env"] = variables.into();
+    paths
 }

@@ -20,6 +20,7 @@ impl NodeObjects<'_> {
 
 #[cfg(test)]
 mod tests {
+    use base_names::timings::Keepalive;
     use serde_json::{Value, json};
     use supervisor_flags::Release;
     use supervisor_runtime::config::Config;
@@ -57,6 +58,24 @@ mod tests {
     fn changed(other: &[Desired]) -> Vec<String> {
         let usual = list(&json!({}), |_| {});
         other.iter().filter(|object| !usual.contains(object)).map(Desired::describe).collect()
+    }
+
+    #[test]
+    fn every_add_on_notices_a_dead_api_server() {
+        let variables = Keepalive::API_CLIENT.client_go_variables();
+        let variables = variables.map(|(name, value)| json!({"name": name, "value": value}));
+        let mut without_variables = Vec::new();
+        for object in list(&json!({}), |_| {}) {
+            let containers = object.body["spec"]["template"]["spec"]["containers"].as_array();
+            for container in containers.into_iter().flatten() {
+                let environment = container["env"].as_array().cloned().unwrap_or_default();
+                if !variables.iter().all(|variable| environment.contains(variable)) {
+                    without_variables.push(object.name.clone());
+                }
+            }
+        }
+        // HAProxy has the timings in its configuration file.
+        assert_eq!(without_variables, ["apiserver-proxy"]);
     }
 
     #[test]

@@ -50,7 +50,7 @@ pub(crate) struct Desired {
     /// Whether the object should exist. If not, it is deleted, provided that Pilothouse manages it.
     pub(crate) exists: bool,
     /// The fields that are only defaults, such as `.spec.replicas`. A tenant's change to one is kept.
-    pub(crate) editable: Vec<&'static str>,
+    pub(crate) editable: Vec<String>,
     /// The path of the workload whose editable configuration this is. The object is deleted only just
     /// before that workload, and only if nobody has edited it.
     pub(crate) configures: Option<String>,

@@ -3,11 +3,14 @@
 use serde_json::Value;
 
 /// Removes each `editable` field from `body` that another field manager has changed. Returns the
-/// other `conflicts`, which are to be reverted. Both are paths such as `.spec.replicas`.
-pub(super) fn give_way(body: &mut Value, editable: &[&str], mut conflicts: Vec<String>) -> Vec<String> {
+/// other `conflicts`, which are to be reverted. Both are paths such as `.spec.replicas`, or
+/// `.env[name="A"].value` for a field of a list item.
+pub(super) fn give_way(body: &mut Value, editable: &[String], mut conflicts: Vec<String>) -> Vec<String> {
     conflicts.retain(|conflict| {
-        let covers = |field: &&&str| {
-            conflict.strip_prefix(**field).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+        let covers = |field: &&String| {
+            conflict
+                .strip_prefix(field.as_str())
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
         };
         editable.iter().find(covers).map(|field| remove(body, &field[1..])).is_none()
     });
@@ -18,7 +21,12 @@ pub(super) fn give_way(body: &mut Value, editable: &[&str], mut conflicts: Vec<S
 fn remove(value: &mut Value, path: &str) {
     let Some(fields) = value.as_object_mut() else { return };
     let Some((name, rest)) = path.split_once('.') else { return drop(fields.remove(path)) };
-    if let Some(inner) = fields.get_mut(name) {
+    if let Some((list, key)) = name.strip_suffix("\"]").and_then(|name| name.split_once("[name=\"")) {
+        let items = fields.get_mut(list).and_then(Value::as_array_mut);
+        if let Some(item) = items.into_iter().flatten().find(|item| item["name"] == key) {
+            remove(item, rest);
+        }
+    } else if let Some(inner) = fields.get_mut(name) {
         remove(inner, rest);
         if inner.as_object().is_some_and(serde_json::Map::is_empty) {
             fields.remove(name);
@@ -36,7 +44,15 @@ mod tests {
     fn only_editable_fields_with_a_conflict_are_given_up() {
         let mut body = json!({"a": {"b": {"c": 1}, "bb": 2, "d": 3}, "e": {"f": 4}});
         let conflicts = [".a.b.c", ".a.bb", ".e.f"].map(str::to_owned).into();
-        assert_eq!(give_way(&mut body, &[".a.b", ".a.d", ".e.f"], conflicts), [".a.bb"]);
+        assert_eq!(give_way(&mut body, &[".a.b", ".a.d", ".e.f"].map(str::to_owned), conflicts), [".a.bb"]);
         assert_eq!(body, json!({"a": {"bb": 2, "d": 3}}));
+    }
+
+    #[test]
+    fn a_list_item_is_found_by_its_name() {
+        let mut body = json!({"env": [{"name": "A", "value": "1"}, {"name": "B", "value": "2"}]});
+        let edited = [r#".env[name="B"].value"#.to_owned()];
+        assert_eq!(give_way(&mut body, &edited, edited.to_vec()), Vec::<String>::new());
+        assert_eq!(body, json!({"env": [{"name": "A", "value": "1"}, {"name": "B"}]}));
     }
 }

@@ -28,6 +28,8 @@ async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
     patch(admin, DNS, pod(json!({"tolerations": [{"key": "dedicated", "operator": "Exists"}]}))).await;
     patch(admin, &format!("{DNS}/scale"), json!({"spec": {"replicas": 4}})).await;
     patch(admin, PROXY, pod(json!({"nodeSelector": {"non-calico": "true"}}))).await;
+    let variable = json!({"name": "HTTP2_PING_TIMEOUT_SECONDS", "value": "20"});
+    patch(admin, DNS, pod(json!({"containers": [{"name": "coredns", "env": [variable]}]}))).await;
     patch(admin, COREFILE, json!({"data": {"Corefile": "# edited"}})).await;
     patch(admin, SERVICE, json!({"spec": {"selector": {"added": "true"}}})).await;
     patch(admin, DNS, pod(json!({"containers": [{"name": "coredns", "image": "other"}]}))).await;
@@ -49,6 +51,7 @@ async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
     until_field(admin, DNS, "/spec/replicas", 4).await;
     until_field(admin, DNS, "/spec/template/spec/tolerations/0/key", "dedicated").await;
     until_field(admin, PROXY, "/spec/template/spec/nodeSelector/non-calico", "true").await;
+    until_field(admin, DNS, "/spec/template/spec/containers/0/env/1", variable).await;
     only_two_reverts().await.unwrap();
 
     // Kubernetes' own taints come and go while a Node has no status.
