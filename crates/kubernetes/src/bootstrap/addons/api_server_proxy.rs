@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 
 use base_names::images::HAPROXY;
 use base_names::ports::KUBE_APISERVER;
+use base_names::timings::Keepalive;
 use serde_json::{Value, json};
 use supervisor_runtime::config::HostPort;
 use supervisor_runtime::config::nodes::Scheduling;
@@ -33,6 +34,19 @@ pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> Vec<D
 
 fn configuration(ProxyAddresses { address, node_address }: &ProxyAddresses) -> String {
     let (host, family) = (&address.host, if node_address.is_ipv4() { "ipv4" } else { "ipv6" });
+    let Keepalive { idle_seconds, timeout_seconds } = Keepalive::API_CLIENT;
+    let servers = |options: &str| {
+        format!(
+            "# This TLS layer only carries the host name. The Pod verifies the API server in its own.
+  default-server ssl verify none sni str({host})
+  server-template dns 4 {address} resolvers node resolve-prefer {family} init-addr none{options}
+  # The address at startup, for a DNS outage or a name in /etc/hosts.
+  server startup {address} init-addr libc,none backup{options}"
+        )
+    };
+    // HAProxy 2.6 accepts tcp-ut in `default-server`, but does not apply it.
+    let http2_servers = servers(&format!(" tcp-ut {}s", Keepalive::API_CLIENT.total_seconds()));
+    let http1_servers = servers("");
     format!(
         "global
   maxconn 4000
@@ -42,9 +56,8 @@ resolvers node
   parse-resolv-conf
   timeout resolve 10s
   timeout retry 5s
-listen kubernetes
+defaults
   mode tcp
-  bind {node_address}:{KUBE_APISERVER}
   log global
   option tcplog
   option dontlog-normal
@@ -57,12 +70,21 @@ listen kubernetes
   timeout client-fin 30s
   option tcpka
   clitcpka-idle 30s
-  srvtcpka-idle 30s
-  # This TLS layer only carries the host name. The Pod verifies the API server in its own.
-  default-server ssl verify none sni str({host})
-  server-template dns 4 {address} resolvers node resolve-prefer {family} init-addr none
-  # The address at startup, for a DNS outage or a name in /etc/hosts.
-  server startup {address} init-addr libc,none backup
+  srvtcpka-idle {idle_seconds}s
+  srvtcpka-intvl 1s
+  srvtcpka-cnt {timeout_seconds}
+frontend kubernetes
+  bind {node_address}:{KUBE_APISERVER}
+  tcp-request inspect-delay 5s
+  tcp-request content accept if {{ req.ssl_hello_type 1 }}
+  use_backend http2 if {{ req.ssl_alpn h2 }}
+  default_backend http1
+backend http2
+  # TCP sends no keepalives while data is unacknowledged. tcp-ut covers that time.
+  {http2_servers}
+backend http1
+  # tcp-ut would close an exec session whose command is slow to read its input.
+  {http1_servers}
 "
     )
 }
