@@ -5,6 +5,7 @@ mod commands;
 mod false_alarms;
 mod full_disk;
 mod idle;
+mod keepalive;
 mod large_responses;
 mod probes;
 mod real_size;

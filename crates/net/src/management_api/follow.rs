@@ -85,7 +85,7 @@ async fn watch<K: Object>(
     let objects = api.objects::<K>();
     let events = with_timeout::<K, _>("watch", api, name, objects.watch(&parameters, FROM_NOW)).await?;
     let mut events = std::pin::pin!(events);
-    // If the server's machine dies, the stream stalls without being closed.
+    // TCP keepalive does not notice a hung server, or a dead one behind a live proxy.
     let end = Instant::now() + timeout + GRACE_PERIOD;
     let mut deadline = if *exists { Instant::now() + FIRST_EVENT_TIMEOUT } else { end };
     while let Ok(Some(Ok(event))) = tokio::time::timeout_at(deadline, events.next()).await {

@@ -3,13 +3,19 @@
 use std::path::Path;
 use std::time::Duration;
 
+use base_names::timings::Keepalive;
 use http_body_util::Limited;
-use kube::client::Body;
+use hyper_timeout::TimeoutConnector;
+use hyper_util::client::legacy::Client as HttpClient;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use kube::client::{Body, ConfigExt as _};
 use kube::config::{AuthInfo, Config};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
 use crate::tls::files::{TlsError, TlsFiles, read};
+use crate::tls::rustls_configuration::install_provider;
 
 /// The largest response that is read into memory. A tenant decides what a hosted cluster returns, and
 /// parsed JSON can take 90 times the size of its text.
@@ -102,9 +108,46 @@ fn client(
     configuration.read_timeout = read_timeout;
     configuration.write_timeout = Some(Duration::from_secs(5));
     configuration.auth_info = identity;
-    // Callers retry and report each failure. kube would retry 429, 503 and 504 without reporting.
-    configuration.default_retry = false;
-    kube::Client::try_from(configuration).map_err(|error| failed(Box::new(error)))
+    let user_timeout = Duration::from_secs(Keepalive::API_CLIENT.total_seconds().into());
+    client_with_keepalive(&configuration, Some(user_timeout)).map_err(|error| failed(Box::new(error)))
+}
+
+/// Creates a client whose idle connections, such as watches, fail within 8 s after the server's
+/// machine has died. kube's own connector has no setting for TCP keepalive.
+///
+/// `user_timeout` is `TCP_USER_TIMEOUT`, which covers the time in which a request is unacknowledged.
+/// It also ends an upload to a live server that does not read for that long.
+///
+/// The client uses neither `proxy_url` nor `default_retry`: it connects directly, and returns 429,
+/// 503 and 504 to the caller. Fails if the credentials or CAs in `configuration` are unusable.
+pub fn client_with_keepalive(
+    configuration: &Config,
+    user_timeout: Option<Duration>,
+) -> kube::Result<kube::Client> {
+    install_provider();
+    let authentication = configuration.auth_layer()?;
+
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_keepalive(Some(Duration::from_secs(Keepalive::API_CLIENT.idle_seconds.into())));
+    tcp.set_keepalive_interval(Some(Duration::from_secs(1)));
+    tcp.set_keepalive_retries(Some(Keepalive::API_CLIENT.timeout_seconds));
+    tcp.set_tcp_user_timeout(user_timeout);
+
+    let mut connector = TimeoutConnector::new(configuration.rustls_https_connector_with_connector(tcp)?);
+    connector.set_connect_timeout(configuration.connect_timeout);
+    connector.set_read_timeout(configuration.read_timeout);
+    connector.set_write_timeout(configuration.write_timeout);
+    connector.set_reset_reader_on_write(configuration.reset_reader_on_write);
+
+    let client: HttpClient<_, Body> = HttpClient::builder(TokioExecutor::new()).build(connector);
+    let service = tower::ServiceBuilder::new()
+        .layer(configuration.base_uri_layer())
+        .option_layer(authentication)
+        .layer(configuration.extra_headers_layer()?)
+        .map_err(tower::BoxError::from)
+        .service(client);
+    Ok(kube::Client::new(service, configuration.default_namespace.clone()))
 }
 
 /// Unwraps a kube error, whose own message repeats that of its cause.

@@ -174,7 +174,14 @@ impl<R> Access<R> {
             Some(namespace) => namespace.to_string(),
             None => configuration.default_namespace.clone(),
         };
-        let client = Client::try_from(configuration).map_err(|error| unusable(describe(&error)))?;
+        let client = if configuration.proxy_url.is_some() {
+            // TCP keepalive would only reach the proxy.
+            Client::try_from(configuration)
+        } else {
+            // A user timeout would end an upload to a Pod that is slow to read.
+            net::tls::client_with_keepalive(&configuration, None)
+        };
+        let client = client.map_err(|error| unusable(describe(&error)))?;
         let server = server.trim_end_matches('/').to_owned();
         Ok(Connection {
             client,
