@@ -14,6 +14,13 @@ spec:
   template:
     spec:
       format: cloud-config
+      preKubeadmCommands:
+        # The kubelet then notices a dead API server after 8 seconds instead of 45.
+        - >-
+          for d in /etc/default /etc/sysconfig; do
+          test ! -d $d || grep -Rqs HTTP2_ $d/kubelet /etc/systemd/system/kubelet.service.d ||
+          (echo; echo HTTP2_READ_IDLE_TIMEOUT_SECONDS=3; echo HTTP2_PING_TIMEOUT_SECONDS=5) >>$d/kubelet;
+          done
 ---
 apiVersion: cluster.x-k8s.io/v1beta2
 kind: MachineDeployment

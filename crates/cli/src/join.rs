@@ -4,6 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use base_names::timings::Keepalive;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
@@ -20,7 +21,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A `kubeadm join` command. `Display` prints it, including the secret token.
+/// A command that sets the kubelet's keepalive and runs `kubeadm join`. `Display` prints it, including
+/// the secret token.
 pub(crate) struct JoinCommand {
     /// The API servers' address, as `HOST:PORT`.
     pub(crate) address: String,
@@ -104,11 +106,28 @@ impl JoinCommand {
 
 impl fmt::Display for JoinCommand {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // This is a single command, so that `sudo` covers all of it and appended flags reach kubeadm.
+        write!(formatter, r#"sh -c '{}; exec "$@"' sh "#, keepalive_script())?;
         // A shell would expand the brackets of an IPv6 address.
         let quote = if self.address.starts_with('[') { "'" } else { "" };
         write!(formatter, "kubeadm join {quote}{}{quote} --token {}", self.address, self.token)?;
         self.pins.iter().try_for_each(|pin| write!(formatter, " --discovery-token-ca-cert-hash sha256:{pin}"))
     }
+}
+
+/// Returns a line of shell that makes the kubelet notice a dead API server, unless the machine has its
+/// own setting. Debian packages read /etc/default/kubelet, and RPM packages /etc/sysconfig/kubelet.
+///
+/// The line has no single quote, backslash or wildcard, so that it survives `ssh NODE sudo $(...)`.
+fn keepalive_script() -> String {
+    let [idle, timeout] =
+        Keepalive::API_CLIENT.client_go_variables().map(|(name, value)| format!("{name}={value}"));
+    // The first `echo` ends a last line that lacks its newline.
+    format!(
+        "for d in /etc/default /etc/sysconfig; do \
+         test ! -d $d || grep -Rqs HTTP2_ $d/kubelet /etc/systemd/system/kubelet.service.d || \
+         (echo; echo {idle}; echo {timeout}) >>$d/kubelet; done"
+    )
 }
 
 /// Returns the kubeconfig in cluster-info.
@@ -164,7 +183,49 @@ fn random_text(length: usize) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
+    use base_process::{Spawn, capture};
+
     use super::*;
+
+    const VARIABLES: &str = "\nHTTP2_READ_IDLE_TIMEOUT_SECONDS=3\nHTTP2_PING_TIMEOUT_SECONDS=5\n";
+
+    /// Runs the command with another /etc. `env` stands in for sudo, and `echo` for kubeadm.
+    async fn join(etc: &Path) {
+        let (address, token) = ("[::1]:443".to_owned(), "a.b".to_owned());
+        let command = JoinCommand { address, token, pins: Vec::new(), bundle: String::new() }.to_string();
+        let command = command.replace("kubeadm", "echo").replace("/etc", etc.to_str().unwrap());
+        let line = format!("env {command} --v=2");
+        let shell = Spawn::new("/bin/sh").arguments(["-c", line.as_str()]).allow_any_thread();
+        let captured = capture(&shell, TIMEOUT).await.unwrap();
+        let output = [captured.stdout, captured.stderr].concat();
+        assert_eq!(String::from_utf8_lossy(&output), "join [::1]:443 --token a.b --v=2\n");
+    }
+
+    #[tokio::test]
+    async fn the_keepalive_is_added_once_and_other_settings_stay() {
+        for (file, content, added) in [
+            ("default/kubelet", "KUBELET_EXTRA_ARGS=--v=1", VARIABLES),
+            ("sysconfig/kubelet", "KUBELET_EXTRA_ARGS=\n", VARIABLES),
+            ("default/kubelet", "HTTP2_PING_TIMEOUT_SECONDS=20\n", ""),
+        ] {
+            let etc = tempfile::tempdir().unwrap();
+            let file = etc.path().join(file);
+            std::fs::create_dir(file.parent().unwrap()).unwrap();
+            base_fs::write_public(&file, content.as_bytes()).unwrap();
+            join(etc.path()).await;
+            join(etc.path()).await;
+            assert_eq!(std::fs::read_to_string(&file).unwrap(), format!("{content}{added}"));
+        }
+    }
+
+    #[test]
+    fn the_guides_set_the_same_keepalive() {
+        let example = include_str!("../../../docs/how-to/cluster-api-example.yaml");
+        assert!(example.split_whitespace().collect::<Vec<_>>().join(" ").contains(&keepalive_script()));
+        assert!(include_str!("../../../docs/how-to/connect-a-node.md").contains(VARIABLES));
+    }
 
     #[test]
     fn an_edited_address_never_reaches_the_shell() {

@@ -125,6 +125,9 @@ pub(crate) enum Action {
     /// Run the command as root on each machine that should become a node. The token works for any
     /// number of nodes until it expires. A local control plane needs `up --advertise-address`.
     ///
+    /// The command first adds two variables to /etc/default/kubelet or /etc/sysconfig/kubelet, so
+    /// that the kubelet notices a dead API server within 10 seconds.
+    ///
     /// With --release, you need permission to get the Secret RELEASE-kubeconfig, to list pods, and
     /// to get and create pods/portforward.
     JoinCommand(JoinArguments),

@@ -264,10 +264,11 @@ async fn in_own_network() -> bool {
     inside
 }
 
+/// Returns only kubeadm's part of the command. The rest would write to this machine's /etc.
 async fn join_command(plane: &LocalPlane, ttl: &str) -> String {
     let (code, command, error) = plane.command(&["join-command", "--ttl", ttl]).await;
     assert_eq!(code, 0, "{error}{:#?}", plane.instances().await);
-    command
+    command[command.find("kubeadm join").unwrap()..].to_owned()
 }
 
 async fn restart_with(plane: &mut LocalPlane, settings: &str) {

@@ -100,5 +100,6 @@ async fn cloud_init(worker: &Worker, data: &str) {
     // `join` appends the flags that kubeadm needs on this host.
     let commands = commands.join("\n").replace("kubeadm join", r#"kubeadm join "$@""#);
     worker.join(&format!("run() {{\n{commands}\n}}; run")).await.unwrap();
+    worker.execute("grep", ["^HTTP2_PING_TIMEOUT_SECONDS=", "/etc/default/kubelet"]).await.unwrap();
     worker.execute("test", ["-e", "/run/cluster-api/bootstrap-success.complete"]).await.unwrap();
 }
