@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use base_names::Component;
 use base_telemetry::{error_chain, print_stderr};
+use etcd_planner::stored::Objection;
 use supervisor_runtime::{Fence, StoredState, Switch};
 use tokio::sync::Mutex;
 
@@ -43,11 +44,12 @@ pub(crate) async fn restore(
     print: impl Fn(&str),
 ) -> Result<(), RestoreError> {
     let (instances, identity) = (Instances::open(target).await?, shell_quote(&request.identity_file));
-    let requested = Switch {
+    let mut requested = Switch {
         id: format!("{:032x}", rand::random::<u128>()),
         timeline: request.state.timeline.clone(),
         target: request.state.target.to_string(),
         previous: None,
+        undo_kms_keys: Vec::new(),
     };
     if let Some(switched) = Box::pin(finish_interrupted(&instances, target, request.confirmed)).await? {
         print(&describe(&switched, target, &identity));
@@ -73,6 +75,7 @@ pub(crate) async fn restore(
         return Ok(());
     }
 
+    requested.undo_kms_keys.clone_from(&prepared.undo_kms_keys);
     let outage = outage.lock().await;
     match Box::pin(switch::run(&instances, target, requested, Some(prepared))).await? {
         Finished::Switched { switch, lock } => {
@@ -133,10 +136,12 @@ fn describe(switch: &Switch, target: &Target, identity: &str) -> String {
     let Some(StoredState { timeline, revision }) = &switch.previous else {
         return restored + " This cannot be undone, because the backup may lack the last writes before it.";
     };
+    let consent = Objection::kms_key_flags(&switch.undo_kms_keys) + " --yes";
     format!(
-        "{restored} To undo this, run:\n  {} --identity {identity} --timeline {} --revision {revision} --yes",
+        "{restored} To undo this, run:\n  {} --identity {identity} --timeline {} --revision {revision} {}",
         target.command("restore"),
-        shell_quote(timeline.as_ref())
+        shell_quote(timeline.as_ref()),
+        consent.trim_start()
     )
 }
 

@@ -6,9 +6,7 @@ use std::fmt;
 
 use etcd_api::staging::Change;
 use etcd_planner::encryption::KmsPlugin;
-use etcd_planner::stored::{
-    Expected, Inventory, KeySpace, Objection, StoredValue, check, is_encrypted_resource,
-};
+use etcd_planner::stored::{Expected, Inventory, KeySpace, StoredValue, check, is_encrypted_resource};
 use sha2::{Digest as _, Sha256};
 use supervisor_flags::EncryptionKey;
 use supervisor_runtime::config::Config;
@@ -22,6 +20,8 @@ const TRANSIENT: [&str; 4] = ["events", "leases", "masterleases", "peerserverlea
 /// The objects of these resources are listed by name, because they stand for much or for real machines.
 const NAMED: [&str; 3] = ["namespaces", "nodes", "persistentvolumes"];
 const MAX_NAMES: usize = 10;
+/// The fence stores these IDs of up to 1 KiB each in an annotation. An undo asks for any further ones.
+const MAX_LEAVING_KMS_KEYS: usize = 32;
 const KUBEADM_CONFIG: &str = "configmaps/kube-system/kubeadm-config";
 
 /// What a restore does to an object.
@@ -63,7 +63,7 @@ pub(super) struct Report {
     /// The KMS keys that only the restored data uses.
     returning_kms_keys: Vec<String>,
     /// The KMS keys that only the running cluster uses.
-    leaving_kms_keys: Vec<String>,
+    pub(super) leaving_kms_keys: Vec<String>,
     counts: BTreeMap<String, [usize; 3]>,
     names: BTreeMap<(Effect, String), Vec<String>>,
 }
@@ -151,7 +151,8 @@ impl Content {
         }
         let (running, restored) = (self.running.kms_key_ids(), self.restored.kms_key_ids());
         self.report.returning_kms_keys = restored.difference(running).cloned().collect();
-        self.report.leaving_kms_keys = running.difference(restored).cloned().collect();
+        self.report.leaving_kms_keys =
+            running.difference(restored).take(MAX_LEAVING_KMS_KEYS).cloned().collect();
         Ok(self.report)
     }
 
@@ -201,10 +202,6 @@ impl Report {
                 self.returning_kms_keys
             )?;
             writeln!(formatter, "  {ROTATE}\n")?;
-        }
-        if !self.leaving_kms_keys.is_empty() {
-            let flags = Objection::kms_key_flags(&self.leaving_kms_keys);
-            writeln!(formatter, "Notice: the command that undoes this restore also needs {flags}.\n")?;
         }
         Ok(())
     }
@@ -311,7 +308,7 @@ mod tests {
         };
         assert!(restore(Some("old"), &[]).unwrap().starts_with("Notice: 1 objects come back as plain text"));
         assert!(restore(Some("new"), &[]).unwrap_err().to_string().ends_with("add --kms-key-id='old'"));
-        assert!(restore(Some("new"), &["old".into()]).unwrap().contains("also needs --kms-key-id='new'"));
+        assert!(restore(Some("new"), &["old".into()]).is_ok());
         assert!(restore(None, &[]).unwrap().contains(r#"only while the KMS has ["old"]"#));
     }
 

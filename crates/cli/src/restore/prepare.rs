@@ -62,6 +62,8 @@ pub(super) struct Prepared {
     /// Whether etcd serves, so that its last write can be stored.
     pub(super) serves: bool,
     pub(super) undo: Undo,
+    /// The IDs of the KMS keys that an undo must confirm.
+    pub(super) undo_kms_keys: Vec<String>,
     /// Identifies the keys for which the data was prepared.
     pub(super) keys_id: String,
     /// The target and the effects of the switch, for the operator.
@@ -150,7 +152,15 @@ pub(super) async fn prepare(
     let mut differences = changed_settings(instances, &settings, &report).await?;
     differences.extend(version);
     let summary = summary(&planned.description, &report, &differences, serves);
-    Ok(Prepared { backup, member, serves, undo, keys_id: keys.id, summary })
+    Ok(Prepared {
+        backup,
+        member,
+        serves,
+        undo,
+        undo_kms_keys: report.leaving_kms_keys,
+        keys_id: keys.id,
+        summary,
+    })
 }
 
 /// Tries to store etcd's current revision. That shows whether an undo is possible, and makes the last

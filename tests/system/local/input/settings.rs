@@ -419,6 +419,7 @@ async fn a_restore_in_place_names_unused_kms_keys_and_weaker_encryption() {
     let output =
         backups.restore_in_place(&plane, &[&format!("--revision={local_key}"), "--yes"]).await.unwrap();
     assert!(output.contains("come back as plain text or with a local key"), "{output}");
+    assert!(output.contains("--kms-key-id='fake-key' --yes"), "the undo lacks the key: {output}");
     let names = |key: &'static str| move |it: &Verdict| it.find(Reason::RotationNeeded, key).is_some();
     plane.until_verdict("the local key is reported", TIMEOUT, names("/secrets/default/old")).await;
     kubectl(&plane, "delete secret old").await;
