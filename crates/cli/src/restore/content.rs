@@ -158,7 +158,6 @@ impl Content {
 
     fn expected<'a>(&'a self, secretbox: &'a [String]) -> Expected<'a> {
         let kms = self.api.as_ref().and_then(|api| api.kms.as_ref());
-        let subnet = self.api.as_ref().and_then(|api| api.service_subnets.first().copied());
         let serves = !self.running.resources().is_empty();
         Expected {
             is_kubernetes: true,
@@ -167,9 +166,8 @@ impl Content {
             kms_resources: kms.map(|kms| kms.resources.iter().cloned().collect()),
             // If etcd does not serve, the API is down already, and a retired key cannot make that worse.
             kms_key_ids: serves.then(|| self.running.kms_key_ids() | &self.confirmed_kms_keys),
-            // A tenant can replace the default ServiceCIDR. That must not block all restores since then.
-            service_subnet: subnet
-                .filter(|_| self.restored.service_subnet() != self.running.service_subnet()),
+            // The data is this cluster's own, so another default ServiceCIDR is only a tenant's edit.
+            service_subnet: None,
             quota: None,
         }
     }
@@ -310,6 +308,16 @@ mod tests {
         assert!(restore(Some("new"), &[]).unwrap_err().to_string().ends_with("add --kms-key-id='old'"));
         assert!(restore(Some("new"), &["old".into()]).is_ok());
         assert!(restore(None, &[]).unwrap().contains(r#"only while the KMS has ["old"]"#));
+    }
+
+    #[test]
+    fn a_replaced_default_service_cidr_does_not_prevent_a_restore() {
+        let api = ApiServerSettings::of(&Config::new(&Document::default()).unwrap(), &[]);
+        let mut content = Content::new(&[], &[], Some(&api), None, &[]);
+        let replaced = object("servicecidrs/kubernetes", br#"{"spec": {"cidrs": ["10.7.0.0/16"]}}"#);
+        content.add_restored(&object("namespaces/default", b"{}"), NONCE);
+        content.add_restored(&replaced, NONCE);
+        content.finish().unwrap();
     }
 
     proptest! {

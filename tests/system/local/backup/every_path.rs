@@ -29,6 +29,7 @@ enum Data {
     NoNamespaces,
     MissingKey,
     MissingKms,
+    /// A tenant has replaced the default `ServiceCIDR`.
     OtherSubnet,
     AboveQuota,
 }
@@ -50,7 +51,7 @@ const TABLE: [Case; 7] = [
     Case { data: Data::NoNamespaces, rejection: Some("has no namespaces"), drill_reports: None },
     Case { data: Data::MissingKey, rejection: Some("the secretbox key \"lost\""), drill_reports: None },
     Case { data: Data::MissingKms, rejection: Some("configure a KMS v2 plugin"), drill_reports: None },
-    Case { data: Data::OtherSubnet, rejection: Some("to 10.7.0.0/16"), drill_reports: Some("10.7.0.0/16") },
+    Case { data: Data::OtherSubnet, rejection: None, drill_reports: Some("10.7.0.0/16") },
     Case { data: Data::AboveQuota, rejection: Some("exceeds etcd.quota"), drill_reports: Some("passed") },
 ];
 
@@ -99,15 +100,19 @@ async fn run(prefix: &str, values: &[&str], cases: &[Case]) {
         let file = format!("--set=import.snapshotFile={}", snapshot.display());
         let imported =
             LocalPlane::starting(&[&values[..], &[keys.as_str(), file.as_str(), NO_KUBEADM]].concat());
-        case.expect("an import", first_start(imported).await);
+        // An import has no settings record, so only the data can show its subnet.
+        let subnet = matches!(case.data, Data::OtherSubnet).then_some("to 10.7.0.0/16");
+        let import = Case { rejection: case.rejection.or(subnet), ..**case };
+        import.expect("an import", first_start(imported).await);
     }
 
     let volume = source.state_directory().join("instances/etcd-0/data");
     delete_directory(&volume);
     source.start();
     source.until_verdict("the data is lost", TIMEOUT, |it| it.find(Reason::EtcdDataLost, "").is_some()).await;
-    // The intact snapshot comes last, because a member that serves rejects every recovery.
-    for State { case, snapshot, .. } in states.iter().rev() {
+    // A member that serves rejects every recovery, so only one snapshot can pass, and it comes last.
+    let (accepted, rejected): (Vec<_>, Vec<_>) = states.iter().partition(|it| it.case.rejection.is_none());
+    for State { case, snapshot, .. } in rejected.into_iter().chain(accepted.first().copied()) {
         let command = Spawn::new(binary("etcd-supervisor")).arguments(["recover", "--yes"]).arguments([
             format!("--data-directory={}", volume.display()),
             format!("--snapshot={}", snapshot.display()),

@@ -28,15 +28,21 @@ pub(super) enum InspectError {
 /// record, so that a change of the API servers does not replace etcd's Pods.
 pub(super) async fn api_server_settings(context: &Context) -> Result<Option<ExpectedSnapshot>, InspectError> {
     let config = &context.config;
-    if config.restore.required {
-        return Ok(Some(config.restore.expect.clone()));
-    }
     let record: Option<SettingsRecord> = context.management.store(config.state.settings_record.as_ref())?;
-    let Some(record) = record else { return Ok(None) };
-    let recorded = Box::pin(record.read()).await?.and_then(|recorded| recorded.api_server);
+    let recorded = match record {
+        Some(record) => Box::pin(record.read()).await?.and_then(|recorded| recorded.api_server),
+        None => None,
+    };
+    // A tenant can replace the default ServiceCIDR, so it counts only if the record has no verified subnet.
+    // The values must match the record, and could not match both (ADR 70).
+    let checks_subnet = recorded.as_ref().is_none_or(|api| api.unverified || api.service_subnets.is_empty());
+    if config.restore.required {
+        let service_subnet = config.restore.expect.service_subnet.filter(|_| checks_subnet);
+        return Ok(Some(ExpectedSnapshot { service_subnet, ..config.restore.expect.clone() }));
+    }
     Ok(recorded.map(|api| ExpectedSnapshot {
         etcd_prefix: Some(api.etcd_prefix),
-        service_subnet: api.service_subnets.first().copied(),
+        service_subnet: api.service_subnets.first().copied().filter(|_| checks_subnet),
         kms_name: api.kms.as_ref().map(|kms| kms.name.clone()),
         kms_resources: api.kms.map(|kms| kms.resources.into_iter().collect()),
         values: None,
