@@ -440,7 +440,7 @@ pub(crate) struct DrillArguments {
     cluster: Option<String>,
     #[command(flatten)]
     point: PointInTime,
-    /// Name of the cluster's KMS provider. Its objects are counted, but not decrypted
+    /// Name of the cluster's KMS provider [default: the name that the backup has recorded]
     #[arg(long, value_name = "NAME")]
     kms_name: Option<String>,
     /// Longest time for the whole drill

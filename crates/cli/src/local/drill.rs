@@ -17,6 +17,7 @@ use pki_certificates::{Authority, Profile, RuntimeDirectory};
 use serde_json::json;
 use supervisor_flags::EncryptionKey;
 use supervisor_runtime::config::Document;
+use supervisor_runtime::config::values::ExpectedSnapshot;
 use supervisor_runtime::records::RecordedSettings;
 
 use self::content::Content;
@@ -41,7 +42,7 @@ const QUOTA: &str = "64Gi";
 pub(crate) struct Drill {
     /// What to restore.
     pub(crate) source: Source,
-    /// The name of the source's KMS provider, if it has one.
+    /// The name of the source's KMS provider, if the backup's settings record lacks it.
     pub(crate) kms_name: Option<String>,
     /// The directory with etcd and etcdutl.
     pub(crate) components: PathBuf,
@@ -129,7 +130,8 @@ impl Drill {
         };
         let keys = ImportedKeys::from_backup(bundles, &restore.identity, NAME)?;
         let encryption_keys = supervisor_flags::encryption_keys(keys.encryption_keys())?;
-        let plan = self.prepare(&NAME.parse()?, paths, block).await?;
+        let expected = self.expected(settings_record::of_backup(&keys.settings)?);
+        let plan = self.prepare(&NAME.parse()?, paths, block, &expected).await?;
         base_telemetry::print_stderr(&format!("Restoring {restore} in {}.", paths.root().display()));
         restore.download(&paths.data(&Component::Etcd.instance(0))).await?;
         keys.write_directory(&paths.authority())?;
@@ -138,11 +140,13 @@ impl Drill {
         let shared = RunnerContext { paths: paths.clone(), views, client: status::health_client()? };
         running.extend(plan.instances.iter().map(|instance| start(instance, &shared)));
         until_restored(&plan, &shared.views).await?;
+        let likely = expected.etcd_prefix.as_deref().map(KeySpace::new).unwrap_or_default();
         let mut content = Content::default();
         for member in plan.select(Component::Etcd.name()) {
-            content = Box::pin(read(member, paths, &encryption_keys)).await?;
+            content = Box::pin(read(member, paths, &encryption_keys, &likely)).await?;
         }
-        let result = content.check(self.kms_name.as_deref().map_or(KmsPlugin::Absent, KmsPlugin::Named));
+        let kms = expected.kms_name.as_deref().map_or(KmsPlugin::Absent, KmsPlugin::Named);
+        let result = content.check(kms, expected.kms_resources);
         let version = keys.kubernetes_version.as_deref().unwrap_or("not recorded yet").trim().escape_debug();
         let mut text = format!(
             "Restored:   {restore}\nCluster CA: {}\nKubernetes: {version}\n{content}",
@@ -155,20 +159,35 @@ impl Drill {
         Ok(DrillReport { passed: result.is_ok(), text })
     }
 
+    /// Returns the settings that a new control plane must have, according to the backup's record.
+    fn expected(&self, recorded: RecordedSettings) -> ExpectedSnapshot {
+        let etcd_prefix = recorded.api_server.as_ref().map(|api| api.etcd_prefix.clone());
+        let (kms_name, kms_resources) = match (&self.kms_name, recorded.api_server.and_then(|api| api.kms)) {
+            (None, Some(kms)) => (Some(kms.name), Some(kms.resources.into_iter().collect())),
+            (given, _) => (given.clone(), None),
+        };
+        ExpectedSnapshot { etcd_prefix, service_subnet: None, kms_name, kms_resources, values: None }
+    }
+
     /// Plans the two instances, and creates their directories and tokens.
     async fn prepare(
         &self,
         name: &crate::local::ClusterName,
         paths: &StatePaths,
         block: PortBlock,
+        expected: &ExpectedSnapshot,
     ) -> Result<Plan, PrepareError> {
         if let Some(download) = &self.download {
             Box::pin(download.run()).await?;
         }
         let mut values = Document::default();
         values.set("etcd", json!({"replicas": 1, "quota": QUOTA, "defragmentation": {"enabled": false}}));
-        // Without an expected prefix and subnet, etcd's supervisor accepts those of the backup.
-        values.set("restore", json!({"required": true, "expect": {"kmsName": self.kms_name}}));
+        let expect = json!({
+            "etcdPrefix": expected.etcd_prefix,
+            "kmsName": expected.kms_name,
+            "kmsResources": expected.kms_resources,
+        });
+        values.set("restore", json!({"required": true, "expect": expect}));
         let manifest = Manifest::new(name.clone(), block, self.components.clone(), values)?;
         let mut plan = Plan::new(&manifest, paths, &self.supervisors);
         plan.instances.retain(|it| matches!(it.component, Component::CertificateAuthority | Component::Etcd));
@@ -208,14 +227,19 @@ async fn until_restored(plan: &Plan, views: &Views) -> Result<(), DrillError> {
     Ok(())
 }
 
-/// Reads and decrypts every Kubernetes object.
-async fn read(member: &Instance, paths: &StatePaths, keys: &[EncryptionKey]) -> Result<Content, DrillError> {
+/// Reads and decrypts every Kubernetes object. The key space `likely` is tried first.
+async fn read(
+    member: &Instance,
+    paths: &StatePaths,
+    keys: &[EncryptionKey],
+    likely: &KeySpace,
+) -> Result<Content, DrillError> {
     let leaf = RuntimeDirectory::new(paths.runtime(&member.name)).certificate(Profile::EtcdMemberClient);
     let authority = paths.trust().join(Authority::Etcd.bundle());
     let files = net::tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };
     let url = format!("https://{}", member.listener(PortUse::Secure));
     let client = etcd_api::MemberClient::new(&url, &files).await?;
-    let key_space = client.find_key_space(&KeySpace::default()).await?.unwrap_or_default();
+    let key_space = client.find_key_space(likely).await?.unwrap_or_default();
     let mut content = Content::new(keys, key_space.clone());
     let add = |key: &[u8], value: &[u8]| {
         content.add(key, value);

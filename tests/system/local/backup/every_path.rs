@@ -39,7 +39,7 @@ struct Case {
     data: Data,
     /// A part of the message with which each path rejects the data.
     rejection: Option<&'static str>,
-    /// A drill has no values. If only values rule the data out, the drill passes and prints this.
+    /// A part of the report, if the drill passes. It does not know the quota.
     drill_reports: Option<&'static str>,
 }
 
@@ -47,7 +47,7 @@ const INTACT: Case = Case { data: Data::Intact, rejection: None, drill_reports: 
 #[rustfmt::skip]
 const TABLE: [Case; 7] = [
     INTACT,
-    Case { data: Data::OtherPrefix, rejection: Some("--etcd-prefix=/other"), drill_reports: Some("/other") },
+    Case { data: Data::OtherPrefix, rejection: Some("--etcd-prefix=/other"), drill_reports: None },
     Case { data: Data::NoNamespaces, rejection: Some("has no namespaces"), drill_reports: None },
     Case { data: Data::MissingKey, rejection: Some("the secretbox key \"lost\""), drill_reports: None },
     Case { data: Data::MissingKms, rejection: Some("configure a KMS v2 plugin"), drill_reports: None },

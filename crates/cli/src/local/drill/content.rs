@@ -48,12 +48,22 @@ impl Content {
         }
     }
 
-    /// A drill has no values, so it reports the prefix and the Service subnet instead of comparing them.
-    pub(super) fn check(&self, kms: KmsPlugin<'_>) -> Result<(), Objections> {
+    /// Checks all objects against the keys and the KMS settings. etcd's supervisor has checked the prefix.
+    pub(super) fn check(
+        &self,
+        kms: KmsPlugin<'_>,
+        kms_resources: Option<Vec<String>>,
+    ) -> Result<(), Objections> {
         let names = self.keys.names();
         check(
             &self.inventory,
-            &Expected { is_kubernetes: true, secretbox: Some(&names), kms, ..Expected::default() },
+            &Expected {
+                is_kubernetes: true,
+                secretbox: Some(&names),
+                kms,
+                kms_resources,
+                ..Expected::default()
+            },
         )
     }
 
@@ -122,10 +132,10 @@ mod tests {
             "services",
             "widgets.example.com"
         ]));
-        assert!(content.check(KmsPlugin::Absent).is_err());
+        assert!(content.check(KmsPlugin::Absent, None).is_err());
         content.add(b"/registry/namespaces/shop", b"{}");
         assert!(content.to_string().ends_with("0 failed, 1 not encrypted\n"));
-        assert_eq!(content.check(KmsPlugin::Absent), Ok(()));
+        assert_eq!(content.check(KmsPlugin::Absent, None), Ok(()));
     }
 
     proptest! {
@@ -139,7 +149,7 @@ mod tests {
             let mut content = Content::new(&[key], KeySpace::default());
             content.add(b"/registry/namespaces/shop", b"{}");
             content.add(format!("/registry/{resource}/a").as_bytes(), &[prefix.as_bytes(), &rest].concat());
-            prop_assert!(content.check(KmsPlugin::Absent).is_err());
+            prop_assert!(content.check(KmsPlugin::Absent, None).is_err());
         }
     }
 }

@@ -78,7 +78,7 @@ pub(super) async fn inspect(
     };
     let mut inventory = Inventory::new(match &given.etcd_prefix {
         Some(prefix) => KeySpace::new(prefix),
-        // A drill has no API servers, so it accepts any prefix.
+        // The drill of a backup without a settings record accepts any prefix.
         None if context.config.restore.required => found.cloned().unwrap_or_default(),
         None => KeySpace::default(),
     });
