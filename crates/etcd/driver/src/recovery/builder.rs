@@ -5,7 +5,7 @@
 
 use std::io::{self, BufRead};
 use std::path::PathBuf;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use base_telemetry::error_chain;
 use etcd_api::staging::{Change, timed};
@@ -27,6 +27,8 @@ use crate::volume::{LOG_SEGMENT_BYTES, MIB, MIN_FREE_BYTES, VolumeError, VolumeF
 pub(super) const TRANSACTION_BYTES: usize = 1024 * 1024;
 /// The space that a restore leaves to the running etcd.
 pub(super) const RESERVED_BYTES: u64 = MIN_FREE_BYTES + LOG_SEGMENT_BYTES;
+/// How long a check that can only warn may prolong an outage.
+const OWN_DATA_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The new data directory cannot be built or must not be used.
 #[derive(Debug, thiserror::Error)]
@@ -128,47 +130,35 @@ impl<'a> Builder<'a> {
     /// Checks the data, applies revocations, stops etcd and syncs the volume. Returns the revision at which
     /// the new cluster starts, unless no revisions were skipped.
     pub(super) async fn finish(self) -> Result<Option<i64>, BuildError> {
+        Box::pin(self.check_and_update()).await?;
+        timed("stop the private etcd", self.etcd.stop()).await?;
+        timed("sync the volume", self.member.volume.blocking(VolumeFiles::sync)).await?;
+        Ok(self.first_revision)
+    }
+
+    /// Decides whether the data may be used, and applies the revocations.
+    async fn check_and_update(&self) -> Result<(), BuildError> {
         let client = self.client();
         // A CORRUPT alarm in the data rejects all writes. Only the operator may clear it for good.
         let corrupt = Box::pin(client.alarms(REQUEST_TIMEOUT)).await?.corrupt;
         for member in &corrupt {
             Box::pin(client.set_corrupt_alarm(*member, false)).await?;
         }
-        let keys = timed("check the content", Box::pin(self.check_content())).await?;
-        // A survivor's own data can also be from before a revocation.
-        Box::pin(update_credentials(&self.recovery.context.published, &keys, client)).await?;
-        for member in corrupt {
-            Box::pin(client.set_corrupt_alarm(member, true)).await?;
-        }
-        timed("stop the private etcd", self.etcd.stop()).await?;
-        timed("sync the volume", self.member.volume.blocking(VolumeFiles::sync)).await?;
-        Ok(self.first_revision)
-    }
-
-    /// Decides whether the data may be used. Returns the key space of its objects.
-    async fn check_content(&self) -> Result<KeySpace, BuildError> {
-        let (context, client, quota) =
-            (&self.recovery.context, self.client(), self.member.config.etcd.quota.0);
+        let context = &self.recovery.context;
         // Only a snapshot is rejected if the settings cannot be read.
-        let settings = api_server_settings(context).await;
+        let settings = Box::pin(api_server_settings(context)).await;
         let prefix = settings.iter().flatten().find_map(|it| it.etcd_prefix.as_deref().map(KeySpace::new));
         let configured = prefix.unwrap_or_default();
-        let found = client.find_key_space(&configured).await?;
+        let found = Box::pin(client.find_key_space(&configured)).await?;
         let keys = found.clone().unwrap_or(configured);
-        let check_objects = async { inspect(context, settings?.as_ref(), found.as_ref(), client).await };
+        let mut check_objects =
+            Box::pin(async move { inspect(context, settings?.as_ref(), found.as_ref(), client).await });
+        let quota = self.member.config.etcd.quota.0;
         match self.source {
-            // This may be the only copy of the data, so it is never rejected.
-            Source::OwnData => {
-                if let Err(error) = Box::pin(check_objects).await {
-                    tracing::warn!(
-                        error = error_chain(&error),
-                        "the API servers may be unable to use this data"
-                    );
-                }
-            }
+            Source::OwnData => {}
             // The API is down, so the data is defragmented only if etcd would reject writes.
             Source::Snapshot => {
-                Box::pin(check_objects).await?;
+                timed("check the content", &mut check_objects).await?;
                 Box::pin(check_import(self.member, self.recovery, &keys, client)).await?;
                 Box::pin(self.check_size(quota)).await?;
             }
@@ -176,7 +166,16 @@ impl<'a> Builder<'a> {
             // defragmentation now saves an interruption later.
             Source::InPlace => Box::pin(self.check_size(quota / 4 * 3)).await?,
         }
-        Ok(keys)
+        // A survivor's own data can also be from before a revocation.
+        Box::pin(update_credentials(&context.published, &keys, client)).await?;
+        for member in corrupt {
+            Box::pin(client.set_corrupt_alarm(member, true)).await?;
+        }
+        // This comes after the last write, because a failed read can leave etcd unusable.
+        if self.source == Source::OwnData {
+            warn_about_own_data(check_objects).await;
+        }
+        Ok(())
     }
 
     /// Checks the quota. A file with more than `defragment_above` bytes is defragmented first, because it
@@ -200,6 +199,17 @@ impl<'a> Builder<'a> {
             &inventory,
             &Expected { quota: Some(self.member.config.etcd.quota.0), ..Expected::default() },
         )?)
+    }
+}
+
+/// Logs the result of a check. The member's own data may be the only copy, so it is never rejected.
+async fn warn_about_own_data(check_objects: impl Future<Output = Result<(), InspectError>>) {
+    match tokio::time::timeout(OWN_DATA_CHECK_TIMEOUT, check_objects).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => {
+            tracing::warn!(error = error_chain(&error), "the API servers may be unable to use this data");
+        }
+        Err(_elapsed) => tracing::warn!("the check of the data takes too long, and is skipped"),
     }
 }
 
