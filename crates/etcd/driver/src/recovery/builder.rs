@@ -50,7 +50,7 @@ pub(super) enum BuildError {
     #[error("the staged backup was replaced")]
     StagingReplaced,
     #[error(
-        "the data is near or above etcd.quota, and its defragmentation needs {} MiB of free space; expand the \
+        "the data is above etcd.quota, and its defragmentation needs {} MiB of free space; expand the \
          volume, or raise etcd.quota",
         .0 / MIB
     )]
@@ -66,6 +66,14 @@ pub(super) enum Source {
     Snapshot,
     /// The backup that `pilothouse restore` has sent.
     InPlace,
+}
+
+impl Source {
+    /// Returns whether a database may be installed although the volume has no space to defragment it.
+    /// The installation deletes a snapshot, which gives the member that space.
+    fn may_defragment_later(self, file_bytes: u64, used_bytes: u64, quota: u64) -> bool {
+        file_bytes <= quota || (self == Self::Snapshot && used_bytes <= quota)
+    }
 }
 
 /// What to build.
@@ -181,24 +189,26 @@ impl<'a> Builder<'a> {
     /// Checks the quota. A file with more than `defragment_above` bytes is defragmented first, because it
     /// also holds the values that the log and the new encryption have replaced.
     async fn check_size(&self, defragment_above: u64) -> Result<(), BuildError> {
-        let client = self.client();
+        let (client, quota) = (self.client(), self.member.config.etcd.quota.0);
         let mut status = client.status(REQUEST_TIMEOUT).await?;
         if status.database_bytes > defragment_above {
+            // The history can be most of the file, and needs no space in the defragmented copy.
+            client.compact(status.revision).await?;
+            status = client.status(REQUEST_TIMEOUT).await?;
             let needed = status.used_bytes + RESERVED_BYTES;
             let free = self.member.volume.blocking(|volume| Ok(volume.free_bytes())).await?;
             if free.is_some_and(|free| free < needed) {
+                if self.source.may_defragment_later(status.database_bytes, status.used_bytes, quota) {
+                    return Ok(());
+                }
                 return Err(BuildError::NoSpaceToDefragment(needed));
             }
-            client.compact(status.revision).await?;
             client.defragment().await?;
             status = client.status(REQUEST_TIMEOUT).await?;
         }
         let mut inventory = Inventory::default();
         inventory.database_bytes = status.database_bytes;
-        Ok(check(
-            &inventory,
-            &Expected { quota: Some(self.member.config.etcd.quota.0), ..Expected::default() },
-        )?)
+        Ok(check(&inventory, &Expected { quota: Some(quota), ..Expected::default() })?)
     }
 }
 
@@ -222,4 +232,19 @@ pub(super) fn next_batch(file: &mut impl BufRead) -> io::Result<Vec<Change>> {
         batch.push(change);
     }
     Ok(batch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lack_of_space_rejects_only_data_that_would_stay_above_the_quota() {
+        for (file, used, expected) in
+            [(90, 80, [true, true]), (110, 50, [true, false]), (110, 105, [false, false])]
+        {
+            let sources = [Source::Snapshot, Source::InPlace];
+            assert_eq!(sources.map(|source| source.may_defragment_later(file, used, 100)), expected);
+        }
+    }
 }
