@@ -69,9 +69,13 @@ impl MemberClient {
         }
     }
 
-    /// Adds the objects that a [`Sampler`] chooses to `inventory`.
-    pub async fn sample_objects(&self, inventory: &mut Inventory) -> Result<(), EtcdError> {
-        let (keys, mut sampler) = (inventory.keys().clone(), Sampler::default());
+    /// Adds the objects that a [`Sampler`] chooses to `inventory`. The resources in `listed` are read in full.
+    pub async fn sample_objects(
+        &self,
+        inventory: &mut Inventory,
+        listed: &[String],
+    ) -> Result<(), EtcdError> {
+        let (keys, mut sampler) = (inventory.keys().clone(), Sampler::new(listed));
         let add = |key: &[u8], value: &[u8]| {
             inventory.add(key, value).is_some_and(|resource| sampler.has_enough(resource, value))
         };

@@ -86,6 +86,6 @@ pub(super) async fn inspect(
     if let Some(other) = found.filter(|found| *found != inventory.keys()) {
         inventory.add(other.default_namespace().as_bytes(), &[]);
     }
-    client.sample_objects(&mut inventory).await?;
+    client.sample_objects(&mut inventory, given.kms_resources.as_deref().unwrap_or_default()).await?;
     Ok(check(&inventory, &expected)?)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
 
-use super::keys::{KeySpace, SECRETS, printable};
+use super::keys::{KeySpace, SECRETS, is_encrypted_resource, printable};
 use super::value::{StoredValue, stored_service_subnet};
 use crate::encryption::NeededKey;
 
@@ -122,21 +122,28 @@ fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, entry: K) -> bool {
 /// Chooses the objects that are read for an inventory while the API is down (ADR 90).
 ///
 /// Encryption is configured per resource. If the first objects of a large resource are all plain text, its
-/// other objects are skipped.
+/// other objects are skipped, unless the resource is known to be encrypted.
 #[derive(Debug, Default)]
-pub struct Sampler {
+pub struct Sampler<'a> {
+    listed: &'a [String],
     resource: String,
     objects: usize,
     bytes: usize,
     is_needed: bool,
 }
 
-impl Sampler {
+impl<'a> Sampler<'a> {
+    /// `listed` has the known entries of `apiServer.encryption.resources`, which are read in full.
+    #[must_use]
+    pub fn new(listed: &'a [String]) -> Self {
+        Self { listed, ..Self::default() }
+    }
+
     /// Takes the objects in the order of their keys. Returns whether the rest of `resource` can be skipped.
     pub fn has_enough(&mut self, resource: String, value: &[u8]) -> bool {
         if resource != self.resource {
-            let is_needed = resource == SECRETS || resource == "servicecidrs";
-            *self = Self { resource, is_needed, ..Self::default() };
+            let is_needed = is_encrypted_resource(&resource, self.listed) || resource == "servicecidrs";
+            *self = Self { resource, is_needed, ..Self::new(self.listed) };
         }
         self.objects += 1;
         self.bytes += value.len();

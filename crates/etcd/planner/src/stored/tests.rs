@@ -95,10 +95,14 @@ fn many_resources_neither_grow_the_inventory_nor_hide_an_object() {
 
 #[test]
 fn only_large_resources_without_encryption_are_skipped() {
-    let mut sampler = Sampler::default();
-    for (resource, first, is_skipped) in
-        [("configmaps", "k8s:enc:kms:", false), ("pods", "{}", true), ("secrets", "{}", false)]
-    {
+    let listed = ["statefulsets.apps".to_owned()];
+    let mut sampler = Sampler::new(&listed);
+    for (resource, first, is_skipped) in [
+        ("configmaps", "k8s:enc:kms:", false),
+        ("pods", "{}", true),
+        ("secrets", "{}", false),
+        ("statefulsets", "{}", false),
+    ] {
         assert!(!sampler.has_enough(resource.to_owned(), first.as_bytes()));
         assert_eq!((0..SAMPLE_OBJECTS).any(|_| sampler.has_enough(resource.to_owned(), b"{}")), is_skipped);
     }
