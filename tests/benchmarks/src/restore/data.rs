@@ -18,7 +18,11 @@ const LOG_VALUE_SIZE: usize = 1024;
 const WRITES_PER_KEY: usize = 10;
 /// The objects are custom resources without a definition, so that a restore inspects them, but
 /// kube-apiserver does not load them.
-const PREFIX: &str = "/registry/example.com/records/default/";
+const PREFIX: &str = "/registry/example.com/";
+/// A new control plane reads an encrypted resource in full, and only a sample of any other.
+pub(super) const ENCRYPTION: &str = "--set=apiServer.encryption.resources={credentials.example.com}";
+/// One in this many objects of the base belongs to that resource.
+const ENCRYPTED_SHARE: usize = 10;
 
 /// Random hexadecimal digits, which compress to half their size.
 pub(crate) fn value(seed: usize, size: usize) -> Vec<u8> {
@@ -36,12 +40,15 @@ pub(crate) fn value(seed: usize, size: usize) -> Vec<u8> {
 }
 
 /// Returns the key of an object, and its JSON of `size` bytes.
-fn object(name: &str, seed: usize, size: usize) -> (String, Vec<u8>) {
+fn object(resource: &str, name: &str, seed: usize, size: usize) -> (String, Vec<u8>) {
     let metadata = format!(r#"{{"name":"{name}","namespace":"default"}}"#);
     let start = format!(r#"{{"apiVersion":"example.com/v1","kind":"Record","metadata":{metadata},"data":""#);
     let end = r#""}"#;
     let data = value(seed, size - start.len() - end.len());
-    (format!("{PREFIX}{name}"), [start.as_bytes(), data.as_slice(), end.as_bytes()].concat())
+    (
+        format!("{PREFIX}{resource}/default/{name}"),
+        [start.as_bytes(), data.as_slice(), end.as_bytes()].concat(),
+    )
 }
 
 /// Stores a base of `size` MiB, followed by a log of `revisions`. Returns the last revision.
@@ -52,7 +59,10 @@ pub(super) async fn write_history(
     revisions: usize,
 ) -> Result<i64> {
     let mut etcd = source.etcd().await;
-    let entry = |number| object(&format!("base-{number:08}"), number, BASE_VALUE_SIZE);
+    let entry = |number: usize| {
+        let resource = if number.is_multiple_of(ENCRYPTED_SHARE) { "credentials" } else { "records" };
+        object(resource, &format!("base-{number:08}"), number, BASE_VALUE_SIZE)
+    };
     fill_etcd(&mut etcd, (size << 20) / BASE_VALUE_SIZE, entry).await;
     until_all_is_stored(&mut etcd, backups).await?;
     let (code, output, error) = source.command(&["backup", "create"]).await;
@@ -60,7 +70,7 @@ pub(super) async fn write_history(
     let keys = (revisions / WRITES_PER_KEY).max(1);
     let put = |number: usize| {
         let mut client = etcd.kv_client();
-        let (key, json) = object(&format!("log-{:08}", number % keys), number, LOG_VALUE_SIZE);
+        let (key, json) = object("records", &format!("log-{:08}", number % keys), number, LOG_VALUE_SIZE);
         async move { client.put(key, json, None).await.map(drop) }
     };
     stream::iter(0..revisions).map(put).buffer_unordered(64).try_collect::<()>().await?;
@@ -69,7 +79,7 @@ pub(super) async fn write_history(
 
 /// Writes one more object, waits until the backup has it, and returns its revision.
 async fn until_all_is_stored(etcd: &mut Client, backups: &Backups) -> Result<i64> {
-    let (key, json) = object("last", 0, LOG_VALUE_SIZE);
+    let (key, json) = object("records", "last", 0, LOG_VALUE_SIZE);
     let revision = etcd.put(key, json, None).await?.header().context("no header")?.revision();
     backups.until_stored(revision).await;
     Ok(revision)

@@ -66,8 +66,9 @@ impl Source {
     /// all instances are. If `steps` is set, adds the duration of each step to it.
     pub(super) async fn restore_into_new(&self, url: &str, steps: Option<&mut Steps>) -> Result<[f64; 2]> {
         let flags = self.backups.restore_flags().map(|flag| flag.replace(&self.backups.url, url));
-        let mut plane =
-            LocalPlane::planned(&[&SMALLEST[..], &[QUOTA], &flags.each_ref().map(String::as_str)].concat());
+        let mut plane = LocalPlane::planned(
+            &[&SMALLEST[..], &[QUOTA, data::ENCRYPTION], &flags.each_ref().map(String::as_str)].concat(),
+        );
         plane.set_build(&self.build);
         // No measurement pays for the writes of the one before.
         shell("sync").await;
