@@ -15,8 +15,9 @@ use crate::apiserver::key_scan::{ATTEMPT_TIMEOUT, Scan};
 const CHECK: &str = "outdatedEncryption";
 /// How often the reported object is read again. The notice can last for months.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
-const REMEDY: &str =
-    "increase certificateAuthority.rotation.encryptionKey, or run `pilothouse rotate encryption-key`";
+const REMEDY: &str = "increase certificateAuthority.rotation.encryptionKey, or run `pilothouse rotate \
+                      encryption-key`. If this remains, check that apiServer.encryption.resources has the \
+                      resource's API group, and that the API servers serve the resource";
 
 /// Reads the encrypted resources once. Waits at each outdated object until it is rewritten or deleted.
 pub(crate) async fn report_until_rotated(etcd: &EtcdQuorum, context: &Context) {
