@@ -63,7 +63,8 @@ pub enum Chunk {
 /// The keys that the control plane uses now.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CurrentKeys {
-    /// Changes with every stage of a rotation, every revocation and every upgrade.
+    /// Changes with every stage of a rotation, every revocation and every upgrade, and with the
+    /// recorded settings of the API servers.
     pub id: String,
     /// The key bundle in base64.
     pub bundle: String,

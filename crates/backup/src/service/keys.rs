@@ -76,11 +76,14 @@ async fn until_requested_is(service: &Service, wanted: bool) {
 
 pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infallible {
     let published = || read_published(service);
+    let mut stored_record = None;
     loop {
         let mut unread = None;
         let was_requested = *service.bundle_requested.borrow();
         let seen = service
-            .retry(Task::Keys, async || store_bundle(service, session, published(), &mut unread).await)
+            .retry(Task::Keys, async || {
+                store_bundle(service, session, published(), &mut unread, &mut stored_record).await
+            })
             .await;
         if was_requested {
             service.bundle_requested.send_replace(false);
@@ -100,11 +103,15 @@ pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infal
 }
 
 /// Stores the current bundle unless the timeline ends with it. Returns `published`.
+///
+/// `stored_record` is the ID of the settings record in the last upload. A bundle's name lacks it, so a new
+/// process stores the record again.
 async fn store_bundle(
     service: &Service,
     session: &Session,
     published: BTreeMap<String, u64>,
     unread: &mut Option<Unread>,
+    stored_record: &mut Option<String>,
 ) -> Result<BTreeMap<String, u64>, Error> {
     let keys = service.environment.backup_keys().await?;
     // A restore takes CAs and revocations from the newest bundle, so an older one must not follow it.
@@ -117,12 +124,13 @@ async fn store_bundle(
     }
     // A daily copy keeps the bundle as young as the newest base, so that no expiry rule takes it first.
     let (now, interval) = (whole_milliseconds(service.time().time), signed(service.settings.base_interval));
-    if session
+    let keys_are_due = session
         .timeline
         .borrow()
         .newest_bundle()
-        .is_none_or(|it| it.id != keys.bundle_id || now - it.time >= interval)
-    {
+        .is_none_or(|it| it.id != keys.bundle_id || now - it.time >= interval);
+    let record_is_due = keys.record_id != *stored_record;
+    if keys_are_due || record_is_due {
         // Other keys are uploaded at once, because a restore needs their revocations.
         if let Some(last) = unread.as_ref()
             && last.id == keys.bundle_id
@@ -153,6 +161,7 @@ async fn store_bundle(
         service.uploaded();
         tracing::info!(revision = name.revision, id = name.id, "key bundle stored");
         session.change_timeline(|timeline| timeline.add_bundle(name));
+        *stored_record = keys.record_id;
     }
     for (set, generation) in &keys.generations {
         service.registry.key_generation(set, *generation);

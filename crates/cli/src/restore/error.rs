@@ -47,7 +47,7 @@ pub(crate) enum RestoreError {
     Moved,
     #[error("an interrupted restore has stopped the API servers; add --yes to continue, or run `{0}`")]
     Interrupted(String),
-    #[error("the keys or the recorded Kubernetes version have changed meanwhile; run the command again")]
+    #[error("the keys, version or settings of the API servers have changed meanwhile; run the command again")]
     KeysChanged,
     #[error(
         "cannot store the current state (repair the backup, or add --discard-data to restore without an undo)"

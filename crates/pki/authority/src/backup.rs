@@ -13,6 +13,7 @@ use net::management_api::{ManagementApi, ManagementError, find};
 use pki_age::{AgeError, Identity, KeyBundle, Recipient};
 use pki_certificates::{BackupKeys, PublishedGenerations, SharedKeySet, sha256_hex};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::AuthorityKeys;
 use crate::generate::{FORMAT_VERSION, json, lineage};
@@ -125,21 +126,27 @@ impl Bundler {
     /// Encrypts the current keys to the operator's recipients.
     pub(crate) fn bundle(&self, keys: &AuthorityKeys, records: Records) -> Result<BackupKeys, AgeError> {
         let stored = || KeySetId::ALL.iter().filter_map(|id| Some((*id, keys.stored(*id)?)));
-        let plaintext = json(&BundledKeys {
+        let without_record = BundledKeys {
             format_version: FORMAT_VERSION,
             key_sets: stored().map(|(id, stored)| (id.name().to_owned(), portable(stored))).collect(),
             admin_kubeconfig: keys.admin_kubeconfig(),
             kubernetes_version: records.version,
-            settings_record: records.settings,
+            settings_record: None,
             lineage: keys.lineage().map(str::to_owned),
-        });
-        let identity = data_identity(keys);
+        };
         let recipients: Vec<String> = self.recipients.iter().map(ToString::to_string).collect();
+        let record: Value = records.settings.as_ref().and_then(|text| text.parse().ok()).unwrap_or_default();
+        let bundle_id = sha256_hex(&json(&(&without_record, &record["apiServer"], recipients)));
+        let record_id = records.settings.as_ref().map(|text| sha256_hex(text.as_bytes()));
+
+        let plaintext = json(&BundledKeys { settings_record: records.settings, ..without_record });
+        let identity = data_identity(keys);
         let generations = stored().map(|(id, stored)| (id.published_name(), stored.keys.generation));
         let admin_kubeconfig = (PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), keys.admin_kubeconfig());
         Ok(BackupKeys {
             bundle: STANDARD.encode(KeyBundle::encrypt(&self.recipients, &identity, &plaintext)?),
-            bundle_id: sha256_hex(&json(&(sha256_hex(&plaintext), recipients))),
+            bundle_id,
+            record_id,
             generations: generations.chain([admin_kubeconfig]).collect(),
             identity,
         })

@@ -86,8 +86,11 @@ pub struct BackupKeys {
     pub identity: String,
     /// The key bundle in base64: an age file that only the operator's identities decrypt.
     pub bundle: String,
-    /// A hexadecimal hash of the bundle's content and recipients. Equal on all replicas.
+    /// A hexadecimal hash of the recipients, and of all that etcd's data depends on: the keys, the version
+    /// and the recorded settings of the API servers. Equal on all replicas. A tenant cannot change it.
     pub bundle_id: String,
+    /// A hash of the whole settings record, if the bundle has one. It also changes with the Nodes.
+    pub record_id: Option<String>,
     /// The generations in the bundle, named as in [`crate::PublishedGenerations::key_sets`], and the
     /// number [`crate::PublishedGenerations::ADMIN_KUBECONFIG`].
     pub generations: BTreeMap<String, u64>,

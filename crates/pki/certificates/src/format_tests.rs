@@ -27,6 +27,7 @@ fn format_1_of_the_api_is_stable() {
     assert_stable::<SharedKeys>(&json!({"generation": 2, "files": {"keys.json": "fake"}}));
     assert_stable::<BackupKeys>(&json!({
         "identity": "fake", "bundle": "ZmFrZQ==", "bundleId": "0a", "generations": {"encryption": 2},
+        "recordId": "0b",
     }));
     assert_stable::<ErrorResponse>(&json!({"error": "denied", "remedy": "retry"}));
 }

@@ -129,6 +129,7 @@ async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
     })
     .await;
 
+    let old_keys = timeline().await.newest_bundle().unwrap().id.clone();
     server.stop().await;
     assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
     eventually("the rotation waits only for the backup", TIMEOUT, async || {
@@ -142,7 +143,7 @@ async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
     server.restart().await;
     eventually("the new key is stored", TIMEOUT, async || {
         let now = timeline().await;
-        if now.bundles.len() > 1 { Ok(()) } else { Err(now) }
+        if now.newest_bundle().is_some_and(|it| it.id != old_keys) { Ok(()) } else { Err(now) }
     })
     .await;
 

@@ -139,6 +139,16 @@ fn a_timeline_in_a_newer_format_is_reported_and_left_untouched() {
 }
 
 #[test]
+fn a_changed_settings_record_is_stored_once_as_a_copy_of_the_keys() {
+    super::simulate(0, &[Work(10), Idle(10)], async |world| {
+        world.change(|state| state.record_id = Some("joined".to_owned()));
+        tokio::time::sleep(std::time::Duration::from_secs(100)).await;
+        let bundles = world.cluster.store.copy().catalog().await.unwrap().timelines.remove(0).bundles;
+        assert!(matches!(&bundles[..], [first, copy] if first.revision == copy.revision), "{bundles:?}");
+    });
+}
+
+#[test]
 fn a_store_that_denies_reads_gets_each_upload_once() {
     // The second base is due after 200 s.
     let steps = [Idle(170), Store(Some(Fault::DenyRead)), Step::Revoke, Idle(180)];

@@ -67,6 +67,7 @@ pub(super) struct State {
     /// The error of the node's clock.
     pub(super) skew: time::Duration,
     pub(super) keys: Keys,
+    pub(super) record_id: Option<String>,
 }
 
 impl State {
@@ -127,7 +128,14 @@ impl Environment for FakeCluster {
         let mut generations = self.published().key_sets;
         generations.insert(PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), keys.admin_kubeconfig);
         let bundle = base64::engine::general_purpose::STANDARD.encode(bundle);
-        Ok(BackupKeys { identity, bundle, bundle_id: pki_certificates::sha256_hex(&json), generations })
+        let record_id = self.state.borrow().record_id.clone();
+        Ok(BackupKeys {
+            identity,
+            bundle,
+            bundle_id: pki_certificates::sha256_hex(&json),
+            record_id,
+            generations,
+        })
     }
 
     fn reconnect_authority(&self) {}

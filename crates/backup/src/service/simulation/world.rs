@@ -71,6 +71,7 @@ impl World {
             watch_delay: Duration::ZERO,
             skew: time::Duration::ZERO,
             keys: Keys { generation: 1, admin_kubeconfig: 1, recipient: RECIPIENTS[0] },
+            record_id: None,
         };
         let mut world = Self {
             cluster: FakeCluster { clock, store: FakeStore::new(clock), state: watch::Sender::new(state) },

@@ -40,13 +40,16 @@ fn new_keys() -> AuthorityKeys {
     AuthorityKeys::open_or_create(&directory.path().join("keys"), NOW, None).unwrap().0
 }
 
-fn bundle(keys: &AuthorityKeys, version: &str) -> BackupKeys {
-    let bundler = Bundler {
+fn bundler() -> Bundler {
+    Bundler {
         recipients: vec![identity(1).recipient().clone()],
         version_record: RecordLocation::Unknown,
         settings_record: RecordLocation::Unknown,
-    };
-    bundler.bundle(keys, Records { version: Some(version.to_owned()), settings: None }).unwrap()
+    }
+}
+
+fn bundle(keys: &AuthorityKeys, version: &str) -> BackupKeys {
+    bundler().bundle(keys, Records { version: Some(version.to_owned()), settings: None }).unwrap()
 }
 
 fn encrypted_keys(backup: &BackupKeys) -> Vec<u8> {
@@ -203,6 +206,19 @@ fn the_bundle_id_changes_with_a_stage_or_the_version_but_not_with_time() {
     keys.adopt(ENCRYPTION, later.unwrap()).unwrap();
     assert_eq!(id("1.36.1"), introduced);
     assert_ne!(bundle(&new_keys(), "1.36.1").identity, bundle(&keys, "1.36.1").identity);
+}
+
+#[test]
+fn the_bundle_id_changes_with_the_settings_of_the_api_servers_but_not_with_the_nodes() {
+    let keys = new_keys();
+    let with = |plugin: &str, node: &str| {
+        let record = serde_json::json!({"apiServer": {"kms": plugin}, "nodes": {"inventory": node}});
+        bundler().bundle(&keys, Records { version: None, settings: Some(record.to_string()) }).unwrap()
+    };
+    let (first, joined) = (with("vault", "worker-1"), with("vault", "worker-2"));
+    assert_eq!(first.bundle_id, joined.bundle_id);
+    assert_ne!(first.record_id, joined.record_id);
+    assert_ne!(first.bundle_id, with("other", "worker-1").bundle_id);
 }
 
 #[test]
