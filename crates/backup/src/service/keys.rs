@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use pki_certificates::PublishedGenerations;
+use time::OffsetDateTime;
 use tokio::time::{Instant, timeout};
 
 use crate::service::error::Error;
@@ -27,6 +28,8 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a flush waits for the current records. An outage of the certificate-authority must not prevent
 /// a move or a restore.
 const RECORDS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The number of bundles in one day from which a changed settings record is stored only once per hour.
+const PROMPT_BUNDLES_PER_DAY: usize = 24;
 
 /// A bundle that was uploaded, but could not be read back.
 struct Unread {
@@ -129,7 +132,8 @@ async fn store_bundle(
         .borrow()
         .newest_bundle()
         .is_none_or(|it| it.id != keys.bundle_id || now - it.time >= interval);
-    let record_is_due = keys.record_id != *stored_record;
+    let record_is_due = keys.record_id != *stored_record
+        && (*service.bundle_requested.borrow() || may_store_record(&session.timeline.borrow().bundles, now));
     if keys_are_due || record_is_due {
         // Other keys are uploaded at once, because a restore needs their revocations.
         if let Some(last) = unread.as_ref()
@@ -172,9 +176,32 @@ async fn store_bundle(
     Ok(published)
 }
 
+/// Returns whether a bundle may be added to `stored` only because the settings record has changed. A tenant
+/// can change the Nodes all the time, and each verification reads all bundles.
+fn may_store_record(stored: &[BundleName], now: OffsetDateTime) -> bool {
+    let count_within = |period: time::Duration| stored.iter().filter(|it| now - it.time < period).count();
+    count_within(time::Duration::DAY) < PROMPT_BUNDLES_PER_DAY || count_within(time::Duration::HOUR) == 0
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_record_that_changes_for_a_week_makes_few_bundles_and_is_at_most_an_hour_old() {
+        let (mut stored, mut now) = (Vec::new(), OffsetDateTime::UNIX_EPOCH);
+        let end = now + time::Duration::WEEK;
+        while now < end {
+            if may_store_record(&stored, now) {
+                let (id, sha256) = (String::new(), String::new());
+                stored.push(BundleName { revision: 1, time: now, id, sha256, admin_kubeconfig: 1 });
+            }
+            assert!(now - stored.last().unwrap().time < time::Duration::HOUR);
+            now += POLL_INTERVAL;
+        }
+        assert_eq!(stored[1].time, stored[0].time + POLL_INTERVAL);
+        assert!(stored.len() <= 7 * 48, "{}", stored.len());
+    }
 
     #[test]
     fn only_a_confirmed_revocation_is_reported_as_stored() {
