@@ -1,11 +1,13 @@
 //! Builds the key bundle that etcd-backup stores next to etcd's data.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use aws_lc_rs::hmac;
 use base_fs::FileError;
 use base_names::objects::{SETTINGS_RECORD_KEY, VERSION_RECORD_KEY};
+use base_telemetry::error_chain;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -113,14 +115,23 @@ pub(crate) struct Bundler {
     pub(crate) recipients: Vec<Recipient>,
     pub(crate) version_record: RecordLocation,
     pub(crate) settings_record: RecordLocation,
+    /// The text of the last settings record that could be read and was JSON.
+    pub(crate) last_settings: RefCell<Option<String>>,
 }
 
 impl Bundler {
+    /// Fails only for the version record. Rotations wait for the backup of their keys, so the last usable
+    /// settings record stands in for one that is unreadable, damaged or deleted. Its writers report that.
     pub(crate) async fn read_records(&self) -> Result<Records, RecordError> {
-        Ok(Records {
-            version: self.version_record.read(VERSION_RECORD_KEY).await?,
-            settings: self.settings_record.read(SETTINGS_RECORD_KEY).await?,
-        })
+        let version = self.version_record.read(VERSION_RECORD_KEY).await?;
+        match self.settings_record.read(SETTINGS_RECORD_KEY).await {
+            Ok(Some(text)) if text.parse::<Value>().is_ok() => *self.last_settings.borrow_mut() = Some(text),
+            Ok(_) => {}
+            Err(error) => {
+                tracing::warn!(error = error_chain(&error), "cannot add the settings record to the backup");
+            }
+        }
+        Ok(Records { version, settings: self.last_settings.borrow().clone() })
     }
 
     /// Encrypts the current keys to the operator's recipients.

@@ -117,6 +117,7 @@ pub(crate) async fn serve_release(
         recipients: backup_recipients,
         version_record: config_map(release.objects.version_record()),
         settings_record: release.settings_record.clone().map_or(RecordLocation::Unknown, config_map),
+        last_settings: None.into(),
     };
 
     let Prerequisites { secrets, load_balancer_names, konnectivity_names } = tokio::select! {

@@ -81,6 +81,7 @@ async fn serve_directories(
         recipients: settings.backup_recipients,
         version_record: version_record.clone().map_or(RecordLocation::Unknown, RecordLocation::File),
         settings_record: settings_record.clone().map_or(RecordLocation::Unknown, RecordLocation::File),
+        last_settings: None.into(),
     };
     let ca = Rc::new(
         Signer::new(Rc::clone(&keys), settings.naming, settings.lifetimes)

@@ -45,6 +45,7 @@ fn bundler() -> Bundler {
         recipients: vec![identity(1).recipient().clone()],
         version_record: RecordLocation::Unknown,
         settings_record: RecordLocation::Unknown,
+        last_settings: None.into(),
     }
 }
 
@@ -219,6 +220,18 @@ fn the_bundle_id_changes_with_the_settings_of_the_api_servers_but_not_with_the_n
     assert_eq!(first.bundle_id, joined.bundle_id);
     assert_ne!(first.record_id, joined.record_id);
     assert_ne!(first.bundle_id, with("other", "worker-1").bundle_id);
+}
+
+#[tokio::test]
+async fn a_bundle_gets_the_last_usable_settings_record() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("record");
+    let bundler = Bundler { settings_record: RecordLocation::File(path.clone()), ..bundler() };
+    let too_large = " ".repeat(1 << 20);
+    for content in ["{}", "damaged", too_large.as_str()] {
+        base_fs::write_private(&path, content.as_bytes()).unwrap();
+        assert_eq!(bundler.read_records().await.unwrap().settings.as_deref(), Some("{}"));
+    }
 }
 
 #[test]
