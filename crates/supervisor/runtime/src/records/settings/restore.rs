@@ -19,9 +19,11 @@ impl RecordedSettings {
     /// Nodes, tokens and the cloud do not go back in time, and the settings for storage can only be extended.
     /// Only the KMS plugin is therefore that of the restored time.
     pub(super) fn combine(mut newest: Self, at_target: Self) -> Self {
-        if let Some(earlier) = at_target.api_server {
-            let kms = earlier.kms.clone();
-            newest.api_server.get_or_insert(earlier).kms = kms;
+        match (&mut newest.api_server, &at_target.api_server) {
+            (Some(current), Some(earlier)) => current.kms.clone_from(&earlier.kms),
+            // This part never leaves a record, so the newest record was lost or damaged.
+            (None, Some(_)) => newest = at_target,
+            (_, None) => {}
         }
         if let Some(api_server) = &mut newest.api_server {
             api_server.restored = true;

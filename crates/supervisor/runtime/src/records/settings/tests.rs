@@ -139,6 +139,13 @@ fn a_restore_needs_the_kms_plugin_of_its_target_and_the_newest_settings_of_the_n
     assert_eq!(RecordedSettings::of_backup(Some("damaged"), None).unwrap(), RecordedSettings::default());
 }
 
+#[test]
+fn the_record_at_the_target_replaces_a_damaged_newest_one() {
+    let at_target = record_of(&config("network: {dnsDomain: corp.example}"));
+    let record = RecordedSettings::of_backup(Some("damaged"), Some(&at_target.render().unwrap())).unwrap();
+    assert_eq!(record.nodes, at_target.nodes);
+}
+
 fn any_values() -> impl Strategy<Value = Config> {
     let pick = |choices: &'static [&'static str]| prop::sample::select(choices);
     let network = (pick(&["10.96.0.0/16", "10.100.0.0/16"]), pick(&["10.244.0.0/16", "10.32.0.0/12"]));
