@@ -41,6 +41,7 @@ impl RecordedSettings {
             differences: Vec::new(),
             entries: Vec::new(),
             values: Document::default(),
+            remedies: Vec::new(),
         };
         // Together, these components receive all settings.
         for component in [Component::KubeApiserver, Component::ClusterBootstrap] {
@@ -63,6 +64,8 @@ struct Review {
     entries: Vec<String>,
     /// The values that remove the differences.
     values: Document,
+    /// The remedies of the differences that `values` does not remove.
+    remedies: Vec<String>,
 }
 
 impl Review {
@@ -82,10 +85,10 @@ impl Review {
         match self.correct(setting) {
             Some((key, value)) => {
                 self.values.set(key, value);
-                self.differences.push(rejected.message);
             }
-            None => self.differences.push(format!("{} ({})", rejected.message, rejected.remedy)),
+            None => self.remedies.push(rejected.remedy),
         }
+        self.differences.push(rejected.message);
     }
 
     /// Returns a key and a value that the record accepts, or `None` if the operator has to supply it.
@@ -107,7 +110,7 @@ impl Review {
                 }
                 ("clusterName", json!(self.record.cloud_cluster_name))
             }
-            Setting::EtcdPrefix => set_flag(&mut given.extra_args, "etcd-prefix", &api_server?.etcd_prefix),
+            Setting::EtcdPrefix => set_flag(&mut given.extra_args, "etcd-prefix", &api_server?.etcd_prefix)?,
             // The other etcd is not part of the backup, and its URLs are not recorded.
             Setting::OtherEtcd => return None,
             Setting::Issuers => {
@@ -122,7 +125,7 @@ impl Review {
                 ("apiServer.serviceAccountIssuers", json!(given.service_account_issuers))
             }
             Setting::Audiences => {
-                set_flag(&mut given.extra_args, "api-audiences", &api_server?.token_audiences.join(","))
+                set_flag(&mut given.extra_args, "api-audiences", &api_server?.token_audiences.join(","))?
             }
             Setting::Kms => {
                 let kms = api_server?.kms.as_ref()?;
@@ -188,19 +191,18 @@ impl Review {
         }
     }
 
-    fn finish(self) -> Result<RecordedSettings, RejectedChange> {
+    fn finish(mut self) -> Result<RecordedSettings, RejectedChange> {
         if self.differences.is_empty() {
             return Ok(self.record);
         }
         // JSON is valid YAML, and stays valid in a status or log that has only one line.
-        let correction = if self.values.0.is_empty() {
-            "correct the values".to_owned()
-        } else {
-            format!(
+        if !self.values.0.is_empty() {
+            self.remedies.push(format!(
                 "save {} as a file, and pass it with --values after your other values",
                 json!(self.values)
-            )
-        };
+            ));
+        }
+        let correction = self.remedies.join(". Also ");
         Err(RejectedChange {
             message: format!("the values do not fit the backup: {}", self.differences.join("; ")),
             remedy: format!(
@@ -228,8 +230,15 @@ fn name(setting: Setting) -> &'static str {
 }
 
 /// Sets a flag of the API server. Returns all of its arguments, because a values file replaces a whole list.
-fn set_flag(arguments: &mut Vec<String>, flag: &str, value: &str) -> (&'static str, Value) {
-    arguments.retain(|argument| flag_value(std::slice::from_ref(argument), flag).is_none());
+///
+/// Returns `None` if the operator has other arguments. They may hold credentials, and a long list would not
+/// fit into a status message.
+fn set_flag(arguments: &mut Vec<String>, flag: &str, value: &str) -> Option<(&'static str, Value)> {
+    let sets = |argument: &str, flag: &str| argument.starts_with(&format!("--{flag}="));
+    if !arguments.iter().all(|argument| sets(argument, "etcd-prefix") || sets(argument, "api-audiences")) {
+        return None;
+    }
+    arguments.retain(|argument| !sets(argument, flag));
     arguments.push(format!("--{flag}={value}"));
-    ("apiServer.extraArgs", json!(arguments))
+    Some(("apiServer.extraArgs", json!(arguments)))
 }

@@ -112,7 +112,7 @@ const DEPENDENCIES: [&str; 9] = [
     "network: {dnsDomain: corp.example}",
     "nodes: {joinAddress: 'api.example:443'}",
     "apiServer: {serviceAccountIssuers: [issuer]}",
-    "apiServer: {extraArgs: [--v=2, --etcd-prefix=/other]}",
+    "apiServer: {extraArgs: [--etcd-prefix=/other]}",
     "apiServer: {extraArgs: [--etcd-prefix=/shop, --api-audiences=shop]}",
     "apiServer: {encryption: {resources: [pods], kms: {mode: Encrypt, name: vault}}}",
     "clusterName: shop",
@@ -144,6 +144,15 @@ fn the_record_at_the_target_replaces_a_damaged_newest_one() {
     let at_target = record_of(&config("network: {dnsDomain: corp.example}"));
     let record = RecordedSettings::of_backup(Some("damaged"), Some(&at_target.render().unwrap())).unwrap();
     assert_eq!(record.nodes, at_target.nodes);
+}
+
+#[test]
+fn a_rejected_restore_prints_no_unrelated_argument() {
+    let record = record_of(&config("apiServer: {extraArgs: [--etcd-prefix=/shop]}"));
+    let given = config("apiServer: {extraArgs: [--oidc-client-id=private]}");
+    let RejectedChange { message, remedy } = record.check_restore(&given, NOW).unwrap_err();
+    assert!(remedy.starts_with("set --etcd-prefix in apiServer.extraArgs to /shop"), "{remedy}");
+    assert!(!message.contains("private") && !remedy.contains("private"), "{message}; {remedy}");
 }
 
 fn any_values() -> impl Strategy<Value = Config> {
