@@ -3,7 +3,7 @@
 use base_names::labels::NODE_API_ADDRESS;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
-use kube::api::{Api, PostParams};
+use kube::api::{Api, DeleteParams, ListParams, PostParams};
 use net::health::{Problem, Reason};
 use pki_certificates::RotationTarget::CertificateAuthorities;
 use serde_json::{Value, json};
@@ -129,4 +129,14 @@ async fn a_node_that_a_restore_removes_holds_the_ca_rotation_and_keeps_its_addre
     backups.undo_restore(&plane, &output).await;
     until_held().await;
     assert!(plane.status().await.verdict.find(Reason::NodesMissing, WORKER).is_none());
+
+    println!("a damaged record does not hold the rotation");
+    let record = plane.state_directory().join("settings-record.json");
+    // cluster-bootstrap must see the Node after the undo, or its deletion would look like a part of the undo.
+    let version = nodes(&plane).await.list(&ListParams::default()).await.unwrap().metadata.resource_version;
+    let epoch = version.unwrap().parse::<u64>().unwrap() / 1_000_000_000;
+    until_recorded(&plane, "/nodes/inventory/epoch", json!(epoch)).await;
+    base_fs::write_private(&record, b"damaged").unwrap();
+    nodes(&plane).await.delete(WORKER, &DeleteParams::default()).await.unwrap();
+    plane.until_rotation(CertificateAuthorities, TIMEOUT, |it| it.phase != Some(Phase::Rejoining)).await;
 }

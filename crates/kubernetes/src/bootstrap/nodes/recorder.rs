@@ -31,17 +31,20 @@ const MISSING_CHECK: &str = "missingNodes";
 pub(super) struct Recorder<'a> {
     support: &'a NodeSupport,
     shared: &'a Shared,
-    cached: Option<(RecordedSettings, Instant)>,
+    /// The record as this process last computed it.
+    cached: Option<RecordedSettings>,
+    /// When the store was known to have `cached`. `None` after a failed write.
+    stored_at: Option<Instant>,
 }
 
 impl<'a> Recorder<'a> {
     pub(super) fn new(support: &'a NodeSupport, shared: &'a Shared) -> Self {
-        Self { support, shared, cached: None }
+        Self { support, shared, cached: None, stored_at: None }
     }
 
     /// Brings the record and the annotations up to date. The next pass repeats what has failed.
     ///
-    /// Returns the names of the Nodes that a restore has removed, or `None` if the record is unavailable.
+    /// Returns the names of the Nodes that a restore has removed, or `None` if the record was never read.
     pub(super) async fn update(
         &mut self,
         client: &Client,
@@ -49,16 +52,17 @@ impl<'a> Recorder<'a> {
         epoch: u64,
     ) -> Option<Vec<String>> {
         let Some(record) = &self.support.settings_record else { return Some(Vec::new()) };
-        let is_current = self.cached.as_ref().is_some_and(|(cached, read_at)| {
-            read_at.elapsed() < CACHE_TTL && self.next(cached, nodes, epoch) == *cached
-        });
+        let next = self.cached.as_ref().map(|cached| self.next(cached, nodes, epoch));
+        let is_current = next == self.cached && self.stored_at.is_some_and(|at| at.elapsed() < CACHE_TTL);
         if !is_current {
             // After a failure, each pass tries again. That also clears a problem whose cause is gone.
-            self.cached = None;
-            let written = self.write(record, nodes, epoch).await?;
-            self.cached = Some((written, Instant::now()));
+            // Meanwhile, the nodes are tracked in memory, so that a CA rotation can continue.
+            (self.cached, self.stored_at) = (next, None);
+            if let Some(written) = self.write(record, nodes, epoch).await {
+                (self.cached, self.stored_at) = (Some(written), Some(Instant::now()));
+            }
         }
-        let used = self.cached.as_ref().and_then(|(cached, _)| cached.nodes.as_ref());
+        let used = self.cached.as_ref()?.nodes.as_ref();
         let mut addresses = used.into_iter().flat_map(|settings| &settings.addresses);
         self.shared.node_addresses.replace(addresses.clone().filter_map(|text| text.parse().ok()).collect());
         let missing = used.map(|settings| missing_nodes(&settings.inventory, nodes)).unwrap_or_default();
@@ -70,7 +74,7 @@ impl<'a> Recorder<'a> {
                 .registry
                 .problem(CHECK, removed.map(|address| address_is_used(address, nodes, &missing)));
         }
-        if let Some(used) = used {
+        if let Some(used) = used.filter(|_| self.stored_at.is_some()) {
             self.annotate(client, nodes, used).await;
         }
         Some(missing)
