@@ -24,6 +24,11 @@ pub(crate) enum RestoreError {
     Config(#[from] supervisor_runtime::config::ConfigError),
     #[error("cannot read the settings record")]
     Settings(#[from] supervisor_runtime::records::NotSettings),
+    #[error(
+        "the settings record is missing, so the API servers could not start again; to rebuild it, run \
+         `pilothouse down` and `pilothouse up`, or delete the empty ConfigMap of a release"
+    )]
+    NoSettings,
     #[error(transparent)]
     Keys(#[from] pki_authority::ImportError),
     #[error(transparent)]

@@ -220,6 +220,7 @@ impl<'a> Instances<'a> {
         Ok(())
     }
 
+    /// Fails for a missing or damaged record, because the API servers could not start again without it.
     pub(super) async fn settings_record(&self) -> Result<RecordedSettings, RestoreError> {
         let text = match self {
             Self::Local(paths, _) => read_optional(&paths.settings_record())?,
@@ -228,7 +229,7 @@ impl<'a> Instances<'a> {
                 record.data.unwrap_or_default().remove(SETTINGS_RECORD_KEY)
             }
         };
-        Ok(RecordedSettings::parse(text.as_deref().unwrap_or("{}").as_bytes())?)
+        Ok(RecordedSettings::parse(text.ok_or(RestoreError::NoSettings)?.as_bytes())?)
     }
 
     /// Returns the settings of cluster-bootstrap, which publishes them in the hosted cluster.

@@ -98,7 +98,8 @@ async fn a_restore_prints_all_forgotten_values_and_accepts_them() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_a_restore_removes_holds_the_ca_rotation_and_keeps_its_address() {
     let backups = Backups::in_directory();
-    let plane = start(&backups, &[&SMALLEST[..], &[ADDRESSES]].concat()).await;
+    let overlap = "--set=certificateAuthority.rotation.certificateAuthorityOverlap=0s";
+    let plane = start(&backups, &[&SMALLEST[..], &[ADDRESSES, overlap]].concat()).await;
     plane.until_backup("a state can be restored", |backup| backup.earliest.is_some()).await;
     let before_join = create_secret(&client(&plane.kubeconfig()).await, "default", "kept").await;
     register(&plane, json!({NODE_API_ADDRESS: SECOND})).await;
@@ -112,6 +113,15 @@ async fn a_node_that_a_restore_removes_holds_the_ca_rotation_and_keeps_its_addre
     };
     until_held().await;
 
+    println!("without a record, the API servers would not start again");
+    let record = plane.state_directory().join("settings-record.json");
+    let moved = record.with_extension("moved");
+    std::fs::rename(&record, &moved).unwrap();
+    let error = backups.restore_in_place(&plane, &[&format!("--revision={before_join}")]).await.unwrap_err();
+    assert!(error.contains("the settings record is missing"), "{error}");
+    std::fs::rename(&moved, &record).unwrap();
+
+    println!("the restore");
     let output =
         backups.restore_in_place(&plane, &[&format!("--revision={before_join}"), "--yes"]).await.unwrap();
     until_missing(&plane).await;
@@ -131,7 +141,6 @@ async fn a_node_that_a_restore_removes_holds_the_ca_rotation_and_keeps_its_addre
     assert!(plane.status().await.verdict.find(Reason::NodesMissing, WORKER).is_none());
 
     println!("a damaged record does not hold the rotation");
-    let record = plane.state_directory().join("settings-record.json");
     // cluster-bootstrap must see the Node after the undo, or its deletion would look like a part of the undo.
     let version = nodes(&plane).await.list(&ListParams::default()).await.unwrap().metadata.resource_version;
     let epoch = version.unwrap().parse::<u64>().unwrap() / 1_000_000_000;
