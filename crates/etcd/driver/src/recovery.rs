@@ -21,12 +21,9 @@ mod steps;
 mod view;
 
 pub use command::{RecoverCommand, Snapshot};
+pub use etcd_planner::recovery::DEFAULT_BUMP_REVISION;
 pub(crate) use in_place::serve as serve_restores;
 pub(crate) use monitor::monitor;
 pub(crate) use staged::{restore_staged, unfinished_restore};
 pub(crate) use state::Recovery;
 pub(crate) use steps::{Advance, advance};
-
-/// How many revisions a recovery skips by default, so that no revision is issued twice. This is the
-/// value that etcd recommends for `etcdutl snapshot restore`. It covers a week at 1,500 writes/s.
-pub const DEFAULT_BUMP_REVISION: u64 = 1_000_000_000;

@@ -11,7 +11,7 @@ mod validation;
 
 pub use credentials::CredentialUpdate;
 pub use report::report;
-pub use revision::first_revision;
+pub use revision::{DEFAULT_BUMP_REVISION, first_revision};
 use serde::{Deserialize, Serialize};
 pub use steps::{Phase, RecordState, RecoveryProgress, RecoveryStep, Verdict, next_recovery_step};
 pub use validation::{Rejection, validate};

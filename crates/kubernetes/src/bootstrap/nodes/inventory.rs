@@ -6,12 +6,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use etcd_planner::recovery::DEFAULT_BUMP_REVISION;
 use supervisor_runtime::records::{NodeAddresses, NodeInventory};
 
 use super::node::Node;
 
-/// Every restore and recovery raises etcd's revision by at least this much (ADR 40).
-const REVISIONS_PER_EPOCH: u64 = 1_000_000_000;
 /// The space for names and addresses, which is enough for about 200 nodes. A tenant chooses the names, and a
 /// restore passes up to 18 records with their keys through one ConfigMap of 1 MiB.
 const MAX_BYTES: usize = 16 * 1024;
@@ -20,9 +19,10 @@ const ENTRY_OVERHEAD_BYTES: usize = 24;
 /// Stands for the missing nodes that the inventory had no space for.
 const UNNAMED: &str = "possibly nodes whose names are not recorded";
 
-/// Returns the epoch of a list with this resource version.
+/// Returns the epoch of a list with this resource version. Every restore skips at least one epoch's
+/// revisions. The list must be a consistent read, because a watch cache can be from before the restore.
 pub(super) fn epoch(resource_version: &str) -> u64 {
-    resource_version.parse::<u64>().unwrap_or_default() / REVISIONS_PER_EPOCH
+    resource_version.parse::<u64>().unwrap_or_default() / DEFAULT_BUMP_REVISION
 }
 
 /// Returns the inventory after `nodes` were listed in `epoch`.
