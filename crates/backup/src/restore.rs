@@ -21,10 +21,11 @@ use crate::store::{
     StoreError, Target, Timeline, rfc3339,
 };
 
-/// An identity file with many post-quantum keys and their comments is still far smaller.
+/// Largest identity file. A file with many post-quantum keys and their comments is far smaller.
 const MAX_IDENTITY_BYTES: u64 = 256 * 1024;
-/// The keys of a timeline take about 20 kB of the restore ConfigMap, which holds 1 MiB. Each restore
-/// passes the rotations on, so the newest timelines have all of them.
+/// The maximum number of later timelines whose keys a restore reads. The keys of a timeline take
+/// about 20 kB of the restore ConfigMap, which holds 1 MiB. Each restore passes the rotations on,
+/// so the newest timelines have all of them.
 const MAX_LATER_TIMELINES: usize = 16;
 
 /// What to restore.

@@ -14,11 +14,13 @@ use crate::service::state::{Service, Task, signed};
 use crate::service::upload;
 use crate::store::{Base, BaseContext, BaseName, BundleName, Point, whole_milliseconds};
 
-/// A failed attempt can cost a transfer of the whole database.
+/// The longest pause between attempts to take a base, before jitter. A failed attempt can cost a
+/// transfer of the whole database.
 const LONGEST_RETRY: Duration = Duration::from_secs(60);
 /// The precision of the base interval while etcd has no writes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// The log is normally less than a second behind a snapshot.
+/// How long a base waits for the log, both before and after its snapshot. The log is normally less
+/// than a second behind a snapshot.
 const LOG_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a transfer checks whether it is in the way of a defragmentation.
 const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -114,7 +116,8 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
     Ok(base)
 }
 
-/// A defragmentation blocks all requests to the member until its snapshots are closed (ADR 87).
+/// Resolves with the reason once the member no longer allows a snapshot. A defragmentation blocks
+/// all requests to the member until its snapshots are closed (ADR 87).
 async fn until_snapshot_must_close(member: &dyn Member) -> Error {
     loop {
         tokio::time::sleep(SNAPSHOT_CHECK_INTERVAL).await;

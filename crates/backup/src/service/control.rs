@@ -20,7 +20,8 @@ use crate::service::state::Service;
 use crate::service::{bases, newer_timeline, verify};
 use crate::store::Listing;
 
-/// A restore is idle here while etcd loads the data, which may take as long as a member's start.
+/// How long a client of the control socket may be idle. A restore is idle here while etcd loads the
+/// data, which may take as long as a member's start.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 /// How long a command waits for the log to reach a new base or etcd's current revision.
 const LOG_TIMEOUT: Duration = Duration::from_secs(60);

@@ -17,16 +17,19 @@ use crate::service::environment::{Member, Responses, Transaction, Watched};
 use crate::service::error::Error;
 use crate::store::{Change, Lease};
 
-/// Longer than an election, which delays linearizable reads.
+/// Timeout of a request to etcd. It outlasts an election, which delays linearizable reads.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// etcd splits watch responses at its request size, which is 1.5 MiB unless an operator raises it.
+/// Largest watch response, in bytes. etcd splits watch responses at its request size, which is
+/// 1.5 MiB unless an operator raises it.
 const MAX_RESPONSE_SIZE: usize = 256 << 20;
-/// etcd sends 32 KiB per message, so only a hung disk or network takes this long.
+/// How long to wait for each message of a snapshot. etcd sends 32 KiB per message, so only a hung
+/// disk or network takes this long.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// The lifetime in seconds of a lease that expired before it was looked up. The log has its
 /// deletes, so this matters only for a target just before them.
 const EXPIRED_LEASE_TTL: i64 = 60;
-/// An API server uses each lease for at most a minute, so few are in use at a time.
+/// The maximum number of leases whose TTL is cached. An API server uses each lease for at most a
+/// minute, so few are in use at a time.
 const CACHED_LEASES: usize = 1024;
 
 pub(crate) struct Connection {

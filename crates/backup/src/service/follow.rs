@@ -66,16 +66,19 @@ struct Follower<'a> {
 }
 
 impl Follower<'_> {
-    /// The watch first repeats the end of the log, which shows whether etcd has the same history.
+    /// Watches until the backlog is full, and starts a new watch whenever etcd lacks the next
+    /// revision. The watch first repeats the end of the log, which shows whether etcd has the same
+    /// history.
     async fn follow(&self) -> Result<(), Error> {
-        let mut compacted = Some(0);
-        while let Some(oldest) = compacted {
+        // Assume that nothing is compacted until a watch reports otherwise.
+        let mut oldest_available = Some(0);
+        while let Some(oldest) = oldest_available {
             let start = self.session.log.borrow().witness().start(oldest);
             self.position.set(match start {
                 Some(start) => start - 1,
                 None => self.restart_log().await?,
             });
-            compacted = self.watch().await?;
+            oldest_available = self.watch().await?;
         }
         Ok(())
     }
@@ -84,7 +87,8 @@ impl Follower<'_> {
     async fn restart_log(&self) -> Result<i64, Error> {
         let to = self.member.current_revision().await?;
         match self.session.log.borrow().received() {
-            // There is no revision to leave out.
+            // A gap needs a revision to leave out. Without one, only a new timeline separates the
+            // log from a history that could not be confirmed.
             Some(after) if after >= to => return Err(Error::Diverged),
             Some(after) => {
                 tracing::warn!(
@@ -102,7 +106,7 @@ impl Follower<'_> {
     }
 
     async fn compare_with_reads(&self) -> Result<(), Error> {
-        let mut progress = (0, Instant::now());
+        let (mut last_position, mut last_progress) = (0, Instant::now());
         loop {
             tokio::time::sleep(READ_INTERVAL).await;
             let sent = self.service.now();
@@ -112,9 +116,9 @@ impl Follower<'_> {
             };
             self.session.change_log(|log| log.etcd_has(revision, sent));
             let position = self.position.get();
-            if position != progress.0 || position >= revision {
-                progress = (position, Instant::now());
-            } else if progress.1.elapsed() > STALL_TIMEOUT {
+            if position != last_position || position >= revision {
+                (last_position, last_progress) = (position, Instant::now());
+            } else if last_progress.elapsed() > STALL_TIMEOUT {
                 return Err(self.member.error("watch etcd", "the watch has stalled"));
             }
         }
@@ -135,10 +139,13 @@ impl Follower<'_> {
         self.session.change_log(Log::disconnected);
         let began = Instant::now();
         while began.elapsed() < DEFRAGMENT_TIMEOUT {
+            // A new connection shows whether the cluster has moved on without this member. If it
+            // has, waiting would leave its changes out of the backup.
             let other = self.session.connect(&*self.service.environment).await;
             match (self.member.current_revision().await, other) {
                 (_, Err(Error::Diverged)) => return Err(Error::Diverged),
                 (Ok(revision), _) => {
+                    // The same watch is still open, so the history needs no new comparison.
                     self.session.change_log(Log::confirm);
                     self.service.succeeded(Task::Watch);
                     return Ok(revision);
@@ -161,6 +168,7 @@ impl Follower<'_> {
             };
             self.service.succeeded(Task::Watch);
             for transaction in transactions {
+                // A skipped revision is handled like a compaction, because the log must be consecutive.
                 if transaction.revision != self.position.replace(transaction.revision) + 1 {
                     return Ok(Some(transaction.revision));
                 }
@@ -175,6 +183,8 @@ impl Follower<'_> {
         Err(self.member.error("watch etcd", "the member closed the watch"))
     }
 
+    /// Adds a new revision to the log, or compares a repeated one with the witness. The watch is
+    /// confirmed once it has repeated the log's last revision.
     fn receive(&self, log: &mut Log, transaction: Transaction) -> Result<(), Error> {
         let Transaction { revision: number, changes, is_urgent } = transaction;
         if Some(number) > log.received() {

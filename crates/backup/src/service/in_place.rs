@@ -17,7 +17,8 @@ use crate::service::flush::store_last_write;
 use crate::service::state::Service;
 use crate::store::{StoreError, Target};
 
-/// Each chunk costs two round trips to the management cluster.
+/// How much data is collected before a chunk is sent. Each chunk costs two round trips to the
+/// management cluster.
 const CHUNK_BYTES: usize = 2 << 20;
 
 /// A request to etcd-backup, which first sends an empty message.
@@ -167,7 +168,8 @@ fn planned(service: &Service, restore: &Restore) -> Planned {
     }
 }
 
-/// After an error of the store, the last request still needs its response.
+/// Responds to each read request with a chunk. An empty chunk marks the end. After an error of the
+/// store, the caller must still respond to the last request.
 async fn send_chunks(
     channel: &mut Channel,
     mut next: impl AsyncFnMut() -> Result<Option<Bytes>, StoreError>,

@@ -1,4 +1,11 @@
 //! The changes that were received but not stored, and how old they are. No I/O.
+//!
+//! Revisions collect in the open segment. That segment is compressed and encrypted (sealed) when it
+//! is full or its upload begins, and then stays in a queue until the store has it.
+//!
+//! A quiet watch does not show whether etcd is idle or the watch is late. So the log is compared with
+//! linearizable reads: once it has the revision that a read returned, it is complete up to the moment
+//! when that read was sent.
 
 use std::collections::VecDeque;
 
@@ -25,6 +32,7 @@ struct Oldest {
 pub(crate) struct Log {
     /// The last revision that was received. `None` if there is no log to continue.
     received: Option<i64>,
+    /// Fingerprints of the last revisions, which a new watch must repeat to continue this log.
     witness: Witness,
     /// The last revision that was stored or skipped. The store must be able to restore it.
     passed: i64,
@@ -39,6 +47,9 @@ pub(crate) struct Log {
     sealed: VecDeque<(SealedSegment, Oldest)>,
     /// Every change before this moment has been received.
     complete_at: Moment,
+    /// Whether changes may be arriving late. Set when the watch is lost, or has not reached one
+    /// read's revision by the next read. Cleared when the watch has reached the revisions of all
+    /// reads.
     is_behind: bool,
     /// Revisions that etcd had at a moment and that have not been received yet, oldest first.
     expected: VecDeque<(i64, Moment)>,
@@ -138,6 +149,8 @@ impl Log {
         self.expected.clear();
     }
 
+    /// Advances `complete_at` to the last read whose revision has been received. This needs a
+    /// confirmed watch, because a rolled-back etcd gives the same revisions to other changes.
     fn check_expected(&mut self) {
         while self.is_following
             && let Some((_, sent)) = self.expected.pop_front_if(|(it, _)| Some(*it) <= self.received)
@@ -152,6 +165,7 @@ impl Log {
     }
 
     /// When the next segment must be uploaded. `None` if everything is stored.
+    /// A sealed or flushed segment is due at once, so its moment is in the past.
     pub(crate) fn due(&self, max_delay: Duration) -> Option<Moment> {
         if let Some((_, oldest)) = self.sealed.front() {
             return Some(oldest.any);

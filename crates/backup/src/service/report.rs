@@ -13,7 +13,7 @@ use crate::service::session::{Coverage, Session};
 use crate::service::state::{Service, signed};
 use crate::store::rfc3339;
 
-/// Half of the age at which a readiness result expires.
+/// How often the status is reported. A readiness result expires after twice this time.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The instance is not ready while its RPO exceeds the upload delay by more than this. Shorter
 /// delays are normal during an etcd election or a restart.

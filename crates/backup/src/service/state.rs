@@ -20,7 +20,8 @@ use crate::service::revocation::Revocation;
 use crate::service::session::Session;
 use crate::store::{Store, StoreConfig, StoreError};
 
-/// With jitter, the store is tried again at most 4 s after it has returned.
+/// The longest pause between attempts, before jitter. With jitter, the store is tried again at most
+/// 4 s after it has returned.
 const LONGEST_RETRY: Duration = Duration::from_secs(2);
 /// An ongoing failure is logged again after this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);

@@ -8,7 +8,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::store::Change;
 
-/// Two histories can share one put by chance, such as the renewal of an API server's address.
+/// The minimum number of revisions in a complete witness. Two histories can share one put by
+/// chance, such as the renewal of an API server's address.
 const ENOUGH: usize = 8;
 /// Bounds the memory while a cluster only deletes.
 const MOST: usize = 4096;

@@ -13,7 +13,8 @@ use tokio::sync::mpsc;
 use crate::store::segment::COMPRESSION_LEVEL;
 use crate::store::{Base, BaseContext, BaseManifest, BaseName, Point, Store, StoreError};
 
-/// S3's smallest part. With its limit of 10,000 parts, an object can have 48 GiB.
+/// The size of an upload's parts, which is the smallest that S3 allows. With S3's limit of 10,000
+/// parts, an object can have 48 GiB.
 const PART_SIZE: usize = 5 << 20;
 /// The size of the chunks that a [`BaseReader`] returns.
 const CHUNK_SIZE: usize = 256 << 10;

@@ -101,7 +101,8 @@ fn prefixed(
     Ok(Arc::new(PrefixStore::new(store.map_err(OpenError::Provider)?, prefix)))
 }
 
-/// For virtual-hosted requests, `object_store` expects the bucket in the endpoint's host name.
+/// Sets the bucket, and adds it to a custom endpoint if necessary. For virtual-hosted requests,
+/// `object_store` expects the bucket in the endpoint's host name.
 fn with_s3_bucket(builder: AmazonS3Builder, bucket: &str) -> Result<AmazonS3Builder, OpenError> {
     let builder = builder.with_bucket_name(bucket);
     let setting = |key| builder.get_config_value(&key);

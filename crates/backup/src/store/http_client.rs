@@ -74,8 +74,9 @@ impl HttpService for Client {
     }
 }
 
-/// `object_store` takes any XML document for an empty listing. A server that does not find the
-/// bucket in the host name responds with the list of its buckets, which must not mean "no backup".
+/// Rejects a response that does not list the objects of a bucket. `object_store` takes any XML
+/// document for an empty listing. A server that does not find the bucket in the host name responds
+/// with the list of its buckets, which must not mean "no backup".
 async fn check_listing(response: HttpResponse) -> Result<HttpResponse, HttpError> {
     let (parts, body) = response.into_parts();
     let body = body.bytes().await?;
@@ -89,7 +90,7 @@ async fn check_listing(response: HttpResponse) -> Result<HttpResponse, HttpError
     Err(HttpError::new_boxed(HttpErrorKind::Decode, reason.into()))
 }
 
-/// The kind decides whether `object_store` repeats the request.
+/// Converts an error and chooses its kind. The kind decides whether `object_store` repeats the request.
 fn classify(error: reqwest::Error) -> HttpError {
     let kind = if error.is_connect() {
         HttpErrorKind::Connect

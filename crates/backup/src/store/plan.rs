@@ -31,7 +31,8 @@ impl Target {
         }
     }
 
-    /// Whether the target is later than `point`.
+    /// Whether the target is later than `point`. [`Self::Latest`] is neither earlier nor later than
+    /// any point, so it passes every range check.
     fn is_after(self, point: Point) -> bool {
         match self {
             Self::Latest => false,
@@ -66,6 +67,9 @@ pub struct Plan {
 
 impl Plan {
     /// Whether the state at the target contains the revision at `point`.
+    ///
+    /// Revisions up to the base's point count whatever their time, because the snapshot may already
+    /// contain them.
     pub(crate) fn includes(&self, point: Point) -> bool {
         point.revision <= self.base.manifest.point.revision || !self.target.is_before(point)
     }
@@ -163,7 +167,7 @@ impl Catalog {
     /// abandoned history unnoticed. The plan is rejected if an older timeline could be meant.
     pub fn plan(&self, source: Option<&str>, target: Target) -> Result<Plan, PlanError> {
         let mut error = PlanError::Empty;
-        let mut is_final = false;
+        let mut had_begun = false;
         let mut older = self.select(source)?;
         while let Some(timeline) = older.pop() {
             match timeline.plan(target) {
@@ -173,8 +177,9 @@ impl Catalog {
                 }
                 Err(found) if target != Target::Latest => {
                     // Report the error of the timeline that was running at the target.
-                    if !is_final {
-                        is_final = !matches!(found, PlanError::BeforeStart { .. } | PlanError::NoBase { .. });
+                    if !had_begun {
+                        had_begun =
+                            !matches!(found, PlanError::BeforeStart { .. } | PlanError::NoBase { .. });
                         error = found;
                     }
                 }
@@ -241,8 +246,10 @@ impl Timeline {
 
     /// Whether `target` could mean this timeline although a `newer` one holds it.
     ///
-    /// A restore begins after its source has ended, and at a higher revision. A drill under the same
-    /// name begins earlier, and an empty reinstallation begins at revision 1.
+    /// A revision is ambiguous if both timelines hold it. Other targets are ambiguous unless
+    /// `newer` looks like a restore of this timeline, which begins after its source has ended, and
+    /// at a higher revision. A drill under the same name fails the first condition. An empty
+    /// reinstallation begins at revision 1, and fails the second.
     fn competes_with(&self, newer: &Self, target: Target) -> bool {
         if matches!(target, Target::Revision(_)) {
             return self.plan(target).is_ok();
@@ -282,6 +289,8 @@ impl Timeline {
         let fits = |base: &&Base| !target.is_before(base.manifest.point) && self.reach(base).is_some();
         let base = self.bases.iter().rfind(fits).ok_or_else(no_base)?;
         let mut plan = Plan { timeline: self.clone(), base: base.clone(), segments: Vec::new(), target };
+        // The snapshot's own revision lies somewhere between `name.start` and the manifest's point,
+        // so the log is applied from the earlier of the two.
         let mut next = base.name.start + 1;
         for segment in self.chain(base.name.start) {
             if !plan.includes(Point { revision: next, time: segment.name.from }) {
