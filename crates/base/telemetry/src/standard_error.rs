@@ -20,7 +20,8 @@ static STALLED: AtomicBool = AtomicBool::new(false);
 pub(crate) struct StandardError;
 
 impl Write for StandardError {
-    /// A writable pipe accepts 4096 bytes (`PIPE_BUF`) without blocking. Few lines are longer.
+    /// Writes a line, or fails if standard error does not become writable in time. A writable pipe
+    /// accepts 4096 bytes (`PIPE_BUF`) without blocking. Few lines are longer.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let mut stderr = io::stderr().lock();
         let timeout = if STALLED.load(Ordering::Relaxed) { 0 } else { WRITE_TIMEOUT_MS };
