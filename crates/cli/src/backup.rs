@@ -16,7 +16,7 @@ pub(crate) use in_pod::{ask_hosted, is_running};
 use pki_age::{AgeError, Identity, KeyBundle};
 pub(crate) use release::{IMMEDIATELY, Release};
 
-/// An identity file with many post-quantum keys and their comments is still far smaller.
+/// Largest identity file. A file with many post-quantum keys and their comments is far smaller.
 pub(crate) const MAX_IDENTITY_SIZE: u64 = 256 * 1024;
 
 /// A command could not be carried out.

@@ -33,7 +33,7 @@ use crate::backup::{check_dependents, fence};
 use crate::local::{self, Display, LogRequest};
 use crate::restore::unfence;
 
-/// Three ConfigMaps of up to 1 MiB each, and their metadata.
+/// Largest file of ConfigMaps. It allows for three of up to 1 MiB each, and their metadata.
 const MAX_CONFIG_MAPS_BYTES: u64 = 4 << 20;
 
 /// Runs the `pilothouse` command with the arguments of this process.

@@ -22,7 +22,8 @@ use crate::access::error::{AccessError, request};
 
 /// The shortest lifetime that Kubernetes accepts in `spec.expirationSeconds`.
 pub(crate) const MIN_TTL: Duration = Duration::from_secs(10 * 60);
-/// Signing takes milliseconds, but a controller manager may have to win its election first.
+/// How long to wait for the signed certificate. Signing takes milliseconds, but a controller
+/// manager may have to win its election first.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
 /// The shortest timeout of the first request. A sleeping control plane holds it for up to 9 s.
 const WAKE_TIMEOUT: Duration = Duration::from_secs(10);

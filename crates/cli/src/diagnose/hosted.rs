@@ -27,9 +27,10 @@ const RESOURCES: [(&str, &str); 8] = [
 ];
 /// The chart's init containers.
 const INIT_CONTAINERS: [&str; 2] = ["install", "restore"];
-/// More lines than usually fit into the archive's limit for one log.
+/// How many lines of each log are requested. Fewer usually fit into the archive's limit for one log.
 const TAIL_LINES: u32 = 10_000;
-/// A tenant can cause long lines. By default, the kubelet rotates a log at 10 MiB.
+/// The most bytes that are requested of one log. A tenant can cause long lines. By default, the
+/// kubelet rotates a log at 10 MiB.
 const MAX_LOG_BYTES: u32 = 16 << 20;
 /// A log comes from the kubelet and can have megabytes, so it gets at least this long.
 const MIN_LOG_TIMEOUT: Duration = Duration::from_secs(30);

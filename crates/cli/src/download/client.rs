@@ -13,9 +13,10 @@ use crate::download::release::{Artifact, Mirror, find_checksum};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest time without receiving a byte. A slow transfer has no overall timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// etcd's `SHA256SUMS` has about 1 KiB.
+/// Largest checksum file. etcd's `SHA256SUMS` has about 1 KiB.
 const MAX_CHECKSUM_BYTES: usize = 1024 * 1024;
-/// Files stay in memory until they are verified. The largest, kube-apiserver, has about 100 MiB.
+/// Largest file that is downloaded. Files stay in memory until they are verified. The largest,
+/// kube-apiserver, has about 100 MiB.
 const MAX_FILE_BYTES: usize = 512 * 1024 * 1024;
 const PROGRESS_TEMPLATE: &str = "{msg:32} {wide_bar} {bytes:>10} / {total_bytes:10} {bytes_per_sec:>12}";
 

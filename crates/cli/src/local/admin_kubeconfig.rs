@@ -144,7 +144,7 @@ pub(crate) fn stored_number(paths: &StatePaths) -> Option<u64> {
 }
 
 const BINDING_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A bundle with two CAs has about 2 KiB.
+/// Largest PEM file or kubeconfig. A bundle with two CAs has about 2 KiB.
 const MAX_PEM_BYTES: u64 = 256 * 1024;
 
 struct LogProgress;

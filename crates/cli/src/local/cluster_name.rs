@@ -18,7 +18,8 @@ pub struct NameError(String);
 
 /// The name that is used when `--name` is not given.
 pub(crate) const DEFAULT_NAME: &str = "local";
-/// Object names and hostnames append a suffix to the name and must fit into 63 characters.
+/// The maximum length of a name. Object names and hostnames append a suffix to the name and must
+/// fit into 63 characters.
 const MAX_LENGTH: usize = 40;
 
 impl ClusterName {

@@ -59,7 +59,8 @@ pub(crate) enum ComponentError {
     },
 }
 
-/// Allows for the cold start of a 100 MiB binary from a slow disk.
+/// How long a binary has to print its version. This allows for the cold start of a 100 MiB binary
+/// from a slow disk.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 const UPSTREAM_REMEDY: &str = "--components needs supported versions of etcd, kube-apiserver, \
     kube-controller-manager and kube-scheduler; download them with `up --kubernetes VERSION`, or build them \

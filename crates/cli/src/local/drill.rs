@@ -35,7 +35,7 @@ use crate::local::{
 };
 
 const NAME: &str = "drill";
-/// The backup does not say which quota its source had.
+/// etcd's quota in a drill. It is large, because the backup does not record the quota of its source.
 const QUOTA: &str = "64Gi";
 
 /// The arguments of a drill.

@@ -79,7 +79,8 @@ fn replica(instance: &Instance) -> Value {
     json!({"name": instance.name, "health": instance.health(), "url": url(PortUse::Secure), "peerURL": peer})
 }
 
-/// Supervisors take these values only as files, which the chart mounts.
+/// Writes inline content to files, and puts their paths into `values`. Supervisors take these
+/// values only as files, which the chart mounts.
 fn write_inline_files(
     values: &mut Document,
     manifest: &Manifest,
@@ -113,7 +114,8 @@ fn write_inline_files(
     Ok(())
 }
 
-/// `up` has staged the backup or snapshot. etcd only checks it, and never starts empty.
+/// Adds the values that make etcd start from a backup or a snapshot, if one is configured. `up` has
+/// staged the backup or snapshot. etcd only checks it, and never starts empty.
 fn add_data_source(values: &mut Document, manifest: &Manifest) {
     let config = manifest.settings.config();
     let prefix = supervisor_flags::etcd_prefix(&config.api_server.extra_args);

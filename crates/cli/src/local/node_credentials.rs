@@ -19,9 +19,10 @@ use crate::local::plan::Plan;
 use crate::local::ports::PortUse;
 use crate::local::state_directory::{StateError, read_manifest};
 
-/// Issuing three certificates takes about a second, and the token is revoked afterward.
+/// How long the token for the certificate requests is valid. Issuing three certificates takes about
+/// a second, and the token is revoked afterward.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(120);
-/// A trust bundle holds at most two CAs.
+/// Largest trust bundle. A real bundle holds at most two CAs.
 const MAX_BUNDLE_BYTES: u64 = 256 * 1024;
 
 /// The arguments of `pilothouse node-credentials`.

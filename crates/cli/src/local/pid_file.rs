@@ -31,7 +31,7 @@ pub(crate) enum RecordError {
     File(#[from] FileError),
 }
 
-/// A pid file has about 150 bytes.
+/// Largest pid file. A real file has about 150 bytes.
 const MAX_BYTES: u64 = 4096;
 
 impl PidFile {

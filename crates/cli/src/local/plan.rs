@@ -163,8 +163,9 @@ pub(crate) fn proxy_url(settings: &Settings) -> String {
     format!("https://{LOOPBACK}:{}", settings.port())
 }
 
-/// The proxy routes by an API server's result, unless the only one holds its connections anyway. For
-/// other instances, only the display and the liveness check use the result.
+/// How often the instances of `component` are probed. The proxy routes by an API server's result,
+/// unless the only one holds its connections anyway. For other instances, only the display and the
+/// liveness check use the result.
 fn probe_interval(settings: &Settings, component: Component) -> Duration {
     let config = settings.config();
     let low_power = config.low_power && settings.values.replicas(component) == 1;

@@ -378,7 +378,7 @@ pub(crate) fn create_directories(paths: &StatePaths) -> Result<(), FileError> {
     Ok(())
 }
 
-/// Stored paths must be absolute, because a later `up` can run in another working directory.
+/// Makes a path absolute before it is stored, because a later `up` can run in another directory.
 fn absolute(path: PathBuf) -> PathBuf {
     std::path::absolute(&path).unwrap_or(path)
 }

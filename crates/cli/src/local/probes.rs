@@ -9,7 +9,8 @@ use crate::local::plan::Instance;
 use crate::local::restart_policy::{FAILING_FOR, LivenessPolicy};
 use crate::local::views::Views;
 
-/// Supervisors respond within one second, and usually within milliseconds.
+/// Timeout of a request to a supervisor. Supervisors respond within one second, and usually within
+/// milliseconds.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval for an instance that is not ready. A user may be waiting for it.
 const NOT_READY_INTERVAL: Duration = Duration::from_millis(200);

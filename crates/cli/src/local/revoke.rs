@@ -17,10 +17,11 @@ use crate::local::rotate::update_desired_keys;
 use crate::local::state_directory::StateError;
 use crate::local::status::collect_status;
 
-/// cluster-bootstrap compares its inputs every 5 s, and a round may take 20 s.
+/// How long to wait for a revocation to take effect. cluster-bootstrap compares its inputs every
+/// 5 s, and a round may take 20 s.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The published generations have about 1 KiB.
+/// Largest file of published generations. A real file has about 1 KiB.
 const MAX_BYTES: u64 = 256 * 1024;
 
 /// The earlier kubeconfigs may still work, now or after a restore.

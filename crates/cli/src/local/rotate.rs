@@ -16,11 +16,12 @@ use crate::local::plan::Plan;
 use crate::local::state_directory::StateError;
 use crate::local::status::is_from;
 
-/// Generous for a local process that responds from memory.
+/// Timeout of a status request. It is generous for a local process that responds from memory.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The file of desired keys has one line.
+/// Largest file of desired keys. A real file has one line.
 const MAX_BYTES: u64 = 4 * 1024;
-/// A concurrent `rotate` holds the lock only while it writes one small file.
+/// How long to wait for the lock on the file of desired keys. A concurrent `rotate` holds the lock
+/// only while it writes one small file.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A rotation could not be started.

@@ -232,7 +232,8 @@ pub(crate) fn read_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Ma
     })
 }
 
-/// A newer version adds keys without a new format version, so an unknown key is not damage.
+/// Returns why the values in a manifest are invalid, if they are. A newer version adds keys without
+/// a new format version, so an unknown key is not damage.
 fn rejected_values(manifest: &[u8]) -> Option<ConfigError> {
     let fields: serde_json::Value = serde_json::from_slice(manifest).ok()?;
     Values::try_from(Document::deserialize(fields.pointer("/settings/values")?).ok()?).err()
@@ -260,7 +261,7 @@ struct ManifestHead {
     name: String,
 }
 
-/// A manifest holds the values, which Helm limits to 1 MiB. Indentation adds to that.
+/// Largest manifest. A manifest holds the values, which Helm limits to 1 MiB. Indentation adds to that.
 const MAX_MANIFEST_BYTES: u64 = 16 << 20;
 
 fn lock(paths: &StatePaths) -> Result<FileLock, StateError> {

@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::status::hosted::access::describe;
 
-/// A status document has a few KiB.
+/// Largest status document. A real document has a few KiB.
 const MAX_DOCUMENT_BYTES: usize = 1024 * 1024;
 
 /// A Pod's status document cannot be fetched.
