@@ -16,7 +16,8 @@ use crate::error::EtcdError;
 
 /// The key used for linearizable reads. It does not have to exist.
 const PROBE_KEY: &str = "/pilothouse/etcd/probe";
-/// Membership changes wait for a commit. etcd gives up after 7 s (5 s plus two election timeouts).
+/// Timeout of a membership change, which waits for a commit. etcd gives up after 7 s (5 s plus two
+/// election timeouts).
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Timeout of a defragmentation, which blocks the member for about 10 s per gigabyte in use.
 pub const DEFRAGMENT_TIMEOUT: Duration = Duration::from_secs(480);

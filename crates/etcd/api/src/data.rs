@@ -10,11 +10,11 @@ use crate::pages::EtcdPages;
 use crate::staging::Change;
 use crate::{EtcdError, MemberClient};
 
-/// Allows for a large transaction on a slow disk.
+/// Timeout of a request. It allows for a large transaction on a slow disk.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The most keys per read.
 const PAGE: usize = 128;
-/// A lease must outlive the transaction that uses it.
+/// The shortest TTL with which a lease is granted. A lease must outlive the transaction that uses it.
 const MIN_TTL_SECONDS: u32 = 10;
 
 impl MemberClient {

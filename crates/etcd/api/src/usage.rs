@@ -9,7 +9,8 @@ use etcd_planner::stored::{KeySpace, Resource};
 
 use crate::{EtcdError, EtcdPages, MemberClient};
 
-/// etcd builds a whole page in memory, even one that the client then rejects as too large.
+/// The most objects per read. etcd builds a whole page in memory, even one that the client then
+/// rejects as too large.
 const PAGE: usize = 8;
 /// The size of a resource is extrapolated after this many objects. etcd counts all remaining keys
 /// for each page, so the cost of a complete scan would be quadratic.
