@@ -38,8 +38,9 @@ pub(crate) const CREDENTIALS: Credentials = Credentials {
     bundles: &[(Authority::Etcd, NeedsRestart), (Authority::EtcdPeer, NeedsRestart)],
 };
 
-/// etcd serves nothing until it has read its database or received a new one from the leader. If it
-/// is killed earlier, it starts over. This allows for 8 GiB, etcd's suggested maximum, at 5 MiB/s.
+/// How long etcd may take to start. etcd serves nothing until it has read its database or received
+/// a new one from the leader. If it is killed earlier, it starts over. This allows for 8 GiB,
+/// etcd's suggested maximum, at 5 MiB/s.
 pub(crate) const STARTUP_TIMEOUT: Duration = Duration::from_mins(30);
 
 impl EtcdConfiguration {

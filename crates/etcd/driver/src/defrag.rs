@@ -29,7 +29,8 @@ const ALARM_INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often sizes are checked while a member needs defragmenting.
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// An API server opens dozens of watch streams. A backup opens one, and can wait.
+/// The number of watch streams from which a member counts as serving an API server. An API server
+/// opens dozens of watch streams. A backup opens one, and can wait.
 const MIN_API_SERVER_STREAMS: u32 = 5;
 /// The shortest pause between two scans for the largest resources.
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);

@@ -21,7 +21,8 @@ use crate::cluster::{KnownMember, REQUEST_TIMEOUT, count_voters};
 use crate::member::Member;
 use crate::status_line::ProblemGuard;
 
-/// Kubernetes deletes a Pod at least 40 s after its Node, and the watch must have begun by then.
+/// The time between checks for a lost volume. Kubernetes deletes a Pod at least 40 s after its
+/// Node, and the watch must have begun by then.
 const INTERVAL: Duration = Duration::from_secs(15);
 
 /// A member whose supervisor does not respond.

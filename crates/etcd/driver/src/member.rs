@@ -18,9 +18,9 @@ use crate::configuration::EtcdConfiguration;
 use crate::record::{ClusterRecord, InitialMember, RecordStore};
 use crate::volume::{CrashHistory, VolumeFiles};
 
-/// A peer's supervisor serves `/statusz` from memory.
+/// Timeout of a status request. A peer's supervisor serves `/statusz` from memory.
 const PEER_STATUS_TIMEOUT: Duration = Duration::from_millis(700);
-/// Longer than the timeout of one request to the management cluster.
+/// Timeout for reading the cluster record. It exceeds that of one request to the management cluster.
 pub(crate) const RECORD_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The member that this supervisor runs.

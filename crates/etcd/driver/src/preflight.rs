@@ -17,9 +17,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::cluster::REQUEST_TIMEOUT;
 
-/// etcd's default, which is reachable only inside the Pod.
+/// The client URL of the empty etcd. It is etcd's default, and is reachable only inside the Pod.
 const CLIENT_URL: &str = "http://localhost:2379";
-/// A new member leads within two election timeouts, and etcd allows at most 50 s for each.
+/// How long the empty etcd has to become ready. A new member leads within two election timeouts,
+/// and etcd allows at most 50 s for each.
 const START_TIMEOUT: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -364,8 +364,9 @@ fn quota_rejection(set: &StatefulSet, running_quota: u64, database: u64) -> Opti
     })
 }
 
-/// A Pod with a rejected version would not start. That stops a single member for good, and etcd
-/// converts its data for a downgrade only while all members run.
+/// Returns a problem if the Pod template's version of etcd cannot run in this cluster. A Pod with a
+/// rejected version would not start. That stops a single member for good, and etcd converts its
+/// data for a downgrade only while all members run.
 fn version_rejection(set: &StatefulSet, cluster: Option<Release>) -> Option<Problem> {
     match skew::etcd_member(template_version(set)?, cluster) {
         SkewCheck::Rejected(why) => Some(Problem::rejected(&why)),
@@ -373,7 +374,8 @@ fn version_rejection(set: &StatefulSet, cluster: Option<Release>) -> Option<Prob
     }
 }
 
-/// With any other strategy, Kubernetes updates the Pods itself.
+/// Whether the update strategy is `OnDelete`. With any other strategy, Kubernetes updates the Pods
+/// itself.
 fn uses_on_delete(set: &StatefulSet) -> bool {
     set.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.type_.as_deref()) == Some("OnDelete")
 }

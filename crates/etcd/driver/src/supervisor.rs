@@ -205,7 +205,8 @@ impl Supervised for EtcdSupervisor {
         Box::pin(shutdown::delay(&self.member, &self.child(), progress)).await;
     }
 
-    /// etcd would wait up to 14 s for its clients and for another leader, while the API is down.
+    /// Resolves only if a recovery has abandoned the cluster. etcd would then wait up to 14 s for
+    /// its clients and for another leader, while the API is down.
     async fn shutdown_is_futile(&self) -> String {
         if !self.child().abandoned.get() {
             std::future::pending::<()>().await;

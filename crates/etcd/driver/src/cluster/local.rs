@@ -18,9 +18,10 @@ const DEFRAG_METRIC: &str = "etcd_disk_defrag_inflight 1";
 /// A gauge in `storage/mvcc/metrics.go`.
 const WATCH_STREAMS_METRIC: &str = "etcd_debugging_mvcc_watch_stream_total ";
 const HEAP_METRIC: &str = "go_memstats_heap_alloc_bytes ";
-/// etcd has no gauge for the snapshots that clients are reading. It is the difference of two counters.
+/// The counters whose difference is the number of snapshots that clients are reading. etcd has no
+/// gauge for that number.
 const CALL_METRICS: [&str; 2] = ["grpc_server_started_total{", "grpc_server_handled_total{"];
-/// The largest response is `/metrics`, at about 150 KB.
+/// The size limit of an HTTP response. The largest real response is `/metrics`, at about 150 KB.
 const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 
 /// etcd's `/livez` has not passed.

@@ -32,7 +32,8 @@ impl DatabaseLoad {
         }
     }
 
-    /// The load takes as long as a start would, so it has the same timeout.
+    /// Whether etcd is still loading a replaced database, judged by its recent CPU use. The load
+    /// takes as long as a start would, so it has the same timeout.
     pub(super) fn is_active(&mut self, cpu_time: Option<Duration>, now: Duration) -> bool {
         let (Some(replaced_at), Some(cpu_time)) = (self.replaced_at, cpu_time) else { return false };
         let unchanged = self.cpu_time.filter(|(known, _)| *known == cpu_time);

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-/// etcd writes to the file after every 10,000 keys (`defragLimit`), which takes a fraction of a
-/// second, and then waits for the disk.
+/// How long a defragmentation counts as active after its file last changed. etcd writes to the file
+/// after every 10,000 keys (`defragLimit`), which takes a fraction of a second, and then waits for
+/// the disk.
 const MAX_IDLE: Duration = Duration::from_secs(10);
 
 /// Observations of the temporary file. `now` is the time since etcd was started.

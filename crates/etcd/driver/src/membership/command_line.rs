@@ -12,7 +12,8 @@ use crate::cluster::listen_url;
 use crate::member::Member;
 use crate::record::RecordError;
 
-/// etcd serves its peers about 20 ms after it starts. This leaves a margin for busy machines.
+/// How long the other initial members wait for the first to start. etcd serves its peers about
+/// 20 ms after it starts. This leaves a margin for busy machines.
 const BOOTSTRAP_STAGGER: Duration = Duration::from_millis(250);
 
 /// The values of etcd's `--initial-cluster*` flags.

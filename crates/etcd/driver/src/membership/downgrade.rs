@@ -4,7 +4,8 @@ use etcd_api::MemberStatus;
 use net::health::{Problem, Reason};
 use supervisor_flags::Release;
 
-/// etcd reports success for a cancellation that has failed, so the operator must check the result.
+/// The remedy that cancels a downgrade. etcd reports success for a cancellation that has failed, so
+/// the operator must check the result.
 const CANCEL: &str = "run `etcdctl downgrade cancel` on a ready member, and check that this problem \
                       disappears; the guide \"Downgrade etcd\" has the commands";
 

@@ -23,9 +23,10 @@ use crate::record::{ClusterRecord, MemberEntry};
 use crate::status_line::ProblemGuard;
 use crate::volume::{CrashHistory, VolumeFiles};
 
-/// Used while nothing changes. A member that joins needs about this long to start and catch up.
+/// The time between rounds while nothing changes. A member that joins needs about this long to
+/// start and catch up.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3);
-/// Used for [`SETTLE_TIME`] after the leader or the members have changed.
+/// The time between rounds for [`SETTLE_TIME`] after the leader or the members have changed.
 const INTERVAL: Duration = Duration::from_secs(1);
 const SETTLE_TIME: Duration = Duration::from_secs(30);
 /// How often a follower lists the members, to learn that the desired members have changed.
@@ -33,12 +34,13 @@ const FOLLOWER_LIST_INTERVAL: Duration = Duration::from_secs(30);
 /// A follower that serves has a leader, whose supervisor checks the record and the desired members.
 /// So it reads them only at every fifth opportunity.
 const FOLLOWER_SLOWDOWN: u32 = 5;
-/// Used until the member serves and is in the cluster record, so that its IDs appear quickly.
+/// The time between rounds until the member serves and has checked the cluster record. It is short,
+/// so that the member's IDs appear quickly.
 const FAST_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the desired members are read while etcd lists an unknown member.
 const UNKNOWN_MEMBER_INTERVAL: Duration = Duration::from_secs(5);
 const RECORD_RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// Keeps a slow cluster record from delaying the promotion of learners.
+/// Timeout for updating the cluster record. A slow update must not delay the promotion of learners.
 const RECORD_UPDATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until it is dropped.
@@ -62,6 +64,7 @@ pub(crate) async fn reconcile(member: Rc<Member>, child: Rc<Child>) {
             tracing::debug!(%error, "request to the local etcd failed");
             reconciler.last_change = Instant::now();
         }
+        // Wakes the rollout task, which acts on the status that this round has stored.
         child.observed.notify_waiters();
         let interval = reconciler.interval();
         // Peers act on this member's status, so it must be current if there are any.
@@ -133,6 +136,8 @@ impl Reconciler<'_> {
             self.learners.plan(&view, now);
             if !status.learner && Instant::now() >= self.next_list {
                 self.next_list = Instant::now() + FOLLOWER_LIST_INTERVAL;
+                // A difference from etcd's list suggests that the cached desired members are
+                // outdated. Asking the local etcd costs the management cluster no request.
                 if member.desired.pending_change(&etcd.member_list(REQUEST_TIMEOUT).await?).is_some() {
                     member.desired.refresh_if_stale(member.record.poll_interval()).await;
                 }
@@ -213,6 +218,9 @@ impl Reconciler<'_> {
     }
 
     /// Marks this member and its volume as started. Recreates the record if it was deleted.
+    ///
+    /// If a recovery has abandoned this member's cluster, leaves the record unchanged and has etcd
+    /// stopped, because it would otherwise serve as a second cluster.
     async fn update_record(&self, status: &MemberStatus) -> Result<(), StepError> {
         let member = self.member;
         let volume_id = member.volume.blocking(VolumeFiles::read).await?.id;
@@ -256,8 +264,7 @@ impl Reconciler<'_> {
         }
     }
 
-    /// Once the member votes, its quarantined data is no longer a last copy and only takes up
-    /// space.
+    /// Deletes the quarantined data. Once the member votes, that data is no longer a last copy.
     ///
     /// The data is kept if the cluster was abandoned. It is also kept if the cluster came from a
     /// recovery or the record is unknown, because a recovery may have started from older data.

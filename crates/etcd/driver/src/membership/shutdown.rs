@@ -15,7 +15,7 @@ use crate::child::Child;
 use crate::cluster::{Lookup, REQUEST_TIMEOUT, count_voters};
 use crate::member::Member;
 
-/// The member list and the status come from the local etcd and need no quorum.
+/// Timeout for the member list and the status. Both come from the local etcd and need no quorum.
 const MEMBER_LIST_TIMEOUT: Duration = Duration::from_millis(700);
 const NEW_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a delayed shutdown checks for a scale-down or an uninstall.

@@ -24,8 +24,9 @@ use crate::recovery::{self, Advance, Recovery};
 use crate::status_line::ProblemGuard;
 use crate::volume::{ABANDONED, VolumeFiles};
 
-/// A member with data reads the record only to detect that it was deleted or that a recovery
-/// abandoned the cluster. A serving peer reveals that too, so the member does not wait long.
+/// Timeout for reading the cluster record if the volume has data. A member with data reads the
+/// record only to detect that it was deleted or that a recovery abandoned the cluster. A serving
+/// peer reveals that too, so the member does not wait long.
 const RECORD_TIMEOUT_WITH_DATA: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -77,6 +78,12 @@ pub(crate) async fn plan_start(
     }
 }
 
+/// Plans and carries out one step:
+///
+/// 1. Read the desired members, and continue any recovery, which may replace the data.
+/// 2. Plan from the volume and the record. Query the peers only if the planner asks for them.
+/// 3. Override the step if a restore is due, a downgrade blocks a join, or disk space is short.
+/// 4. Return the start to the caller, or execute any other step.
 async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepError> {
     // If this fails, etcd runs into the same problem and reports it.
     let _removed = member.volume.blocking(VolumeFiles::clean_up_after_crash).await;
@@ -124,7 +131,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     // A learner that cannot store the leader's database does not exit. It discards one transfer after another.
     let needs_copy = joins || (step == Step::StartExisting && observation.awaits_database());
     let peers = if needs_copy { member.peers.etcd_statuses().await } else { Vec::new() };
-    let copy = peers.iter().map(|status| status.database_bytes).max().unwrap_or_default();
+    let copy_bytes = peers.iter().map(|status| status.database_bytes).max().unwrap_or_default();
     if joins {
         if let Some(problem) = downgrade::blocks_join(&member.name, &peers) {
             if observation.rejoin_lock.is_some() {
@@ -134,11 +141,11 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
             return Ok(Outcome::Blocked { waiting_for, detail, problem });
         }
         // The copy that this member is about to receive must fit next to the quarantined data.
-        member.volume.blocking(move |volume| volume.reclaim_space(copy)).await?;
+        member.volume.blocking(move |volume| volume.reclaim_space(copy_bytes)).await?;
     }
     if needs_disk_space(&step, observation.volume.data, observation.crashes.count > 0)
         && let Some(detail) =
-            member.volume.blocking(move |volume| volume.shortage_after_reclaiming(copy)).await?
+            member.volume.blocking(move |volume| volume.shortage_after_reclaiming(copy_bytes)).await?
     {
         if observation.rejoin_lock.is_some() {
             // Other members may be waiting for the lock. If the release fails, the lock expires.
@@ -148,6 +155,8 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     }
     if let Some(start) = Start::for_step(member, &step)? {
         if matches!(step, Step::StartJoining(_)) {
+            // The identity marks the learner's entry as unused, which ends with this start. If the
+            // data is lost afterwards, reusing the entry would make raft rely on a missing log.
             member.volume.blocking(VolumeFiles::remove_identity).await?;
         }
         tokio::time::sleep(start.delay(&member.name)).await;
@@ -169,6 +178,8 @@ async fn refresh_members(member: &Member) -> Result<Option<Outcome>, StepError> 
             let known = desired.known();
             volume.blocking(move |volume| volume.write_members(&known)).await?;
             if !has_data {
+                // Surplus members may hold the only copy of the data. This adds them to the peers
+                // that are queried before a bootstrap or a rejoin.
                 desired.find_surplus().await.map_err(StepError::Management)?;
             }
             return Ok(None);
@@ -257,6 +268,7 @@ async fn execute(member: &Member, step: Step, observation: &Observation) -> Resu
         Step::WriteRecordEntry => {
             let entry = MemberEntry { volume_id: volume_id.clone(), started: false };
             let add_entry = |record: &mut ClusterRecord| {
+                // An existing entry is kept, because it may show that the member has already started.
                 record.members.entry(member.name.clone()).or_insert_with(|| entry.clone());
             };
             member.record.change(add_entry).await?;

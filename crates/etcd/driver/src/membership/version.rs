@@ -70,13 +70,15 @@ async fn peers_version(member: &Member) -> Option<Release> {
     member.peers.etcd_statuses().await.iter().filter_map(cluster_version).max()
 }
 
-/// The storage version follows the cluster version within seconds (`monitorStorageVersion`).
+/// Returns the member's storage version as the cluster version. The storage version follows the
+/// cluster version within seconds (`monitorStorageVersion`).
 pub(crate) fn cluster_version(status: &MemberStatus) -> Option<Release> {
     parse_storage_version(status.storage_version.as_deref()?)
 }
 
-/// etcd reports a database without a version as 3.5 (`server/storage/schema/schema.go`). That
-/// includes a new cluster, until its members have agreed on a version.
+/// Parses a storage version, and ignores versions before 3.6. etcd reports a database without a
+/// version as 3.5 (`server/storage/schema/schema.go`). That includes a new cluster, until its
+/// members have agreed on a version.
 fn parse_storage_version(text: &str) -> Option<Release> {
     Release::parse(text).ok().filter(|version| version.minor() >= FIRST_VERSIONED_MINOR)
 }

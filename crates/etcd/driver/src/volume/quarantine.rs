@@ -13,7 +13,8 @@ const PREFIX: &str = "member-data.quarantine-";
 pub(crate) const RECOVERED: &str = "recovered";
 /// Quarantine reason on the other members of a cluster that a recovery replaced.
 pub(crate) const ABANDONED: &str = "abandoned";
-/// Each restore in place leaves a copy, and an operator may need many attempts to find the right time.
+/// How many directories that recoveries have quarantined are kept. Each restore in place leaves a
+/// copy, and an operator may need many attempts to find the right time.
 const MAX_RECOVERY_COPIES: usize = 3;
 
 impl VolumeFiles {
@@ -55,7 +56,8 @@ impl VolumeFiles {
         self.space_shortage(copy)
     }
 
-    /// The most recent entry always stays, because there may be no quorum that can replace it.
+    /// Deletes quarantined directories, oldest first, until `needed` bytes are free. The most
+    /// recent entry always stays, because there may be no quorum that can replace it.
     fn delete_older_until_free(&self, needed: u64) -> Result<(), VolumeError> {
         let mut entries = self.quarantined()?;
         entries.pop();
