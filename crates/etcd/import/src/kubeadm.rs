@@ -9,7 +9,7 @@ use supervisor_flags::{ArgumentError, check_extra_arguments};
 use crate::ConfigMaps;
 use crate::setting::{Setting, items, text};
 
-/// Real documents have a few KiB.
+/// Largest YAML document that is parsed. Real documents have a few KiB.
 const MAX_DOCUMENT_BYTES: usize = 64 * 1024;
 /// The fields of a `ClusterConfiguration` that are read separately, or that describe only the old
 /// machines, their certificates and the add-ons that stay.

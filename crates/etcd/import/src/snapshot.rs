@@ -12,7 +12,8 @@ use crate::report::SERVING_CERTIFICATES;
 use crate::setting::{Setting, items, keeping_values, printable};
 use crate::{ConfigMaps, kubeadm};
 
-/// With these limits, a rejection fits into the 16 KiB of a recovery's response after JSON escaping.
+/// The length at which the list of changes is truncated. With these limits, a rejection fits into
+/// the 16 KiB of a recovery's response after JSON escaping.
 const MAX_CHANGES_BYTES: usize = 4000;
 const MAX_REMEDY_BYTES: usize = 1500;
 const ROOT_CA: &str = "kube-root-ca.crt";
