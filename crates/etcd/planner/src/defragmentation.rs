@@ -337,8 +337,9 @@ impl Defragmenter {
         DefragmentationPlan { status: status(text), action: action(next.member.id) }
     }
 
-    /// A restart does not help while writes are stopped anyway. After a failure, each next leader
-    /// would fail the same way and restart too.
+    /// Whether a member may be restarted before its defragmentation. A restart does not help while
+    /// writes are stopped anyway. After a failure, each next leader would fail the same way and
+    /// restart too.
     fn may_restart(&self, view: &SpaceView, candidates: &[Candidate<'_>]) -> bool {
         let has_failed = |it: &Candidate<'_>| self.last.get(&it.member.id).is_some_and(|last| last.failed);
         !view.writes_stopped

@@ -79,7 +79,8 @@ impl VolumeEvidence {
     }
 }
 
-/// The scheduler stops at a node's first failed filter. So any other reason may be the volume's node.
+/// Whether the scheduler's message rejects every node for a volume conflict. The scheduler stops at
+/// a node's first failed filter. So any other reason may be the volume's node.
 fn all_nodes_conflict(message: &str) -> bool {
     let parts = message.strip_prefix("0/").and_then(|rest| rest.split_once(" nodes are available: "));
     parts.is_some_and(|(nodes, reasons)| reasons.starts_with(&format!("{nodes} {VOLUME_CONFLICT}.")))

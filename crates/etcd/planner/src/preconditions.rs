@@ -7,7 +7,8 @@ use crate::{Data, LocalState, PeerState, ShutdownDecision, Step, plan_shutdown};
 /// How long a leader checks whether its followers are being stopped too, before it stops and
 /// thereby transfers leadership to one of them.
 const LEADER_RECHECK_PERIOD: Duration = Duration::from_millis(250);
-/// Stopping last saves a leader 7 s. Followers without clients stop within 1 s.
+/// How long a leader waits for its followers when all members stop. Stopping last saves a leader
+/// 7 s. Followers without clients stop within 1 s.
 const FOLLOWERS_FIRST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether `step` must wait while the disk is full. `crashed` is whether etcd has crashed since it

@@ -130,7 +130,8 @@ pub fn check_restart(own: LocalState, peers: &[PeerState]) -> Result<(), QuorumA
     enough_remain(own.voters, peers, |peer| peer.serves && peer.intent == PeerIntent::Stays)
 }
 
-/// A cluster of one or two members loses quorum on every restart, so waiting is futile.
+/// Whether the cluster has at most two voters and two desired members. Such a cluster loses quorum
+/// on every restart.
 fn waiting_is_futile(own: LocalState, peers: &[PeerState]) -> bool {
     tolerated_losses(own.voters.max(peers.len() + 1)) == 0
 }

@@ -40,6 +40,8 @@ pub fn next_step(view: &Observation) -> Step {
     if view.volume.data == Data::Present { with_data(view) } else { without_data(view) }
 }
 
+/// Plans for a member with data. The data is quarantined only on evidence: the record lists its
+/// cluster as abandoned, or a quorum of the peers can replace it.
 fn with_data(view: &Observation) -> Step {
     if view.volume.id.is_none() {
         return Step::WriteVolumeId;
@@ -62,8 +64,10 @@ fn with_data(view: &Observation) -> Step {
     match &live.quorum {
         Some(quorum) => match (view.foreign_cluster(quorum), view.data_owner(quorum)) {
             (Some(mine), _) => wait_for_own_cluster(view, quorum, mine),
+            // The cluster is the right one, but no longer lists the member that owns the data.
             (None, None) => Step::QuarantineData(QuarantineReason::Removed),
             (None, Some(owner)) if !looping || replacement_failed(view, owner) => Step::StartExisting,
+            // A full volume comes before damage, because it could not receive a new copy.
             (None, Some(_)) if view.volume.full => retry_or(view, wait_for_disk_space(view)),
             (None, Some(_)) if damaged => Step::QuarantineData(QuarantineReason::Corrupt),
             (None, Some(_)) => retry_or(view, wait_for_retry(view)),
@@ -74,8 +78,9 @@ fn with_data(view: &Observation) -> Step {
     }
 }
 
-/// Whether the data was already quarantined and its replacement never became a voter. A replacement
-/// that was promoted has worked, so it may be quarantined again.
+/// Whether the data was already quarantined and its replacement never became a voter. That
+/// replacement is not quarantined, because it would displace the original data. A replacement that
+/// was promoted has worked, so it may be quarantined again.
 fn replacement_failed(view: &Observation, owner: &ListedMember) -> bool {
     view.crashes.data_was_quarantined && owner.learner
 }
@@ -106,7 +111,9 @@ fn without_data(view: &Observation) -> Step {
 fn as_initial_member(view: &Observation, my_url: &str, mine: Option<&RecordEntry>) -> Step {
     let configured = view.desired_self().map_or("", |me| &me.peer_url);
     match mine {
-        Some(line) if line.started || line.volume_id != view.volume.id => rejoin::rejoin(view),
+        // `started` is recorded only after etcd serves. If the entry names another volume, the
+        // member may therefore have voted with data that is now lost.
+        Some(entry) if entry.started || entry.volume_id != view.volume.id => rejoin::rejoin(view),
         _ if configured != my_url => Step::Fail {
             problem: format!(
                 "the peer URL of {} is {my_url} in the cluster record, but {configured} in peers.etcd.replicas",
@@ -119,12 +126,15 @@ fn as_initial_member(view: &Observation, my_url: &str, mine: Option<&RecordEntry
     }
 }
 
-/// Starting with state `new` is safe for as long as the member's original entry has never started.
+/// Plans the first start of an initial member. Starting with state `new` is safe for as long as the
+/// member's original entry has never started.
 fn bootstrap(view: &Observation) -> Step {
     if view.crashes.count > 0 && view.live.is_none() {
         return Step::QueryPeers;
     }
     let quorum = view.live.as_ref().and_then(|live| live.quorum.as_ref());
+    // Only an original entry has a name before it starts. An entry that was added later has none.
+    // The start needs no quorum, because the peers may need this member to form one.
     let can_bootstrap = quorum.is_none_or(|quorum| {
         view.listed(quorum).is_some_and(|entry| !entry.started && !entry.learner && !entry.name.is_empty())
     });
@@ -155,6 +165,7 @@ fn without_record(view: &Observation) -> Step {
                     ),
                 );
             }
+            // A peer without a supervisor address can never report its volume, so it is not awaited.
             PeerVolume::NoEndpoint | PeerVolume::Empty => {}
         }
     }

@@ -6,7 +6,8 @@ const MIB: u64 = 1024 * 1024;
 const DISK_RESERVE: u64 = 100 * MIB;
 /// The memory of the supervisor, and of etcd outside its heap.
 const MEMORY_RESERVE: u64 = 32 * MIB;
-/// About twice the highest ratio of peak memory to data that ADR 87 has measured.
+/// A memory limit of this many times the data in use counts as ample. That is about twice the
+/// highest ratio of peak memory to data that ADR 87 has measured.
 const AMPLE_MEMORY_FACTOR: u64 = 8;
 
 /// What only a member's own supervisor can observe.

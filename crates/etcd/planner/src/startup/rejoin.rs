@@ -70,9 +70,10 @@ fn may_remove(entry: &ListedMember, quorum: &Quorum) -> bool {
     removal_is_safe(started, quorum.voters())
 }
 
-/// etcd adds a member, even a learner, only if the serving voters are a majority with the new
-/// member counted as down (`isConnectedToQuorumAfterAddingNewMemberSince`). Otherwise a failed
-/// voter must be replaced first, and that voter needs the lock.
+/// Whether enough voters respond for etcd to add a member. etcd adds a member, even a learner, only
+/// if the serving voters are a majority with the new member counted as down
+/// (`isConnectedToQuorumAfterAddingNewMemberSince`). Otherwise a failed voter must be replaced
+/// first, and that voter needs the lock.
 fn may_add(view: &Observation, live: &LiveView, quorum: &Quorum) -> bool {
     let answers = |member: &&ListedMember| {
         let desired = view.desired.iter().find(|desired| member.matches(desired));
@@ -136,7 +137,8 @@ fn describe_no_quorum(view: &Observation, live: &LiveView) -> String {
     text
 }
 
-/// Recovery is manual, because only an operator can know that the volumes are permanently lost.
+/// Returns the instructions for a recovery. Recovery is manual, because only an operator can know
+/// that the volumes are permanently lost.
 fn recovery_advice(view: &Observation, live: &LiveView) -> String {
     let mut holders = Vec::new();
     let mut lost = vec![view.me.as_str()];
