@@ -229,7 +229,7 @@ impl Apiserver {
     }
 }
 
-/// A supervisor serves its status from memory.
+/// Timeout of a status request. A supervisor serves its status from memory.
 const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(1);
 /// The file that records the version this instance was allowed to start.
 const ALLOWED_VERSION: &str = "allowed-version";

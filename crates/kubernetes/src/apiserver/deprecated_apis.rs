@@ -16,10 +16,11 @@ use crate::apiserver::metrics::scrape;
 
 /// A stable metric. Each series stays until kube-apiserver exits.
 const METRIC: &str = "apiserver_requested_deprecated_apis{";
-/// Also the time from the first readiness to the first scrape.
+/// The shortest time between scrapes, and the time from the first readiness to the first scrape.
 const MIN_INTERVAL: Duration = Duration::from_mins(1);
 const MAX_INTERVAL: Duration = Duration::from_mins(15);
-/// A tenant can deprecate any number of custom resources.
+/// The maximum number of deprecated APIs that are listed. A tenant can deprecate any number of
+/// custom resources.
 const MAX_LISTED: usize = 5;
 /// The longest name of an API group.
 const MAX_LABEL_LENGTH: usize = 253;

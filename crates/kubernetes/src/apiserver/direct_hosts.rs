@@ -20,7 +20,8 @@ pub(crate) fn direct_hosts(etcd_endpoints: &[String], own: IpAddr) -> String {
         .join(",")
 }
 
-/// Go ignores the host bits of a CIDR.
+/// Returns a CIDR around `address`: its private range, or else a /16, or a /48 for IPv6. The host
+/// bits stay set, because Go ignores them.
 fn network_around(address: IpAddr) -> String {
     let IpAddr::V4(address) = address else { return format!("{address}/48") };
     let contains = |([first, second], length): &([u8; 2], u32)| {

@@ -201,7 +201,8 @@ async fn connect_directly(mut client: UnixStream, target: &str) -> io::Result<()
     }
 }
 
-/// kube-apiserver shows the reason phrase to its client, and discards the body.
+/// Responds with status 503, and with `why` as the reason phrase. kube-apiserver shows the reason
+/// phrase to its client, and discards the body.
 async fn reject(client: &mut UnixStream, why: &str) -> io::Result<()> {
     let why: String = why.chars().filter(|character| matches!(character, ' '..='~')).take(300).collect();
     client.write_all(format!("HTTP/1.1 503 {why}\r\nContent-Length: 0\r\n\r\n").as_bytes()).await

@@ -64,7 +64,8 @@ enum FailedRead {
     Task(JoinError),
 }
 
-/// The list is sorted, so that the status does not change with the order of the responses.
+/// Joins the failures in sorted order, so that the status does not change with the order of the
+/// responses.
 fn list_failures(failures: &[FailedRead]) -> String {
     let mut messages: Vec<String> = failures.iter().map(ToString::to_string).collect();
     messages.sort();

@@ -30,7 +30,8 @@ use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum, put_if_unc
 const MIN_VERSION: &str = "3.5.24";
 /// A member that is down delays a start by at most this time.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
-/// A wrong setting can last for days, and each check reads the management API.
+/// How often the external etcd is checked until it is usable. A wrong setting can last for days,
+/// and each check reads the management API.
 const PACE: Pace = Pace {
     longest: Duration::from_secs(10),
     growth: 1.2,

@@ -192,8 +192,10 @@ impl Probes {
     }
 }
 
-/// The checks `etcd` and `etcd-readiness` send the same read, so one is enough. But the latter reuses
-/// its result for half of `--etcd-readycheck-timeout`, which would hide a lost etcd if that is raised.
+/// Returns the path of the readiness probe, which skips the check `etcd` if that is safe. The
+/// checks `etcd` and `etcd-readiness` send the same read, so one is enough. But the latter reuses
+/// its result for half of `--etcd-readycheck-timeout`, which would hide a lost etcd if that is
+/// raised.
 fn confirmation_path(arguments: &[String]) -> &'static str {
     let sets_timeout =
         arguments.iter().any(|it| it.replace('_', "-").starts_with("--etcd-readycheck-timeout"));

@@ -29,9 +29,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A range ends early after this time, because the next attempt repeats an unfinished range.
 const RANGE_TIME: Duration = Duration::from_secs(10);
-/// etcd counts all remaining keys for each open-ended request, so there should be few of them.
+/// The most keys per request. The number is high, because etcd counts all remaining keys for each
+/// open-ended request.
 const KEYS_PER_REQUEST: usize = 1024;
-/// A value has up to 1.5 MiB by default.
+/// The most values per request. A value has up to 1.5 MiB by default.
 const VALUES_PER_REQUEST: usize = 16;
 /// The longest etcd key in a status message, in bytes.
 const MAX_SHOWN_KEY: usize = 400;

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// client-go gives up on a handshake after the same time.
+/// Timeout of a client's TLS handshake. client-go gives up on a handshake after the same time.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves `instance.ports.nodeProxy`, if it is set, for the API server at `server`. Dropping the
@@ -42,7 +42,8 @@ pub(crate) fn start(server: SocketAddr, context: &Context) -> Result<Option<Drop
         })
 }
 
-/// Anyone can start handshakes here. On the main thread, they would delay probes and the etcd proxy.
+/// Runs the proxy on its own thread until the guard is dropped. Anyone can start handshakes here.
+/// On the main thread, they would delay probes and the etcd proxy.
 fn spawn(listener: std::net::TcpListener, files: TlsFiles, target: SocketAddr) -> io::Result<DropGuard> {
     listener.set_nonblocking(true)?;
     let stop = CancellationToken::new();

@@ -26,7 +26,8 @@ const SCRAPE_INTERVAL: Duration = Duration::from_secs(3);
 /// Scrape interval while only authenticators are pending. That can last for days and blocks
 /// nothing.
 const SLOW_SCRAPE_INTERVAL: Duration = Duration::from_secs(20);
-/// Matches the interval at which the runtime polls the other shared keys.
+/// How often the configuration files are refreshed while no child runs. The runtime polls the other
+/// shared keys at the same interval.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// kube-apiserver reads the authenticators once a minute and allows another minute to apply them
 /// (`pkg/kubeapiserver/options/authentication.go`).

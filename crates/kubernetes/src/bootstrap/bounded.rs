@@ -25,8 +25,8 @@ pub(crate) use self::projection::{Projected, Projection};
 
 pub(crate) const APPLY: &str = "application/apply-patch+yaml";
 pub(crate) const MERGE: &str = "application/merge-patch+json";
-/// The parser buffers a whole string. etcd stores at most 1.5 MiB per object, but an aggregated API
-/// server can send any amount.
+/// The longest JSON string in a response. The parser buffers a whole string. etcd stores at most
+/// 1.5 MiB per object, but an aggregated API server can send any amount.
 const MAX_STRING_BYTES: usize = 4 * 1024 * 1024;
 /// Longest text from the hosted cluster in a status or an Event, in characters.
 const MAX_MESSAGE: usize = 600;

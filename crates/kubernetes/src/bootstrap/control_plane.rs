@@ -35,7 +35,7 @@ const BACKOFF_GROWTH: f32 = 1.05;
 const FAST_RETRY_ROUNDS: u32 = 20;
 /// The service is ready if the objects were known to be correct at most this long ago.
 const READY_FOR: Duration = Duration::from_secs(30);
-/// The status registry treats readiness as stale after 2 s.
+/// How often readiness is reported. The status registry treats readiness as stale after 2 s.
 const READINESS_INTERVAL: Duration = Duration::from_secs(1);
 const NOT_BOUND: &str = "cannot confirm the update of ClusterRoleBinding pilothouse:cluster-admins; check \
                          for a mutating admission webhook or policy that changes it";

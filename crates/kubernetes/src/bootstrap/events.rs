@@ -16,7 +16,8 @@ pub(crate) struct Warning {
 }
 
 impl Warning {
-    /// Replicas and repetitions choose the same name, so they share one Event.
+    /// Derives the Event's name from its object and message. Replicas and repetitions choose the
+    /// same name, so they share one Event.
     pub(crate) fn name(&self) -> String {
         format!("pilothouse.{:.16}", sha256_hex(format!("{}{}", self.object, self.message).as_bytes()))
     }

@@ -446,7 +446,8 @@ fn is_edited(live: &Projected) -> bool {
     !live.is_complete || managers(live).any(|name| name != FIELD_MANAGER)
 }
 
-/// An object that a manifest has also applied gets a [`release`] instead, so that it keeps serving.
+/// Whether the reconciler has applied the object, and no manifest has. An object that a manifest
+/// has also applied gets a [`release`] instead, so that it keeps serving.
 fn may_delete(live: &Projected) -> bool {
     is_managed_by(live, FIELD_MANAGER) && !is_managed_by(live, MANIFESTS_MANAGER)
 }

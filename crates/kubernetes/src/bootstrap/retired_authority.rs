@@ -22,9 +22,11 @@ const NAME: &str = "extension-apiserver-authentication";
 const ANNOTATION: &str = "pilothouse.io/retired-ca";
 const JSON: &str = "application/json";
 const INTERVAL: Duration = Duration::from_secs(4);
-/// A snapshot of etcd can bring the old ConfigMap back while this process runs.
+/// How often the ConfigMap is checked again after the removal. A snapshot of etcd can bring the old
+/// ConfigMap back while this process runs.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
-/// Longer than the longest timeout of an admission webhook, so that the error names the webhook.
+/// Timeout of one step. It exceeds the longest timeout of an admission webhook, so that the error
+/// names the webhook.
 const STEP_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Follows the requests of the certificate authority forever. The future can be dropped at any time.

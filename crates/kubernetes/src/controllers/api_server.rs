@@ -15,7 +15,7 @@ use supervisor_runtime::probes::health::{HealthResponse, get_health};
 use supervisor_runtime::{PodEvents, report_skew};
 use tokio::task::JoinSet;
 
-/// /readyz takes 4 s on an API server that has just lost etcd.
+/// Timeout of a request to an API server. /readyz takes 4 s on an API server that has just lost etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// A request that takes longer may be waiting in a flow control queue.
 pub(crate) const QUEUED_AFTER: Duration = Duration::from_millis(1300);

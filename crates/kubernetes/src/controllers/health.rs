@@ -83,7 +83,8 @@ fn slow() -> HealthResponse {
     HealthResponse::Unreachable("slow to respond".to_owned())
 }
 
-/// Informers stay unsynced while the hosted cluster's RBAC denies a list. A restart would not help.
+/// Converts a response to liveness, and ignores a failure of `informer-sync` alone. Informers stay
+/// unsynced while the hosted cluster's RBAC denies a list. A restart would not help.
 fn is_alive(response: &HealthResponse) -> ProbeOutcome {
     match response {
         HealthResponse::Failing(checks) if checks.iter().all(|check| check == "informer-sync") => {

@@ -20,12 +20,13 @@ pub enum Kind {
 /// The namespace of all leader Leases.
 pub(crate) const LEASE_NAMESPACE: &str = "kube-system";
 
-/// kube-controller-manager reads its root CA only at startup. client-go reloads a kubeconfig's CA
-/// only since 1.36, and takes up to five minutes. All CAs rotate together, so one restart loads
-/// both bundles.
+/// The trust bundles that the child needs, and how it loads a change. kube-controller-manager reads
+/// its root CA only at startup. client-go reloads a kubeconfig's CA only since 1.36, and takes up
+/// to five minutes. All CAs rotate together, so one restart loads both bundles.
 const BUNDLES: &[(Authority, ReloadBehavior)] =
     &[(Authority::Cluster, NeedsRestart), (Authority::FrontProxy, NeedsRestart)];
-/// kube-controller-manager reads the ServiceAccount key only at startup, and only signs with it.
+/// The shared keys that kube-controller-manager needs. kube-controller-manager reads the
+/// ServiceAccount key only at startup, and only signs with it.
 const CONTROLLER_MANAGER_KEYS: &[RequiredKeys] = &[
     RequiredKeys { set: SharedKeySet::ServiceAccount, reload: NeedsRestart, files: &[SharedKeySet::SIGNING] },
     RequiredKeys::all_of(SharedKeySet::ClusterSigning, Reloads),

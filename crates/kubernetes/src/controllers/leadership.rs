@@ -22,7 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of polls that are skipped in a row while the child leads. A child that loses the Lease
 /// exits, so the remaining polls only detect a restore.
 const SKIPPED_WHILE_LEADING: u32 = 4;
-/// Fast, because a standby is waiting and failures must be logged before the timeout.
+/// How often the release of the Lease is retried. Retries are fast, because a standby is waiting
+/// and failures must be logged before the timeout.
 const RELEASE_PACE: Pace =
     Pace { longest: Duration::from_millis(500), report_every: Duration::from_secs(1), ..Pace::DEFAULT };
 

@@ -19,7 +19,8 @@ use net::tls::{TlsError, TlsFiles, kube_cause, kubernetes_client};
 
 use self::holder::released;
 
-/// A real identity has a hostname and a UUID. A tenant can write a longer one.
+/// The length at which a holder's identity is truncated. A real identity has a hostname and a UUID.
+/// A tenant can write a longer one.
 const MAX_HOLDER_CHARACTERS: usize = 128;
 
 /// One component's Lease, accessed with that component's client certificate.

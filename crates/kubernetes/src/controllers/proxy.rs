@@ -21,7 +21,8 @@ use crate::controllers::delegation::{Delegation, confirms_health};
 /// unresponsive one is disconnected well within the leader's renew deadline of 10 s.
 pub(crate) const DISCONNECT_AFTER: DisconnectAfter =
     DisconnectAfter { unresponsive: Duration::from_secs(3), not_serving: None, terminating: None };
-/// A request outlives the probe that sent it, so that a slow API server's answer still counts.
+/// Timeout of a request for `/readyz`. A request outlives the probe that sent it, so that a slow
+/// API server's answer still counts.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The wait for a response once a backend is in doubt. Its supervisor's answer then arrives before
 /// the backend would be disconnected.

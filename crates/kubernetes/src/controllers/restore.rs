@@ -3,7 +3,8 @@
 //! A controller that keeps running through a restore keeps state about objects that no longer exist.
 //! kube-controller-manager then never updates some endpoints and never binds some volumes.
 
-/// A restore skips 10^9 revisions by default. No cluster writes a tenth of that between two renewals.
+/// The smallest increase of the Lease's resource version that indicates a restore. A restore skips
+/// 10^9 revisions by default. No cluster writes a tenth of that between two renewals.
 const JUMP: u64 = 100_000_000;
 
 /// The resource versions seen since the child started.

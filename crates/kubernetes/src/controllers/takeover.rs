@@ -13,8 +13,9 @@ use k8s_openapi::jiff::SignedDuration;
 const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 /// The time from one renewal until the next one is overdue.
 pub(crate) const OVERDUE_AFTER: Duration = Duration::from_millis(2250);
-/// A leader exits up to 2 s after its last renewal, and a kubelet reports that within about 2 s. Until
-/// then, a standby polls at the short interval.
+/// The time from a leader's last renewal until its Pod shows the exit. A leader exits up to 2 s
+/// after its last renewal, and a kubelet reports that within about 2 s. Until then, a standby polls
+/// at the short interval.
 const REPORTED_AFTER: Duration = Duration::from_secs(4);
 const SHORT_INTERVAL: Duration = Duration::from_millis(250);
 /// After this time the Lease has expired, and a release gains nothing.

@@ -21,7 +21,8 @@ use crate::eviction::planner::{Obstacle, Planner, Replica};
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(900);
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
-/// If etcd's leader has died with the node, the other Pods need a few seconds to work again.
+/// How long to wait for the surviving Pods to work. If etcd's leader has died with the node, the
+/// other Pods need a few seconds to work again.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const LONGEST_RETRY: Duration = Duration::from_secs(20);

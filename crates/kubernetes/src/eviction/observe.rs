@@ -14,7 +14,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::eviction::planner::{Health, Replica};
 
-/// Several attempts keep packet loss from looking like a dead node.
+/// How many connection attempts must fail before a Pod counts as unreachable. Several attempts keep
+/// packet loss from looking like a dead node.
 const CONNECT_ATTEMPTS: usize = 4;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -65,7 +66,8 @@ pub(crate) async fn read_statuses(client: &HealthClient, all: &mut [Replica]) {
     join_all(all.iter_mut().filter(|pod| pod.health != Health::Unreachable).map(read)).await;
 }
 
-/// A kernel accepts or refuses a connection even if the process is overloaded, frozen or gone.
+/// Whether a connection to `address` is accepted or refused. A kernel accepts or refuses a
+/// connection even if the process is overloaded, frozen or gone.
 async fn kernel_responds(address: SocketAddr) -> bool {
     for _ in 0..CONNECT_ATTEMPTS {
         match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {

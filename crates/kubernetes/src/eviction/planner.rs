@@ -93,7 +93,8 @@ impl Planner {
     }
 }
 
-/// Only the side of a partition with etcd's quorum can work. With an external etcd, the nodes count.
+/// Whether a majority of etcd's members work, because only that side of a partition can serve. With
+/// an external etcd, a majority of the nodes must be reachable instead.
 fn sees_majority(all: &[Replica]) -> bool {
     let members = || all.iter().filter(|pod| pod.component == Component::Etcd);
     if members().next().is_some() {

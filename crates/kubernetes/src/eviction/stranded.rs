@@ -134,8 +134,8 @@ fn member_pod(pod: &Pod, document: Option<&StatusDocument>) -> MemberPod {
     }
 }
 
-/// The kubelet's first status has both the start time and a false Ready condition. The time of that
-/// condition changes only if the Pod becomes Ready.
+/// Whether the Pod has ever been Ready. The kubelet's first status has both the start time and a
+/// false Ready condition. The time of that condition changes only if the Pod becomes Ready.
 fn was_ready(status: &PodStatus) -> bool {
     let ready = status.conditions.iter().flatten().find(|it| it.type_ == "Ready");
     ready.is_some_and(|it| it.status == "True" || it.last_transition_time > status.start_time)

@@ -8,11 +8,13 @@ use net::health::HealthClientError;
 use supervisor_runtime::probes::body::lines_starting_with;
 use tokio::time::Instant;
 
-/// The lifecycle allows 1.4 s per poll, and a poll makes up to two requests.
+/// Timeout of a request to the server. The lifecycle allows 1.4 s per poll, and a poll makes up to
+/// two requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(650);
-/// A scrape costs the server far more than a probe.
+/// How long the result of a scrape is reused. A scrape costs the server far more than a probe.
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(5);
-/// Every agent is registered for the strategy `default`. Other strategies count addresses.
+/// The series that counts the connected agents. Every agent is registered for the strategy
+/// `default`. Other strategies count addresses.
 const METRIC: &str = "konnectivity_network_proxy_server_ready_backends{proxy_strategy=\"default\"} ";
 
 /// The health port of one server.

@@ -31,7 +31,7 @@ use crate::konnectivity::configuration::{CREDENTIALS, KonnectivityConfiguration,
 use crate::konnectivity::handover::{Schedule, can_take_over};
 
 const KUBECONFIG: &str = "kubeconfig";
-/// A supervisor serves its status from memory.
+/// Timeout of a status request. A supervisor serves its status from memory.
 const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One konnectivity server.

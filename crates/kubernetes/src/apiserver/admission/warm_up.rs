@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-/// Admission caches discovery for 30 s (`pkg/server/options/admission.go`), and the first copy can
-/// be incomplete. It then looks up a `paramKind` within 1 s. The rest is for listing the parameters.
+/// The warm-up time for a policy whose parameters must be discovered. Admission caches discovery
+/// for 30 s (`pkg/server/options/admission.go`), and the first copy can be incomplete. It then
+/// looks up a `paramKind` within 1 s. The rest is for listing the parameters.
 pub(super) const PARAMETERS: Duration = Duration::from_secs(35);
-/// A mutation needs the object's schema. Admission lists the schemas every 5 s
-/// (`policy/mutating/patch/typeconverter.go`), from an index that is updated every second.
+/// The warm-up time for a mutating policy. A mutation needs the object's schema. Admission lists
+/// the schemas every 5 s (`policy/mutating/patch/typeconverter.go`), from an index that is updated
+/// every second.
 const MUTATIONS: Duration = Duration::from_secs(8);
 
 /// Returns the time for the policies in a `Table`, which is what `kubectl get` prints. A table that

@@ -15,7 +15,8 @@ use crate::apiserver::configuration::{SHUTDOWN_DELAY, policy};
 
 const SHUTDOWN_DELAY_FLAG: &str = "shutdown-delay-duration";
 const WATCH_GRACE_PERIOD_FLAG: &str = "shutdown-watch-termination-grace-period";
-/// Its value can be a list, and it can be repeated.
+/// The flag for the keys that verify service account tokens. Its value can be a list, and it can be
+/// repeated.
 const VERIFICATION_KEYS_FLAG: &str = "service-account-key-file";
 const SIGNING_KEY_FLAG: &str = "service-account-signing-key-file";
 /// Flags that get a copy only if they name the same file as one of [`CREDENTIAL_FLAGS`].

@@ -23,14 +23,15 @@ use tokio_rustls::client::TlsStream;
 
 use super::relay::read_head;
 
-/// A server without agents or a draining server closes its tunnels itself.
+/// When the balancer closes the tunnels through a server. A server without agents or a draining
+/// server closes its tunnels itself.
 const DISCONNECT_AFTER: DisconnectAfter =
     DisconnectAfter { unresponsive: Duration::from_secs(3), not_serving: None, terminating: None };
-/// The balancer applies a shorter timeout of its own.
+/// Timeout of a status request. The balancer applies a shorter timeout of its own.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
-/// A handshake takes milliseconds, unless the server hangs.
+/// Timeout of the TLS handshake with a server. A handshake takes milliseconds, unless the server hangs.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longer than the 10 s that a server gives its agent to dial.
+/// How long a server has to open a tunnel. This exceeds the 10 s that it gives its agent to dial.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(12);
 /// How often a tunnel through a draining server checks whether another server is serving.
 const REPLACEMENT_INTERVAL: Duration = Duration::from_millis(250);

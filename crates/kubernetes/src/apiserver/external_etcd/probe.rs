@@ -9,7 +9,8 @@ use net::health::{Effect, Problem, Reason};
 
 use crate::apiserver::etcd_read::{EtcdError, put_if_unchanged};
 
-/// Each probe adds a revision. A running API server renews its own Lease more often, every 10 s.
+/// The time between probes. Each probe adds a revision. A running API server renews its own Lease
+/// more often, every 10 s.
 pub(super) const INTERVAL: Duration = Duration::from_secs(12);
 
 /// Updates `key`. A conflict counts as success, because another replica has just written the key.
@@ -34,7 +35,8 @@ pub(super) fn unavailable(error: &EtcdError) -> Problem {
     )
 }
 
-/// No API server starts on such a prefix. During sleep, no unready instance shows that outage.
+/// Returns the problem for a prefix that has lost its owner key, marked as an outage. No API server
+/// starts on such a prefix. During sleep, no unready instance shows that outage.
 pub(super) fn lost(prefix: &str) -> Problem {
     let problem = Problem::new(
         Reason::EtcdDataLost,

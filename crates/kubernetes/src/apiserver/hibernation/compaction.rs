@@ -48,8 +48,10 @@ fn interval(arguments: &[String]) -> Option<Duration> {
     Some(Period::try_from(serde_json::Value::String(given)).ok()?.0).filter(|it| !it.is_zero())
 }
 
-/// In other states, the control plane may be fenced, or etcd may hold another cluster's data. A frozen
-/// child needs the history to resume broken watches. Without it, its caches lag for seconds after a thaw.
+/// Whether the supervisor may compact etcd: it is running or asleep, and its child is not frozen.
+/// In other states, the control plane may be fenced, or etcd may hold another cluster's data. A
+/// frozen child needs the history to resume broken watches. Without it, its caches lag for seconds
+/// after a thaw.
 fn may_compact(status: &StatusDocument) -> bool {
     matches!(status.state, State::Running | State::Asleep) && !status.signals.frozen
 }

@@ -89,7 +89,8 @@ backend http1
     )
 }
 
-/// The host network lets the proxy start before the network plugin, which needs the API.
+/// Returns the proxy's `DaemonSet`. The host network lets the proxy start before the network
+/// plugin, which needs the API.
 fn daemon_set(objects: &NodeObjects<'_>, addresses: &ProxyAddresses, configuration: &str) -> Desired {
     let settings = &objects.settings.addons.api_server_proxy;
     let image = settings.image.reference(HAPROXY.repository, HAPROXY.tag);

@@ -45,8 +45,8 @@ pub(super) fn agents(objects: &NodeObjects<'_>, api_server: &HostPort) -> Vec<De
     existing_if(enabled, list)
 }
 
-/// Agents use the host network and the external addresses, so that `kubectl logs` works while the
-/// network plugin or kube-proxy does not.
+/// Returns the agents' `DaemonSet`. Agents use the host network and the external addresses, so that
+/// `kubectl logs` works while the network plugin or kube-proxy does not.
 fn daemon_set(objects: &NodeObjects<'_>, api_server: &HostPort, server: &HostPort) -> Desired {
     let settings = &objects.settings.addons.konnectivity_agent;
     let family =

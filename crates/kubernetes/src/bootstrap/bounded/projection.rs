@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 /// The memory of a value, including spare capacity in its list or map.
 const VALUE_BYTES: usize = 2 * size_of::<Value>();
-/// A map allocates a B-tree node for 11 entries.
+/// The memory that is counted for each map. A map allocates a B-tree node for 11 entries.
 const MAP_BYTES: usize = 640;
 
 /// A tree of field names. It applies to each item of a list, and a leaf selects a whole value.

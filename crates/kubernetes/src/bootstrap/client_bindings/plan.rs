@@ -12,7 +12,8 @@ use crate::bootstrap::rbac::{binding, subject};
 
 /// Marks a binding, and holds the name of its kubeconfig.
 pub(super) const LABEL: &str = "pilothouse.io/kubeconfig";
-/// A tenant can label any number of bindings. The others are deleted in later rounds.
+/// The most bindings that one round deletes, because a tenant can label any number of them. Later
+/// rounds delete the rest.
 const MAX_DELETIONS: usize = 100;
 
 /// The UID of each client's Secret, or `None` if it does not exist. An unread Secret has no entry.

@@ -92,7 +92,8 @@ fn cluster_configuration(objects: &NodeObjects<'_>, address: &HostPort) -> Value
     })
 }
 
-/// kubeadm adds its own defaults on the node, such as the cgroup driver and the client CA file.
+/// Returns the `KubeletConfiguration` for nodes that join. kubeadm adds its own defaults on the
+/// node, such as the cgroup driver and the client CA file.
 fn kubelet_configuration(objects: &NodeObjects<'_>) -> Value {
     let mut configuration = json!({
         "apiVersion": "kubelet.config.k8s.io/v1beta1",

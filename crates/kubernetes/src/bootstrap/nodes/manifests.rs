@@ -34,7 +34,7 @@ use crate::bootstrap::reconcile::{self, FIELD_MANAGER, MANIFESTS_MANAGER};
 
 /// Holds the hashes of the applied objects. It is a Secret because a hash can reveal a weak password.
 const RECORD: &str = "pilothouse-manifests";
-/// Enough for 5,000 objects.
+/// Memory for the record of applied objects. It is enough for 5,000 objects.
 const MAX_RECORD_BYTES: usize = 256 * 1024;
 const APPLY_OPTIONS: &str = "force=true&fieldValidation=Strict";
 /// How many problems the status shows.
@@ -42,7 +42,7 @@ const MAX_REPORTED: usize = 5;
 /// How often the files' times are compared.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
-/// An admission webhook may take 30 s.
+/// Timeout of a request to the API server. An admission webhook may take 30 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// For the hash of each applied text, the hash of the object's identity.

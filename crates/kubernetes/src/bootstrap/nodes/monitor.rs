@@ -226,7 +226,8 @@ impl<'a> NodeMonitor<'a> {
         policy.check(request, nodes).map_err(NotApproved::Policy)
     }
 
-    /// Neither kubeadm nor the API server stops a kubelet that is one minor version ahead.
+    /// Reports kubelets that are newer than the control plane. Neither kubeadm nor the API server
+    /// stops a kubelet that is one minor version ahead.
     fn check_versions(&self, nodes: &[Node]) -> Vec<Warning> {
         let Some(version) = self.shared.version.get() else { return Vec::new() };
         let message = |nodes: &str| {

@@ -15,7 +15,7 @@ use crate::bootstrap::bounded::{Projected, Projection, Query, RequestError, fail
 pub(crate) const NODES: &str = "/api/v1/nodes";
 /// The key of the taint on a Node that the outage guard has kept ready.
 pub(crate) const GUARD_TAINT: &str = "pilothouse.io/unresponsive";
-/// Twice as many as Kubernetes supports.
+/// The most Nodes that are read. This is twice as many as Kubernetes supports.
 pub(crate) const MAX_NODES: usize = 10_000;
 /// Memory for the selected fields of one Node. It holds 1,000 addresses.
 const MAX_NODE_BYTES: usize = 1024 * 1024;

@@ -35,7 +35,8 @@ const GUARDED_FOR: &str = "pilothouse.io/guarded-for";
 const ADDRESS_WORKED: &str = "pilothouse.io/address-worked";
 /// Timeout of a probe, and of the changes to taints in one poll. Neither may delay the renewals much.
 const SIDE_TASK_TIMEOUT: Duration = Duration::from_secs(4);
-/// The guard starts at most 30 s into an outage, and the node controller at least 40 s.
+/// How often the nodes' Leases are read. The guard starts at most 30 s into an outage, and the node
+/// controller at least 40 s.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval while the cluster has too few nodes for an outage.
 const IDLE_INTERVAL: Duration = Duration::from_secs(20);
@@ -168,7 +169,8 @@ impl Guard<'_> {
         self.planner.observe_probe(succeeded);
     }
 
-    /// The taint is only a preference, so a failure is no failure of the guard.
+    /// Adds and removes the planned taints, and only logs failures. The taint is only a preference,
+    /// so a failure is no failure of the guard.
     async fn update_taints(&mut self, client: &Client) {
         let write = |(name, is_tainted): (String, bool)| async move {
             (taint::set(client, &name, is_tainted).await, name, is_tainted)
@@ -250,7 +252,8 @@ fn parse(object: &Projected, now: Timestamp) -> Option<Lease> {
     })
 }
 
-/// Every write must advance `renewTime`. After any other write, Kubernetes 1.37 keeps a dead node ready.
+/// Renews a node's Lease by one microsecond. Every write must advance `renewTime`. After any other
+/// write, Kubernetes 1.37 keeps a dead node ready.
 async fn renew(client: &Client, name: &str, lease: &Lease) -> Result<(), RequestError> {
     let Ok(renewed) = Timestamp::from_microsecond(lease.renewed + 1) else { return Ok(()) };
     let patch = json!({

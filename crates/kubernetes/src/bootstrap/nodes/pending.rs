@@ -17,7 +17,8 @@ use crate::bootstrap::bounded::{Projected, Projection};
 /// A pass checks the newest requests of this many users, chosen at random.
 const MAX_USERS: usize = 64;
 const MAX_PER_USER: usize = 4;
-/// Enough for a request with 750 addresses, which the largest AWS instances have.
+/// Memory for the selected fields of one request. It is enough for 750 addresses, which the largest
+/// AWS instances have.
 const MAX_REQUEST_BYTES: usize = 16 * 1024;
 /// A pass takes no more requests once they have this many names together.
 const MAX_NAMES: usize = 10_000;

@@ -154,7 +154,8 @@ fn nodes_are_missing(missing: &[String], epoch: u64) -> Problem {
     )
 }
 
-/// The certificate authority keeps the name in the certificates, so this change is not applied.
+/// Returns the problem for a removed address that nodes still use. The certificate authority keeps
+/// the name in the certificates, so this change is not applied.
 fn address_is_used(address: &str, nodes: &[Node], missing: &[String]) -> Problem {
     let uses_it =
         |node: &&Node| node.needs_address_annotation() || node.api_address.as_deref() == Some(address);

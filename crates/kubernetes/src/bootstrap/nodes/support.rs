@@ -363,7 +363,8 @@ impl NodeSupport {
         Ok(())
     }
 
-    /// An eviction changes the Deployment's status, which causes a round and thus this check.
+    /// Records whether the disruption budget of CoreDNS would block an eviction. An eviction
+    /// changes the Deployment's status, which causes a round and thus this check.
     async fn check_dns_budget(&self, state: &mut RoundState) {
         if state.is_applied || !self.settings.addons.core_dns.enabled {
             return;

@@ -12,7 +12,7 @@ use super::Reconciler;
 use super::desired::{Desired, MANAGED_BY};
 use crate::bootstrap::bounded::{self, Projection, Query, api_path};
 
-/// A watch of a frozen API server or a dead machine stays silent, so none is trusted for longer.
+/// The longest wait for a change. A watch of a frozen API server or a dead machine reports nothing.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The watches that cover a list of objects, each with its path and its first resource version.

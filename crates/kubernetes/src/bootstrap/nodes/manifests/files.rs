@@ -14,7 +14,8 @@ use super::document::{self, Definition, Origin};
 /// Where the chart mounts the ConfigMaps and Secrets.
 const MOUNTS: &str = "/manifests";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
-/// One file, one parsed document and all bodies must fit into the chart's limit of 64 MiB.
+/// The most text in one file. One file, one parsed document and all bodies must fit into the
+/// chart's limit of 64 MiB.
 const MAX_FILE_MIB: usize = 8;
 const MAX_BODIES_MIB: usize = 16;
 const MAX_DEFINITIONS: usize = 5000;

@@ -20,9 +20,11 @@ const RECOVERY: Duration = Duration::from_secs(60);
 const MIN_FAILED_PROBES: u32 = 3;
 /// How often an address that has never worked is probed outside an outage.
 const PROBE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// A kubelet moves `renewTime` by seconds, and the guard by one microsecond.
+/// The smallest change of `renewTime` that counts as a heartbeat. A kubelet moves `renewTime` by
+/// seconds, and the guard by one microsecond.
 const MIN_HEARTBEAT_MICROS: u64 = 1_000_000;
-/// With a poll every 5 s, the guard writes about as often as the kubelets would.
+/// The shortest time between the guard's renewals of a Lease. With a poll every 5 s, the guard
+/// writes about as often as the kubelets would.
 const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(8);
 
 /// A node's Lease.
@@ -65,7 +67,8 @@ pub(super) struct Planner {
 }
 
 impl Tracked {
-    /// A kubelet renews its Lease after a quarter of its duration, so it has missed two renewals.
+    /// Whether the Lease is guarded, or has had no heartbeat for half of its duration. A kubelet
+    /// renews after a quarter of the duration, so it has then missed two renewals.
     fn is_unresponsive(&self) -> bool {
         self.unresponsive_for >= self.lease.duration / 2 || !self.lease.guarded_for.is_zero()
     }
