@@ -11,9 +11,11 @@ use base_wait::Backoff;
 /// Fewer failures in a row are normal, for example while one of several API servers restarts.
 const TOLERATED_FAILURES: u32 = 2;
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
-/// Up to 30 s with jitter. client-go's informers wait up to 60 s.
+/// The longest pause between attempts. Jitter extends it to at most 30 s. client-go's informers
+/// wait up to 60 s.
 const LONGEST_PAUSE: Duration = Duration::from_secs(15);
-/// A pause is about half as long as the outage so far, so a short outage ends quickly.
+/// The factor by which each pause grows. A pause is about half as long as the outage so far, so a
+/// short outage ends quickly.
 const GROWTH: f32 = 1.5;
 
 #[derive(Debug)]

@@ -10,7 +10,8 @@ use kube::api::{ObjectMeta, PostParams};
 use crate::management_api::object::with_timeout;
 use crate::management_api::{Creation, ManagementApi, ManagementError};
 
-/// The API accepts 1024 bytes (`NoteLengthLimit`), and a character has at most four.
+/// The length at which a message is truncated. The API accepts 1024 bytes (`NoteLengthLimit`), and
+/// a character has at most four.
 const MAX_MESSAGE_CHARS: usize = 1024 / 4;
 
 /// The Pod that an Event refers to.

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use crate::management_api::{ManagementApi, ManagementError, RecentFailure};
 
-/// A healthy API server answers a request for one object in milliseconds.
+/// Timeout of a request. A healthy API server answers a request for one object in milliseconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// A request that its caller abandons after this time counts as failed. Some callers have a timeout
 /// of 3 s.

@@ -8,7 +8,7 @@ use rustls::server::Acceptor;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// A message with a post-quantum key share and a session ticket has about 4 KiB.
+/// Largest `ClientHello`. A message with a post-quantum key share and a session ticket has about 4 KiB.
 const MAX_BYTES: u64 = 16 * 1024;
 
 /// A complete and well-formed `ClientHello`.

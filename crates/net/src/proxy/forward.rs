@@ -28,7 +28,8 @@ const LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a new connection waits for a leader before it accepts any backend. Waiting is harmless:
 /// the client would otherwise be rejected, or get no response from a follower for seven seconds.
 const LEADER_WAIT: Duration = Duration::from_millis(3500);
-/// Connecting takes one round trip, unless the backend's machine is down or its backlog is full.
+/// Timeout for connecting to a backend. Connecting takes one round trip, unless the backend's
+/// machine is down or its backlog is full.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// TCP keepalive for clients: idle seconds, seconds between probes, and the probe count. It frees
 /// the connections of a client whose machine died.
