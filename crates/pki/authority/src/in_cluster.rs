@@ -164,7 +164,8 @@ pub(crate) async fn serve_release(
     }
 }
 
-/// A certificate in a Secret is due at half of its lifetime, so a short one needs frequent checks.
+/// How often the client Secrets are checked. A certificate in a Secret is due at half of its
+/// lifetime, so a short one needs frequent checks.
 fn client_secret_resync(lifetimes: &Lifetimes) -> Duration {
     let shortest = lifetimes.of(Profile::Administrator).min(lifetimes.of(Profile::MetricsClient));
     RESYNC_INTERVAL.min(shortest / 12)

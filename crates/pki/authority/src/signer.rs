@@ -186,7 +186,8 @@ fn san_type(name: &SubjectAltName) -> Result<SanType, rcgen::Error> {
     })
 }
 
-/// Certificates have a resolution of one second, and the response must match the certificate.
+/// Rounds down to a whole second. Certificates have a resolution of one second, and the response
+/// must match the certificate.
 fn whole_second(time: OffsetDateTime) -> OffsetDateTime {
     time.replace_nanosecond(0).unwrap_or(time)
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 
-/// Half of the server's connections. Requests need no token, and must not keep out other clients.
+/// How many requests may wait at once: half of the server's connections. These requests need no
+/// token, and must not keep out other clients.
 const MAX_WAITING: usize = 32;
 
 /// The resource version of the trust ConfigMap, as far as this replica knows it.

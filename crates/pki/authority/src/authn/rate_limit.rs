@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Enough for a caller to request all of its certificates and keys several times.
+/// How many requests a caller may send at once. This covers all of its certificates and keys
+/// several times.
 const BURST: f64 = 60.0;
-/// Enough to renew the shortest-lived certificates, including retries.
+/// A caller's sustained request rate. It is enough to renew the shortest-lived certificates,
+/// including retries.
 const PER_SECOND: f64 = 5.0;
 /// Above this number of buckets, those that have been idle for a minute are evicted.
 const MAX_BUCKETS: usize = 1024;

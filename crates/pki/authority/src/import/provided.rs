@@ -24,7 +24,8 @@ const CLUSTER: Pair = ("ca.crt", "ca.key");
 const TLS_SECRET: Pair = (LEAF_CERTIFICATE, LEAF_KEY);
 const FRONT_PROXY: Pair = ("front-proxy-ca.crt", "front-proxy-ca.key");
 const SERVICE_ACCOUNT: &str = "sa.key";
-/// Snapshots are checked by key name, and many clusters have their own secretbox key named `key1`.
+/// The name of the encryption key that an import generates. Snapshots are checked by key name, and
+/// many clusters have their own secretbox key named `key1`.
 const ENCRYPTION_KEY_NAME: &str = "imported";
 
 /// The files that an import reads: those of kubeadm's PKI directory, or of a TLS Secret.

@@ -16,7 +16,8 @@ use x509_parser::prelude::X509Certificate;
 
 use crate::issuer::{Issuer, VerifyError, to_pem};
 
-/// Real chains have two or three certificates. The chain is copied into every namespace.
+/// The maximum number of certificates in a chain. Real chains have two or three certificates. The
+/// chain is copied into every namespace.
 const MAX_CHAIN: usize = 10;
 
 /// The names in the serving certificates of a control plane. A provided CA must allow them.
@@ -158,7 +159,8 @@ fn parent_name(certificate: &X509Certificate<'_>) -> Option<String> {
     Some(certificate.issuer().to_string()).filter(|issuer| *issuer != certificate.subject().to_string())
 }
 
-/// The signature tells two roots of the same name apart. Only clients need to support its algorithm.
+/// Whether `candidate` issued `child`. A signature with an unsupported algorithm is accepted. The
+/// signature tells two roots of the same name apart. Only clients need to support its algorithm.
 fn is_parent(candidate: &X509Certificate<'_>, child: &X509Certificate<'_>) -> bool {
     parent_name(child) == Some(candidate.subject().to_string())
         && child.verify_signature(Some(candidate.public_key())) != Err(X509Error::SignatureVerificationError)
@@ -176,7 +178,8 @@ fn check_validity(certificate: &X509Certificate<'_>, now: OffsetDateTime) -> Res
     Ok(())
 }
 
-/// Go applies a CA's extended key usages to every certificate that the CA signs.
+/// Checks that the certificate is a CA that may sign both server and client certificates. Go
+/// applies a CA's extended key usages to every certificate that the CA signs.
 fn check_usages(own: &X509Certificate<'_>) -> Result<(), CaDefect> {
     let may_sign = own.key_usage().ok().flatten().is_none_or(|usage| usage.value.key_cert_sign());
     if !own.is_ca() || !may_sign {

@@ -30,7 +30,8 @@ use crate::keys::SigningAuthority;
 const BUNDLE: &str = "ca.crt";
 const CERTIFICATE: &str = "tls.crt";
 const KEY: &str = "tls.key";
-/// The kubeadm bootstrap provider requires a key, but never parses it for a worker.
+/// The placeholder that is stored instead of the CA's key. The kubeadm bootstrap provider requires
+/// a key, but never parses it for a worker.
 const NO_KEY: &str = "Pilothouse does not share the CA key.\n";
 /// Gives scoped kubeconfigs their CA, usages and lifetime, but not their subject.
 const PROFILE: Profile = Profile::Administrator;

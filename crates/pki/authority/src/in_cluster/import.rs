@@ -222,7 +222,8 @@ impl SecretStore {
         Ok(())
     }
 
-    /// With the record, API servers reject a version that cannot read the restored data (ADR 14).
+    /// Creates the version record, unless it exists. With the record, API servers reject a version
+    /// that cannot read the restored data (ADR 14).
     async fn create_version_record(&self, version: &str) -> Result<(), SecretStoreError> {
         let record = ConfigMap {
             metadata: ObjectMeta {

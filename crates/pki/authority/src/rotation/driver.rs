@@ -117,8 +117,10 @@ struct LastPoll {
 /// What follows from a poll.
 struct Plan {
     step: Step,
-    /// Whether the stage's timer must pause. `None` if the instances are unknown.
+    /// Whether external clients cannot see the new key yet. The stage's timer then pauses, because
+    /// it measures their notice period. `None` if the instances are unknown.
     hidden: Option<bool>,
+    /// Whether the rotation waits only for time to pass, so that polls can be rare.
     is_timer: bool,
 }
 
@@ -242,6 +244,7 @@ impl<P: RotationBackend> Rotations<P> {
         let stage = match plan.step {
             Step::Idle => return None,
             Step::Wait(awaited) => {
+                // The elapsed time is stored only if the poll has shown whether the timer should run.
                 if plan.hidden.is_some() {
                     self.store_checkpoint(target, position).await;
                 }
@@ -259,6 +262,7 @@ impl<P: RotationBackend> Rotations<P> {
     }
 
     /// Plans the next step. While the rotation keeps waiting, the last poll is reused.
+    /// A stage is entered only after a new poll.
     async fn poll_and_plan(
         &self,
         target: RotationTarget,
@@ -322,7 +326,9 @@ impl<P: RotationBackend> Rotations<P> {
             next = wait_for_nodes(next, position.stage, &nodes(statuses, &self.keys));
         }
         if target == RotationTarget::CertificateAuthorities && next == Step::Enter(Stage::Settled) {
-            // Until now, an API server would have written the old CA back.
+            // Publishing this number makes cluster-bootstrap remove the old CA from
+            // `extension-apiserver-authentication`. Until now, an API server would have written it
+            // back.
             self.dropped_authority.set(Some(position.key));
             // A tenant can block the removal, but must not block the next rotation with it.
             if desired <= position.in_use() && !is_authority_removed(position.key, statuses) {
@@ -419,10 +425,13 @@ impl<P: RotationBackend> Rotations<P> {
     pub(crate) fn published(&self) -> PublishedGenerations {
         let generation = |id| self.keys.stored(id).map(|stored| stored.position().generation);
         let stored = KeySetId::ALL.iter().map(|id| (id.published_name(), *id));
+        // The cluster-signing set is the cluster CA itself, so it has that CA's generation.
         let cluster_signing = SharedKeySet::ClusterSigning.name().to_owned();
         let cluster_signing = std::iter::once((cluster_signing, KeySetId::Authority(Authority::Cluster)));
         let wait_times = self.wait_times(RotationTarget::Encryption);
         let authorities = self.position(RotationTarget::CertificateAuthorities, self.moment());
+        // The CA that the last finished rotation retired. `dropped_authority` is ahead of it during
+        // the last stage of a rotation, but does not survive a restart.
         let rotated = authorities.filter(|it| it.key > 1).map(|it| it.key - 1);
         PublishedGenerations {
             key_sets: stored

@@ -90,7 +90,7 @@ fn kubeconfig_in(path: &Path) -> InstanceStatus {
 }
 
 impl RotationBackend for LocalBackend {
-    /// There are no other replicas.
+    /// Stages need no time to settle, because there are no other replicas.
     const SETTLE: Duration = Duration::ZERO;
 
     fn desired(&self) -> Result<DesiredKeys, DesiredError> {
