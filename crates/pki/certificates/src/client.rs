@@ -21,8 +21,8 @@ use crate::api::{
 use crate::store::MAX_FILE_SIZE;
 use crate::{Profile, SharedKeySet};
 
-/// A response normally takes milliseconds. This allows for a two-core machine that is starting a
-/// whole control plane.
+/// Timeout of a request. A response normally takes milliseconds. This allows for a two-core machine
+/// that is starting a whole control plane.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum size of a token file in bytes.
 const MAX_TOKEN_SIZE: u64 = 16 * 1024;

@@ -152,7 +152,8 @@ fn signer(certificate: &X509Certificate<'_>, bundle_pem: &[u8]) -> Result<Option
     Ok(None)
 }
 
-/// x509-parser does not verify signatures with P-521.
+/// Whether `authority` signed `certificate`. P-521 is checked separately, because x509-parser does
+/// not support it.
 pub(crate) fn is_signed_by(certificate: &X509Certificate<'_>, authority: &X509Certificate<'_>) -> bool {
     let key = authority.public_key();
     certificate.verify_signature(Some(key)).is_ok()

@@ -23,10 +23,12 @@ const NODE_LIFETIME: Duration = ADMIN_LIFETIME;
 /// kubelet connections when it loads a new client certificate, and the konnectivity server must
 /// restart. Each new Pod gets new certificates, so only a Pod that runs for months renews them.
 const STREAM_LIFETIME: Duration = ADMIN_LIFETIME;
-/// Certificates that are reloaded within seconds only need time for a few renewal attempts.
+/// The shortest lifetime of a certificate that is reloaded within seconds. It leaves time for a few
+/// renewal attempts.
 const MIN_LIFETIME: Duration = Duration::from_secs(10);
-/// client-go reloads client certificates every 5 minutes (`transport/cert_rotation.go`). Half of
-/// the lifetime must be longer than that.
+/// The shortest lifetime of a certificate that client-go loads. client-go reloads client
+/// certificates every 5 minutes (`transport/cert_rotation.go`). Half of the lifetime must be longer
+/// than that.
 const MIN_CLIENT_GO_LIFETIME: Duration = Duration::from_secs(12 * 60);
 
 const SERVER: &[Usage] = &[Usage::Server];
