@@ -121,8 +121,8 @@ pub(crate) const RESERVED: Reserved = &[
     ("unsafe-no-fsync", Reservation::because("a machine failure would lose acknowledged writes")),
 ];
 
-/// If a feature gate appears twice, etcd uses the last value (`featureGate.Set`), which is the
-/// user's.
+/// The rules for combining the user's arguments with the supervisor's. If a feature gate appears
+/// twice, etcd uses the last value (`featureGate.Set`), which is the user's.
 pub(crate) const RULES: Rules =
     Rules { reserved: &[RESERVED], extended: &["feature-gates"], supersedes: &[] };
 

@@ -13,7 +13,8 @@ const STALL_RESUME: &str = "WatchCacheStallResume";
 /// would then reject the flag.
 const STALL_RESUME_MINORS: &[u32] = &[38];
 
-/// kube-apiserver ignores a resource that its version does not have.
+/// The resources whose watch cache is turned off. kube-apiserver ignores a resource that its
+/// version does not have.
 const UNCACHED: &[&str] = &[
     "limitranges",
     "persistentvolumeclaims",
