@@ -27,7 +27,8 @@ use tokio::time::{sleep, timeout};
 const SOCKET: &str = "control.sock";
 /// Holds a page of 4 MiB, or a few values of etcd's suggested maximum of 10 MiB.
 const MAX_PART_BYTES: u32 = 32 << 20;
-/// The end of a client's previous connection can arrive after the start of its next one.
+/// How long a new connection waits for the previous session to end. The end of a client's previous
+/// connection can arrive after the start of its next one.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 const RELAY_BUFFER_BYTES: usize = 256 * 1024;
 
@@ -139,7 +140,8 @@ pub async fn connect(directory: &Path) -> io::Result<UnixStream> {
     UnixStream::connect(short_path(&directory)).await
 }
 
-/// The path of a socket is limited to 108 bytes, and a state directory can be anywhere.
+/// Returns a short path to the socket, through the directory's file descriptor. The path of a
+/// socket is limited to 108 bytes, and a state directory can be anywhere.
 fn short_path(directory: &File) -> String {
     format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd())
 }

@@ -195,7 +195,8 @@ fn reject_unknown_keys(given: Option<&Value>, default: Option<&Value>, key: &str
     })
 }
 
-/// An identity is easily mistaken for a recipient or a file name. It must not reach a log or a file.
+/// Rejects any value that contains an age identity. An identity is easily mistaken for a recipient
+/// or a file name. It must not reach a log or a file.
 fn reject_private_keys(keys: &Map<String, Value>, parent: &str) -> Result<(), ConfigError> {
     keys.iter().try_for_each(|(name, value)| match value {
         Value::Object(inner) => reject_private_keys(inner, &join(parent, name)),

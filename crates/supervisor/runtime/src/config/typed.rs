@@ -23,7 +23,8 @@ use crate::config::values::{
 
 /// Only the hosted cluster itself verifies the tokens of this issuer.
 const INTERNAL_ISSUER: &str = "https://kubernetes.default.svc";
-/// External verifiers may cache the public keys for an hour (kube-apiserver,
+/// How long a new service account key is published before it signs, by default, if the issuer is
+/// external. External verifiers may cache the public keys for an hour (kube-apiserver,
 /// pkg/serviceaccount/jwt.go), and an API server publishes a new key only after its restart.
 const EXTERNAL_KEY_NOTICE: Duration = Duration::from_hours(2);
 /// The default of `encryptionKeyRetention` with an external etcd. The chart has the same default.

@@ -264,7 +264,8 @@ fn backup(Config { backup, restore, .. }: &Config) -> Checked {
     ensure(restore.parsed_time()?.is_none() || restore.revision == 0, "restore.revision", problem)
 }
 
-/// Backup, restore and import each need several keys, which different processes read.
+/// Checks that the keys for backup, restore and import fit together. Each needs several keys, which
+/// different processes read.
 fn data_sources(Config { backup, restore, import, .. }: &Config) -> Checked {
     let problem = "a backup needs a key; run `age-keygen`, keep its output safe, and list the public key";
     ensure(backup.url.is_none() || !backup.recipients.is_empty(), "backup.recipients", problem)?;
@@ -305,7 +306,8 @@ fn within<T: PartialOrd + Display>(value: &T, range: RangeInclusive<T>, key: &st
     ensure(range.contains(value), key, format_args!("use a number from {} to {}", range.start(), range.end()))
 }
 
-/// Certificates, stored records and upstream flags hold whole seconds.
+/// Checks that a period has whole seconds and is at least `minimum`. Certificates, stored records
+/// and upstream flags hold whole seconds.
 fn seconds(period: impl Into<Option<Period>>, minimum: Duration, key: &str) -> Checked {
     let Some(Period(given)) = period.into() else { return Ok(()) };
     ensure(given.subsec_nanos() == 0, key, "use whole seconds, such as 90s, 1h30m or 7d")?;

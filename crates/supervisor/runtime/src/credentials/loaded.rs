@@ -14,7 +14,8 @@ pub(crate) use self::authorities::bundle_on_disk;
 use self::keys::LoadedKeys;
 use crate::{Credentials, Paths};
 
-/// Short compared with a rotation, which takes minutes.
+/// How often the loaded credentials are checked. This is short compared with a rotation, which
+/// takes minutes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The shared keys and CAs that one process has loaded.

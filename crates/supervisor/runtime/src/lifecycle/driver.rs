@@ -150,20 +150,24 @@ struct Driver<'a, S> {
     child: Option<Child>,
     /// The child's standard error, and the error found in it so far.
     stderr: Option<(Relay, Arc<Mutex<LastError>>)>,
-    /// Whether the child was sent a signal.
+    /// Whether the child was sent a signal since its spawn or thaw. If not, its exit is reported as
+    /// a crash.
     signaled: bool,
     /// The cgroup's out-of-memory kills that the child has survived, and when they were counted. `None`
     /// if they are unknown, or after the supervisor's own SIGKILL.
     survived_kills: Option<(u64, Instant)>,
+    /// The next probe, including the pause before it. Resolves with `None` if the probe times out.
     probing: OptionalFuture<'a, Option<Health>>,
     last_probe: Instant,
     /// Whether the last observation was a probe that found the child alive and ready.
     probe_passed: bool,
     delaying: OptionalFuture<'a, ()>,
+    /// Runs after SIGTERM. Resolves with a reason if waiting for the child's exit becomes futile.
     draining: OptionalFuture<'a, String>,
     cleanup: OptionalFuture<'a, ()>,
     until_sleep: OptionalFuture<'a, String>,
     until_wake: OptionalFuture<'a, String>,
+    /// Whether the next spawn counts as a restart.
     spawned_before: bool,
     restarts: u32,
     last_exit: Option<ChildExit>,
@@ -293,6 +297,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 Action::Prepare => self.preparing.begin(self.supervised.prepare(self.reporter)),
                 Action::CancelPrepare => self.preparing.cancel(),
                 Action::Spawn => {
+                    // The machine gets the result at once, so no other event arrives while it is
+                    // `Spawning`.
                     let outcome = self.spawn();
                     queue.extend(self.observe(outcome));
                 }
@@ -314,6 +320,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 Action::Freeze => self.send(Signal::SIGSTOP),
                 Action::Thaw => {
                     self.send(Signal::SIGCONT);
+                    // The same child runs again, so an exit is a crash and the next spawn a restart.
                     (self.signaled, self.spawned_before) = (false, true);
                 }
                 Action::CleanUp { exit, stopping } => {
@@ -387,7 +394,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
             Ok(orphans) => tracing::info!(orphans, "killed the child's orphaned processes"),
             Err(error) => tracing::warn!(%error, "cannot list the child's orphaned processes"),
         }
-        // A signal comes from outside, and after a clean stop the last error is unrelated.
+        // The last logged error explains the exit only if the child failed by itself. The error is
+        // unrelated if a signal killed the child, or if the child stopped cleanly on request.
         let has_failed = matches!(exit, ChildExit::Exited(_))
             && !(self.signaled && self.configuration.clean_exits.contain(exit));
         let error = self.last_error().await.filter(|_| has_failed);
@@ -411,7 +419,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
         self.survived_kills = out_of_memory_kills().map(|count| (count, Instant::now()));
     }
 
-    /// Anyone can send SIGKILL, so the kernel must also have counted a kill.
+    /// Reports and returns an out-of-memory kill, if one caused the exit. Anyone can send SIGKILL,
+    /// so the kernel must also have counted a kill.
     fn report_out_of_memory(&mut self, exit: ChildExit) -> Option<OutOfMemory> {
         let (survived, _) = self.survived_kills.take()?;
         if exit != ChildExit::Signaled(Signal::SIGKILL as i32) || out_of_memory_kills()? <= survived {

@@ -1,6 +1,16 @@
 //! The state machine that turns observations into actions. No I/O.
 //!
 //! Times are passed in as durations since the machine started. Jitter comes from a seed.
+//!
+//! A child normally passes through these phases:
+//!
+//! ```text
+//! Preparing -> Spawning -> Starting -> Running -> Delaying -> Draining -> CleaningUp
+//! ```
+//!
+//! A stop and a requested restart both enter `Delaying`. A crash leads directly to `CleaningUp`. A
+//! child that hangs or outlasts `Draining` gets there through `Killed`. After the cleanup, the
+//! machine exits, backs off, sleeps or prepares the next child.
 
 mod crashes;
 #[cfg(test)]
@@ -120,6 +130,8 @@ enum Phase {
     /// The result of the spawn is pending.
     Spawning,
     /// The child is running and has not been ready yet.
+    /// The startup timeout counts from `last_alive`, so a child that passes its liveness probes may
+    /// take any time to become ready.
     Starting { spawned: Duration, last_alive: Duration },
     /// The child is running and has been ready at least once.
     Running { spawned: Duration, failing: Option<Failing> },
@@ -250,7 +262,7 @@ impl Machine {
         self.child_error = error;
     }
 
-    /// Returns when [`Observation::TimePassed`] is due.
+    /// Returns when [`Observation::TimePassed`] is due. This is unrelated to waking a sleeping child.
     pub(crate) fn wakes_at(&self) -> Option<Duration> {
         match &self.phase {
             Phase::Starting { last_alive, .. } => Some(*last_alive + self.timings.startup_timeout),
@@ -361,6 +373,7 @@ impl Machine {
         if self.phase != Phase::Spawning {
             return;
         }
+        // This child replaces one that crashed while a stop was delayed, so the delay continues.
         if let Some(until) = self.delay_deadline.take() {
             self.phase = Phase::Delaying { spawned: now, was_ready: false, failing: None, until };
             self.enter(State::Draining, "the child was restarted; delaying SIGTERM");
@@ -455,13 +468,15 @@ impl Machine {
         self.replacement = Some(Replacement::Sleep(why));
     }
 
-    /// The child has no clients to drain, and must not act on what it knew before the freeze.
+    /// Kills a frozen or thawing child. The child has no clients to drain, and must not act on what
+    /// it knew before the freeze.
     fn discard(&mut self, now: Duration, why: &str) {
         self.discarded = true;
         self.kill(now, why);
     }
 
-    /// SIGTERM is not delayed, because nothing depends on an idle child.
+    /// Stops the child, or its preparation, until the next wake. SIGTERM is not delayed, because
+    /// nothing depends on an idle child.
     fn sleep(&mut self, now: Duration, why: String) {
         if !self.may_sleep() {
             return;
@@ -582,6 +597,8 @@ impl Machine {
             _ => return,
         };
         let how = describe(exit, self.child_error.take().as_deref());
+        // A stop makes this exit the last one, unless the component asked for another child and the
+        // shutdown delay has time left.
         let stopping = self.stop_requested && self.delay_deadline.is_none_or(|until| now >= until);
         let then = if stopping {
             self.after_stop(exit, &how)
@@ -593,6 +610,7 @@ impl Machine {
             Then::Start { not_before: now }
         } else if matches!(self.phase, Phase::Frozen { .. }) {
             // The usual cause is a lack of memory, so no child follows before the wake.
+            // `replacement` is still `Sleep`, which makes `start_next` wait for it.
             self.enter(State::Asleep, format!("the frozen child exited ({how}); a wake starts another"));
             Then::Start { not_before: now }
         } else if let Some(Replacement::Sleep(why) | Replacement::Wake(why)) = self.replacement.clone() {
@@ -600,6 +618,7 @@ impl Machine {
             Then::Start { not_before: now }
         } else {
             match self.replacement.take() {
+                // An exit before SIGTERM is a crash, even if a restart was pending.
                 Some(Replacement::Requested(why)) if terminate_sent => {
                     self.enter(State::Restarting, format!("the child exited ({how}) for a restart: {why}"));
                     Then::Start { not_before: now }
@@ -611,6 +630,7 @@ impl Machine {
             }
         };
         let until = now + self.timings.cleanup_timeout;
+        // At a stop, the cleanup may also use what the child has left of the shutdown timeout.
         let until = match self.phase {
             Phase::Draining { until: deadline } if stopping => until.max(deadline),
             _ => until,
@@ -691,7 +711,8 @@ impl Machine {
         }
     }
 
-    /// Only a stop uses `Draining`, because peers treat a draining instance as leaving.
+    /// The state to report while the child is being terminated. Only a stop uses `Draining`,
+    /// because peers treat a draining instance as leaving.
     fn terminating_state(&self) -> State {
         match self.replacement {
             _ if self.stop_requested => State::Draining,

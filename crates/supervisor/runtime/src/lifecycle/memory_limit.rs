@@ -13,9 +13,11 @@ use net::health::StatusRegistry;
 /// Share of the container's limit that becomes Go's soft limit. The rest is for the supervisor,
 /// stacks outside Go's heap, and kernel memory.
 const SHARE_PERCENT: u64 = 90;
-/// A smaller increase is not worth a restart, because the lower GOMEMLIMIT stays safe.
+/// The smallest increase of the memory limit that restarts the child. A smaller increase is not
+/// worth a restart, because the lower GOMEMLIMIT stays safe.
 const MIN_INCREASE_PERCENT: u64 = 10;
-/// The kubelet lowers a limit only while the usage is below it, so a short delay is tolerable.
+/// How often the container's memory limit is read. The kubelet lowers a limit only while the usage
+/// is below it, so a short delay is tolerable.
 const POLL_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The GOMEMLIMIT of the current child. Go reads the variable only at startup, so an in-place resize

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 
 use base_names::environment::NO_PROXY;
 
-/// Go reads each variable in uppercase first, and then in lowercase.
+/// The environment variables that configure a proxy. Go reads each variable in uppercase first, and
+/// then in lowercase.
 const PROXIES: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"];
 const LOWERCASE_NO_PROXY: &str = "no_proxy";
-/// Components reach each other as `NAME.NAMESPACE.svc`, which the usual entry `.cluster.local` does
-/// not match. Go never uses a proxy for loopback addresses.
+/// The `NO_PROXY` entry for Services. Components reach each other as `NAME.NAMESPACE.svc`, which
+/// the usual entry `.cluster.local` does not match. Go never uses a proxy for loopback addresses.
 const SERVICES: &str = ".svc";
 
 /// Extends the `inherited` `NO_PROXY` with Services, and with the hosts that the component has put

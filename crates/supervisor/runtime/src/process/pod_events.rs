@@ -15,8 +15,8 @@ use crate::process::management::Management;
 const REASON: &str = "Rejected";
 /// About ten minutes of retries. The rejection is on /statusz in any case.
 const ATTEMPTS: u32 = 30;
-/// Events expire after an hour by default, and a rejection can last for days. Repeats update the
-/// same Event.
+/// How often the Event for an unchanged rejection is repeated. Events expire after an hour by
+/// default, and a rejection can last for days. Repeats update the same Event.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(15 * 60);
 
 /// Writes Events. Clones are cheap and share the deduplication state.

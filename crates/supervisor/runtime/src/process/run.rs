@@ -43,7 +43,7 @@ const PUBLISHED: &str = "published";
 /// Time a configuration error stays on /statusz. It equals the kubelet's longest back-off, so
 /// exiting at once would not cause more frequent retries.
 const ERROR_LINGER: Duration = Duration::from_secs(300);
-/// The mirror watches the ConfigMap. This only sets how quickly startup notices its files.
+/// How often startup checks for the mirror's files. The mirror itself watches the ConfigMap.
 const MIRROR_PACE: Pace = Pace {
     first: Duration::from_millis(20),
     longest: Duration::from_millis(200),

@@ -17,7 +17,7 @@ use crate::{Context, ReplicaService, RuntimeError};
 
 /// How often the API servers' supervisors are asked. An API server needs longer than this to start.
 pub const HIBERNATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A supervisor serves its status from memory.
+/// Timeout of a status or wake request. A supervisor serves its status from memory.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long addresses are reused while all of them respond. A new API server is noticed this late,
 /// or after up to 13 s during sleep.

@@ -34,8 +34,9 @@ impl PauseOrder {
         }
     }
 
-    /// If an API server does not stop, etcd gives up first and exits within 35 s. That ends the writes
-    /// while the backup still runs. The chart's grace period for etcd-backup includes its timeout.
+    /// How long this component waits for the others to stop first. If an API server does not stop,
+    /// etcd gives up first and exits within 35 s. That ends the writes while the backup still runs.
+    /// The chart's grace period for etcd-backup includes its timeout.
     fn timeout(self) -> Duration {
         Duration::from_secs(match self {
             Self::Backup => 130,

@@ -116,6 +116,8 @@ enum Outcome {
 struct RestartTracker {
     /// The PID of the old child.
     before: Option<u32>,
+    /// Whether the state `Restarting` was seen. Until then, a running old child means that the
+    /// request has not been handled yet, and not that it was postponed.
     began: bool,
 }
 
@@ -144,6 +146,7 @@ pub(crate) struct Restarter<'a, S> {
     pub(crate) component: &'a S,
     pub(crate) memory: Rc<MemoryLimit>,
     /// Whether the restart must no longer wait, because a switch of CAs needs it (ADR 77).
+    /// An overdue restart skips [`may_restart`], but still waits for the lock.
     pub(crate) is_overdue: Rc<Cell<bool>>,
     pub(crate) lock: AnyRestartLock,
     pub(crate) replicas: Replicas,
@@ -153,6 +156,12 @@ pub(crate) struct Restarter<'a, S> {
 }
 
 impl<S: Supervised> Restarter<'_, S> {
+    /// Handles changes until a channel is closed. A restart takes these steps:
+    ///
+    /// 1. Wait until the restart is allowed, without the lock, which other replicas may need.
+    /// 2. Acquire the lock, and add the changes that have arrived in the meantime.
+    /// 3. Check again, because the replicas may have changed during the wait for the lock.
+    /// 4. Request the restart, and hold the lock until its outcome is known.
     pub(crate) async fn follow(
         mut self,
         mut changes: mpsc::Receiver<Change>,
@@ -258,6 +267,8 @@ impl<S: Supervised> Restarter<'_, S> {
         let document = self.registry.document();
         let defers_to_peers =
             document.signals.leader == Some(true) && pending.since.elapsed() < MAX_LEADER_WAIT;
+        // Only a waiting leader needs to know which peers are outdated. An empty `expected` saves
+        // the requests for their status.
         let expected = if defers_to_peers { pending.trusted(&self.paths) } else { Trusted::new() };
         let others = monitor.poll(&expected).await;
         let in_leader_delay =
@@ -270,6 +281,7 @@ impl<S: Supervised> Restarter<'_, S> {
     }
 }
 
+/// Releases the restart lock. There is no guard if the wait for the lock timed out.
 async fn release(guard: Option<RestartGuard>) {
     if let Some(guard) = guard {
         guard.release().await;

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::{Credentials, Paths};
 
+/// The time after which a child that reloads a changed file is assumed to have loaded it.
 /// Components that watch a file also poll it once a minute (k8s.io/apiserver
 /// `dynamiccertificates`). Only the poll is reliable, because replacing the file's directory can
 /// break the watch.

@@ -11,7 +11,7 @@ use net::health::{HealthClient, StatusDocument};
 use crate::RuntimeError;
 use crate::probes::api_servers::{ApiServer, ServingApiServers};
 
-/// A supervisor responds within milliseconds.
+/// Timeout of a request to a supervisor. A supervisor responds within milliseconds.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The supervisors of a control plane's API servers. Each one listens on its API server's host.

@@ -24,7 +24,8 @@ pub struct Validated {
     pub argv: Vec<String>,
 }
 
-/// The first read of a 100 MB binary from a slow disk takes several seconds.
+/// Timeout for one run of the binary. The first read of a 100 MB binary from a slow disk takes
+/// several seconds.
 const RUN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An upstream binary and its last successful validation.

@@ -19,8 +19,8 @@ use crate::records::gate::Gate;
 use crate::records::settings::writer::SettingsWriter;
 use crate::records::{RecordedSettings, RejectedChange, SettingsRecord};
 
-/// A rejection can last for days, and each check reads the management API. An API server's check may
-/// also search all of etcd.
+/// How often the settings are checked until they are accepted. A rejection can last for days, and
+/// each check reads the management API. An API server's check may also search all of etcd.
 const PACE: Pace = Pace {
     longest: Duration::from_secs(10),
     growth: 1.2,

@@ -14,10 +14,12 @@ use time::OffsetDateTime;
 use crate::config::values::KmsMode;
 use crate::config::{AcceptedChanges, Config, Loss};
 
-/// Events expire within hours, so they can move to another etcd.
+/// The resource that is left out of the recorded etcd overrides. Events expire within hours, so
+/// they can move to another etcd.
 const EVENTS: &str = "/events";
 
-/// The kubelet renews a Pod's token within 24 hours (pkg/kubelet/token), and a rollout takes minutes.
+/// How long a previous token issuer must stay accepted. The kubelet renews a Pod's token within 24
+/// hours (pkg/kubelet/token), and a rollout takes minutes.
 const TOKEN_RENEWAL: Duration = Duration::from_hours(25);
 
 /// The values that are in use. A part is `None` while nothing depends on it.

@@ -29,7 +29,8 @@ use crate::records::{RecordedSettings, Update, cloud_cluster_name};
 
 /// The time between reads, before jitter. New Pods wait for this long if the record has been deleted.
 const POLL_INTERVAL: Duration = Duration::from_secs(120);
-/// Creating the record takes four requests of up to 5 s each.
+/// Eager polling with a longer timeout for each attempt. Creating the record takes four requests of
+/// up to 5 s each.
 const PACE: Pace = Pace { probe_timeout: Duration::from_secs(25), ..Pace::EAGER };
 const SOURCES: [Component; 3] =
     [Component::KubeApiserver, Component::ClusterBootstrap, Component::CloudControllerManager];

@@ -144,8 +144,9 @@ impl RecordedSettings {
         }
     }
 
-    /// kube-controller-manager exits if a Node's range is not inside the subnet at the same position.
-    /// Without any subnets, it does not look at the ranges.
+    /// Rejects Pod subnets that do not contain the ranges that nodes use. kube-controller-manager
+    /// exits if a Node's range is not inside the subnet at the same position. Without any subnets,
+    /// it does not look at the ranges.
     fn check_pod_subnets(&self, config: &Config) -> Checked {
         let Some(NodeSettings { pod_subnets: used, .. }) = &self.nodes else { return Ok(()) };
         let given = &config.network.pod_subnets;
@@ -268,6 +269,7 @@ fn check_retiring_issuers(recorded: &ApiServerSettings, issuers: &[String], now:
     Ok(())
 }
 
+/// Rejects a KMS change that would leave objects unreadable for the new or the running API servers.
 /// The API server also searches etcd before it gives up a plugin that only decrypts.
 fn check_kms(recorded: &ApiServerSettings, given: &ApiServerSettings, old_replicas_serve: bool) -> Checked {
     if recorded.encrypts_with_kms() && !given.can_read_kms_objects_of(recorded) {

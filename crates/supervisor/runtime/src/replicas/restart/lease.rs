@@ -21,7 +21,7 @@ use crate::credentials::trust_mirror::Owners;
 
 /// Longest wait for a holder that exited without releasing the Lease.
 const LEASE_SECONDS: u16 = 300;
-/// Allows three renewal attempts before the Lease expires.
+/// How often the Lease is renewed. This allows three attempts before it expires.
 const RENEW_INTERVAL: Duration = Duration::from_secs(LEASE_SECONDS as u64 / 4);
 
 /// The latest error of a release that is still being retried.
