@@ -129,7 +129,8 @@ fn notes(status: &ControlPlaneStatus, width: usize) -> String {
     notes.iter().map(|note| wrapped(note, "", width)).collect()
 }
 
-/// The text comes from the network and could hold terminal escape sequences.
+/// Replaces control characters with spaces. The text comes from the network and could hold terminal
+/// escape sequences.
 fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }

@@ -35,8 +35,9 @@ pub(super) fn is_new(pod: &Pod, now: OffsetDateTime) -> bool {
     created(pod).is_some_and(|at| now - at < REPORTED_FOR)
 }
 
-/// A Deployment keeps its evicted Pods. They stop counting when no live Pod has their template, because
-/// the change may have removed the cause.
+/// Returns the time and the message of the eviction of a short-lived Pod. A Deployment keeps its
+/// evicted Pods. They stop counting when no live Pod has their template, because the change may
+/// have removed the cause.
 fn of_finished_pod<'a>(pod: &'a Pod, all: &[&Pod]) -> Option<(OffsetDateTime, &'a str)> {
     let status =
         pod.status.as_ref().filter(|it| pod.is_finished() && it.reason.as_deref() == Some(EVICTED))?;
@@ -49,8 +50,9 @@ fn of_finished_pod<'a>(pod: &'a Pod, all: &[&Pod]) -> Option<(OffsetDateTime, &'
     (is_current && at - created < SHORT_LIFE).then(|| (at, status.message.as_deref().unwrap_or_default()))
 }
 
-/// A StatefulSet deletes an evicted Pod and reuses its name, so only Events remain. They do not have the
-/// Pod's age, which follows from the eviction before.
+/// Returns the time and the message of the eviction of a short-lived earlier Pod with this name. A
+/// StatefulSet deletes an evicted Pod and reuses its name, so only Events remain. They do not have
+/// the Pod's age, which follows from the eviction before.
 fn of_predecessor<'a>(pod: &Pod, events: &'a [Event]) -> Option<(OffsetDateTime, &'a str)> {
     let evictions = events.iter().filter_map(|event| {
         let is_match = event.reason.as_deref() == Some(EVICTED)
