@@ -32,7 +32,8 @@ impl Delegation {
         Self { passed_at: now, ..self }
     }
 
-    /// Returns the state after a probe or the supervisor has failed to confirm the API server's health.
+    /// Returns the state after a connection has failed, or a probe or the supervisor has not confirmed the
+    /// API server's health.
     pub(crate) fn after_doubt(self, now: Duration) -> Self {
         Self { doubted_at: now, ..self }
     }

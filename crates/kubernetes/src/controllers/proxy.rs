@@ -63,6 +63,10 @@ impl Backends for ApiServerBackends {
         self.registry.until_awake().await;
     }
 
+    fn doubt(&self, probe: &Self::Connection) {
+        probe.delegation.update(|it| it.after_doubt(probe.created.elapsed()));
+    }
+
     async fn probe(
         &self,
         _: SocketAddr,

@@ -43,6 +43,11 @@ impl ConnectFailures {
         self.reprobe.notify_waiters();
     }
 
+    /// Records that a connection attempt or an open connection has timed out.
+    pub(crate) fn timed_out(&self) {
+        self.reprobe.notify_waiters();
+    }
+
     /// Resolves when an open connection to `backend` should be closed. `last_active` is the time of
     /// its last transfer.
     pub(crate) async fn until_idle(&self, backend: SocketAddr, last_active: &Cell<Instant>) {

@@ -95,7 +95,12 @@ async fn forward_connection(
         .map(|stream| InspectReader::new(stream, |_: &[u8]| last_active.set(Instant::now())));
     let lost = until_lost(&mut backends, address);
     tokio::select! {
-        copied = tokio::io::copy_bidirectional(&mut client, &mut backend) => return copied.map(drop),
+        copied = tokio::io::copy_bidirectional(&mut client, &mut backend) => {
+            if copied.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
+                failures.timed_out();
+            }
+            return copied.map(drop);
+        }
         () = lost => tracing::debug!(backend = %address, "closed connection to lost backend"),
         () = failures.until_idle(address, &last_active) => {
             tracing::debug!(backend = %address, "closed idle connection to terminating backend");
@@ -152,7 +157,10 @@ pub(crate) async fn connect_to_any(
                 tracing::debug!(%backend, %error, "cannot connect to backend");
                 failures.refused(backend, &error);
             }
-            Err(_elapsed) => tracing::debug!(%backend, "timed out connecting to backend"),
+            Err(_elapsed) => {
+                tracing::debug!(%backend, "timed out connecting to backend");
+                failures.timed_out();
+            }
         }
     }
     None

@@ -58,6 +58,10 @@ pub trait Backends {
         std::future::ready(())
     }
 
+    /// Called before a probe that starts early, because a connection to any backend has failed or the
+    /// leader was lost. That probe must not rely on earlier results.
+    fn doubt(&self, _connection: &Self::Connection) {}
+
     /// Probes a backend over the connection that the previous probe returned.
     ///
     /// Return no connection after a failure, because certificates may have been renewed. After one
@@ -260,7 +264,11 @@ impl<B: Backends> Monitor<'_, B> {
                 OptionFuture::from(spares.map(|spares| spares.pause(address))).await;
             };
             tokio::select! {
-                () = reprobe.notified() => {}
+                () = reprobe.notified() => {
+                    if let Some(connection) = &connection {
+                        backends.doubt(connection);
+                    }
+                }
                 () = due => {}
             }
             backends.until_needed().await;

@@ -254,3 +254,54 @@ async fn an_unresolved_backend_is_kept_only_if_its_lookup_timed_out() {
     monitor.found(Ok(found([new], &[unanswered])));
     assert_eq!(monitor.pool.summary(), format!("{unanswered} is the leader; {new} was not probed yet"));
 }
+
+/// A backend whose probes pass until the proxy doubts them.
+struct Trusted(SocketAddr);
+
+impl Backends for Trusted {
+    type Backend = SocketAddr;
+    type Connection = Rc<RefCell<BackendState>>;
+
+    async fn resolve(&self) -> Result<Resolved<SocketAddr>, LookupError> {
+        Ok(found([self.0], &[]))
+    }
+
+    fn doubt(&self, state: &Self::Connection) {
+        *state.borrow_mut() = BackendState::Unresponsive("doubted".to_owned());
+    }
+
+    async fn probe(
+        &self,
+        _: SocketAddr,
+        _: &SocketAddr,
+        cached: Option<Self::Connection>,
+    ) -> (BackendState, Option<Self::Connection>) {
+        let cached = cached.unwrap_or_else(|| Rc::new(RefCell::new(BackendState::Serving)));
+        let state = cached.borrow().clone();
+        (state, Some(cached))
+    }
+}
+
+#[tokio::test]
+async fn a_refused_or_timed_out_connection_is_a_doubt() {
+    LocalSet::new()
+        .run_until(async {
+            let [refusing, dropping] = [(); 2].map(|()| {
+                let socket = TcpSocket::new_v4().unwrap();
+                socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+                socket
+            });
+            // The kernel drops connection attempts while the backlog is full.
+            let dropping = dropping.listen(0).unwrap();
+            let _backlog = TcpStream::connect(dropping.local_addr().unwrap()).await.unwrap();
+            for address in [refusing.local_addr().unwrap(), dropping.local_addr().unwrap()] {
+                let (report, mut summary) = watch::channel(String::new());
+                let report = move |line: &str| drop(report.send(line.to_owned()));
+                let proxy = Proxy::start("test", Trusted(address), DISCONNECT, report).unwrap();
+                until(&mut summary, "is serving").await;
+                let _client = TcpStream::connect(proxy.address()).await.unwrap();
+                until(&mut summary, "doubted").await;
+            }
+        })
+        .await;
+}
