@@ -12,7 +12,8 @@ use net::proxy::{BackendState, Backends, DisconnectAfter, LookupError, Resolved,
 use net::tls::TlsFiles;
 use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
 use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
-use tokio::time::Instant;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
 
 use crate::controllers::api_server::QUEUED_AFTER;
 use crate::controllers::delegation::{Delegation, confirms_health};
@@ -27,6 +28,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The wait for a response once a backend is in doubt. Its supervisor's answer then arrives before
 /// the backend would be disconnected.
 const WAIT_IN_DOUBT: Duration = Duration::from_millis(200);
+/// With [`WAIT_IN_DOUBT`] and the supervisor's 0.5 s, this fits into the proxy's timeout of 1.5 s.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) struct ApiServerBackends {
     pub(crate) servers: ServingApiServers,
@@ -69,7 +72,7 @@ impl Backends for ApiServerBackends {
 
     async fn probe(
         &self,
-        _: SocketAddr,
+        address: SocketAddr,
         server: &ApiServer,
         cached: Option<Self::Connection>,
     ) -> (BackendState, Option<Self::Connection>) {
@@ -100,7 +103,7 @@ impl Backends for ApiServerBackends {
         let is_silent = response == HealthResponse::TimedOut;
         probe.in_doubt.set(is_silent || response.is_denied());
         // After the first silent probe, the supervisor of a frozen API server may not know yet.
-        let asks = response.is_denied() || (is_silent && was_in_doubt);
+        let asks = response.is_denied() || (is_silent && was_in_doubt && is_reachable(address).await);
         // Only the supervisor knows whether a new API server's admission policies work.
         let asks = asks || (response == HealthResponse::Healthy && !probe.serving.get());
         let supervisor = if asks { self.supervisors.status(server).await } else { None };
@@ -110,6 +113,12 @@ impl Backends for ApiServerBackends {
         probe.delegation.update(|it| if passed { it.after_pass(now) } else { it.after_doubt(now) });
         (state, Some(probe))
     }
+}
+
+/// Distinguishes a request that waits in a flow control queue from a blocked port, about which the API
+/// server's supervisor knows nothing.
+async fn is_reachable(address: SocketAddr) -> bool {
+    matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
 }
 
 /// `is_late` means that an earlier probe sent the request. `supervisor` is given if `response` says
@@ -144,7 +153,11 @@ fn backend_state(
 #[cfg(test)]
 mod tests {
     use base_names::Component;
+    use http::StatusCode;
     use net::health::{ProbeOutcome, StatusRegistry};
+    use net::http::{Limits, Request, respond, serve};
+    use tokio::net::{TcpListener, TcpSocket};
+    use tokio_util::sync::CancellationToken;
 
     use super::*;
 
@@ -179,6 +192,51 @@ mod tests {
         assert!(matches!(of(HealthResponse::Other(403)), BackendState::Unresponsive(_)));
         registry.enter(State::Draining, "stop requested");
         assert!(matches!(of(HealthResponse::Other(403)), BackendState::NotServing(_)));
+    }
+
+    /// Returns the second result for an API server that never responds, and whose supervisor is ready.
+    async fn probe_silent_server(backlog: u32) -> BackendState {
+        net::tls::install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let (certificate, key) = (directory.path().join("tls.crt"), directory.path().join("tls.key"));
+        base_fs::write_private(&certificate, own.cert.pem().as_bytes()).unwrap();
+        base_fs::write_private(&key, own.signing_key.serialize_pem().as_bytes()).unwrap();
+        let files = TlsFiles { authority: certificate.clone(), certificate, key };
+
+        let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
+        registry.enter(State::Running, "ready");
+        registry.readiness(ProbeOutcome::Passed);
+        let status = serde_json::to_string(&registry.document()).unwrap();
+        let answer =
+            move |_: Request| std::future::ready(respond(StatusCode::OK, "application/json", status.clone()));
+        let health = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let ports = vec![health.local_addr().unwrap().port()];
+        let supervisor = Box::pin(serve(health, None, Limits::default(), answer, CancellationToken::new()));
+
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let listener = socket.listen(backlog).unwrap();
+        let address = listener.local_addr().unwrap();
+        let server = ApiServer::At(format!("https://{address}"));
+        let servers = ServingApiServers::Listed(vec![server.url()]);
+        let supervisors = ApiServerSupervisors::new(servers.clone(), ports).unwrap();
+        let backends = ApiServerBackends { servers, supervisors, files, registry };
+        let probes = Box::pin(async {
+            let (_, cached) = backends.probe(address, &server, None).await;
+            backends.probe(address, &server, cached).await.0
+        });
+        tokio::select! {
+            state = probes => state,
+            () = supervisor => unreachable!(),
+        }
+    }
+
+    #[tokio::test]
+    async fn the_supervisor_does_not_answer_for_a_blocked_port() {
+        assert_eq!(probe_silent_server(16).await, BackendState::Serving);
+        // The first request fills the backlog, so the kernel drops all later connection attempts.
+        assert!(matches!(probe_silent_server(0).await, BackendState::Unresponsive(_)));
     }
 
     #[tokio::test]
