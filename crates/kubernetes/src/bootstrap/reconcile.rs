@@ -5,7 +5,7 @@
 
 pub(crate) mod desired;
 pub(crate) mod drift;
-mod edits;
+pub(crate) mod edits;
 mod subset;
 
 use std::cell::RefCell;
@@ -366,6 +366,9 @@ fn is_known_correct(live: &Projected, desired: &Desired, reached: Option<&Reache
 /// Applies the desired object. A tenant keeps the editable fields, and loses all others.
 async fn repair(client: &Client, desired: &Desired, live: Option<&Projected>) -> kube::Result<Repair> {
     let mut body = desired.body.clone();
+    if let Some(live) = live {
+        edits::give_way(&mut body, &desired.editable, edits::replaced_values(&live.value));
+    }
     let mut reverted_fields = Vec::new();
     let mut result = apply(client, desired, &body, false).await;
 
@@ -424,6 +427,7 @@ fn fields(desired: &Desired) -> Projection {
     let paths = [
         "metadata.uid", "metadata.resourceVersion", "metadata.generation",
         "metadata.managedFields.manager", "metadata.managedFields.subresource",
+        "spec.template.spec.containers.env.valueFrom",
     ];
     Projection::new(&paths, MAX_OBJECT_BYTES).with_fields_of(&desired.body)
 }

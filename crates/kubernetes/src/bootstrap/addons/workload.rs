@@ -6,6 +6,7 @@ use supervisor_runtime::config::nodes::Scheduling;
 
 use crate::bootstrap::node_inputs::NodeObjects;
 use crate::bootstrap::reconcile::desired::{Desired, KUBE_SYSTEM, Resource, object, short_hash};
+use crate::bootstrap::reconcile::edits::variable_path;
 
 /// The directory in which the kubelet mounts a Pod's token and the cluster CA bundle.
 pub(super) const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -86,9 +87,7 @@ fn add_keepalive(container: &mut Value, container_name: &str) -> Vec<String> {
     let mut paths = Vec::new();
     for (name, value) in Keepalive::API_CLIENT.client_go_variables() {
         variables.push(json!({ "name": name, "value": value }));
-        paths.push(format!(
-            r#".spec.template.spec.containers[name="{container_name}"].env[name="{name}"].value"#
-        ));
+        paths.push(variable_path(container_name, name));
     }
     container["env"] = variables.into();
     paths

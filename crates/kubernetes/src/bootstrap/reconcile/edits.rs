@@ -2,6 +2,26 @@
 
 use serde_json::Value;
 
+/// Returns the path of a variable's value in a workload.
+pub(crate) fn variable_path(container: &str, variable: &str) -> String {
+    format!(r#".spec.template.spec.containers[name="{container}"].env[name="{variable}"].value"#)
+}
+
+/// Returns the paths of the values that a `valueFrom` replaces in the `live` workload. The API server
+/// reports no conflict for such a value, but rejects a variable that has both fields.
+pub(super) fn replaced_values(live: &Value) -> Vec<String> {
+    let mut paths = Vec::new();
+    for container in live["spec"]["template"]["spec"]["containers"].as_array().into_iter().flatten() {
+        let variables = container["env"].as_array().into_iter().flatten();
+        for variable in variables.filter(|it| it["valueFrom"].is_object()) {
+            let [container, variable] =
+                [container, variable].map(|it| it["name"].as_str().unwrap_or_default());
+            paths.push(variable_path(container, variable));
+        }
+    }
+    paths
+}
+
 /// Removes each `editable` field from `body` that another field manager has changed. Returns the
 /// other `conflicts`, which are to be reverted. Both are paths such as `.spec.replicas`, or
 /// `.env[name="A"].value` for a field of a list item.

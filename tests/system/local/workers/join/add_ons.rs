@@ -29,7 +29,9 @@ async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
     patch(admin, &format!("{DNS}/scale"), json!({"spec": {"replicas": 4}})).await;
     patch(admin, PROXY, pod(json!({"nodeSelector": {"non-calico": "true"}}))).await;
     let variable = json!({"name": "HTTP2_PING_TIMEOUT_SECONDS", "value": "20"});
-    patch(admin, DNS, pod(json!({"containers": [{"name": "coredns", "env": [variable]}]}))).await;
+    let source = json!({"configMapKeyRef": {"name": "timeouts", "key": "idle"}});
+    let reference = json!({"name": "HTTP2_READ_IDLE_TIMEOUT_SECONDS", "value": null, "valueFrom": source});
+    patch(admin, DNS, pod(json!({"containers": [{"name": "coredns", "env": [reference, variable]}]}))).await;
     patch(admin, COREFILE, json!({"data": {"Corefile": "# edited"}})).await;
     patch(admin, SERVICE, json!({"spec": {"selector": {"added": "true"}}})).await;
     patch(admin, DNS, pod(json!({"containers": [{"name": "coredns", "image": "other"}]}))).await;
@@ -52,6 +54,7 @@ async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
     until_field(admin, DNS, "/spec/template/spec/tolerations/0/key", "dedicated").await;
     until_field(admin, PROXY, "/spec/template/spec/nodeSelector/non-calico", "true").await;
     until_field(admin, DNS, "/spec/template/spec/containers/0/env/1", variable).await;
+    until_field(admin, DNS, "/spec/template/spec/containers/0/env/0/valueFrom", source).await;
     only_two_reverts().await.unwrap();
 
     // Kubernetes' own taints come and go while a Node has no status.
