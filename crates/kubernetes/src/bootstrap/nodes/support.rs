@@ -182,6 +182,9 @@ struct RoundState {
     verified_address: Option<HostPort>,
     /// The version that was found to have all feature gates for the nodes.
     version_with_gates: Option<Release>,
+    /// The names of the `objects` that are not applied because of their gates. Their Pods are still
+    /// checked, and manifests still cannot overwrite them.
+    withheld: Vec<&'static str>,
     /// The cluster CA bundle as PEM.
     bundle: String,
     /// Identifies the bundle that new Pods get.
@@ -324,7 +327,7 @@ impl NodeSupport {
         };
         let has_cluster_info = inputs.join_address.is_some();
         let mut objects = inputs.desired();
-        let gates = self.withhold_unknown_gates(version, state, &mut objects).await;
+        let gates = self.withhold_unknown_gates(version, state).await;
         for object in objects.iter_mut().filter(|it| it.exists) {
             object.has_no_manifest = self.settings.manifests.is_empty()
                 || shared.without_manifest.borrow().contains(&object.path());
@@ -343,23 +346,24 @@ impl NodeSupport {
         Ok(())
     }
 
-    /// Removes the objects with feature gates from this round, unless `version` has all of the gates. An
+    /// Keeps the objects with feature gates from being applied, unless `version` has all of the gates. An
     /// unknown gate would stop kube-proxy on one node after another, and the kubelet of each new node.
     async fn withhold_unknown_gates(
         &self,
         version: Release,
         state: &mut RoundState,
-        objects: &mut Vec<Desired>,
     ) -> Result<(), GateError> {
-        if state.version_with_gates == Some(version) {
+        if state.version_with_gates == Some(version) && state.withheld.is_empty() {
             return Ok(());
         }
         let gates = self.settings.node_gates();
         if let Err(error) = Box::pin(feature_gates::check(&self.server, &self.identity, &gates)).await {
-            objects.retain(|object| gates.iter().all(|it| object.name != it.object));
+            state.withheld = gates.iter().map(|it| it.object).collect();
             return Err(error);
         }
         state.version_with_gates = Some(version);
+        state.withheld.clear();
+        state.is_applied = false;
         Ok(())
     }
 
@@ -459,9 +463,11 @@ async fn apply_objects(
     state.addons_due = Some(Instant::now());
     state.drift = Some(Drift::from_now(reconciler, &state.objects).await);
 
+    let objects =
+        state.objects.iter().filter(|object| state.withheld.iter().all(|name| object.name != *name));
     // cluster-info has its own round, so that a rejected add-on cannot stall a CA rotation.
     let (cluster_info, others): (Vec<_>, Vec<_>) =
-        state.objects.iter().cloned().partition(|object| object.name == CLUSTER_INFO);
+        objects.cloned().partition(|object| object.name == CLUSTER_INFO);
     let cluster_info_result = reconciler.round(&cluster_info).await;
     if has_cluster_info && cluster_info_result.is_ok() {
         shared.published_bundle.replace(state.bundle.clone());
