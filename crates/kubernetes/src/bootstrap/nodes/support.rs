@@ -357,7 +357,9 @@ impl NodeSupport {
             return Ok(());
         }
         let gates = self.settings.node_gates();
-        if let Err(error) = Box::pin(feature_gates::check(&self.server, &self.identity, &gates)).await {
+        if let Err(error) =
+            Box::pin(feature_gates::check(&self.server, &self.identity, version, &gates)).await
+        {
             state.withheld = gates.iter().map(|it| it.object).collect();
             return Err(error);
         }
