@@ -148,18 +148,26 @@ impl Probes {
         if self.reusable.take().is_some_and(|at| at.elapsed() < REUSE_FOR) {
             return (PASSED, PASSED);
         }
-        let began = Instant::now();
+        let (began, mut is_pending) = (Instant::now(), false);
         if let Some(at) = self.livez_passed.take().filter(|at| at.elapsed() < LIVEZ_INTERVAL) {
-            // The timeout cancels the request, so that no later poll receives an old response.
-            let confirmed = timeout(LIVEZ_AFTER, self.confirmation.poll(PROBE_WAIT)).await;
-            if confirmed == Ok(PASSED) {
+            let confirmed = self.confirmation.poll(LIVEZ_AFTER).await;
+            is_pending = confirmed.is_none();
+            if confirmed == PASSED {
                 self.livez_passed.set(Some(at));
                 self.reusable.set(self.last_slow.get().is_none().then_some(began));
                 return (PASSED, PASSED);
             }
         }
         let wait = PROBE_WAIT.saturating_sub(began.elapsed());
-        let responses = tokio::join!(self.livez.poll(wait), self.readyz.poll(wait));
+        // A canceled request costs a busy child a new TLS handshake, so the confirmation may finish. It
+        // ends with this poll, so that no later poll receives an old response.
+        let finish = async {
+            if is_pending && self.confirmation.poll(wait).await.is_none() {
+                self.confirmation.reset();
+            }
+        };
+        let (livez, readyz, ()) = tokio::join!(self.livez.poll(wait), self.readyz.poll(wait), finish);
+        let responses = (livez, readyz);
         self.livez_passed.set((responses == (PASSED, PASSED)).then_some(began));
         responses
     }
