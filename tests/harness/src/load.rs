@@ -26,6 +26,9 @@ const MAX_LOAD_DURATION: Duration = Duration::from_secs(3600);
 /// A leader stops up to 2 s after its last renewal, and a standby polls at least every 4.4 s. The exit
 /// and the release get 1.8 s. An expired lease takes at least 13 s.
 const MAX_PAUSE_SECONDS: f64 = 8.2;
+/// The same for a lease that keeps its leader. A renewal is due after 2 s, and one that etcd drops
+/// takes at least 5 s more.
+const MAX_PAUSE_OF_ONE_LEADER_SECONDS: f64 = 6.0;
 /// The longest allowed time until a controller processes a new object, excluding stalls.
 ///
 /// The slowest documented case takes 7.2 s (both controllers rolled), or 12.2 s on a machine that
@@ -243,7 +246,10 @@ fn assert_short_delays(report: &Report) {
     for gap in [report.longest_read_gap, report.longest_write_gap] {
         assert!(gap.without_stalls < MAX_GAP_SECONDS, "{gap:?}: {}", report.text());
     }
-    assert!(report.longest_controller_pause_without_stalls() <= MAX_PAUSE_SECONDS, "{}", report.text());
+    for lease in &report.leases {
+        let bound = if lease.tenures.len() > 1 { MAX_PAUSE_SECONDS } else { MAX_PAUSE_OF_ONE_LEADER_SECONDS };
+        assert!(lease.longest_pause_without_stalls <= bound, "{}", report.text());
+    }
     assert_controllers_resumed(report);
 }
 
@@ -348,6 +354,7 @@ mod tests {
             })
         };
         assert!(!is_rejected(2.9, 2.9, 2.9));
+        assert!(is_rejected(0.2, 0.2, 7.0), "etcd has dropped a renewal");
         assert!(is_rejected(3.0, 0.2, 1.1) && is_rejected(0.2, 3.0, 1.1) && is_rejected(0.2, 0.2, 13.2));
     }
 
