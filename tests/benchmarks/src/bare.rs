@@ -63,14 +63,6 @@ impl Bare {
         Ok(Self { running: Vec::new(), template, commands, servers })
     }
 
-    /// Restores upstream's lease retry period of 2 s. Pilothouse pays for its shorter one.
-    pub(crate) fn with_default_retry_period(mut self) -> Self {
-        for command in &mut self.commands {
-            command.words.retain(|word| !word.starts_with("--leader-elect-retry-period="));
-        }
-        self
-    }
-
     /// Deletes etcd's data. Without this, the cluster has the template's objects.
     pub(crate) fn delete_data(&self) -> Result<()> {
         for data in self.commands.iter().filter_map(|command| command.value("--data-dir")) {

@@ -65,7 +65,7 @@ struct Compared {
 impl Compared {
     /// Starts bare, and then Pilothouse. `size` holds the flags of `up`.
     async fn start(size: &[&str]) -> Result<Self> {
-        let mut bare = Bare::from_template(LocalPlane::ready(size).await).await?.with_default_retry_period();
+        let mut bare = Bare::from_template(LocalPlane::ready(size).await).await?;
         // The other sides also start with empty data.
         bare.delete_data()?;
         bare.start_in_order().await?;

@@ -98,7 +98,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
 async fn measure_bare(arguments: &Arguments) -> Result<Measurement> {
     // The template's data is kept, so that both sides have the same add-ons.
     let template = LocalPlane::ready(&UNTHROTTLED).await;
-    let mut bare = Bare::from_template(template).await?.with_default_retry_period();
+    let mut bare = Bare::from_template(template).await?;
     bare.start_in_order().await?;
     measure("bare", arguments, bare.server(), &bare.superuser(), &bare.processes()).await
 }
