@@ -170,8 +170,8 @@ async fn until_healthy(
         Err(error) => error_chain(&error),
     };
     print_stderr(&format!(
-        "The control plane is ready.\nWarning: the latest state in the backup may still be from before the \
-         restore: {cause}. Follow the backup with `{}`.",
+        "The control plane is ready.\nWarning: the restored data may not be backed up yet: {cause}. \
+         Follow the backup with `{}`.",
         target.command("status")
     ));
     Ok(())

@@ -125,8 +125,8 @@ pub(crate) enum Action {
     /// Run the command as root on each machine that should become a node. The token works for any
     /// number of nodes until it expires. A local control plane needs `up --advertise-address`.
     ///
-    /// The command first adds two variables to /etc/default/kubelet or /etc/sysconfig/kubelet, so
-    /// that the kubelet notices a dead API server within 10 seconds.
+    /// The printed command first adds two variables to /etc/default/kubelet or /etc/sysconfig/kubelet,
+    /// so that the kubelet notices a dead API server within 10 seconds.
     ///
     /// With --release, you need permission to get the Secret RELEASE-kubeconfig, to list pods, and
     /// to get and create pods/portforward.
@@ -405,7 +405,7 @@ pub(crate) struct RestoreArguments {
     /// Timeline from `backup list`. Required if several timelines hold the state, or another installation wrote it
     #[arg(long, value_name = "ID")]
     timeline: Option<String>,
-    /// Restore even if etcd may have writes that the backup lacks. Such a restore cannot be undone
+    /// Restore even if the current state cannot be backed up. You then cannot undo the restore
     #[arg(long)]
     discard_data: bool,
     /// Confirm that the KMS still has a key that the running cluster does not use. Can be repeated

@@ -36,7 +36,7 @@ pub(crate) fn ready_message(manifest: &Manifest, paths: &StatePaths) -> String {
     let restored = manifest
         .restored_from
         .as_ref()
-        .map_or_else(String::new, |it| format!("\nIt was restored from {it}.{backup}"));
+        .map_or_else(String::new, |it| format!("\nIt was created by a restore of {it}.{backup}"));
     format!(
         "\nThe control plane {name} is ready at {server}.{restored}\n\n\
          To use it, paste these commands into a shell:\n\n  {commands}\n\n\

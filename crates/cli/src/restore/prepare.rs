@@ -174,7 +174,7 @@ async fn check_undo(backup: &mut Connection, request: &RestoreRequest) -> Result
         if undo.is_none() && request.confirmed {
             return Err(RestoreError::NoUndo(cause));
         }
-        print_stderr(&format!("Warning: a restore cannot be undone now: {cause}."));
+        print_stderr(&format!("Warning: if you restore now, you cannot undo it: {cause}."));
     }
     Ok(undo.unwrap_or(Undo::Impossible))
 }
@@ -278,7 +278,7 @@ fn summary(target: &str, report: &Report, differences: &[String], serves: bool) 
     let mut lines = vec![
         format!("Target: {}", target.replace(char::is_control, " ")),
         format!(
-            "The copy works. It has {} objects, of which {} were decrypted.",
+            "The copy works. Objects: {}. Encrypted objects checked: {}.",
             report.objects, report.decrypted
         ),
     ];

@@ -48,8 +48,9 @@ async fn a_restore_time_that_stays_in_the_settings_drops_no_work_and_no_revocati
     plane.until_ready(TIMEOUT).await;
     assert!(read(&plane.etcd().await, "/outage/", 0).await.is_empty());
     assert_eq!((backups.catalog().await.timelines.len(), backups.admin_kubeconfig().await), (3, 2));
-    let is_named =
-        async || if plane.output().contains("It was restored from") { Ok(()) } else { Err(plane.output()) };
+    let is_named = async || {
+        if plane.output().contains("It was created by a restore of") { Ok(()) } else { Err(plane.output()) }
+    };
     eventually("`up` names the restored state", TIMEOUT, is_named).await;
     plane.stop().await;
     restoring(&backups, time, &ignore).assert_start_fails(&["would drop all work"]).await;

@@ -206,8 +206,8 @@ impl Review {
         Err(RejectedChange {
             message: format!("the values do not fit the backup: {}", self.differences.join("; ")),
             remedy: format!(
-                "{correction}. For a clone, an address that is gone or a wrong record, put the matching entries \
-                 into acceptedChanges instead: {}",
+                "{correction}. To drop an address or to override a wrong record, put only its entry into \
+                 acceptedChanges: {}",
                 self.entries.join(" ")
             ),
         })
