@@ -41,6 +41,8 @@ use crate::bootstrap::reconcile::{ReconcileError, Reconciler};
 const INPUT_INTERVAL: Duration = Duration::from_secs(5);
 /// How often unready add-ons are checked. The state of a Pod can change without its workload's.
 const UNREADY_INTERVAL: Duration = Duration::from_secs(15);
+/// How often ready add-ons are checked. No watch covers the webhooks and Nodes that affect them.
+const READY_INTERVAL: Duration = Duration::from_secs(60);
 /// Longest pause after a failure, before jitter.
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// Timeout of the requests that precede a round.
@@ -197,7 +199,7 @@ struct RoundState {
     is_applied: bool,
     /// The watches from before that round, until they are started.
     drift: Option<Drift>,
-    /// When the add-ons are checked next. `None` while they are ready and unchanged.
+    /// When the add-ons are checked next. `None` means at once.
     addons_due: Option<Instant>,
 }
 
@@ -217,7 +219,7 @@ impl NodeSupport {
     pub(super) async fn maintain_objects(&self, shared: &Shared) {
         let reconciler = Reconciler::new(self.server.clone(), self.identity.clone());
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
-        let mut state = RoundState { addons_due: Some(Instant::now()), ..RoundState::default() };
+        let mut state = RoundState::default();
         let mut object_changed = Box::pin(Fuse::terminated());
         loop {
             let pause = match self.round(&reconciler, shared, &mut state).await {
@@ -251,8 +253,7 @@ impl NodeSupport {
     /// Reports add-ons that are not ready, and webhooks that can block the agents. The node monitor
     /// clears these problems while there are no nodes.
     async fn check_addons(&self, shared: &Shared, state: &mut RoundState) {
-        let is_due = state.addons_due.is_some_and(|due| due <= Instant::now());
-        if !is_due || !self.has_nodes() {
+        if !self.are_addons_due(state) {
             return;
         }
         let signals = self.registry.document().signals;
@@ -273,7 +274,7 @@ impl NodeSupport {
             Err(why) => tracing::warn!("{}", error_chain(&why)),
         }
         let is_ready = result.as_ref().is_ok_and(|unready| *unready == Unready::default());
-        state.addons_due = if is_ready { None } else { Some(Instant::now() + UNREADY_INTERVAL) };
+        state.addons_due = Some(Instant::now() + if is_ready { READY_INTERVAL } else { UNREADY_INTERVAL });
         match result {
             Ok(Unready { dns, others, starting }) => {
                 checks::NEW_ADDONS.report(&self.registry, &starting.join("; "));
@@ -282,6 +283,10 @@ impl NodeSupport {
             }
             Err(failure) => checks::ADDONS.report(&self.registry, &error_chain(&failure)),
         }
+    }
+
+    fn are_addons_due(&self, state: &RoundState) -> bool {
+        state.addons_due.is_none_or(|due| due <= Instant::now()) && self.has_nodes()
     }
 
     fn has_nodes(&self) -> bool {
@@ -372,7 +377,8 @@ impl NodeSupport {
     /// Records whether the disruption budget of CoreDNS would block an eviction. An eviction
     /// changes the Deployment's status, which causes a round and thus this check.
     async fn check_dns_budget(&self, state: &mut RoundState) {
-        if state.is_applied || !self.settings.addons.core_dns.enabled {
+        let is_due = !state.is_applied || self.are_addons_due(state);
+        if !is_due || !self.settings.addons.core_dns.enabled {
             return;
         }
         let failure = |error| failed("check the disruption budget of CoreDNS", error);
@@ -462,7 +468,7 @@ async fn apply_objects(
     has_cluster_info: bool,
 ) -> Result<(), RoundError> {
     state.is_applied = false;
-    state.addons_due = Some(Instant::now());
+    state.addons_due = None;
     state.drift = Some(Drift::from_now(reconciler, &state.objects).await);
 
     let objects =

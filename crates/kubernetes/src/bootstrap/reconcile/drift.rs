@@ -12,8 +12,9 @@ use super::Reconciler;
 use super::desired::{Desired, MANAGED_BY};
 use crate::bootstrap::bounded::{self, Projection, Query, api_path};
 
-/// The longest wait for a change. A watch of a frozen API server or a dead machine reports nothing.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// The longest wait for a change, in case a watch stalls. That is rare: TCP keepalive ends the watch of a
+/// dead machine, and a supervisor kills a hung API server. The API server ends each watch after 290 s.
+const RESYNC_INTERVAL: Duration = Duration::from_mins(4);
 
 /// The watches that cover a list of objects, each with its path and its first resource version.
 /// `None` if they cannot be started.
@@ -53,7 +54,7 @@ impl Drift {
     }
 
     /// Resolves when an object may have changed, which includes any failure of a watch. It resolves
-    /// after a minute at the latest.
+    /// after [`RESYNC_INTERVAL`] at the latest.
     pub(crate) async fn wait(self, reconciler: &Reconciler) {
         let (Some(watches), Ok(client)) = (&self.0, reconciler.watching_client()) else { return };
         let mut changes: FuturesUnordered<_> = watches
