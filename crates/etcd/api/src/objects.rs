@@ -53,18 +53,22 @@ impl MemberClient {
         mut visit: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), EtcdError> {
         let (client, mut pages) = (self.client.kv_client(), EtcdPages::new(PAGE));
-        let mut from = keys.key("").into_bytes();
+        let (mut from, mut end) = (keys.key("").into_bytes(), keys.end());
         loop {
-            let read = pages.read(&client, &from, GetOptions::new().with_range(keys.end()));
+            let read = pages.read(&client, &from, GetOptions::new().with_range(end.clone()));
             let page = Box::pin(self.request(TIMEOUT, "read keys", read)).await?;
             let mut may_skip = false;
             for pair in page.kvs() {
                 may_skip = visit(pair.key(), pair.value());
             }
-            let Some(last) = page.kvs().last().filter(|_| page.more()) else { return Ok(()) };
-            from = match keys.resource(last.key()) {
-                Some(resource) if may_skip => resource.end,
-                _ => [last.key(), &[0]].concat(),
+            (from, end) = match page.kvs().last().filter(|_| page.more()) {
+                Some(last) => match keys.resource(last.key()) {
+                    Some(resource) if may_skip => (resource.end, keys.end()),
+                    // The range ends with the resource, because etcd counts all keys of a range for each page.
+                    resource => ([last.key(), &[0]].concat(), resource.map_or(end, |it| it.end)),
+                },
+                None if end == keys.end() => return Ok(()),
+                None => (end, keys.end()),
             };
         }
     }
