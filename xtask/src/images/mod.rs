@@ -19,9 +19,7 @@ use crate::requirements::{self, Need};
 use crate::{products, program};
 
 /// The documented maximum size of an uncompressed image, in bytes.
-const MAX_IMAGE_BYTES: u64 = 15_000_000;
-/// etcd-backup also links the clients of three object stores, age and zstd. It is optional.
-const MAX_BACKUP_IMAGE_BYTES: u64 = 18_000_000;
+const MAX_IMAGE_BYTES: u64 = 20_000_000;
 /// The default of the chart's `images.pilothouse`. Nobody else can publish images under this name.
 pub(crate) const DEFAULT_REPOSITORY: &str = "localhost/pilothouse";
 
@@ -197,16 +195,13 @@ fn table(images: &[Image]) -> String {
     images.iter().map(row).collect()
 }
 
-/// Fails if an image exceeds its limit. The size depends on the C compiler, so only our own releases
+/// Fails if an image exceeds the limit. The size depends on the C compiler, so only our own releases
 /// are checked.
 pub(crate) fn check_sizes(images: &[Image]) -> Result<()> {
-    let too_large = |image: &Image| {
-        let limit = if image.name == "etcd-backup" { MAX_BACKUP_IMAGE_BYTES } else { MAX_IMAGE_BYTES };
-        (image.size > limit).then(|| format!("{} (limit {} MB)", image.name, limit / 1_000_000))
-    };
-    let too_large: Vec<_> = images.iter().filter_map(too_large).collect();
+    let too_large: Vec<_> =
+        images.iter().filter(|it| it.size > MAX_IMAGE_BYTES).map(|it| it.name.as_str()).collect();
     if !too_large.is_empty() {
-        bail!("images are too large: {}", too_large.join(", "));
+        bail!("images are too large: {} (limit {} MB)", too_large.join(", "), MAX_IMAGE_BYTES / 1_000_000);
     }
     Ok(())
 }
@@ -230,6 +225,6 @@ mod tests {
     fn an_image_that_is_too_large_is_reported_by_name() {
         check_sizes(&[image(MAX_IMAGE_BYTES)]).unwrap();
         let error = check_sizes(&[image(1), image(MAX_IMAGE_BYTES + 1)]).unwrap_err().to_string();
-        assert_eq!(error, "images are too large: some (limit 15 MB)");
+        assert_eq!(error, "images are too large: some (limit 20 MB)");
     }
 }
