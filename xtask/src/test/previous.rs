@@ -11,7 +11,7 @@ use crate::products::TEST_PROFILE;
 use crate::{checkout, program};
 
 /// Set this to the commit of each new release.
-const COMMIT: &str = "f1ea045705064e2d3e22cba472fa8c14fd81df79";
+const COMMIT: &str = "a8ce22919f6091e836151ab7c38cbc8734d2d592";
 /// Replaces that commit's version. Every binary and image tag contains the version, so the tests can
 /// tell the two builds apart even if their code is the same.
 const VERSION: &str = "0.0.0-previous";
