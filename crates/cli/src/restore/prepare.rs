@@ -17,6 +17,7 @@ use pki_authority::DataKeys;
 use serde_json::json;
 use supervisor_flags::encryption_keys;
 use supervisor_runtime::channel::ChannelError;
+use supervisor_runtime::config::Config;
 use supervisor_runtime::records::RecordedSettings;
 use tokio::time::timeout;
 
@@ -140,16 +141,17 @@ pub(super) async fn prepare(
     let mut member = build_copy(instances, &mut backup, &first, &mut planned, request.confirmed).await?;
 
     let settings = instances.settings_record().await?;
+    let config = Box::pin(instances.bootstrap_config()).await?;
     let content = Content::new(
         &encryption_keys(now.encryption_keys.as_bytes())?,
         &encryption_keys(then.encryption_keys.as_bytes())?,
         settings.api_server.as_ref(),
-        Box::pin(instances.bootstrap_config()).await?.as_ref(),
+        config.as_ref(),
         &request.kms_key_ids,
     );
     let report = check_objects(&mut member, content, serves).await?;
     member.transfer::<()>(member::Request::Finish, &[]).await?;
-    let mut differences = changed_settings(instances, &settings, &report).await?;
+    let mut differences = changed_settings(config.as_ref(), &settings, &report);
     differences.extend(version);
     let summary = summary(&planned.description, &report, &differences, serves);
     Ok(Prepared {
@@ -250,13 +252,9 @@ async fn read_page(
 }
 
 /// A tenant can edit `kubeadm-config`, so a difference is only reported.
-async fn changed_settings(
-    instances: &Instances<'_>,
-    record: &RecordedSettings,
-    report: &Report,
-) -> Result<Vec<String>, RestoreError> {
-    let (Some(stored), Some(config)) = (&report.kubeadm_config, instances.bootstrap_config().await?) else {
-        return Ok(Vec::new());
+fn changed_settings(config: Option<&Config>, record: &RecordedSettings, report: &Report) -> Vec<String> {
+    let (Some(stored), Some(config)) = (&report.kubeadm_config, config) else {
+        return Vec::new();
     };
     let configured = config.nodes.join_address.as_ref().or(config.advertise.join.address.as_ref());
     let join_address =
@@ -271,7 +269,7 @@ async fn changed_settings(
             "dnsDomain": network.dns_domain,
         },
     });
-    Ok(etcd_import::changed_settings(stored, &values))
+    etcd_import::changed_settings(stored, &values)
 }
 
 fn summary(target: &str, report: &Report, differences: &[String], serves: bool) -> String {
