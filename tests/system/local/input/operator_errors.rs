@@ -57,8 +57,9 @@ async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
     let with = |argument: &'static str| [&SMALLEST[..], &[argument]].concat();
+    let correction = "correct the component's extraArgs";
     let mut plane = LocalPlane::planned(&with("--set=apiServer.extraArgs={--no-such-flag=1}"));
-    plane.assert_start_fails(&["kube-apiserver", "--no-such-flag", "correct or remove"]).await;
+    plane.assert_start_fails(&["kube-apiserver", "--no-such-flag", correction]).await;
     let log = log_of(&plane, "kube-apiserver-0");
     assert_eq!(
         log.matches("supervisor_runtime::process::run: started").count(),
@@ -68,7 +69,7 @@ async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
     // The values of a first start are saved, because etcd may have data. Later rejected ones are not.
     let saved = plane.command(&["up", "--dry-run"]).await;
     plane.set_arguments(&with("--set=etcd.extraArgs={--no-such-flag},apiServer.extraArgs=null"));
-    plane.assert_start_fails(&["etcd", "no-such-flag", "correct or remove", "values are unchanged"]).await;
+    plane.assert_start_fails(&["etcd", "no-such-flag", correction, "values are unchanged"]).await;
     for (value, remedy) in [
         ("apiServer.extraArgs={--secure-port=1}", "apiServer.service.port"),
         ("certificateAuthority.lifetimes.etcd-server=1s", "lifetimes.etcd-server: too short"),
