@@ -117,8 +117,12 @@ async fn wait_in_pause(
         true
     };
     timeout(limit.saturating_sub(started.elapsed()), wait).await.unwrap_or_else(|_elapsed| {
-        tracing::warn!(timeout = ?limit, "the Pods that stop first in a pause may still run; stopping anyway");
-false })
+        tracing::warn!(
+            timeout = ?limit,
+            "the Pods that stop first in a pause may still run; stopping anyway"
+        );
+        false
+    })
 }
 
 #[cfg(test)]
