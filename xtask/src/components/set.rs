@@ -60,7 +60,8 @@ const NODE: [Source; 2] = [
     },
 ];
 
-const CLUSTER_DNS: Source = Source { module: "github.com/coredns/coredns", ..Source::folder("coredns") };
+const CLUSTER_DNS: Source =
+    Source { module: "github.com/coredns/coredns", tags: KUBERNETES_TAGS, ..Source::folder("coredns") };
 
 const KONNECTIVITY: Source = Source {
     module: "sigs.k8s.io/apiserver-network-proxy",
@@ -90,6 +91,7 @@ const CHART: [Source; 4] = [
         module: "helm.sh/helm/v4",
         version_variable: "helm.sh/helm/v4/internal/version.version",
         binary: "helm-4",
+        tags: KUBERNETES_TAGS,
         ..Source::folder("helm-4")
     },
     Source {
@@ -98,12 +100,14 @@ const CHART: [Source; 4] = [
         // Without these, Helm assumes Kubernetes 1.20 and rejects charts that need a newer version.
         kubernetes_variables: &["helm.sh/helm/v3/pkg/chartutil", "helm.sh/helm/v3/pkg/lint/rules"],
         binary: "helm-3",
+        tags: KUBERNETES_TAGS,
         ..Source::folder("helm-3")
     },
     Source {
         module: "github.com/helm-unittest/helm-unittest",
         version_variable: "github.com/helm-unittest/helm-unittest/internal/build.version",
         kubernetes_variables: &["helm.sh/helm/v3/pkg/chartutil"],
+        tags: KUBERNETES_TAGS,
         ..Source::folder("helm-unittest")
     },
 ];
