@@ -99,8 +99,9 @@ async fn start_nodes(admin: &Client) -> (JoinSet<()>, JoinSet<()>) {
             json!({"metadata": {"name": name, "labels": labels}, "status": status}),
         )
         .await;
-        create(admin, LEASES, json!({"metadata": {"name": name}, "spec": {"leaseDurationSeconds": 40}}))
-            .await;
+        // The node controller ignores all renewals of a Lease that it first saw without a `renewTime`.
+        let lease = json!({"renewTime": MicroTime(Timestamp::now()), "leaseDurationSeconds": 40});
+        create(admin, LEASES, json!({"metadata": {"name": name}, "spec": lease})).await;
         create_pod(admin, name, Some(name)).await;
         let status = json!({"phase": "Running", "podIP": format!("10.244.{index}.2"), "conditions": ready});
         patch(admin, &format!("{PODS}/{name}/status"), json!({"status": status})).await;
