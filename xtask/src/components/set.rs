@@ -143,7 +143,12 @@ const FLUX: [Source; 1] =
     [Source { module: "github.com/fluxcd/helm-controller", tags: KUBERNETES_TAGS, ..Source::folder("flux") }];
 
 const FLANNEL: [Source; 2] = [
-    Source { module: "github.com/flannel-io/flannel", data: "Documentation", ..Source::folder("flannel") },
+    Source {
+        module: "github.com/flannel-io/flannel",
+        data: "Documentation",
+        tags: KUBERNETES_TAGS,
+        ..Source::folder("flannel")
+    },
     Source { module: "github.com/containernetworking/plugins", ..Source::folder("flannel-cni") },
 ];
 
