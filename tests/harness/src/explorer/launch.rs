@@ -15,16 +15,6 @@ use crate::{
     in_own_namespaces, older_components, values, with_slow_polling,
 };
 
-/// On one machine, these certificates are renewed constantly, to expose bugs in a renewal.
-const SHORT_LIVED: [&str; 6] = [
-    "etcd-server",
-    "etcd-peer",
-    "etcd-member-client",
-    "apiserver-serving",
-    "apiserver-etcd-client",
-    "apiserver-front-proxy-client",
-];
-
 /// The settings of a run that are not part of its plan.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
@@ -59,11 +49,20 @@ fn short_rotations() -> Values {
     }))
 }
 
+/// On one machine, certificates are renewed constantly, to expose bugs in a renewal.
+fn short_lifetimes(plan: &Plan) -> Values {
+    let mut profiles = vec!["etcd-server", "etcd-peer", "etcd-member-client"];
+    // Each renewal replaces a frozen API server (ADR 82), so the replicas might never all be asleep.
+    if !plan.sets("hibernation.freezeFor") {
+        profiles.extend(["apiserver-serving", "apiserver-etcd-client", "apiserver-front-proxy-client"]);
+    }
+    let lifetime = |profile| (format!("certificateAuthority.lifetimes.{profile}"), json!("40s"));
+    profiles.into_iter().map(lifetime).collect()
+}
+
 async fn on_one_machine(plan: &Plan, options: &Options) -> Outcome {
     let mut all = short_rotations();
-    all.extend(
-        SHORT_LIVED.map(|profile| (format!("certificateAuthority.lifetimes.{profile}"), json!("40s"))),
-    );
+    all.extend(short_lifetimes(plan));
     let backup = plan.backup.then(|| {
         let store = Backups::in_directory();
         all.extend(values(json!({"backup.url": store.url, "backup.recipients": [store.recipient()]})));

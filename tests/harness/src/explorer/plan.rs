@@ -94,6 +94,12 @@ impl Plan {
         self.steps.iter().flatten().map(|timed| &timed.event)
     }
 
+    /// Returns whether the plan sets the value `key`, at the start or in a step.
+    pub(super) fn sets(&self, key: &str) -> bool {
+        let sets = |event: &Event| matches!(event, Event::Change(Change::Set(it)) if it.contains_key(key));
+        self.values.contains_key(key) || self.events().any(sets)
+    }
+
     /// Fails with the first part of the plan that cannot run in `place`.
     pub fn check_place(&self, place: Place) -> Result<(), String> {
         if self.place.is_some_and(|only| only != place) || (self.older_versions && place == Place::Local) {

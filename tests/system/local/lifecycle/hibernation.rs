@@ -197,6 +197,16 @@ async fn a_frozen_api_server_is_thawed_unless_it_is_outdated_or_dead() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificate_renewal_replaces_a_frozen_api_server() {
+    // A renewal follows after half of the lifetime. That leaves time for a start and a freeze.
+    let lifetime = "--set=certificateAuthority.lifetimes.apiserver-serving=80s";
+    let (plane, user) = User::with_plane(&[FREEZE, lifetime]).await;
+    let first = until_frozen(&plane, None).await;
+    until_frozen(&plane, Some(first)).await;
+    user.write(0).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_freeze_ends_in_a_stop_and_etcd_is_compacted_without_an_api_server() {
     let values = [
         "--set=hibernation.after=1s,hibernation.freezeFor=5s,apiServer.shutdown.delay=1s",
