@@ -24,7 +24,7 @@ pub struct Verdict {
 /// The first of these that applies to a control plane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Health {
-    /// The value `paused` is set, and Degraded is false. Progressing is true until the last Pod is gone.
+    /// The value `paused` is set, and Degraded is false. Progressing is true until the last Pod has stopped.
     Paused,
     /// Available is false, without a pause.
     Unavailable,

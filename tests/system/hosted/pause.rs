@@ -49,7 +49,7 @@ async fn a_pause_backs_up_the_last_write_and_workloads_keep_serving() {
         let objects = tenant.kubectl(&identities).await.unwrap();
 
         let last = Box::pin(pause_during_writes(workers)).await;
-        assert!(release.pods().await.is_empty());
+        release.assert_stopped().await;
         let status = Status::of(&release, tenant.kubeconfig()).await;
         assert_eq!((status.code, status.verdict.health), (0, Health::Paused), "{}", status.errors);
         let tested = release.test().await;

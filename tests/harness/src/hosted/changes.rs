@@ -44,7 +44,7 @@ pub(super) async fn apply(plane: &HostedPlane<'_>, change: &Change) {
             set(plane, json!({"paused": true})).await;
             assert_eq!(plane.until_settled(CHANGE_TIMEOUT).await, Settled::Complete);
             assert_eq!(plane.status().await.verdict.health, Health::Paused);
-            assert_eq!(plane.release.pods().await, []);
+            plane.release.assert_stopped().await;
             plane.release.roll_back().await;
         }
         Change::Drain => drop(plane.drain(node_to_drain(plane).await).await),

@@ -26,6 +26,8 @@ pub struct PodView {
     pub waiting: Vec<String>,
     /// Whether it is being deleted.
     pub terminating: bool,
+    /// Whether its phase is Succeeded or Failed.
+    pub finished: bool,
 }
 
 /// Lists the Pods of a release, sorted by name. It omits the Pod of etcd's preflight Job.
@@ -74,6 +76,7 @@ impl From<Pod> for PodView {
                 .any(|condition| ready(&condition.type_, &condition.status)),
             restarts: all.iter().map(|container| container.restart_count).sum(),
             waiting: all.into_iter().filter_map(|container| container.state?.waiting?.reason).collect(),
+            finished: matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")),
             terminating: pod.metadata.deletion_timestamp.is_some(),
         }
     }

@@ -244,6 +244,12 @@ impl<'a> Release<'a> {
         views
     }
 
+    /// Asserts that all Pods have stopped. The kubelet deletes a stopped Pod's object a moment later.
+    pub async fn assert_stopped(&self) {
+        let pods = self.pods().await;
+        assert!(pods.iter().all(|pod| pod.terminating && pod.finished), "{pods:#?}");
+    }
+
     /// Waits until exactly `count` Pods exist and all are Ready. Returns how long that took.
     pub async fn until_ready(&self, count: usize, timeout: Duration) -> Duration {
         let started = Instant::now();
