@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
+use net::management_api::PodExt as _;
 
 /// One Pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +48,7 @@ pub async fn pod_view(pods: &Api<Pod>, name: &str) -> PodView {
 
 impl From<Pod> for PodView {
     fn from(pod: Pod) -> Self {
+        let finished = pod.is_finished();
         let status = pod.status.unwrap_or_default();
         let all: Vec<_> = [status.init_container_statuses, status.container_statuses]
             .into_iter()
@@ -76,7 +78,7 @@ impl From<Pod> for PodView {
                 .any(|condition| ready(&condition.type_, &condition.status)),
             restarts: all.iter().map(|container| container.restart_count).sum(),
             waiting: all.into_iter().filter_map(|container| container.state?.waiting?.reason).collect(),
-            finished: matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")),
+            finished,
             terminating: pod.metadata.deletion_timestamp.is_some(),
         }
     }
