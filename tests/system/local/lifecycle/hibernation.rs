@@ -202,7 +202,10 @@ async fn a_certificate_renewal_replaces_a_frozen_api_server() {
     let lifetime = "--set=certificateAuthority.lifetimes.apiserver-serving=80s";
     let (plane, user) = User::with_plane(&[FREEZE, lifetime]).await;
     let first = until_frozen(&plane, None).await;
+    let endpoint = plane.instance(API_SERVER).await.endpoint;
+    let old_expiry = serving_expiry(&endpoint).await.unwrap();
     until_frozen(&plane, Some(first)).await;
+    assert!(serving_expiry(&endpoint).await.unwrap() > old_expiry, "replaced without a renewal");
     user.write(0).await.unwrap();
 }
 
@@ -282,11 +285,19 @@ async fn wake_timeouts(plane: &LocalPlane) -> u32 {
     net::health::HealthClient::new(TIMEOUT).unwrap().status(&endpoint).await.unwrap().wake_timeouts
 }
 
+/// Returns when the serving certificate expires, according to the supervisor at `endpoint`.
+async fn serving_expiry(endpoint: &str) -> Result<time::OffsetDateTime, String> {
+    net::tls::install_provider();
+    let supervisor = net::health::HealthClient::new(Duration::from_secs(5)).unwrap();
+    let certificates = supervisor.status(endpoint).await.map_err(|error| error.to_string())?.certificates;
+    let serving = certificates.iter().find(|it| it.profile == "apiserver-serving");
+    serving.map(|it| it.not_after).ok_or_else(|| format!("{certificates:?}"))
+}
+
 /// Asserts that `holds` for every sleeper, under TCP health checks and `pilothouse status`, for one
 /// whole period between two renewals of an API server's certificate.
 async fn through_a_renewal(plane: &LocalPlane, holds: impl Fn(&Instance) -> bool) {
     let endpoint = plane.instance(API_SERVER).await.endpoint;
-    let supervisor = net::health::HealthClient::new(Duration::from_secs(5)).unwrap();
     let mut seen = std::collections::BTreeSet::new();
     eventually("two renewals", TIMEOUT, async || {
         drop(TcpStream::connect(("127.0.0.1", plane.port())).await.unwrap());
@@ -294,11 +305,7 @@ async fn through_a_renewal(plane: &LocalPlane, holds: impl Fn(&Instance) -> bool
         {
             assert!(holds(instance) || instance.state == RowState::Unresponsive, "{instance:#?}");
         }
-        let certificates =
-            supervisor.status(&endpoint).await.map_err(|error| error.to_string())?.certificates;
-        seen.extend(
-            certificates.iter().filter(|it| it.profile == "apiserver-serving").map(|it| it.not_after),
-        );
+        seen.insert(serving_expiry(&endpoint).await?);
         if seen.len() > 2 { Ok(()) } else { Err(format!("{seen:?}")) }
     })
     .await;
