@@ -67,7 +67,7 @@ spec:
   enableServiceLinks: false
   {{- include "pilothouse.commonPodSpec" (dict
         "root" $ "pod" .Values.pods "uid" 10008 "volumeGroup" true "tolerations" list) | nindent 2 }}
-  {{- /* Flux can roll back an upgrade whose test fails. A paused release passes once its Pods are gone. */}}
+  {{- /* Flux can roll back an upgrade whose test fails. A paused release passes once its Pods have stopped. */}}
   {{- if not .Values.paused }}
   initContainers:
     {{- /* kubectl does not retry failed connections, so the kubelet does the waiting: it starts the
