@@ -89,7 +89,7 @@ async fn workers(arguments: &Arguments, page: &mut Page) {
 async fn clients(rounds: u32, page: &mut Page) -> Result<()> {
     let mut rows = Vec::new();
     for (evicts, kills_leader) in [(false, false), (true, false), (true, true)].repeat(rounds as usize) {
-        let (nodes, directory) = (TestNodes::up("bench-node-failure", None).await, tempfile::tempdir()?);
+        let (nodes, directory) = (TestNodes::own("bench-node-failure", |_| ()).await, tempfile::tempdir()?);
         let _traefik = start_traefik(&nodes.cluster, directory.path()).await;
         let values = format!("--set={},certificateAuthority.evictUnreachablePods={evicts}", placement());
         let values = [values.as_str(), &routed("tenant")];

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ObjectMeta, PostParams};
 use kube::{Client, ResourceExt as _};
 use management_cluster::{HUB_ADDRESS, ManagementCluster};
-use test_harness::hosted::{Helm, HostedApi, Move, Release, Tenant, TestNodes, helm_binary};
+use test_harness::hosted::{Helm, HostedApi, Move, Release, Tenant, TestNodes, helm_binary, node_options};
 use test_harness::{Minio, NetworkNamespace, eventually, with_slow_polling};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -58,7 +58,7 @@ pub(crate) async fn run(&Arguments { rounds }: &Arguments) -> Result<()> {
 
 async fn measure(rounds: u32) -> Result<Results> {
     let mut results = Results::default();
-    let nodes = TestNodes::in_state_directory("bench").await;
+    let nodes = TestNodes::own("bench", node_options::fixed_directory).await;
     let minio = Minio::start_in(&nodes.cluster.outside_network()?, HUB_ADDRESS).await;
     for number in 1..=rounds {
         Box::pin(round(&nodes.cluster, &minio, number, &mut results)).await?;

@@ -6,6 +6,7 @@
 pub mod cluster_api;
 pub mod gateway;
 pub mod node_failure;
+pub mod node_options;
 
 mod api;
 mod changes;
@@ -38,7 +39,7 @@ pub use rotation::{create_secrets, read_secrets, rotation_value, until_rotated};
 pub use setup::{with_release, with_release_on};
 pub use takeover::Takeover;
 pub use tenant::Tenant;
-pub use test_nodes::{TestNodes, helm_3_binary, helm_binary, older_clusters};
+pub use test_nodes::{TestNodes, helm_3_binary, helm_binary, older_clusters, upgrade_versions};
 pub use upgrade::{Upgrade, etcd_version, kubernetes_version, series};
 pub use workers::{
     WORKER_TIMEOUT, Workers, samples, upstream_tests, with_workers, with_workers_of, worker_tools,

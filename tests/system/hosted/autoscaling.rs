@@ -19,7 +19,7 @@ async fn api_servers_scale_without_a_failed_request_and_resume_after_a_pause() {
         &*Release::values_file("values-small.yaml"),
         "--set=apiServer.replicas=null,apiServer.shutdown.delay=15s,keepStateOnUninstall=true",
     ];
-    let nodes = TestNodes::with_nodes("autoscaling", 1).await;
+    let nodes = TestNodes::own("autoscaling", |it| it.nodes = 1).await;
     with_release_on(nodes, &values, OTHER_PODS + 1, async |plane, tenant| {
         Box::pin(scale_under_load(plane, tenant)).await;
 

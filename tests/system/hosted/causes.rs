@@ -28,8 +28,11 @@ async fn the_status_names_memory_evictions_quotas_and_an_incomplete_backup() {
         &backup_volume,
         &scheduler_volume,
     ];
-    let test =
-        with_release_on(TestNodes::with_nodes("causes", 1).await, &values, 7, async |plane, tenant| {
+    let test = with_release_on(
+        TestNodes::own("causes", |it| it.nodes = 1).await,
+        &values,
+        7,
+        async |plane, tenant| {
             let release = plane.release;
             Box::pin(evict_and_exhaust_memory(plane, tenant)).await;
 
@@ -53,7 +56,8 @@ async fn the_status_names_memory_evictions_quotas_and_an_incomplete_backup() {
             release.change(&["--set=paused=false"]).await;
             let rejected = until_reported(release, tenant, Reason::InstanceNotReady, "limits.cpu").await;
             assert!(rejected.remedy.contains("quota"), "{rejected:?}");
-        });
+        },
+    );
     with_slow_polling(Box::pin(test)).await;
 }
 

@@ -11,7 +11,7 @@ const OTHER_SUBNET: &str = "--set=network.serviceSubnets={10.101.0.0/16}";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn harmful_changes_are_rejected_and_dns_keeps_working() {
-    let nodes = TestNodes::with_nodes("subnet", 1).await;
+    let nodes = TestNodes::own("subnet", |it| it.nodes = 1).await;
     with_workers(&nodes, &["apiServer.replicas=1", "konnectivity.replicas=1"], async |workers| {
         let (plane, release) = (&workers.plane, workers.plane.release);
         workers.join_all().await;

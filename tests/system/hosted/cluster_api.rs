@@ -29,7 +29,7 @@ const VALUES: [&str; 4] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn machines_join_drain_get_replaced_and_complete_a_ca_rotation() {
-    let nodes = TestNodes::with_nodes("capi", 1).await;
+    let nodes = TestNodes::own("capi", |it| it.nodes = 1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
     let error =

@@ -32,7 +32,7 @@ test $(kubectl --context pilothouse-administrator@second.demo get nodes -o name 
 #[ignore = "long: about 4 minutes"]
 async fn the_guides_and_a_second_release_work() {
     let mut options = None;
-    let nodes = TestNodes::with_options("demo", |it| {
+    let nodes = TestNodes::own("demo", |it| {
         it.nodes = 1;
         options = Some(it.clone());
     })

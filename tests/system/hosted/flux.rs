@@ -19,7 +19,7 @@ use crate::hosted::shell::{Shell, guide_blocks};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: builds Flux"]
 async fn flux_manages_a_release_and_finds_no_drift() {
-    let nodes = TestNodes::with_nodes("flux", 1).await;
+    let nodes = TestNodes::own("flux", |it| it.nodes = 1).await;
     let cluster = &nodes.cluster;
     let tenant = Tenant::new(&cluster.kubeconfig(), "tenant").await;
     let backups = Backups::in_directory();

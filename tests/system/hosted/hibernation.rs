@@ -7,8 +7,8 @@ use base_names::Component;
 use net::health::State;
 use pki_certificates::RotationTarget;
 use test_harness::hosted::{
-    HostedPlane, Tenant, TestNodes, create_secrets, kubernetes_version, node_of, read_secrets,
-    with_release_on, with_workers,
+    HostedPlane, Tenant, TestNodes, create_secrets, kubernetes_version, node_of, node_options, read_secrets,
+    upgrade_versions, with_release_on, with_workers,
 };
 use test_harness::{Change, Plane as _, eventually, with_slow_polling};
 use tokio::time::Instant;
@@ -28,7 +28,8 @@ const TIMEOUT: Duration = Duration::from_secs(240);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 7 minutes"]
 async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
-    let (nodes, versions) = TestNodes::for_upgrade("hibernation").await;
+    let nodes = TestNodes::own("hibernation", node_options::older_images).await;
+    let versions = upgrade_versions().await;
     let [.., older, newer] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };
     let values =
         [SMALL[0], SMALL[1], HIBERNATE, "--set=hibernation.freezeFor=1h", &kubernetes_version(older)];
@@ -58,7 +59,7 @@ async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
 #[ignore = "long: about 3 minutes"]
 async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
     const DELAY: Duration = Duration::from_secs(10);
-    let nodes = TestNodes::with_nodes("awake", 1).await;
+    let nodes = TestNodes::own("awake", |it| it.nodes = 1).await;
     let delay = format!("hibernation.after={}s", DELAY.as_secs());
     // Without these add-ons, the kubelet is the only client.
     let alone = "addons.kubeProxy.enabled=false,addons.coreDNS.enabled=false";
@@ -86,7 +87,7 @@ async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 5 minutes"]
 async fn it_is_turned_on_used_and_turned_off_under_enforced_network_policies() {
-    let nodes = TestNodes::with_policies_enforced("asleep").await;
+    let nodes = TestNodes::own("asleep", node_options::enforce_policies).await;
     let steps = async |plane: &HostedPlane<'_>, tenant: &Tenant| {
         let (_, dns_port) = first_endpoint(tenant, "kube-system", "kube-dns").await;
         let dns = format!("--set-json=networkPolicies.egress.dnsPorts=[{dns_port}]");

@@ -11,7 +11,7 @@ const PODS: usize = 7;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_default_subnets_and_ipv6_subnets_work() {
-    let nodes = TestNodes::with_options("ipv6", |it| (it.nodes, it.family) = (1, Family::V6)).await;
+    let nodes = TestNodes::own("ipv6", |it| (it.nodes, it.family) = (1, Family::V6)).await;
     let small = Release::values_file("values-small.yaml");
     // The second release also has etcd peers, and a supervisor in front of its API server.
     let all_ipv6 = [

@@ -30,7 +30,7 @@ const KEPT: &str = "kept";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_namespace_admin_installs_uninstalls_and_restores_a_control_plane() {
-    let nodes = TestNodes::with_denial_audit("install").await;
+    let nodes = TestNodes::own("install", |it| it.audit_denials = true).await;
     let cluster = &nodes.cluster;
     let tenant = Tenant::new(&cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());

@@ -65,7 +65,7 @@ async fn check_budget(
     window: Duration,
     prepare: impl AsyncFnOnce(&HostedPlane<'_>),
 ) {
-    let nodes = TestNodes::up(name, None).await;
+    let nodes = TestNodes::own(name, |_| ()).await;
     let watches_of_host = open_watches(&metrics(&nodes.cluster).await);
     let high_availability = Release::values_file("values-ha.yaml");
     let values = [&[high_availability.as_str()], values].concat();

@@ -37,7 +37,7 @@ const MEMBER_DOWN: &str = "PilothouseEtcdMemberDown";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn prometheus_fills_the_dashboard_and_alerts_on_real_faults() {
-    let nodes = TestNodes::up("monitoring", None).await;
+    let nodes = TestNodes::own("monitoring", |_| ()).await;
     install_custom_resources(&nodes.cluster).await;
     with_release_on(nodes, &VALUES, PODS, async |plane, tenant| {
         let directory = tempfile::tempdir().unwrap();

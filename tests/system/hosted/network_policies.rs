@@ -15,7 +15,7 @@ use port_matrix::{Access, ETCD_METRICS, PortMatrix};
 use probe_pod::{PROBE_PORT, ProbePod};
 use serde_json::json;
 use test_harness::hosted::{
-    Helm, HostedPlane, Release, Tenant, TestNodes, chart, helm_binary, with_release_on,
+    Helm, HostedPlane, Release, Tenant, TestNodes, chart, helm_binary, node_options, with_release_on,
 };
 use tokio::time::Instant;
 
@@ -34,7 +34,7 @@ const NO_ACCESS: Access = Access { api: false, metrics: false };
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 3 minutes"]
 async fn policies_allow_only_the_intended_connections() {
-    let nodes = TestNodes::with_policies_enforced("policies").await;
+    let nodes = TestNodes::own("policies", node_options::enforce_policies).await;
     Box::pin(policies_are_enforced(&nodes)).await;
     let metrics = format!(
         r#"--set-json=networkPolicies.metricsFrom=[{{"podSelector":{{"matchLabels":{{"role":"{SCRAPER}"}}}}}}]"#

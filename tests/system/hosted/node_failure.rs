@@ -21,7 +21,7 @@ const OBSERVATION: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_node_leaves_the_services_and_its_etcd_member_returns() {
-    let nodes = TestNodes::up("dead-node", None).await;
+    let nodes = TestNodes::own("dead-node", |_| ()).await;
     // Both workers lose their API server. In a real cluster, too few do to start the outage guard.
     with_workers(
         &nodes,
@@ -115,7 +115,7 @@ async fn partitions_and_drains_remove_nothing_that_is_needed() {
     // The API servers and konnectivity share one Service of this type.
     let shared = "--set=apiServer.service.type=LoadBalancer,apiServer.externalAddresses={192.0.2.1}";
     let values = ["--set", &placement(), "--set=etcd.lostVolumeTimeout=1s", shared];
-    let nodes = TestNodes::up("partition", None).await;
+    let nodes = TestNodes::own("partition", |_| ()).await;
     with_slow_polling(Box::pin(with_release_on(nodes, &values, 12, async |plane, tenant| {
         Box::pin(an_isolated_node_evicts_nothing(plane, tenant)).await;
         Box::pin(each_side_sees_the_other_dead(plane)).await;

@@ -19,7 +19,11 @@ async fn every_supported_older_cluster_hosts_a_control_plane() {
     for cluster in older_clusters() {
         let version = ComponentVersions::of(&cluster.0).await.unwrap().kubernetes;
         println!("[in a management cluster of Kubernetes {version}]");
-        let nodes = TestNodes::with_version("older", cluster).await;
+        let nodes = TestNodes::own("older", |it| {
+            (it.binaries.components, it.binaries.node_tools) = cluster;
+            it.extra_components = vec![test_harness::components()];
+        })
+        .await;
         let reported =
             nodes.cluster.kubectl(["get", "nodes", "-o=jsonpath={.items[*].status.nodeInfo.kubeletVersion}"]);
         let reported = reported.await.unwrap().output;

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use base_names::Component;
-use test_harness::hosted::{Release, TestNodes, with_release_on};
+use test_harness::hosted::{Release, TestNodes, node_options, with_release_on};
 
 const PODS: usize = 9;
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kubernetes_1_33_hosts_a_control_plane() {
-    let nodes = TestNodes::oldest("oldest").await;
+    let nodes = TestNodes::own("oldest", node_options::oldest_kubernetes).await;
     let kubelet = ["get", "node/node-1", "-o=jsonpath={.status.nodeInfo.kubeletVersion}"];
     let kubelet = nodes.cluster.kubectl(kubelet).await.unwrap().output;
     assert!(kubelet.starts_with("v1.33."), "{kubelet}");

@@ -25,7 +25,7 @@ const VALUES: [&str; 4] = [
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: needs MinIO"]
 async fn a_pause_backs_up_the_last_write_and_workloads_keep_serving() {
-    let nodes = TestNodes::with_nodes("pause", 1).await;
+    let nodes = TestNodes::own("pause", |it| it.nodes = 1).await;
     let minio = Minio::start_in(&nodes.cluster.outside_network().unwrap(), HUB_ADDRESS).await;
     let steps = Move::through(minio.url("demo"));
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;

@@ -58,7 +58,7 @@ async fn assign_ids(client: &kube::Client) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 3 minutes"]
 async fn runs_with_assigned_ids_and_a_kms_sidecar() {
-    let nodes = TestNodes::up("platform", None).await;
+    let nodes = TestNodes::own("platform", |_| ()).await;
     assign_ids(&test_harness::client(&nodes.cluster.kubeconfig()).await).await;
     let sidecar = json!([{
         "name": "kms",

@@ -30,7 +30,7 @@ async fn a_release_installs_from_a_private_registry() {
     let files = run_release(release, &registry).await;
     check_files(&files).await;
 
-    let nodes = TestNodes::without_images("readme").await;
+    let nodes = TestNodes::own("readme", |it| it.images.clear()).await;
     registry.serve_on_nodes(&nodes.cluster).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let login = format!("--from-file=.dockerconfigjson={}", registry.login_file().display());
@@ -78,7 +78,7 @@ async fn a_release_installs_from_a_private_registry() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn workers_join_and_the_tunnel_reaches_their_kubelets() {
-    let nodes = TestNodes::with_nodes("join", 1).await;
+    let nodes = TestNodes::own("join", |it| it.nodes = 1).await;
     with_workers(&nodes, &["apiServer.replicas=1", "konnectivity.replicas=1"], async |workers| {
         workers.join_all().await;
         for worker in &workers.machines {

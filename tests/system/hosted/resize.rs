@@ -16,8 +16,11 @@ const ALONE_AFTER: Duration = Duration::from_mins(5);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_memory_request_restarts_nothing_and_a_limit_restarts_only_the_child() {
     let values = [&*Release::values_file("values-small.yaml"), "--set=konnectivity.enabled=false"];
-    let test =
-        with_release_on(TestNodes::with_nodes("resize", 1).await, &values, 6, async |plane, tenant| {
+    let test = with_release_on(
+        TestNodes::own("resize", |it| it.nodes = 1).await,
+        &values,
+        6,
+        async |plane, tenant| {
             // The `admin` role does not include this subresource.
             let pods = Api::namespaced(tenant.administrator().clone(), tenant.namespace());
             // The scheduler's limit rises, and the others fall.
@@ -46,7 +49,8 @@ async fn a_memory_request_restarts_nothing_and_a_limit_restarts_only_the_child()
                 let after = plane.pods_of(component).await.remove(0);
                 assert_eq!((after.uid, after.restarts), (pod.uid, pod.restarts));
             }
-        });
+        },
+    );
     Box::pin(test).await;
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use base_names::Component;
 use test_harness::hosted::{
-    HostedPlane, Release, TestNodes, Upgrade, kubernetes_version, node_of, with_release_on,
+    HostedPlane, Release, TestNodes, Upgrade, kubernetes_version, node_of, node_options, upgrade_versions,
+    with_release_on,
 };
 use test_harness::{
     Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
@@ -28,7 +29,8 @@ const MAX_GAP_WITH_ONE_SERVER: f64 = 20.0;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn upgrades_and_restarts_do_not_disrupt_clients() {
-    let (nodes, versions) = TestNodes::for_upgrade("changes").await;
+    let nodes = TestNodes::own("changes", node_options::older_images).await;
+    let versions = upgrade_versions().await;
     let [.., older, newer] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };
     let values = [&Release::values_file("values-ha.yaml"), &*kubernetes_version(older)];
     with_release_on(nodes, &values, HA_PODS, async |plane, tenant| {

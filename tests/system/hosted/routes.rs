@@ -21,7 +21,7 @@ const TUNNEL: &str = "tunnel.demo.test";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_joins_and_is_reached_through_a_router_that_selects_by_host_name() {
-    let nodes = TestNodes::with_nodes("routes", 1).await;
+    let nodes = TestNodes::own("routes", |it| it.nodes = 1).await;
     with_slow_polling(Box::pin(run(&nodes.cluster))).await;
     nodes.cluster.down().await.unwrap();
 }

@@ -35,7 +35,8 @@ const BALANCERS: &str = "203.0.113.0/24";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 5 minutes"]
 async fn external_clients_follow_the_service_address() {
-    let (nodes, versions) = TestNodes::with_cloud("services").await;
+    let nodes = TestNodes::own("services", |it| (it.nodes, it.cloud) = (2, true)).await;
+    let versions = management_cluster::ComponentVersions::of(&test_harness::components()).await.unwrap();
     let node = nodes.cluster.node_states()[0].address.clone();
     // Route the load balancer addresses to a node, whose kube-proxy handles them.
     let route = ["route", "replace", BALANCERS, "via", &node];

@@ -127,7 +127,7 @@ async fn etcd_alone_keeps_every_write_when_it_loses_a_volume() {
 
 /// Runs `test` on new nodes, and prints the state of the namespace if it fails.
 pub(crate) async fn with_tenant(name: &str, test: impl AsyncFnOnce(&ManagementCluster, &Tenant)) {
-    let nodes = TestNodes::with_denial_audit(name).await;
+    let nodes = TestNodes::own(name, |it| it.audit_denials = true).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "shop").await;
     let work = Box::pin(with_slow_polling(test(&nodes.cluster, &tenant)));
     if let Err(panic) = AssertUnwindSafe(work).catch_unwind().await {

@@ -19,7 +19,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(300);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 7 minutes"]
 async fn control_planes_of_several_tenants_coexist() {
-    let nodes = TestNodes::up("tenants", None).await;
+    let nodes = TestNodes::own("tenants", |_| ()).await;
     let cluster = &nodes.cluster;
     let admin_kubeconfig = cluster.kubeconfig();
     let first = Tenant::new(&admin_kubeconfig, "first").await;

@@ -8,7 +8,7 @@ use management_cluster::ComponentVersions;
 use test_harness::hosted::samples::PORT;
 use test_harness::hosted::{
     HostedPlane, Release, Tenant, TestNodes, Upgrade, WORKER_TIMEOUT, Workers, etcd_version,
-    kubernetes_version, series, with_release_on, with_workers,
+    kubernetes_version, node_options, series, upgrade_versions, with_release_on, with_workers,
 };
 use test_harness::{components, eventually, next_components};
 use tokio::time::Instant;
@@ -22,7 +22,7 @@ const PROXY_GATES: &str = "addons.kubeProxy.configuration.featureGates";
 async fn the_next_version_rejects_removed_gates_and_serves_workers() {
     let older = &ComponentVersions::of(&components()).await.unwrap();
     let newer = &ComponentVersions::of(&next_components()).await.unwrap();
-    let nodes = TestNodes::with_options("next", |options| {
+    let nodes = TestNodes::own("next", |options| {
         options.nodes = 2;
         options.extra_components = vec![next_components()];
     })
@@ -81,7 +81,8 @@ async fn check_removed_gate_withheld(workers: &Workers<'_>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_emulated_upgrade_is_rolled_back_and_finished_under_load() {
-    let (nodes, versions) = TestNodes::for_upgrade("emulation").await;
+    let nodes = TestNodes::own("emulation", node_options::older_images).await;
+    let versions = upgrade_versions().await;
     let [.., older, newer] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };
     let values = [
         "--set=etcd.replicas=1,certificateAuthority.replicas=1,konnectivity.enabled=false",
@@ -98,7 +99,8 @@ async fn an_emulated_upgrade_is_rolled_back_and_finished_under_load() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 8 minutes"]
 async fn upgrades_through_every_minor_version_and_rejects_skips() {
-    let (nodes, versions) = TestNodes::for_upgrade("upgrade").await;
+    let nodes = TestNodes::own("upgrade", node_options::older_images).await;
+    let versions = upgrade_versions().await;
     let [oldest, _, ..] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };
     let values = [
         &Release::values_file("values-ha.yaml"),

@@ -26,7 +26,7 @@ const KUBELET_PORT: u16 = 10250;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_workers_behind_nat_run_workloads() {
-    let nodes = TestNodes::with_nodes("workers", 1).await;
+    let nodes = TestNodes::own("workers", |it| it.nodes = 1).await;
     let lifetimes = log_stream::values();
     let values: Vec<_> = lifetimes.iter().map(String::as_str).chain(QUICK_SHUTDOWN).collect();
     with_workers(&nodes, &values, async |workers| {
@@ -74,7 +74,7 @@ async fn upstream_tests_of_the_path_to_nodes_pass() {
     let mut names = conformance_tests().await;
     names.retain(|name| parts.iter().any(|part| name.contains(part)));
     assert_eq!(names.len(), 31, "{names:#?}");
-    let nodes = TestNodes::with_nodes("upstream", 1).await;
+    let nodes = TestNodes::own("upstream", |it| it.nodes = 1).await;
     with_workers(&nodes, &[], async |workers| {
         workers.join_all().await;
         let (kubeconfig, log) = (workers.kubeconfig(), tempfile::NamedTempFile::new().unwrap());

@@ -122,7 +122,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     base_fs::write_private(&log, b"")?;
     println!("running {} tests; their output goes to {}", names.len(), log.display());
     let tests = async {
-        let nodes = TestNodes::with_nodes("conformance", 1).await;
+        let nodes = TestNodes::own("conformance", |it| it.nodes = 1).await;
         let outcomes = with_workers(&nodes, &[], async |workers| {
             workers.join_all().await;
             let (kubeconfig, parallel) = (workers.kubeconfig(), arguments.parallel.into());

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::ListParams;
 use management_cluster::ManagementCluster;
-use test_harness::hosted::TestNodes;
+use test_harness::hosted::{TestNodes, node_options};
 use test_harness::{eventually, with_slow_polling};
 use tokio::time::{Instant, sleep};
 
@@ -52,7 +52,7 @@ pub(super) struct Load {
 }
 
 pub(super) async fn measure(control_planes: u32) -> Result<Results> {
-    let nodes = TestNodes::in_state_directory(NAME).await;
+    let nodes = TestNodes::own(NAME, node_options::fixed_directory).await;
     let cluster = &nodes.cluster;
     let empty = Load::measure(cluster).await?;
     let planes = Plane::prepare(cluster, control_planes).await;

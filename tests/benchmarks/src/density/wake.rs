@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use test_harness::hosted::TestNodes;
+use test_harness::hosted::{TestNodes, node_options};
 use tokio::time::{Instant, sleep};
 
 use super::NAME;
@@ -18,7 +18,7 @@ const ROUNDS: usize = 5;
 const PERIOD: Duration = Duration::from_mins(1);
 
 pub(super) async fn measure() -> Result<Page> {
-    let nodes = TestNodes::in_state_directory(NAME).await;
+    let nodes = TestNodes::own(NAME, node_options::fixed_directory).await;
     let cluster = &nodes.cluster;
     let planes = Plane::prepare(cluster, 2).await;
     let (stop, freeze) = ([HIBERNATE], [HIBERNATE, "--set=hibernation.freezeFor=1d"]);

@@ -20,7 +20,7 @@ use measurement::Measurement;
 use results::{Results, Run};
 use scenario::Scenario;
 use side::{Kind, Side};
-use test_harness::hosted::TestNodes;
+use test_harness::hosted::{TestNodes, node_options, upgrade_versions};
 
 use crate::page::Page;
 use crate::timeout::with_timeout;
@@ -132,7 +132,12 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
 async fn measure(arguments: &Arguments) -> Result<Results> {
     let file = files::path(results::FILE);
     let mut results = if arguments.is_standard() { Results::read(&file)? } else { Results::default() };
-    let (nodes, versions) = TestNodes::for_upgrade_in_state_directory(NAME).await;
+    let nodes = TestNodes::own(NAME, |it| {
+        node_options::fixed_directory(it);
+        node_options::older_images(it);
+    })
+    .await;
+    let versions = upgrade_versions().await;
     let [.., older, newest] = versions.as_slice() else {
         bail!("the benchmark needs two Kubernetes versions, but found {versions:?}")
     };

@@ -99,7 +99,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
 }
 
 async fn install_and_measure(arguments: &Arguments, sides: &[Side]) -> Result<()> {
-    let nodes = TestNodes::with_options("bench-idle", |options| {
+    let nodes = TestNodes::own("bench-idle", |options| {
         options.nodes = EMPTY_NODE + sides.len() as u8;
         options.volumes_per_node = 4;
         options.images.clear();

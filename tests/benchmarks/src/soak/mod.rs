@@ -14,7 +14,7 @@ use futures_util::FutureExt as _;
 use management_cluster::{HUB_ADDRESS, values_for_workers};
 use pki_certificates::Profile;
 use test_harness::hosted::{
-    Helm, Move, Release, Tenant, TestNodes, Workers, create_secrets, helm_binary, read_secrets,
+    Helm, Move, Release, Tenant, TestNodes, Workers, create_secrets, helm_binary, node_options, read_secrets,
     with_workers_of,
 };
 use test_harness::{Load, Minio};
@@ -79,7 +79,7 @@ fn values(backup: &Move) -> Vec<String> {
 }
 
 async fn soak(arguments: &Arguments, results: &mut Results, csv: File) -> Result<()> {
-    let nodes = TestNodes::in_state_directory("soak").await;
+    let nodes = TestNodes::own("soak", node_options::fixed_directory).await;
     let minio = Minio::start_in(&nodes.cluster.outside_network()?, HUB_ADDRESS).await;
     let (backup, tenant) =
         (Move::through(minio.url("soak")), Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await);

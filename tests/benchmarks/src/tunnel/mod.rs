@@ -125,7 +125,7 @@ fn tables(results: &Results, rounds: u32) -> Page {
 }
 
 async fn install_and_measure(results: &mut Results) -> Result<()> {
-    let nodes = TestNodes::with_nodes("tunnel", 2).await;
+    let nodes = TestNodes::own("tunnel", |it| it.nodes = 2).await;
     // Node 2 is kept for one konnectivity server, so that its death affects nothing else.
     nodes.cluster.kubectl(["cordon", "node-2"]).await?;
     with_workers(&nodes, &["etcd.replicas=3"], async |workers| measure(workers, results).await).await

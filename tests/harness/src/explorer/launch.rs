@@ -15,6 +15,10 @@ use crate::{
     in_own_namespaces, older_components, values, with_slow_polling,
 };
 
+/// The size in bytes of a node's sparse volume disk, which faults can fill or throttle. It holds four
+/// 1 GiB volumes.
+const DISK: u64 = 4 << 30;
+
 /// The settings of a run that are not part of its plan.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
@@ -95,7 +99,8 @@ async fn in_pods(plan: &Plan, options: &Options) -> Outcome {
         let versions = ComponentVersions::of(directory).await.unwrap();
         all.extend(values(json!({"kubernetesVersion": versions.kubernetes, "etcd.version": versions.etcd})));
     }
-    let nodes = TestNodes::with_disks(&format!("explore-{}", std::process::id() % 1_000), |nodes| {
+    let nodes = TestNodes::own(&format!("explore-{}", std::process::id() % 1_000), |nodes| {
+        nodes.volume_disk = Some(DISK);
         // More nodes would only cost CPU time.
         nodes.nodes = if plan.values.get("etcd.replicas") == Some(&json!(1)) { 1 } else { 3 };
         nodes.extra_components.extend(older);

@@ -21,7 +21,7 @@ pub async fn with_release(
     pods: usize,
     change: impl AsyncFnOnce(&HostedPlane<'_>, &Tenant),
 ) {
-    with_release_on(TestNodes::up(name, None).await, arguments, pods, change).await;
+    with_release_on(TestNodes::own(name, |_| ()).await, arguments, pods, change).await;
 }
 
 /// Like [`with_release`], on an existing cluster.

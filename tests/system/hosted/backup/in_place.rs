@@ -9,7 +9,7 @@ use time::format_description::well_known::Rfc3339;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: three restores with workers"]
 async fn a_deleted_namespace_comes_back_and_no_other_pod_restarts() {
-    let nodes = TestNodes::with_nodes("in-place", 1).await;
+    let nodes = TestNodes::own("in-place", |it| it.nodes = 1).await;
     let backups = Backups::in_directory();
     let values = [
         "etcd.replicas=3,apiServer.replicas=1,konnectivity.replicas=1,backup.url=/backups",

@@ -65,7 +65,7 @@ async fn until_reported(release: &Release<'_>, tenant: &Tenant, reason: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_backup_commands_reach_a_release_that_backs_up_to_a_volume() {
-    let nodes = TestNodes::with_nodes("backup", 1).await;
+    let nodes = TestNodes::own("backup", |it| it.nodes = 1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
     let identity: Identity = Identity::generate_text().parse().unwrap();
@@ -94,7 +94,7 @@ async fn the_backup_commands_reach_a_release_that_backs_up_to_a_volume() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: needs MinIO"]
 async fn a_lost_management_cluster_costs_at_most_five_seconds() {
-    let old = TestNodes::with_nodes("lost", 1).await;
+    let old = TestNodes::own("lost", |it| it.nodes = 1).await;
     let mut minio = Minio::start_in(&old.cluster.outside_network().unwrap(), HUB_ADDRESS).await;
     let identity = Identity::generate_text();
     let recipient = identity.parse::<Identity>().unwrap().recipient().to_string();
@@ -116,7 +116,7 @@ async fn a_lost_management_cluster_costs_at_most_five_seconds() {
         let (written, destroyed) = destroy_under_load(&old.cluster, workers).await;
         minio.stop().await;
 
-        let new = TestNodes::with_nodes("new", 1).await;
+        let new = TestNodes::own("new", |it| it.nodes = 1).await;
         new.cluster.connect_workers_of(&old.cluster).await.unwrap();
         let tenant = Tenant::new(&new.cluster.kubeconfig(), "another").await;
         create_secret_of(&tenant, "store", &Minio::CREDENTIALS).await;
@@ -235,7 +235,7 @@ async fn the_migration_guide_imports_a_kubeadm_cluster() {
     old.stop_api_server();
     old.snapshot("snapshot.db").await;
 
-    let nodes = TestNodes::with_nodes("import", 1).await;
+    let nodes = TestNodes::own("import", |it| it.nodes = 1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
     let release = Release::new(&tenant, &helm, "demo", &[]);

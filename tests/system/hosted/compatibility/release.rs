@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_release_is_upgraded_rolled_back_and_restored() {
-    let nodes = TestNodes::up("previous", None).await;
+    let nodes = TestNodes::own("previous", |_| ()).await;
     let cluster = &nodes.cluster;
     cluster.load_images(&archives_in(&previous("images")).unwrap()).await.unwrap();
     let minio = Minio::start_in(&cluster.outside_network().unwrap(), HUB_ADDRESS).await;

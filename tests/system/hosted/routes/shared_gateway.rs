@@ -12,7 +12,7 @@ use crate::hosted::routes::flannel;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_tenants_share_a_gateway_and_one_runs_flannel() {
-    let nodes = TestNodes::with_nodes("gateway", 1).await;
+    let nodes = TestNodes::own("gateway", |it| it.nodes = 1).await;
     with_slow_polling(Box::pin(run(&nodes.cluster))).await;
     nodes.cluster.down().await.unwrap();
 }

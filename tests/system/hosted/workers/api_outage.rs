@@ -19,7 +19,7 @@ const CUT: Duration = Duration::from_secs(420);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: takes ten minutes"]
 async fn workloads_serve_while_all_workers_are_cut_off() {
-    let nodes = TestNodes::with_nodes("cut", 1).await;
+    let nodes = TestNodes::own("cut", |it| it.nodes = 1).await;
     with_workers(&nodes, &["apiServer.replicas=1", "konnectivity.replicas=1"], async |workers| {
         workers.join_all().await;
         workloads::start(workers, &Samples::generate()).await;

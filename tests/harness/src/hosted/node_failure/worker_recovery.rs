@@ -54,7 +54,7 @@ impl WorkerRecovery {
     /// Installs `build` on new nodes, joins two workers with its `join-command`, and kills the node.
     /// `name` names the management cluster. Takes a few minutes.
     pub async fn measure(name: &str, build: &Build) -> Self {
-        let nodes = TestNodes::with_options(name, |options| options.images = build.images()).await;
+        let nodes = TestNodes::own(name, |options| options.images = build.images()).await;
         // The outage guard is off, because in a real cluster too few workers lose their API server to
         // start it.
         let values = format!("{},nodes.outageGuard=0s", placement());

@@ -17,7 +17,7 @@ const PODS: usize = OTHER_PODS + 2;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: needs MinIO"]
 async fn a_move_loses_no_write_and_restarts_no_workload() {
-    let old = TestNodes::with_nodes("source", 1).await;
+    let old = TestNodes::own("source", |it| it.nodes = 1).await;
     let mut minio = Minio::start_in(&old.cluster.outside_network().unwrap(), HUB_ADDRESS).await;
     let steps = Move::through(minio.url("demo"));
     // With this delay, the last writes reach the store only because of the fence.
@@ -38,7 +38,7 @@ async fn a_move_loses_no_write_and_restarts_no_workload() {
 
         workers.join_all().await;
         let before = workers.start_samples().await;
-        let new = TestNodes::with_nodes("target", 1).await;
+        let new = TestNodes::own("target", |it| it.nodes = 1).await;
         let new_tenant = Tenant::new(&new.cluster.kubeconfig(), "tenant").await;
         steps.create_secrets(&new_tenant).await;
         let (admin, mut writers) = (client(&workers.kubeconfig()).await, Vec::new());
