@@ -59,9 +59,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// The binaries that `pilothouse up` needs. The default release has a quick build.
+/// The binaries that `pilothouse up` needs. The default release has a quick build, which is skipped if
+/// the full set is in the cache.
 pub(crate) fn ensure_minimal(release: &Release) -> Result<PathBuf> {
-    build_set(&minimal(release)?)
+    let full = ComponentSet::of_release(release)?;
+    let directory = Cache::open()?.set_directory(&full);
+    if cache::is_complete(&directory, &full.recipes) { Ok(directory) } else { build_set(&minimal(release)?) }
 }
 
 /// The oldest Go version for [`ensure_minimal`].
