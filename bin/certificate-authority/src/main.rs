@@ -58,7 +58,8 @@ async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals
     Ok(0)
 }
 
-/// A new subnet or a missing name in the API servers' certificates would disconnect their clients (ADR 70).
+/// A new subnet or a missing name in the API servers' certificates would disconnect their clients
+/// (`docs/design/settings.md#changes`).
 async fn check_and_serve(
     mut settings: ServerSettings,
     config: &Config,
@@ -78,7 +79,8 @@ async fn check_and_serve(
     }
 }
 
-/// This process holds the permission to evict, because no tenant can connect to it (ADR 56).
+/// This process holds the permission to evict, because no tenant can connect to it
+/// (`docs/design/management-cluster.md#dead-nodes`).
 async fn evict_unreachable_pods(config: &Config, registry: StatusRegistry) -> anyhow::Result<Infallible> {
     match &config.management.release {
         Some(release) if config.certificate_authority.evict_unreachable_pods => {
@@ -89,7 +91,8 @@ async fn evict_unreachable_pods(config: &Config, registry: StatusRegistry) -> an
     }
 }
 
-/// This process does not depend on etcd, and a rollback repairs its Deployment (ADR 86).
+/// This process does not depend on etcd, and a rollback repairs its Deployment
+/// (`docs/design/etcd.md#rollback`).
 async fn replace_stranded_etcd_pods(config: &Config) -> anyhow::Result<Infallible> {
     match (&config.management.release, config.peer(Component::Etcd).stateful_set) {
         (Some(release), Some(stateful_set)) => {

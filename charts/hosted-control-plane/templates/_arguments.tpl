@@ -95,8 +95,8 @@ peers:
     {{- end }}
 {{- end }}
 
-{{/* `peers.kube-apiserver` for components that must not keep the API servers awake (ADR 44), as
-     YAML. Argument: context. */}}
+{{/* `peers.kube-apiserver` for components that must not keep the API servers awake
+     (docs/design/supervisors.md#hibernation), as YAML. Argument: context. */}}
 {{- define "pilothouse.internalApiServer" -}}
 {{- $release := include "pilothouse.release" . }}
 {{- if (.Values.hibernation).after -}}

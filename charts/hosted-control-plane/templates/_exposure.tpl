@@ -48,7 +48,7 @@ selector:
 {{- end }}
 
 {{/* The HOST:PORT that the proxies on nodes connect to, or nothing if they are off. Pods reach an API
-     behind a shared router through these proxies (ADR 60). */}}
+     behind a shared router through these proxies (docs/design/nodes.md#load-balancers). */}}
 {{- define "pilothouse.nodeProxyAddress" }}
   {{- with $address := (.Values.addons.apiServerProxy).externalAddress }}
     {{- $port := include "pilothouse.routerPort" $ }}

@@ -50,7 +50,8 @@ subjects:
 {{- end }}
 
 {{/* RBAC rules of a leader-elected component. A standby reads the leader's Pod, whose name is not known
-     in advance, to see whether its container has exited (ADR 57). Argument: component. */}}
+     in advance, to see whether its container has exited (docs/design/supervisors.md#lease-release).
+     Argument: component. */}}
 {{- define "pilothouse.leaderElectedRules" -}}
 {{ include "pilothouse.supervisorRules" . }}
 - apiGroups: [""]

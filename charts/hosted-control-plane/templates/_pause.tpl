@@ -1,4 +1,5 @@
-{{/* A pause scales every workload to 0, and changes no Pod template (ADR 76). */}}
+{{/* A pause scales every workload to 0, and changes no Pod template
+     (docs/design/supervisors.md#pause). */}}
 
 {{/* The metadata of a Deployment or StatefulSet. The label tells a pause from any other scale-down.
      Argument: component. */}}

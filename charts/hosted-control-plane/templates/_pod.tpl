@@ -109,7 +109,8 @@ topologySpreadConstraints:
     nodeTaintsPolicy: Honor
     {{- if and (eq $key "kubernetes.io/hostname") (eq $strictness "DoNotSchedule") }}
     {{- /* The component needs this many nodes to survive a node failure. With fewer usable nodes, a Pod
-           waits. Kubernetes would never move it off a shared node later (ADR 69). */}}
+           waits. Kubernetes would never move it off a shared node later
+           (docs/design/management-cluster.md#spreading). */}}
     minDomains: {{ if $.stateful }}3{{ else }}2{{ end }}
     {{- end }}
     labelSelector:
@@ -248,13 +249,15 @@ livenessProbe:
 {{- /* /readyz answers from memory within 1 s, even if the child hangs. With a 1 s
        period, the kubelet notices a change within 1 to 2 s. Requiring two failures keeps one lost
        request on a busy node from removing the replica from its Service. API servers rely on the
-       1 s period when they decide which slow replica leaves the Service (ADR 39). */}}
+       1 s period when they decide which slow replica leaves the Service
+       (docs/design/api-servers.md#readiness). */}}
 readinessProbe:
   httpGet: {path: /readyz, port: health}
   {{- /* With hibernation, the supervisor holds connections while its only API server starts. */}}
   {{- $routes := and (eq .name "kube-apiserver") (not (and $lowPower (.root.Values.hibernation).after)) }}
   {{- /* No traffic is routed by the readiness of these components. The new replicas of a controller must
-         still become ready well within the 8 s for which the old leader waits (ADR 24). */}}
+         still become ready well within the 8 s for which the old leader waits
+         (docs/design/supervisors.md#leader-handover). */}}
   {{- $unrouted := append (include "pilothouse.componentNames" "leaderElected" | fromYamlArray) "cluster-bootstrap" }}
   {{- $period := max (has .name $unrouted | ternary 3 1) .root.Values.readinessProbePeriodSeconds }}
   periodSeconds: {{ $routes | ternary 1 $period }}

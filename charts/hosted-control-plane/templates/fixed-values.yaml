@@ -1,6 +1,7 @@
 {{- /* A change of these two values replaces the release's objects, so no process could reject it. Helm
        rejects it with `lookup`, which Argo CD lacks. Argo CD therefore applies these immutable
-       ConfigMaps in an earlier wave: Kubernetes rejects the change, and the sync stops (ADR 70). */}}
+       ConfigMaps in an earlier wave: Kubernetes rejects the change, and the sync stops
+       (docs/design/settings.md#changes). */}}
 {{- /* This name must not depend on nameOverride. One Helm release can have several subcharts. */}}
 {{- $prefix := .Release.Name }}
 {{- if contains "/charts/" .Template.BasePath }}

@@ -1,4 +1,5 @@
-//! `pilothouse restore`: replaces the data of a control plane with a state from its backup (ADR 74).
+//! `pilothouse restore`: replaces the data of a control plane with a state from its backup
+//! (`docs/design/backup.md#restore-in-place`).
 //!
 //! `prepare` builds and checks the data while the API serves. `switch` then fences the API servers, stores
 //! the last write, and lets a member switch the cluster record. `steps` and `rules` make the decisions.
@@ -145,7 +146,8 @@ fn describe(switch: &Switch, target: &Target, identity: &str) -> String {
     )
 }
 
-/// Waits for the control plane, and then for its backup. A failing backup is only a warning (ADR 91).
+/// Waits for the control plane, and then for its backup. A failing backup is only a warning
+/// (`docs/design/backup.md#failing-backups`).
 /// `lock` keeps another restore from taking the starting members for a lost quorum.
 async fn until_healthy(
     instances: &Instances<'_>,

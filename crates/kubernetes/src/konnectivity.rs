@@ -1,5 +1,5 @@
 //! Supervision of the konnectivity server, through which API servers reach the hosted cluster's
-//! network (ADR 34).
+//! network (`docs/design/nodes.md#tunnel`).
 //!
 //! The server is ready as soon as it listens, because agents can only connect to a ready Pod. Before
 //! it stops, it waits for another server to take over and lets the API servers move their

@@ -1,4 +1,5 @@
-//! Words a remedy for its cause and for its reader (ADR 89). No I/O.
+//! Words a remedy for its cause and for its reader (`docs/design/supervisors.md#causes-and-remedies`).
+//! No I/O.
 //!
 //! A process does not know how it was installed, so its own remedies name only values and plain
 //! `pilothouse` commands. This module adds what depends on the installation.

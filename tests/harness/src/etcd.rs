@@ -109,8 +109,8 @@ pub async fn check_encrypted_with(plane: &impl Plane, key: u64, count: usize) ->
     }
 }
 
-/// Checks that each running API server is configured with the key of every encrypted value in etcd
-/// (ADR 75). It shares no code with the supervisors' decision.
+/// Checks that each running API server is configured with the key of every encrypted value in etcd. It
+/// shares no code with the supervisors' decision.
 pub(crate) async fn check_keys_are_present(plane: &impl Plane) -> Result<(), String> {
     let members = plane.replicas(Component::Etcd).await;
     let member = EtcdMember::connect(plane, members.first().ok_or("no member runs")?).await?;

@@ -1,4 +1,5 @@
-//! Explores sequences of changes and faults, and checks the control plane after each step (ADR 73).
+//! Explores sequences of changes and faults, and checks the control plane after each step
+//! (`docs/design/builds-and-tests.md#explorer`).
 //!
 //! A seed gives a [`Plan`]: a starting configuration and a list of steps. [`explore`] applies the
 //! steps under load, and compares the cluster with a model. A plan can be saved, shortened by

@@ -1,4 +1,4 @@
-//! The harness of the system tests and benchmarks (ADR 73).
+//! The harness of the system tests and benchmarks (`docs/design/builds-and-tests.md#harness`).
 //!
 //! A test runs Pilothouse in one of three ways: as a [`LocalPlane`], as a [`hosted::HostedPlane`], or
 //! as one process. The first two implement [`Plane`], which takes a [`Change`] or a [`Fault`]. The

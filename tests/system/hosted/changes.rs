@@ -1,4 +1,4 @@
-//! A change that would damage a cluster is rejected while the cluster keeps serving (ADR 70).
+//! A change that would damage a cluster is rejected while the cluster keeps serving.
 
 use base_names::Component::{CertificateAuthority, ClusterBootstrap, KubeApiserver, KubeControllerManager};
 use serde_json::json;
@@ -51,7 +51,7 @@ async fn harmful_changes_are_rejected_and_dns_keeps_working() {
 }
 
 /// Turns on a backup. Then it upgrades without the values of the Service and of the backup, and follows
-/// the remedies (ADR 88).
+/// the remedies.
 async fn forgotten_values_remove_neither_the_node_port_nor_the_backup(workers: &Workers<'_>) {
     let release = workers.plane.release;
     let backup = json!({"url": "/backups", "recipients": [Backups::in_directory().recipient()], "pod": {

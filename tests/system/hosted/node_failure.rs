@@ -1,4 +1,4 @@
-//! A node of the management cluster dies, or only seems to (ADR 56).
+//! A node of the management cluster dies, or only seems to.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -206,7 +206,7 @@ async fn pod_on(plane: &HostedPlane<'_>, component: Component, node: u8) -> PodV
     found.unwrap_or_else(|| panic!("no Pod is on node-{node}: {pods:?}")).clone()
 }
 
-/// Waits until the scheduler keeps a replica off the nodes of the others (ADR 69).
+/// Waits until the scheduler keeps a replica off the nodes of the others.
 async fn until_waits_for_own_node(tenant: &Tenant, component: Component) {
     let labeled = ListParams::default().labels(&format!("app.kubernetes.io/component={component}"));
     eventually(&format!("a Pod of {component} waits for its own node"), TIMEOUT, async || {

@@ -1,4 +1,4 @@
-//! A standby releases the Lease of a container that has exited, and of no other (ADR 57).
+//! A standby releases the Lease of a container that has exited, and of no other.
 
 use base_names::Component::KubeControllerManager;
 use nix::sys::signal::Signal;

@@ -1,4 +1,4 @@
-//! Checks that the upstream images which the chart uses by default are published (ADR 85).
+//! Checks that the upstream images which the chart uses by default are published.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! `cargo xtask test`: runs test suites by name and reports the result and time of each (ADR 31).
+//! `cargo xtask test`: runs test suites by name and reports the result and time of each
+//! (`docs/design/builds-and-tests.md#test-suites`).
 
 mod fixtures;
 mod lint;

@@ -1,4 +1,5 @@
-//! Builds the earlier version of Pilothouse from which the compatibility tests start (ADR 64).
+//! Builds the earlier version of Pilothouse from which the compatibility tests start
+//! (`docs/design/settings.md#compatibility`).
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;

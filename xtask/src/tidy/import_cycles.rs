@@ -1,4 +1,5 @@
-//! Rule: the files of a crate outside `tests/` form no import cycle (ADR 55).
+//! Rule: the files of a crate outside `tests/` form no import cycle
+//! (`docs/design/builds-and-tests.md#crates`).
 //!
 //! A file depends on the file that defines a name that it uses. Declaring a module, re-exporting a
 //! name and test code do not count.

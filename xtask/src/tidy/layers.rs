@@ -1,5 +1,6 @@
-//! Rule: a crate depends only on its own layer and on lower layers (ADR 32). A crate that promises
-//! "No I/O." has no dependency that does I/O.
+//! Rule: a crate depends only on its own layer and on lower layers
+//! (`docs/design/builds-and-tests.md#crates`). A crate that promises "No I/O." has no dependency that
+//! does I/O.
 
 use super::finding::Finding;
 use super::no_io::{IO_CRATES, crate_has_no_io};

@@ -1,4 +1,5 @@
-//! Rule: no supervisor links the code that handles CA keys, backup keys or object stores (ADR 32).
+//! Rule: no supervisor links the code that handles CA keys, backup keys or object stores
+//! (`docs/design/builds-and-tests.md#crates`).
 
 use std::collections::{BTreeSet, VecDeque};
 

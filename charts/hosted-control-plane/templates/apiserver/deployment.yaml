@@ -18,7 +18,8 @@
       "root" $ "name" "kube-apiserver" "values" $api
       "image" $image "binary" "apiserver-supervisor" "uid" 10003
       "annotations" $annotations "capability" "NET_BIND_SERVICE" }}
-{{- /* A pause removes an autoscaled Deployment, because the autoscaler owns its replica count (ADR 78). */}}
+{{- /* A pause removes an autoscaled Deployment, because the autoscaler owns its replica count
+       (docs/design/management-cluster.md#autoscaling). */}}
 {{- if or $api.replicas (not .Values.paused) }}
 apiVersion: apps/v1
 kind: Deployment
@@ -128,7 +129,8 @@ allowUnknownFields: {{ toJson .Values.allowUnknownFields }}
 kubernetesVersion: {{ include "pilothouse.kubernetesVersion" . | quote }}
 emulatedVersion: {{ toJson .Values.emulatedVersion }}
 featureGates: {{ toJson .Values.featureGates }}
-{{- /* The supervisor rejects a version that does not accept the gates for the nodes (ADR 93). */}}
+{{- /* The supervisor rejects a version that does not accept the gates for the nodes
+       (docs/design/settings.md#feature-gates). */}}
 {{- with (.Values.nodes.kubeletConfiguration).featureGates }}
 nodes:
   kubeletConfiguration:

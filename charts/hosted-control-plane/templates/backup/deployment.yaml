@@ -33,7 +33,7 @@ spec:
     spec:
       {{- include "pilothouse.podSpec" $component | nindent 6 }}
       {{- /* 10 s to store the last changes, and a margin. Only in a pause, the Pod first waits for up to
-             130 s for the API servers (ADR 76). */}}
+             130 s for the API servers (docs/design/supervisors.md#pause). */}}
       terminationGracePeriodSeconds: 150
       {{- with include "pilothouse.initContainers" $component }}
       {{- . | nindent 6 }}

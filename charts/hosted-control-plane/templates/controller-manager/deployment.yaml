@@ -31,7 +31,8 @@ spec:
             - --
             - /usr/local/bin/kube-controller-manager
             {{- /* A kubelet needs 45 s to leave an API server whose node died, and its last heartbeat
-                   can be 10 s older. That exceeds upstream's grace period of 50 s (ADR 56). */}}
+                   can be 10 s older. That exceeds upstream's grace period of 50 s
+                   (docs/design/management-cluster.md#node-grace-period). */}}
             {{- $flag := dict "args" $values.extraArgs "flag" "node-monitor-grace-period" }}
             {{- if and (include "pilothouse.hasSeveralApiServers" .) (not (include "pilothouse.flagValue" $flag)) }}
             - "--node-monitor-grace-period=60s"

@@ -1,6 +1,6 @@
 {{/* Helpers that several templates of etcd share. */}}
 
-{{/* "true" if deleting one etcd Pod would delete the only copy of the data (ADR 72), or nothing.
+{{/* "true" if deleting one etcd Pod would delete the only copy of the data, or nothing.
      Argument: context. */}}
 {{- define "pilothouse.podHasOnlyCopy" }}
   {{- if and .Values.etcd.storage.emptyDir (eq (int .Values.etcd.replicas) 1) }}true{{ end }}

@@ -8,7 +8,7 @@
 {{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "etcd" "unhealthyPodEvictionPolicy" "IfHealthyBudget") }}
 ---
 {{- end }}
-{{- /* This budget allows no eviction, because the Pod has the only copy of the data (ADR 72). */}}
+{{- /* This budget allows no eviction, because the Pod has the only copy of the data. */}}
 {{- if include "pilothouse.podHasOnlyCopy" . }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget

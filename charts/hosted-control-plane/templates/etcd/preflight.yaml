@@ -1,4 +1,5 @@
-{{- /* The only member keeps its Pod until this Job has run the new template (ADR 86). */}}
+{{- /* The only member keeps its Pod until this Job has run the new template
+       (docs/design/etcd.md#preflight). */}}
 {{- with include "pilothouse.preflightSuffix" . }}
 {{- $component := dict "root" $ "name" "etcd-preflight" }}
 apiVersion: batch/v1

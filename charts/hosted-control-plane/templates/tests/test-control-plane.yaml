@@ -2,7 +2,8 @@
        server, writes and reads an object, and checks that controllers and schedulers act. Checking
        their leases would not be enough, because a dead leader still holds its lease.
        Each step is an init container, because the kubectl image has no shell. The main container
-       then requires the verdict of `pilothouse status` to be healthy (ADR 71). */}}
+       then requires the verdict of `pilothouse status` to be healthy
+       (docs/design/supervisors.md#health). */}}
 {{- $release := include "pilothouse.release" . }}
 {{- $name := printf "%s-test" $release }}
 {{- $deadline := include "pilothouse.seconds" .Values.test.timeout }}

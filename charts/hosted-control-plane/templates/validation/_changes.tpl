@@ -1,4 +1,5 @@
-{{/* Rejects changes that would damage a running cluster, before Helm applies any object (ADR 70).
+{{/* Rejects changes that would damage a running cluster, before Helm applies any object
+     (docs/design/settings.md#changes).
      The processes enforce the settings record again, because a rollback and Argo CD run no `lookup`.
      No lookup changes the output. */}}
 

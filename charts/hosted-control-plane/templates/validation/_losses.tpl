@@ -1,5 +1,6 @@
-{{/* Rejects changes that need an entry in `acceptedChanges` (ADR 88). These checks read the live
-     objects: a host name in the values does not show which Service or route it leads to. */}}
+{{/* Rejects changes that need an entry in `acceptedChanges` (docs/design/settings.md#consent). These
+     checks read the live objects: a host name in the values does not show which Service or route it
+     leads to. */}}
 
 {{/* The error for the end of a backup. Argument: dict with root and record. */}}
 {{- define "pilothouse.validate.backupEnd" }}

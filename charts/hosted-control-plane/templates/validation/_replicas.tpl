@@ -1,4 +1,4 @@
-{{/* Errors for replica counts that are null (ADR 78). Argument: context. */}}
+{{/* Errors for replica counts that are null. Argument: context. */}}
 {{- define "pilothouse.validate.replicas" }}
   {{- range $section := list
         "etcd" "controllerManager" "scheduler" "cloudControllerManager" "konnectivity" "certificateAuthority"

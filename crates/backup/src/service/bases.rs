@@ -117,7 +117,7 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
 }
 
 /// Resolves with the reason once the member no longer allows a snapshot. A defragmentation blocks
-/// all requests to the member until its snapshots are closed (ADR 87).
+/// all requests to the member until its snapshots are closed (`docs/design/etcd.md#open-snapshots`).
 async fn until_snapshot_must_close(member: &dyn Member) -> Error {
     loop {
         tokio::time::sleep(SNAPSHOT_CHECK_INTERVAL).await;

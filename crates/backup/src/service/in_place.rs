@@ -1,5 +1,5 @@
 //! etcd-backup's part of `pilothouse restore`: reads the backup with the service's access to the store,
-//! and stores the last write before the switch (ADR 74).
+//! and stores the last write before the switch (`docs/design/backup.md#restore-in-place`).
 
 use std::path::PathBuf;
 use std::time::Duration;

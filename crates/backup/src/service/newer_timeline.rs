@@ -1,4 +1,5 @@
-//! Reports a newer timeline with this control plane's name, such as that of a rehearsed restore (ADR 91).
+//! Reports a newer timeline with this control plane's name, such as that of a rehearsed restore
+//! (`docs/design/backup.md#failing-backups`).
 //!
 //! If this control plane is lost, a restore cannot tell which of the two timelines is meant.
 

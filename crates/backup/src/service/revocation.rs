@@ -1,6 +1,6 @@
 //! Tracks whether a revocation of the admin kubeconfigs is in the backup. No I/O.
 
-/// How far the backup has followed the admin kubeconfig number (ADR 35).
+/// How far the backup has followed the admin kubeconfig number.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Revocation {
     /// The number that was last read from the published generations.

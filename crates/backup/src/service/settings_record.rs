@@ -1,4 +1,5 @@
-//! Records that the cluster has a backup, so that a change cannot end it unnoticed (ADR 88).
+//! Records that the cluster has a backup, so that a change cannot end it unnoticed
+//! (`docs/design/settings.md#consent`).
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Fixed samples of backup format 1, and the rejection of newer formats (ADR 64).
+//! Fixed samples of backup format 1, and the rejection of newer formats
+//! (`docs/design/settings.md#compatibility`).
 //!
 //! Backups in this format exist, so never change a sample. Add one for a new format.
 

@@ -136,7 +136,7 @@ pub struct BundleName {
     pub id: String,
     /// The result of [`Self::checksum`]. etcd-backup cannot decrypt a bundle to verify it.
     pub sha256: String,
-    /// The number of the valid admin kubeconfigs (ADR 35). A restore needs it even from a bundle
+    /// The number of the valid admin kubeconfigs. A restore needs it even from a bundle
     /// that it cannot open.
     pub admin_kubeconfig: u64,
 }

@@ -1,4 +1,5 @@
-//! The default images of the add-ons, each with the evidence that it is published (ADR 85).
+//! The default images of the add-ons, each with the evidence that it is published
+//! (`docs/design/management-cluster.md#portable-defaults`).
 //!
 //! kube-proxy has the cluster's version. The chart has the defaults of the control plane's images.
 

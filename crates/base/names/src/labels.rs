@@ -14,13 +14,13 @@ pub const COMPONENT: &str = "app.kubernetes.io/component";
 pub const NODE_AUTHORITY: &str = "pilothouse.io/certificate-authority";
 /// The annotation on a hosted cluster's Node with the `HOST:PORT` at which it reaches the API servers.
 pub const NODE_API_ADDRESS: &str = "pilothouse.io/api-address";
-/// The annotation with which `pilothouse fence` keeps a release from starting (ADR 51).
+/// The annotation with which `pilothouse fence` keeps a release from starting.
 pub const FENCE: &str = "pilothouse.io/fence";
-/// The label on the workloads of a release with the value `paused` (ADR 76).
+/// The label on the workloads of a release with the value `paused`.
 pub const PAUSED: &str = "pilothouse.io/paused";
 /// The annotation on etcd's StatefulSet with the value `etcd.version`.
 pub const ETCD_VERSION: &str = "pilothouse.io/etcd-version";
-/// The annotation on etcd's StatefulSet that names the Job that tries its template (ADR 86).
+/// The annotation on etcd's StatefulSet that names the Job that tries its template.
 pub const PREFLIGHT_JOB: &str = "pilothouse.io/preflight-job";
 /// The value of [`NAME`] on every object of the Pilothouse chart.
 pub const CHART: &str = "hosted-control-plane";

@@ -25,7 +25,8 @@ pub const MIN_UPDATE_SETTLE_TIME: Duration = Duration::from_secs(8);
 /// supervisors never defragment at the same time.
 pub const MIN_DEFRAGMENTATION_SETTLE_TIME: Duration = Duration::from_secs(6);
 
-/// When a client gives up a connection to a dead machine, by HTTP/2 pings or TCP keepalive (ADR 94).
+/// When a client gives up a connection to a dead machine, by HTTP/2 pings or TCP keepalive
+/// (`docs/design/management-cluster.md#keepalive`).
 #[derive(Debug, Clone, Copy)]
 pub struct Keepalive {
     /// Seconds without any packet from the peer until the client probes it.

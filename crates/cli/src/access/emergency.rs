@@ -1,4 +1,5 @@
-//! Issues an emergency kubeconfig, which depends on no object in the hosted cluster (ADR 35).
+//! Issues an emergency kubeconfig, which depends on no object in the hosted cluster
+//! (`docs/design/keys.md#admin-kubeconfigs`).
 //!
 //! The private key is generated here, and the certificate authority signs the certificate.
 

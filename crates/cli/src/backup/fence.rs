@@ -1,4 +1,5 @@
-//! `pilothouse fence` and `unfence`, which stop and start the source of a move (ADR 51).
+//! `pilothouse fence` and `unfence`, which stop and start the source of a move
+//! (`docs/design/backup.md#move`).
 //!
 //! The annotation on the version record keeps new API servers from starting. The one on the cluster
 //! record does the same for etcd-backup, and holds the Helm values that select the last revision.

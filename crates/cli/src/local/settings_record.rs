@@ -1,5 +1,5 @@
 //! Creates the settings record on one machine, and checks new values against it before anything starts.
-//! The processes repeat the check (ADR 70).
+//! The processes repeat the check.
 
 use base_names::Component;
 use pki_authority::{BundledSettings, ImportError};

@@ -1,4 +1,4 @@
-//! Orders the steps with which a restore in place switches to the restored data (ADR 74). No I/O.
+//! Orders the steps with which a restore in place switches to the restored data. No I/O.
 //!
 //! A step that fails may still have had its effect, because a response can get lost. Every path therefore
 //! leads through [`Step::Confirm`], which learns the result from the cluster record.

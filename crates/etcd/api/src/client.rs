@@ -27,7 +27,8 @@ const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 const DEFAULT_QUOTA_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 
 /// The member ID of the NOSPACE alarm with which the leader's supervisor asks the backup to close its
-/// snapshot. An alarm is the only thing that a full etcd lets a client write (ADR 87).
+/// snapshot. An alarm is the only thing that a full etcd lets a client write
+/// (`docs/design/etcd.md#open-snapshots`).
 pub const URGENT_DEFRAGMENTATION: MemberId = MemberId(1);
 
 /// A client for one member, or for several if it does not matter which one responds.

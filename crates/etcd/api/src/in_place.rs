@@ -1,4 +1,5 @@
-//! The messages between `pilothouse restore` and an etcd supervisor (ADR 74).
+//! The messages between `pilothouse restore` and an etcd supervisor
+//! (`docs/design/backup.md#restore-in-place`).
 //!
 //! The supervisor first sends a [`MemberState`]. It then responds to each [`Request`], which must come in
 //! the order of their definition. Nothing is replaced before [`Request::Commit`].

@@ -1,6 +1,6 @@
-//! The leader's background task that manages database space (ADR 17). It compacts the history,
-//! defragments one member at a time and clears the NOSPACE alarm. It also reports the CORRUPT
-//! alarm.
+//! The leader's background task that manages database space (`docs/design/etcd.md#defragmentation`). It
+//! compacts the history, defragments one member at a time and clears the NOSPACE alarm. It also reports
+//! the CORRUPT alarm.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

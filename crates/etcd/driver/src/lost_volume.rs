@@ -1,4 +1,5 @@
-//! The background task that gives a member a new volume after its node was deleted (ADR 56).
+//! The background task that gives a member a new volume after its node was deleted
+//! (`docs/design/management-cluster.md#lost-volumes`).
 //!
 //! Every member collects the evidence, so that it outlasts an election. Only the leader acts on it.
 

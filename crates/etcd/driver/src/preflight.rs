@@ -1,4 +1,5 @@
-//! `etcd-supervisor preflight`, which shows that etcd starts with a Pod's image, flags and limits (ADR 86).
+//! `etcd-supervisor preflight`, which shows that etcd starts with a Pod's image, flags and limits
+//! (`docs/design/etcd.md#preflight`).
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};

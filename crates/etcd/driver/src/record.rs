@@ -82,7 +82,7 @@ pub enum InvalidRecord {
     /// The text is JSON of something else.
     #[error("{0}; check state.clusterRecord")]
     Foreign(String),
-    /// The API servers wrote the record (ADR 54).
+    /// The API servers wrote the record (`docs/design/etcd.md#external-etcd`).
     #[error(
         "this control plane has its data in an external etcd, and cannot switch; set etcd.external again"
     )]

@@ -1,5 +1,6 @@
 //! The leader's background task that follows the StatefulSet. It removes surplus members and evicts
-//! outdated Pods one at a time (ADR 12). While the management API is unreachable, it does nothing.
+//! outdated Pods one at a time (`docs/design/etcd.md#rollouts`). While the management API is
+//! unreachable, it does nothing.
 
 mod replacement;
 

@@ -1,5 +1,5 @@
 //! Decides whether the snapshot of another cluster may be imported, and finds the values that keep
-//! that cluster's settings (ADR 49).
+//! that cluster's settings (`docs/design/backup.md#import`).
 //!
 //! [`values_file`] serves the operator before the migration. [`check_snapshot`] repeats the
 //! comparison before etcd serves the data.

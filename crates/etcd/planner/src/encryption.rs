@@ -1,4 +1,5 @@
-//! Decides which key a value in etcd needs, and whether the API servers have that key (ADR 75).
+//! Decides which key a value in etcd needs, and whether the API servers have that key
+//! (`docs/design/keys.md#three-rules`).
 //! Keys and KMS providers are compared by name. No I/O.
 
 use std::fmt;

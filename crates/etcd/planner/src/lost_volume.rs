@@ -1,4 +1,5 @@
-//! Decides when a member's volume counts as lost with its node (ADR 56). No I/O.
+//! Decides when a member's volume counts as lost with its node
+//! (`docs/design/management-cluster.md#lost-volumes`). No I/O.
 //!
 //! A namespace cannot read Nodes. The evidence is what Kubernetes writes into the member's Pod, and a
 //! message that this module does not know leads to no action.

@@ -24,9 +24,9 @@ pub(crate) const fn removal_is_safe(serving: usize, voters: usize) -> bool {
     voters > 1 && has_quorum(serving, voters - 1)
 }
 
-/// Whether one member's copy of the data may be deleted (ADR 72). `others_serving` counts the other
-/// voters that answer a linearizable read. A quorum of them has every acknowledged write, and can
-/// give the member a new copy.
+/// Whether one member's copy of the data may be deleted (`docs/design/etcd.md#last-copy`).
+/// `others_serving` counts the other voters that answer a linearizable read. A quorum of them has every
+/// acknowledged write, and can give the member a new copy.
 #[must_use]
 pub(crate) const fn may_delete_copy(others_serving: usize, voters: usize) -> bool {
     has_quorum(others_serving, voters)

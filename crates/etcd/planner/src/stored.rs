@@ -1,4 +1,5 @@
-//! The data that kube-apiserver stores in etcd, and whether a control plane can use it (ADR 90). No I/O.
+//! The data that kube-apiserver stores in etcd, and whether a control plane can use it
+//! (`docs/design/backup.md#data-checks`). No I/O.
 //!
 //! [`KeySpace`] interprets keys, and [`StoredValue`] interprets values. Every way to replace etcd's data
 //! collects an [`Inventory`] of the new data, and passes it to [`check()`].

@@ -1,4 +1,5 @@
-//! Decides which outdated etcd Pods to replace while no member serves (ADR 86). No I/O.
+//! Decides which outdated etcd Pods to replace while no member serves (`docs/design/etcd.md#rollback`).
+//! No I/O.
 //!
 //! The leader drives a rollout. If a wrong template keeps etcd from starting, there is no leader, and the
 //! Pods would keep that template after a rollback. Such Pods are *stranded*.
@@ -88,7 +89,7 @@ impl Planner {
 }
 
 fn is_stranded(view: &View, pod: &MemberPod) -> bool {
-    // Without a quorum, no copy of the data may be deleted (ADR 72).
+    // Without a quorum, no copy of the data may be deleted (`docs/design/etcd.md#last-copy`).
     let holds_a_copy = pod.ephemeral && (view.is_bootstrapped || pod.was_ready);
     let is_broken = !pod.was_ready || pod.activity == Activity::Crashed;
     pod.revision != view.revision && !pod.terminating && is_broken && !holds_a_copy

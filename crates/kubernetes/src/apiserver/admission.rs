@@ -1,5 +1,5 @@
 //! Keeps a new API server unready until its admission policies work, as long as another API server
-//! can take the clients (ADR 79).
+//! can take the clients (`docs/design/api-servers.md#admission-policies`).
 
 mod warm_up;
 

@@ -1,4 +1,5 @@
-//! The lifecycle hooks of an existing kube-apiserver that keeps its own flags (ADR 53).
+//! The lifecycle hooks of an existing kube-apiserver that keeps its own flags
+//! (`docs/design/api-servers.md#adoption`).
 
 mod discovery;
 pub(crate) mod flags;

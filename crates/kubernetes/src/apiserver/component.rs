@@ -180,8 +180,9 @@ impl Apiserver {
         self.child.borrow().clone()
     }
 
-    /// A frozen child is kept only while a new one would start with the same inputs (ADR 82). Otherwise,
-    /// this requests its replacement, and returns the reason.
+    /// A frozen child is kept only while a new one would start with the same inputs
+    /// (`docs/design/supervisors.md#freeze`). Otherwise, this requests its replacement, and returns the
+    /// reason.
     fn replace_if_outdated(&self, child: &Child) -> Option<&'static str> {
         let registry = &self.context.registry;
         let why = if self.etcd.has_replaced(child.cluster) {

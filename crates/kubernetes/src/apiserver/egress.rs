@@ -1,4 +1,4 @@
-//! The proxy for kube-apiserver's outgoing connections (ADR 34).
+//! The proxy for kube-apiserver's outgoing connections (`docs/design/nodes.md#tunnel`).
 //!
 //! kube-apiserver sends an HTTP CONNECT request to a Unix socket for each connection except those to
 //! etcd and to OIDC issuers. The proxy passes it to a konnectivity server, so that a destination that

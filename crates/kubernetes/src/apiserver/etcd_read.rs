@@ -1,7 +1,8 @@
 //! Checks etcd with a linearizable read. An open port or a responding member does not prove a
 //! quorum.
 //!
-//! An external etcd may be kine, so send it only the kinds of request that kube-apiserver sends (ADR 81).
+//! An external etcd may be kine, so send it only the kinds of request that kube-apiserver sends
+//! (`docs/design/etcd.md#kine`).
 
 use std::cell::Cell;
 use std::rc::Rc;

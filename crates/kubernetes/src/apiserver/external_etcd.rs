@@ -1,5 +1,5 @@
 //! Checks an external etcd before each start: its version, the user's permissions, and the owner of
-//! the prefix (ADR 54). Afterward, it keeps checking that etcd accepts writes.
+//! the prefix (`docs/design/etcd.md#external-etcd`). Afterward, it keeps checking that etcd accepts writes.
 
 mod claim;
 mod probe;

@@ -109,8 +109,9 @@ impl Probes {
             // Each replica says that it is slow before it asks the others. Of two replicas that ask
             // at the same time, at least one therefore sees that the other is slow, and stays.
             self.report_slow();
-            // An eviction reads this 2.9 s after a partition at the earliest (ADR 56). kube-apiserver
-            // reuses its own etcd check for 1 s, so this poll may have begun 2 s after the partition.
+            // An eviction reads this 2.9 s after a partition at the earliest
+            // (`docs/design/management-cluster.md#dead-nodes`). kube-apiserver reuses its own etcd
+            // check for 1 s, so this poll may have begun 2 s after the partition.
             self.registry.signal(|it| it.suspects_etcd = true);
             tokio::select! {
                 biased;

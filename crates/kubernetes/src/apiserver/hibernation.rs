@@ -1,5 +1,5 @@
-//! Freezes or stops kube-apiserver while it has no clients, and wakes it for the next one (ADRs 44
-//! and 82).
+//! Freezes or stops kube-apiserver while it has no clients, and wakes it for the next one
+//! (`docs/design/supervisors.md#hibernation`).
 //!
 //! Clients connect through a [`Gate`]. The control plane's own components connect to kube-apiserver
 //! directly, so they do not keep it awake.

@@ -1,6 +1,6 @@
 //! Confirms that no value in etcd needs an old encryption key, an old KMS key, or a KMS plugin that
-//! only decrypts. They may be removed after a rotation (ADR 47, ADR 75). The Kubernetes API cannot
-//! show this, because it may not serve all stored objects.
+//! only decrypts. They may be removed after a rotation (`docs/design/keys.md#key-scan`). The Kubernetes
+//! API cannot show this, because it may not serve all stored objects.
 
 mod listing;
 
@@ -152,7 +152,8 @@ pub(crate) struct Found<T = NeededKey> {
 }
 
 /// One pass over all values. It never goes back, because nothing writes with the old keys any more.
-/// It moves past a range only if a separate count confirms that it has seen every key (ADR 81).
+/// It moves past a range only if a separate count confirms that it has seen every key
+/// (`docs/design/etcd.md#kine`).
 pub(crate) struct Scan {
     /// The first etcd key that has not passed the check.
     next: Vec<u8>,

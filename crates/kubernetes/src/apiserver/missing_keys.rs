@@ -1,4 +1,4 @@
-//! Names a key that a value in etcd needs and the API server lacks (ADR 75). kube-apiserver itself
+//! Names a key that a value in etcd needs and the API server lacks. kube-apiserver itself
 //! only fails the check `informer-sync`, or stays ready if the value is a custom resource.
 
 use std::cell::{Cell, RefCell};

@@ -1,4 +1,4 @@
-//! The port for the proxies on nodes (ADR 60).
+//! The port for the proxies on nodes (`docs/design/nodes.md#load-balancers`).
 //!
 //! A proxy wraps a Pod's TLS connection in a second one, whose only purpose is to show a host name
 //! to a shared router. This module removes that outer layer. The inner one ends in kube-apiserver.

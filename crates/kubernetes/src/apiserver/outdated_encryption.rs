@@ -1,5 +1,6 @@
 //! Reports `RotationNeeded` while an object has less protection than `apiServer.encryption` asks for.
-//! That happens after a change of those values, and after a restore to a time before the change (ADR 90).
+//! That happens after a change of those values, and after a restore to a time before the change
+//! (`docs/design/backup.md#data-checks`).
 
 use std::time::Duration;
 

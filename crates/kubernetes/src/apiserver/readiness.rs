@@ -1,8 +1,8 @@
 //! Derives readiness from kube-apiserver's /readyz and /livez. No I/O.
 //!
-//! An API server stays ready through an etcd election (ADR 39), and tells slow from down. Otherwise
-//! all API servers would leave the Service together, and it would refuse requests that could have
-//! succeeded a moment later.
+//! An API server stays ready through an etcd election (`docs/design/api-servers.md#readiness`), and
+//! tells slow from down. Otherwise all API servers would leave the Service together, and it would
+//! refuse requests that could have succeeded a moment later.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Checks an API server's values against the settings record and etcd's data before its first start,
-//! and records them once the API server is ready (ADR 70).
+//! and records them once the API server is ready (`docs/design/settings.md#changes`).
 
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;

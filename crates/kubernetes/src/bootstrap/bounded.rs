@@ -1,4 +1,5 @@
-//! Requests to the hosted cluster that take bounded memory, whatever its objects hold (ADR 62).
+//! Requests to the hosted cluster that take bounded memory, whatever its objects hold
+//! (`docs/design/nodes.md#bounded-reads`).
 //!
 //! A response is parsed while it arrives, and only the fields of a [`Projection`] are stored.
 

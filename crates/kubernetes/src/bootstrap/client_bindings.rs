@@ -1,4 +1,5 @@
-//! Grants roles to the scoped kubeconfigs that are in their Secrets now, and to no earlier ones (ADR 59).
+//! Grants roles to the scoped kubeconfigs that are in their Secrets now, and to no earlier ones
+//! (`docs/design/keys.md#scoped-kubeconfigs`).
 
 mod plan;
 

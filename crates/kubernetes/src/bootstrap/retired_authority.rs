@@ -1,4 +1,5 @@
-//! Removes a retired CA from the ConfigMap from which aggregated API servers take their client CAs (ADR 89).
+//! Removes a retired CA from the ConfigMap from which aggregated API servers take their client CAs
+//! (`docs/design/keys.md#ca-rotation`).
 //!
 //! kube-apiserver only adds CAs to the ConfigMap, but creates it again within a second of its deletion.
 //! An annotation marks the new ConfigMap, so that an older one from a snapshot of etcd is replaced too.

@@ -154,7 +154,8 @@ impl Controller {
         }
     }
 
-    /// Restarts the child if a wrong clock prevents new connections to the API servers (ADR 28).
+    /// Restarts the child if a wrong clock prevents new connections to the API servers
+    /// (`docs/design/supervisors.md#wrong-clocks`).
     /// The child would keep renewing its Lease over an existing connection while its controllers
     /// cannot connect, which blocks the standbys.
     async fn restart_if_locked_out(&self) {

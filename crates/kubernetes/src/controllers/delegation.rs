@@ -1,5 +1,5 @@
 //! Decides when the status of an API server's supervisor replaces a controller's own probe of that API
-//! server (ADR 43). No I/O.
+//! server (`docs/design/supervisors.md#polling`). No I/O.
 
 use std::time::Duration;
 
@@ -40,7 +40,8 @@ impl Delegation {
 }
 
 /// Returns whether the supervisor's last request to /readyz has passed. Readiness alone does not show
-/// that, because an API server stays ready while it is slow or etcd elects a leader (ADR 39).
+/// that, because an API server stays ready while it is slow or etcd elects a leader
+/// (`docs/design/api-servers.md#readiness`).
 pub(crate) fn confirms_health(supervisor: &StatusDocument) -> bool {
     // A Pod's former address may belong to another component by now.
     supervisor.component == Component::KubeApiserver

@@ -1,5 +1,5 @@
 //! Probes a leader-elected component. A healthy child gets few requests, because no traffic is
-//! routed by its readiness (ADR 43).
+//! routed by its readiness (`docs/design/supervisors.md#polling`).
 
 use std::cell::Cell;
 use std::path::Path;

@@ -113,7 +113,8 @@ impl Leadership {
         self.registry.detail("leaseHolder", holder.unwrap_or_default());
     }
 
-    /// Sleeps for `max_wait` if the child leads and the supervisor is shutting down (ADR 24).
+    /// Sleeps for `max_wait` if the child leads and the supervisor is shutting down
+    /// (`docs/design/supervisors.md#leader-handover`).
     ///
     /// A rollout stops all old replicas within seconds. If the leader stopped first, another old
     /// replica could take over, and each new leader needs seconds to start working. A restart in

@@ -1,4 +1,4 @@
-//! Releases the Lease of another replica whose whole container has exited (ADR 57).
+//! Releases the Lease of another replica whose whole container has exited.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Decides when a standby looks up the leader's Pod, and whether that Pod proves that the leader has
-//! exited (ADR 57). No I/O.
+//! exited (`docs/design/supervisors.md#lease-release`). No I/O.
 //!
 //! A tenant can write the Lease, so its content must not cause arbitrary or unlimited lookups.
 
@@ -20,7 +20,8 @@ const REPORTED_AFTER: Duration = Duration::from_secs(4);
 const SHORT_INTERVAL: Duration = Duration::from_millis(250);
 /// After this time the Lease has expired, and a release gains nothing.
 const LEASE_DURATION: Duration = Duration::from_secs(15);
-/// A standby earns one lookup in this time, and saves up to [`BURST`] of them (ADR 45).
+/// A standby earns one lookup in this time, and saves up to [`BURST`] of them
+/// (`docs/design/management-cluster.md#api-load`).
 const LOOKUP_COST: Duration = Duration::from_secs(60);
 const BURST: u32 = 40;
 

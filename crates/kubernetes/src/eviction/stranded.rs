@@ -1,5 +1,5 @@
-//! Replaces outdated etcd Pods while etcd has no leader to do that (ADR 86). It uses the management API
-//! only while a member is not ready.
+//! Replaces outdated etcd Pods while etcd has no leader to do that (`docs/design/etcd.md#rollback`). It
+//! uses the management API only while a member is not ready.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -268,7 +268,7 @@ pub struct NodesOnOldAuthority {
 pub struct Signals {
     /// The format version, currently 1. It rises when the type or meaning of a signal changes, or the
     /// meaning of `keyGenerations` or `authorities`. A reader ignores all three if it does not know the version
-    /// ([ADR 55](../decisions/0055-type-what-crosses-a-boundary.md)).
+    /// ([design](../design/settings.md#signals)).
     pub version: u32,
     /// Whether the instance is the leader. Null if the component has no leader or it is unknown.
     pub leader: Option<bool>,

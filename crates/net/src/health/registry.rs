@@ -350,7 +350,8 @@ impl StatusRegistry {
         drop(is_asleep.wait_for(|is_asleep| !is_asleep).await);
     }
 
-    /// Sets whether periodic checks may slow down while this instance is healthy (ADR 43).
+    /// Sets whether periodic checks may slow down while this instance is healthy
+    /// (`docs/design/supervisors.md#low-power`).
     pub fn set_low_power(&self, low_power: bool) {
         let mut inner = self.lock();
         inner.low_power = low_power;

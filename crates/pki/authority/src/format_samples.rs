@@ -1,4 +1,5 @@
-//! Fixed samples of key format 1, with fakes in place of the keys (ADR 64).
+//! Fixed samples of key format 1, with fakes in place of the keys
+//! (`docs/design/settings.md#compatibility`).
 //!
 //! Keys in this format exist, so never change a sample. Add one for a new format.
 

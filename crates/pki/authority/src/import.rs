@@ -213,7 +213,8 @@ impl ImportedKeys {
     }
 
     /// Checks that a control plane with the `effective` Kubernetes version, such as `1.37.2`, keeps the
-    /// minor version of the backup. A newer one would finish an upgrade within seconds (ADR 14).
+    /// minor version of the backup. A newer one would finish an upgrade within seconds
+    /// (`docs/design/settings.md#version-record`).
     pub fn check_version(&self, effective: &str) -> Result<(), ImportError> {
         let minor = |version: &str| version.split('.').nth(1)?.parse::<u32>().ok();
         let recorded = self.kubernetes_version.as_deref().unwrap_or_default().trim();

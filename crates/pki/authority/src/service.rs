@@ -38,7 +38,8 @@ pub struct SigningService<I> {
 }
 
 /// A request by which a supervisor checks for changes. It grants nothing and discloses no secret,
-/// so the management API is not asked whether the caller's Pod still exists (ADR 7).
+/// so the management API is not asked whether the caller's Pod still exists
+/// (`docs/design/keys.md#authentication`).
 #[derive(Clone, Copy)]
 enum Poll<'a> {
     /// A preview of the profile with this name.

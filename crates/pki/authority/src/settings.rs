@@ -57,7 +57,8 @@ pub struct ServerSettings {
     pub listen_address: SocketAddr,
     /// The names in API server certificates.
     pub naming: NamingSettings,
-    /// The hosts at which nodes reach the API servers. They stay in those certificates (ADR 70).
+    /// The hosts at which nodes reach the API servers. They stay in those certificates
+    /// (`docs/design/settings.md#changes`).
     pub node_hosts: watch::Receiver<Vec<SubjectAltName>>,
     /// Certificate lifetimes.
     pub lifetimes: Lifetimes,

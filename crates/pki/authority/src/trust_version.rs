@@ -1,5 +1,6 @@
 //! Tells supervisors when the trust ConfigMap changes, so that they need no watch of their own
-//! (ADR 45). They read the content from the management API, so the version needs no protection.
+//! (`docs/design/management-cluster.md#api-load`). They read the content from the management API, so
+//! the version needs no protection.
 
 use std::time::Duration;
 

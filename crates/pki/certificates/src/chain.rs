@@ -1,4 +1,4 @@
-//! Carries the parents of an intermediate CA in its trust bundle (ADR 49). No I/O.
+//! Carries the parents of an intermediate CA in its trust bundle (`docs/design/backup.md#import`). No I/O.
 //!
 //! Clients based on OpenSSL need the parents to verify a server. A server must not trust them, or
 //! it would accept every client certificate of the organization. A stored or published bundle

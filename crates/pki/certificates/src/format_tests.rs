@@ -1,4 +1,5 @@
-//! Fixed samples of the documents that other versions of Pilothouse read and write (ADR 64).
+//! Fixed samples of the documents that other versions of Pilothouse read and write
+//! (`docs/design/settings.md#compatibility`).
 //!
 //! Never change a sample. A new field must be optional.
 

@@ -163,16 +163,19 @@ pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentE
         .set("peer-skip-client-san-verification", true)
         .set("tls-min-version", "TLS1.2")
         // These notifications keep the API server's watch cache current. The interval must be well
-        // below the 5 minutes between compactions. kubeadm's 5 s cost a tenth of the idle CPU (ADR 43).
+        // below the 5 minutes between compactions. kubeadm's 5 s cost a tenth of the idle CPU
+        // (`docs/design/supervisors.md#polling`).
         .set("watch-progress-notify-interval", "60s")
-        // The leader compares the members' compaction hashes once a minute (ADR 5).
+        // The leader compares the members' compaction hashes once a minute
+        // (`docs/design/etcd.md#corruption-checks`).
         .set("feature-gates", "CompactHashCheck=true")
         .set("logger", "zap")
         .set("log-format", "json");
     if let Some(bytes) = flags.quota_backend_bytes {
         // etcd keeps `snapshot-catchup-entries` writes in memory, and loads up to `snapshot-count` at
         // a start. It ignores their size, so updates of one large ConfigMap can exceed any limit. One
-        // entry per MiB keeps them near the quota. The upper bounds are etcd's defaults (ADR 87).
+        // entry per MiB keeps them near the quota. The upper bounds are etcd's defaults
+        // (`docs/design/etcd.md#memory`).
         let entries = (bytes >> 20).max(100);
         arguments
             .set("quota-backend-bytes", bytes)

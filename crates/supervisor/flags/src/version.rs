@@ -72,8 +72,9 @@ impl KubernetesVersion {
         Ok(Self { binary, emulated: None })
     }
 
-    /// Applies `emulatedVersion` to the version of a binary (ADR 14). The binary's own minor version is
-    /// rejected too, because it would finish an upgrade that the operator expects to be reversible.
+    /// Applies `emulatedVersion` to the version of a binary (`docs/design/settings.md#emulation`). The
+    /// binary's own minor version is rejected too, because it would finish an upgrade that the operator
+    /// expects to be reversible.
     pub fn emulating(self, emulated: Option<Self>) -> Result<Self, VersionError> {
         let binary = Self { emulated: None, ..self };
         let Some(emulated) = emulated.map(Self::effective) else { return Ok(binary) };

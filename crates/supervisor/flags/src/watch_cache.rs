@@ -1,4 +1,4 @@
-//! The settings of the watch caches with `lowPower` (ADR 83).
+//! The settings of the watch caches with `lowPower`.
 //!
 //! Each cache wakes kube-apiserver once per second, even if it is empty. Without a cache, a watch has no
 //! bookmarks, so its client lists again after a compaction. Resources that are numerous, large or often

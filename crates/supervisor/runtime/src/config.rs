@@ -1,4 +1,5 @@
-//! The configuration of a control plane: its types, defaults and validation (ADR 52).
+//! The configuration of a control plane: its types, defaults and validation
+//! (`docs/design/settings.md#configuration`).
 //!
 //! The chart, `pilothouse up` and every supervisor use the same keys. [`ValueArguments`] collects them
 //! into a [`Document`], which [`Config::new`] merges with the defaults. The chart's `values.yaml` and

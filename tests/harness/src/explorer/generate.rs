@@ -172,7 +172,7 @@ impl Generator {
         !self.values.contains_key("etcd.replicas")
     }
 
-    /// Whether etcd's data ends with its Pod. Updates of that Pod are then blocked (ADR 72).
+    /// Whether etcd's data ends with its Pod. Updates of that Pod are then blocked.
     fn is_ephemeral(&self) -> bool {
         self.values.contains_key("etcd.storage.emptyDir")
     }

@@ -56,7 +56,7 @@ fn short_rotations() -> Values {
 /// On one machine, certificates are renewed constantly, to expose bugs in a renewal.
 fn short_lifetimes(plan: &Plan) -> Values {
     let mut profiles = vec!["etcd-server", "etcd-peer", "etcd-member-client"];
-    // Each renewal replaces a frozen API server (ADR 82), so the replicas might never all be asleep.
+    // Each renewal replaces a frozen API server, so the replicas might never all be asleep.
     if !plan.sets("hibernation.freezeFor") {
         profiles.extend(["apiserver-serving", "apiserver-etcd-client", "apiserver-front-proxy-client"]);
     }

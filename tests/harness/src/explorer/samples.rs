@@ -22,7 +22,7 @@ struct Table {
     not_explored: BTreeMap<String, Vec<String>>,
 }
 
-/// What a change of a value does to a running cluster (ADR 70), from the least to the most restricted.
+/// What a change of a value does to a running cluster, from the least to the most restricted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Class {
     Safe,

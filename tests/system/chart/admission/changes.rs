@@ -1,4 +1,4 @@
-//! The name of a control plane and its kind of etcd are fixed, also in a subchart and under Argo CD (ADR 70).
+//! The name of a control plane and its kind of etcd are fixed, also in a subchart and under Argo CD.
 
 use std::io::Write as _;
 use std::path::Path;

@@ -1,5 +1,5 @@
 //! Runs the table in `tests/system/chart/changes.yaml` against the chart's rules for changes and against
-//! those of the processes (ADR 70, ADR 88). No process runs here, so the test writes the records and the
+//! those of the processes. No process runs here, so the test writes the records and the
 //! Pods' status.
 //!
 //! A remedy *helps* if both sides accept the values after it. It is *safe* if these values render the

@@ -1,4 +1,4 @@
-//! A tenant fills the small preset's etcd with large objects, and deletes them again (ADR 87).
+//! A tenant fills the small preset's etcd with large objects, and deletes them again.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A change of a value keeps the data of a single etcd member (ADR 72).
+//! A change of a value keeps the data of a single etcd member.
 
 use std::time::Duration;
 

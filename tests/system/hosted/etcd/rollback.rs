@@ -1,4 +1,4 @@
-//! Values that are valid but cannot work do not stop the only member, and a rollback repairs etcd (ADR 86).
+//! Values that are valid but cannot work do not stop the only member, and a rollback repairs etcd.
 
 use std::time::Duration;
 

@@ -32,7 +32,7 @@ async fn bad_stores_and_damaged_objects_are_reported_and_the_backup_recovers() {
     let plane = start(&backups, &SMALLEST).await;
     let mut etcd = plane.etcd().await;
     // A restart before the first segment is stored leaves a gap, because etcd-backup then has no
-    // revision to compare with etcd's history (ADR 42).
+    // revision to compare with etcd's history (`docs/design/backup.md#evidence`).
     backups.until_stored(put(&mut etcd, 0, 10).await).await;
     backups.set_credential(name, StoreServer::WRONG_SECRET);
     kill_if_running(plane.instance(BACKUP).await.supervisor_pid);

@@ -1,4 +1,4 @@
-//! Runs one table of good and bad data against every way to replace etcd's data (ADR 90).
+//! Runs one table of good and bad data against every way to replace etcd's data.
 //!
 //! One control plane produces all cases, each as a revision in its backup and as a snapshot file. The
 //! values always match those of that control plane, so only the check of the data can reject a case.

@@ -1,4 +1,4 @@
-//! The backup gives way to the defragmentation of a full etcd (ADR 87).
+//! The backup gives way to the defragmentation of a full etcd.
 
 use etcd_client::{Client, SnapshotStreaming};
 use test_harness::{Backups, LocalPlane, SMALLEST, eventually};

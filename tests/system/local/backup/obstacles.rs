@@ -1,4 +1,4 @@
-//! An intact backup can be restored whatever else is wrong with the backup or the store (ADR 91).
+//! An intact backup can be restored whatever else is wrong with the backup or the store.
 
 use std::fs::File;
 use std::io::Read as _;

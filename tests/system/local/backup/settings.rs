@@ -1,4 +1,4 @@
-//! A restore needs no remembered values, and does not change what is known about the nodes (ADR 92).
+//! A restore needs no remembered values, and does not change what is known about the nodes.
 
 use base_names::labels::NODE_API_ADDRESS;
 use k8s_openapi::api::core::v1::Node;

@@ -1,5 +1,5 @@
 //! Two etcd-backup processes write to one timeline, as they do during a rollout. They use no lock and
-//! no conditional write (ADR 42).
+//! no conditional write (`docs/design/backup.md#bases-and-log`).
 
 use backup::store::Target;
 use base_process::{Signal, Spawn};

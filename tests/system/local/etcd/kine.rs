@@ -1,4 +1,4 @@
-//! A control plane on PostgreSQL, with kine as its external etcd (ADR 81).
+//! A control plane on PostgreSQL, with kine as its external etcd.
 
 use std::time::Duration;
 

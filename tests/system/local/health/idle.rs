@@ -1,4 +1,4 @@
-//! An idle, highly available control plane sends few requests, and still notices a failure (ADR 43).
+//! An idle, highly available control plane sends few requests, and still notices a failure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

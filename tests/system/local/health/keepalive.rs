@@ -1,5 +1,5 @@
 //! client-go and our own client keep their connections to an overloaded API server, and close those
-//! to a dead one (ADR 94).
+//! to a dead one.
 
 use std::cell::Cell;
 use std::path::Path;

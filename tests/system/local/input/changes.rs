@@ -1,4 +1,4 @@
-//! A change that would damage a cluster is rejected, and going back repairs everything (ADR 70).
+//! A change that would damage a cluster is rejected, and going back repairs everything.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Builds and checks the data directory of a new cluster, for every kind of recovery and restore (ADR 90).
+//! Builds and checks the data directory of a new cluster, for every kind of recovery and restore
+//! (`docs/design/backup.md#data-checks`).
 //!
 //! [`Builder::start`] runs etcdutl and a private etcd. The caller then applies the backup's log, if there
 //! is one, and calls [`Builder::finish`]. The member's current data is never changed.

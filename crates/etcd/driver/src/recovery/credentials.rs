@@ -1,5 +1,5 @@
 //! Applies revocations to restored data before an API server reads it. Afterward, an admission webhook
-//! in that data could block them (ADR 40).
+//! in that data could block them (`docs/design/keys.md#restored-credentials`).
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
 //! The member's part of `pilothouse restore`: builds a data directory while the cluster serves, and then
-//! switches to it (ADR 74).
+//! switches to it (`docs/design/backup.md#restore-in-place`).
 //!
 //! The switch is the commit of a recovery, so the recovery's steps install the data, also after a crash.
 

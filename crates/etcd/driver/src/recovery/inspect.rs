@@ -1,4 +1,5 @@
-//! Finds out what the API servers expect from etcd's data, and checks new data against that (ADR 90).
+//! Finds out what the API servers expect from etcd's data, and checks new data against that
+//! (`docs/design/backup.md#data-checks`).
 
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::encryption::KmsPlugin;
@@ -34,7 +35,7 @@ pub(super) async fn api_server_settings(context: &Context) -> Result<Option<Expe
         None => None,
     };
     // A tenant can replace the default ServiceCIDR, so it counts only if the record has no verified subnet.
-    // The values must match the record, and could not match both (ADR 70).
+    // The values must match the record, and could not match both (`docs/design/settings.md#changes`).
     let checks_subnet = recorded.as_ref().is_none_or(|api| api.unverified || api.service_subnets.is_empty());
     if config.restore.required {
         let service_subnet = config.restore.expect.service_subnet.filter(|_| checks_subnet);

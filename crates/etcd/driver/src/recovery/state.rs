@@ -45,7 +45,7 @@ impl Recovery {
         }
     }
 
-    /// Keeps the certificate authority from replacing etcd's Pods (ADR 86).
+    /// Keeps the certificate authority from replacing etcd's Pods (`docs/design/etcd.md#rollback`).
     pub(super) fn activity(&self) -> Activity<'_> {
         self.set_activities(self.activities.get() + 1);
         Activity(self)

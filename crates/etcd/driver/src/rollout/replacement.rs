@@ -1,4 +1,5 @@
-//! Decides whether the replacement of the only member can be expected to start (ADR 86). No I/O.
+//! Decides whether the replacement of the only member can be expected to start
+//! (`docs/design/etcd.md#preflight`). No I/O.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Decides whether the defragmentation of a member can finish (ADR 87). No I/O.
+//! Decides whether the defragmentation of a member can finish (`docs/design/etcd.md#memory`). No I/O.
 
 const MIB: u64 = 1024 * 1024;
 /// Disk space needed in addition to the new file. etcd crashes if it cannot allocate the next
@@ -7,7 +7,7 @@ const DISK_RESERVE: u64 = 100 * MIB;
 /// The memory of the supervisor, and of etcd outside its heap.
 const MEMORY_RESERVE: u64 = 32 * MIB;
 /// A memory limit of this many times the data in use counts as ample. That is about twice the
-/// highest ratio of peak memory to data that ADR 87 has measured.
+/// highest ratio of peak memory to data that was measured.
 const AMPLE_MEMORY_FACTOR: u64 = 8;
 
 /// What only a member's own supervisor can observe.

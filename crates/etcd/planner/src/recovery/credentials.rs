@@ -1,4 +1,5 @@
-//! Decides which restored objects could give access to a revoked or retired credential (ADR 40).
+//! Decides which restored objects could give access to a revoked or retired credential
+//! (`docs/design/keys.md#restored-credentials`).
 //!
 //! Objects are selected by their key, because their values may be encrypted.
 

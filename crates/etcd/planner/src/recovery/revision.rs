@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// How many revisions a recovery skips by default, so that no revision is issued twice. This is the
 /// value that etcd recommends for `etcdutl snapshot restore`. It covers a week at 1,500 writes/s.
-/// cluster-bootstrap recognizes a restore by this jump (ADR 92).
+/// cluster-bootstrap recognizes a restore by this jump (`docs/design/backup.md#missing-nodes`).
 pub const DEFAULT_BUMP_REVISION: u64 = 1_000_000_000;
 
 /// Returns the first revision of a recovered cluster.

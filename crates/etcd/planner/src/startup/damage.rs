@@ -1,4 +1,4 @@
-//! Decides whether etcd's error says that its data is damaged (ADR 47). No I/O.
+//! Decides whether etcd's error says that its data is damaged (`docs/design/etcd.md#quarantine`). No I/O.
 //!
 //! The texts are from etcd 3.7, bbolt 1.5 and raft. An unknown text is no evidence, so a changed
 //! message leaves the data alone.

@@ -119,7 +119,8 @@ fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, entry: K) -> bool {
     fits
 }
 
-/// Chooses the objects that are read for an inventory while the API is down (ADR 90).
+/// Chooses the objects that are read for an inventory while the API is down
+/// (`docs/design/backup.md#data-checks`).
 ///
 /// Encryption is configured per resource. If the first objects of a large resource are all plain text, its
 /// other objects are skipped, unless the resource is known to be encrypted.

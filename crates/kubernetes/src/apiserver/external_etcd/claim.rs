@@ -1,4 +1,4 @@
-//! Decides whether a control plane may use a prefix of an external etcd (ADR 54). No I/O.
+//! Decides whether a control plane may use a prefix of an external etcd. No I/O.
 
 use base_names::objects::CLUSTER_RECORD_KEY;
 use base_names::{Component, ReleaseObjects};

@@ -1,4 +1,5 @@
-//! The periodic write to an external etcd, and the problems that it finds (ADR 89).
+//! The periodic write to an external etcd, and the problems that it finds
+//! (`docs/design/supervisors.md#causes-and-remedies`).
 //!
 //! kube-apiserver's `/readyz` only reads. Alarms are no substitute for a write, because kine has none.
 

@@ -1,4 +1,4 @@
-//! Decides whether the pages of a range held all of its keys (ADR 81). No I/O.
+//! Decides whether the pages of a range held all of its keys. No I/O.
 
 /// The keys that a scan has seen in one range, at one revision.
 pub(super) struct Listing {

@@ -1,4 +1,5 @@
-//! The proxy on each node through which Pods reach an API behind a shared router (ADR 60).
+//! The proxy on each node through which Pods reach an API behind a shared router
+//! (`docs/design/nodes.md#load-balancers`).
 //!
 //! Every node has the same address on its loopback interface, which is the only endpoint of the
 //! `kubernetes` Service. The proxy wraps each connection to it in TLS with a host name.

@@ -1,4 +1,5 @@
-//! Tells Cluster API when and where machines can join, and reports mistakes in the Cluster (ADR 58).
+//! Tells Cluster API when and where machines can join, and reports mistakes in the Cluster
+//! (`docs/design/nodes.md#cluster-api`).
 
 mod contract;
 

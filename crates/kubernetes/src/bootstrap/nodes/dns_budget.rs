@@ -1,4 +1,5 @@
-//! Finds out whether the disruption budget of CoreDNS would block a drain forever (ADR 80).
+//! Finds out whether the disruption budget of CoreDNS would block a drain forever
+//! (`docs/design/nodes.md#manifests`).
 
 use kube::Client;
 use kube::api::ListParams;

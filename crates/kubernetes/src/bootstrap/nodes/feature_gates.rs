@@ -1,4 +1,5 @@
-//! Checks the feature gates for the nodes against those that the running API servers know (ADR 93).
+//! Checks the feature gates for the nodes against those that the running API servers know
+//! (`docs/design/settings.md#feature-gates`).
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Remembers the machines whose Node objects a restore has removed or set back (ADR 92). No I/O.
+//! Remembers the machines whose Node objects a restore has removed or set back
+//! (`docs/design/backup.md#missing-nodes`). No I/O.
 //!
 //! A Node that disappears within one epoch of etcd's data was deleted on purpose. A Node that disappears
 //! together with a change of the epoch was removed by a restore, and its machine probably still runs.

@@ -1,4 +1,4 @@
-//! Applies the operator's manifests to the hosted cluster (ADR 63, ADR 80).
+//! Applies the operator's manifests to the hosted cluster (`docs/design/nodes.md#manifests`).
 //!
 //! An object is applied once for each change of its text. A failure does not affect other objects.
 

@@ -1,4 +1,4 @@
-//! Keeps Nodes ready while they cannot reach the API (ADR 61).
+//! Keeps Nodes ready while they cannot reach the API (`docs/design/nodes.md#outage-guard`).
 //!
 //! The node controller only checks that a Lease's `renewTime` grows. The guard adds one microsecond,
 //! so the Lease still shows the last real heartbeat.

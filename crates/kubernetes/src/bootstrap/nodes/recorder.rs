@@ -1,5 +1,5 @@
 //! Writes cluster-bootstrap's part of the settings record, and annotates each Node with the address
-//! at which it has joined (ADR 70).
+//! at which it has joined (`docs/design/settings.md#changes`).
 
 use std::time::Duration;
 

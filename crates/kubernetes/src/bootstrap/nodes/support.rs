@@ -107,8 +107,8 @@ pub(crate) struct NodeSupport {
     pub(crate) settings: Arc<Config>,
     /// The release in the management cluster, if there is one.
     pub(crate) release: Option<(ManagementApi, ReleaseObjects)>,
-    /// The version that nodes and kube-proxy follow (ADR 14). Without a record, the API server's own
-    /// version is used.
+    /// The version that nodes and kube-proxy follow (`docs/design/settings.md#version-record`). Without
+    /// a record, the API server's own version is used.
     pub(crate) version_record: Option<VersionRecord>,
     /// The record of the settings that the nodes depend on, if the control plane has one.
     pub(crate) settings_record: Option<SettingsWriter>,

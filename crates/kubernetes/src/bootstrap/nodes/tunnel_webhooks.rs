@@ -1,5 +1,6 @@
 //! Reports a fail-closed webhook that new konnectivity agents must pass. The API servers reach a
-//! webhook only through an agent, so after the last agent is gone, no new one can start (ADR 79).
+//! webhook only through an agent, so after the last agent is gone, no new one can start
+//! (`docs/design/nodes.md#blocking-webhooks`).
 
 mod matching;
 

@@ -1,4 +1,4 @@
-//! Works out which settings the Nodes depend on (ADR 70). No I/O.
+//! Works out which settings the Nodes depend on. No I/O.
 //!
 //! A tenant can write any Node. A Node can therefore keep an address or a range in the record, but it
 //! cannot add one that the operator has never configured.

@@ -1,4 +1,5 @@
-//! Watches reconciled objects, so that an idle cluster needs no rounds (ADR 43).
+//! Watches reconciled objects, so that an idle cluster needs no rounds
+//! (`docs/design/supervisors.md#polling`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Decides which edits of a tenant are kept (ADR 63). No I/O.
+//! Decides which edits of a tenant are kept (`docs/design/nodes.md#add-ons`). No I/O.
 
 use serde_json::Value;
 

@@ -1,5 +1,5 @@
-//! Reconciles the Secrets for controllers beside the control plane: the CA bundle for Cluster API
-//! (ADR 58), and the scoped kubeconfigs (ADR 59).
+//! Reconciles the Secrets for controllers beside the control plane: the CA bundle for Cluster API, and
+//! the scoped kubeconfigs.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -223,7 +223,7 @@ impl SecretStore {
     }
 
     /// Creates the version record, unless it exists. With the record, API servers reject a version
-    /// that cannot read the restored data (ADR 14).
+    /// that cannot read the restored data (`docs/design/settings.md#version-record`).
     async fn create_version_record(&self, version: &str) -> Result<(), SecretStoreError> {
         let record = ConfigMap {
             metadata: ObjectMeta {

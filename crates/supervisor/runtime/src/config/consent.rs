@@ -1,4 +1,5 @@
-//! The value `acceptedChanges`, with which an operator agrees to a loss (ADR 88). No I/O.
+//! The value `acceptedChanges`, with which an operator agrees to a loss
+//! (`docs/design/settings.md#consent`). No I/O.
 //!
 //! An entry has the form `KIND/ID`. The ID names one loss, so an entry that stays in a values file
 //! allows no other loss.

@@ -1,4 +1,4 @@
-//! The rules for a control plane that uses an existing etcd (ADR 54). No I/O.
+//! The rules for a control plane that uses an existing etcd. No I/O.
 
 use supervisor_flags::flag_value;
 

@@ -1,4 +1,4 @@
-//! The feature gates that the values set for programs on the nodes (ADR 93). No I/O.
+//! The feature gates that the values set for programs on the nodes. No I/O.
 
 use std::collections::BTreeMap;
 

@@ -20,7 +20,7 @@ pub enum Scope {
         /// The key for the path.
         path_key: &'static str,
     },
-    /// The key also applies to an adopted kube-apiserver, which rejects all other keys (ADR 53).
+    /// The key also applies to an adopted kube-apiserver, which rejects all other keys.
     Adopted,
 }
 

@@ -1,4 +1,5 @@
-//! Copies certificates and keys from the operator's files into the runtime directory (ADR 53).
+//! Copies certificates and keys from the operator's files into the runtime directory
+//! (`docs/design/keys.md#certificate-files`).
 //!
 //! The child reads only the copies. They outlive a container, so a rejected file does not prevent a
 //! restart either.

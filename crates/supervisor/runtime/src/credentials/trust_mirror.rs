@@ -2,7 +2,8 @@
 //! The files stay in place across restarts and while the management API is unavailable.
 //!
 //! The ConfigMap is watched only until the certificate authority confirms that the copy is current.
-//! The mirror then waits for a change there, which costs the management API nothing (ADR 45).
+//! The mirror then waits for a change there, which costs the management API nothing
+//! (`docs/design/management-cluster.md#api-load`).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -39,7 +39,7 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
         let Health { alive, ready } = self.component.health().await;
         // Probes reuse a connection whose certificate was verified when it opened. If the
         // certificate is no longer valid, new clients reject it, or the clock is wrong and the
-        // child rejects their certificates (ADR 28).
+        // child rejects their certificates (`docs/design/supervisors.md#wrong-clocks`).
         let certificates = self.credentials.certificates.iter().map(|(profile, _)| profile);
         let mut serving = certificates.filter(|profile| profile.row().usages.contains(&Usage::Server));
         let valid = serving.try_for_each(|profile| self.registry.check_validity(profile.name()));

@@ -1,4 +1,4 @@
-//! Keeps the new instances of a fenced control plane from starting (ADRs 51 and 74).
+//! Keeps the new instances of a fenced control plane from starting (`docs/design/backup.md#move`).
 //!
 //! `pilothouse fence` or `restore` sets an annotation and then deletes the existing Pods. Each Pod
 //! therefore has to pass the check only once, and can restart its containers while the management API is

@@ -1,5 +1,5 @@
 //! The settings record: the values that a running cluster depends on, and the changes that they
-//! allow (ADR 70).
+//! allow (`docs/design/settings.md#changes`).
 
 pub(crate) mod check;
 mod format;

@@ -1,5 +1,5 @@
 //! The version record: the last version that all API servers of a control plane have run
-//! together (ADR 14). It is stored as plain text, such as `1.37.2`.
+//! together (`docs/design/settings.md#version-record`). It is stored as plain text, such as `1.37.2`.
 
 use base_names::objects::VERSION_RECORD_KEY;
 use base_names::{Component, ReleaseObjects};

@@ -1,4 +1,4 @@
-//! Follows the API servers into hibernation and out of it (ADR 44).
+//! Follows the API servers into hibernation and out of it (`docs/design/supervisors.md#hibernation`).
 //!
 //! Each API server's supervisor says on `/statusz` whether it is idle. Every instance reads all of
 //! them and draws the same conclusion, so there is no coordinator and no stored state.

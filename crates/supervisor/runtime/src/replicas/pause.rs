@@ -1,4 +1,5 @@
-//! Orders the shutdown of a paused release: the API servers, then the backup, then etcd (ADR 76).
+//! Orders the shutdown of a paused release: the API servers, then the backup, then etcd
+//! (`docs/design/supervisors.md#pause`).
 
 use std::time::Duration;
 

@@ -145,7 +145,8 @@ impl RestartTracker {
 pub(crate) struct Restarter<'a, S> {
     pub(crate) component: &'a S,
     pub(crate) memory: Rc<MemoryLimit>,
-    /// Whether the restart must no longer wait, because a switch of CAs needs it (ADR 77).
+    /// Whether the restart must no longer wait, because a switch of CAs needs it
+    /// (`docs/design/keys.md#replaced-ca`).
     /// An overdue restart skips [`may_restart`], but still waits for the lock.
     pub(crate) is_overdue: Rc<Cell<bool>>,
     pub(crate) lock: AnyRestartLock,

@@ -78,7 +78,7 @@ impl Stalls {
     /// A stall fails a write in two ways:
     ///
     /// - It delays an in-flight write past a short timeout. API servers disconnect from a
-    ///   terminating member after 250 ms without traffic (ADR 18).
+    ///   terminating member after 250 ms without traffic (`docs/design/etcd.md#leader-connections`).
     /// - A leader that waits for its disk loses leadership. It silently drops the writes that it
     ///   accepts until it learns of the new leader, and etcd times them out after seven seconds.
     ///

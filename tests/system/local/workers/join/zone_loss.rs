@@ -1,4 +1,4 @@
-//! Two of three nodes stop sending heartbeats (ADR 61). The kubelets and the load balancer are fakes.
+//! Two of three nodes stop sending heartbeats. The kubelets and the load balancer are fakes.
 
 use std::time::Duration;
 

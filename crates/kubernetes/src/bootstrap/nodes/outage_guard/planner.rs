@@ -13,7 +13,8 @@ const MIN_NODES: usize = 2;
 const MIN_PERCENT: usize = 60;
 /// Kubelets reconnect one by one. The guard covers the late ones for this long, if it has guarded them
 /// for as long. A zone that takes an API server with it silences the surviving nodes for up to 55 s
-/// (ADR 56), which must not delay the dead ones by another minute.
+/// (`docs/design/management-cluster.md#node-grace-period`), which must not delay the dead ones by
+/// another minute.
 const RECOVERY: Duration = Duration::from_secs(60);
 /// The address is broken after this many failed probes in a row. A load balancer needs a few seconds to
 /// drop a dead backend.

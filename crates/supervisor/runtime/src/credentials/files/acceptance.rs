@@ -1,4 +1,4 @@
-//! Decides whether files may replace the copies that the child uses (ADR 53). No I/O.
+//! Decides whether files may replace the copies that the child uses. No I/O.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

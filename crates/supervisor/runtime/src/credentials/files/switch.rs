@@ -1,4 +1,5 @@
-//! Schedules the switch to a CA that has replaced another in one step (ADR 77). No I/O.
+//! Schedules the switch to a CA that has replaced another in one step
+//! (`docs/design/keys.md#replaced-ca`). No I/O.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Keeps a process from starting with values that the settings record rejects (ADR 70).
+//! Keeps a process from starting with values that the settings record rejects.
 //!
 //! The Pod stays unready, so its Deployment keeps the old Pods. A Pod's values never change. It
 //! therefore passes the check only once, and can restart its containers while the management API is down.

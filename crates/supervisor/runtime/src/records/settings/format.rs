@@ -107,7 +107,8 @@ pub struct NodeSettings {
 /// The `HOST:PORT` that each node uses, by the node's name. It is `None` if that address is unknown.
 pub type NodeAddresses = BTreeMap<String, Option<String>>;
 
-/// The machines that have joined the cluster. A restore changes the Node objects, but not the machines (ADR 92).
+/// The machines that have joined the cluster. A restore changes the Node objects, but not the machines
+/// (`docs/design/backup.md#missing-nodes`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NodeInventory {

@@ -1,5 +1,5 @@
 //! The certificate authority's part in the settings record: it creates a missing record from the
-//! arguments of the Pods that are ready (ADR 70), and reports a backup that has ended (ADR 88).
+//! arguments of the Pods that are ready, and reports a backup that has ended.
 //!
 //! A new release has no ready Pods, so its record starts empty. A release whose record was deleted
 //! gets the values that it runs, and not those of an upgrade in progress.

@@ -1,4 +1,5 @@
-//! Checks the values of a new control plane against the settings record in its backup (ADR 92). No I/O.
+//! Checks the values of a new control plane against the settings record in its backup
+//! (`docs/design/backup.md#settings-record`). No I/O.
 //!
 //! The rules are those for a running cluster. The operator may have lost the values, so a rejection names all
 //! differences at once, together with the values that remove them.

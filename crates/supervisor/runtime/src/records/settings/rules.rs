@@ -1,4 +1,5 @@
-//! Decides whether a process may start with its values, given the recorded ones (ADR 70). No I/O.
+//! Decides whether a process may start with its values, given the recorded ones
+//! (`docs/design/settings.md#changes`). No I/O.
 
 use std::fmt::Display;
 

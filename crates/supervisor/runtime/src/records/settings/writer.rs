@@ -1,4 +1,4 @@
-//! Writes the settings record, and reports a problem while a value cannot be recorded (ADR 70).
+//! Writes the settings record, and reports a problem while a value cannot be recorded.
 //!
 //! Nothing protects a value against a harmful change until it is in the record.
 
