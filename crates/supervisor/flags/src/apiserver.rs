@@ -13,7 +13,7 @@ use crate::etcd::TlsServerFiles;
 use crate::leader_elected::{ALLOWED_FRONT_PROXY_NAME, RequestHeader, TLS_CIPHER_SUITES};
 use crate::peer_proxy::peer_proxy_enabled;
 use crate::reserved::{EMULATION, FILE, Reservation, Reserved};
-use crate::watch_cache::{low_power_gate, low_power_sizes};
+use crate::watch_cache::low_power_gate;
 
 /// Returns the value of `--etcd-prefix` in the user's arguments, or its default. It starts with a slash.
 #[must_use]
@@ -91,7 +91,7 @@ pub struct ApiserverFlags {
     /// Fraction of requests (0 to 0.02) after which an HTTP/2 client must reconnect. `None` for a
     /// single replica.
     pub goaway_chance: Option<f64>,
-    /// Whether the watch caches are set up to use less CPU while idle.
+    /// Whether to turn off the feature gate that wakes each watch cache every 100 ms.
     pub low_power: bool,
 }
 
@@ -224,9 +224,6 @@ pub fn kube_apiserver(
     }
     if let Some(chance) = flags.goaway_chance {
         arguments.set("goaway-chance", chance);
-    }
-    if flags.low_power {
-        arguments.set("watch-cache-sizes", low_power_sizes());
     }
     let mut argv = arguments.emulate(version).join(user, &RULES)?;
     if flags.low_power {

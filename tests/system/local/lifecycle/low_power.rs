@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use k8s_openapi::api::core::v1::{LimitRange, Node};
-use kube::api::{Api, ListParams, PostParams, WatchEvent, WatchParams};
+use k8s_openapi::api::core::v1::Node;
+use kube::api::{Api, ListParams, WatchEvent, WatchParams};
 use test_harness::{Backups, Frozen, Instance, SMALLEST, client, create_secret, with_slow_polling};
 use tokio::time::{Instant, timeout};
 
@@ -19,8 +19,6 @@ async fn watches_backups_and_restarts_work() {
     plane.until_ready(TIMEOUT).await;
     let scheduler = plane.instance(SCHEDULER).await;
     assert_eq!(scheduler.child_flag("leader-elect-retry-period").unwrap(), "5s");
-
-    a_resource_without_a_cache_can_be_watched(client(&plane.kubeconfig()).await).await;
 
     // A watch of a resource that never changes must advance before etcd is compacted.
     let admin = client(&plane.kubeconfig()).await;
@@ -54,22 +52,4 @@ async fn watches_backups_and_restarts_work() {
     until("unready", &|it| it.name == SCHEDULER && !it.ready).await;
     until("replaced", &|it| it.name == SCHEDULER && it.restarts == 1 && it.signals.leader == Some(true))
         .await;
-}
-
-async fn a_resource_without_a_cache_can_be_watched(admin: kube::Client) {
-    let request = http::Request::get("/metrics").body(Vec::new()).unwrap();
-    let metrics = admin.request_text(request).await.unwrap();
-    let is_cached = |resource| {
-        metrics.contains(&format!(r#"watch_cache_initializations_total{{group="",resource="{resource}"}}"#))
-    };
-    assert_eq!(["pods", "limitranges"].map(is_cached), [true, false]);
-
-    let ranges = Api::<LimitRange>::namespaced(admin, "default");
-    let mut watch = ranges.watch(&WatchParams::streaming_lists(), "").await.unwrap().boxed();
-    let mut next = async || timeout(TIMEOUT, watch.try_next()).await.unwrap().unwrap().unwrap();
-    assert!(matches!(next().await, WatchEvent::Bookmark(_)), "the initial events have no end");
-    let mut range = LimitRange::default();
-    range.metadata.name = Some("watched".to_owned());
-    ranges.create(&PostParams::default(), &range).await.unwrap();
-    assert!(matches!(next().await, WatchEvent::Added(_)));
 }
