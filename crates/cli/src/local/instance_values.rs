@@ -3,6 +3,7 @@
 //! Every instance gets all values, so a new setting needs no change here.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use base_fs::FileError;
 use base_names::Component;
@@ -178,7 +179,7 @@ fn for_instance(
     }
     if let Some((section, ..)) = config.section(*component) {
         let (delay, timeout) = shutdown_timings(config, *component);
-        let text = |time| humantime::format_duration(time).to_string();
+        let text = |time: Duration| format!("{}s", time.as_secs());
         values.set(
             &format!("{section}.supervision"),
             json!({"maxShutdownDelay": delay.map(text), "shutdownTimeout": text(timeout)}),

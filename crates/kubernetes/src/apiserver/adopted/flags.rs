@@ -104,10 +104,9 @@ impl Flags {
         if text == "0" {
             return Ok(Duration::ZERO);
         }
-        match Period::try_from(serde_json::Value::from(text)) {
-            Ok(period) => Ok(period.0),
-            Err(error) => Err(ConfigError::new(format!("--{name}"), error)),
-        }
+        let invalid =
+            || ConfigError::new(format!("--{name}"), "expected a duration with a unit, such as 90s");
+        Period::of_flag(text).map(|it| it.0).ok_or_else(invalid)
     }
 
     fn path(&self, name: &str) -> Result<PathBuf, ConfigError> {

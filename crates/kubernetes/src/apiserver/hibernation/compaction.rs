@@ -45,7 +45,7 @@ fn interval(arguments: &[String]) -> Option<Duration> {
     let Some(given) = supervisor_flags::flag_value(arguments, "etcd-compaction-interval") else {
         return Some(DEFAULT_INTERVAL);
     };
-    Some(Period::try_from(serde_json::Value::String(given)).ok()?.0).filter(|it| !it.is_zero())
+    Some(Period::of_flag(&given)?.0).filter(|it| !it.is_zero())
 }
 
 /// Whether the supervisor may compact etcd: it is running or asleep, and its child is not frozen.

@@ -24,7 +24,7 @@ pub struct Nodes {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct ServingCertificates {
     pub approve: bool,
-    #[serde(rename = "allowedCIDRs")]
+    #[serde(rename = "allowedCIDRs", deserialize_with = "crate::config::scalars::cidrs")]
     pub allowed_cidrs: Vec<IpNet>,
     #[serde(rename = "allowedDNSSuffixes")]
     pub allowed_dns_suffixes: Vec<String>,

@@ -1,4 +1,6 @@
 //! Values that are written as strings: durations, sizes and addresses. No I/O.
+//!
+//! The chart's `formats.yaml` has the same formats. The test `chart::formats` compares both.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -6,12 +8,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 use std::time::Duration;
 
+use ipnet::IpNet;
 use pki_certificates::{InvalidName, SubjectAltName};
 use serde::de::{Error as _, IntoDeserializer as _};
 use serde::{Deserialize, Deserializer};
 
-/// The longest duration, about 5,000 years. X.509 dates end with the year 9999.
-const MAX_PERIOD: Duration = Duration::from_secs(5000 * 365 * 24 * 3600);
+/// The units of a duration, with their seconds and the most digits of their number. The longest duration
+/// is under 3,000 years, because X.509 dates end with the year 9999.
+const UNITS: [(char, u64, usize); 4] = [('d', 86_400, 6), ('h', 3600, 6), ('m', 60, 6), ('s', 1, 9)];
 
 /// A string does not have the expected form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -45,20 +49,63 @@ where
     Ok(BTreeMap::deserialize(deserializer)?.into_iter().map(|(Name(key), value)| (key, value)).collect())
 }
 
-/// A duration with a unit, such as `30s`, `1h30m` or `7d`.
+/// A duration such as `30s`, `1h30m` or `7d`: whole numbers, with the larger units first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "serde_json::Value")]
 pub struct Period(pub Duration);
+
+impl Period {
+    /// Parses the value of an upstream flag, which may have fractions of a second.
+    #[must_use]
+    pub fn of_flag(text: &str) -> Option<Self> {
+        humantime::parse_duration(text).ok().filter(|it| u32::try_from(it.as_secs()).is_ok()).map(Self)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (mut rest, mut seconds) = (text, 0);
+        for (unit, factor, digits) in UNITS {
+            if let Some((number, after)) = rest.split_once(unit) {
+                seconds += factor * whole_number(number, digits)?;
+                rest = after;
+            }
+        }
+        (rest.is_empty() && !text.is_empty()).then_some(Self(Duration::from_secs(seconds)))
+    }
+}
 
 impl TryFrom<serde_json::Value> for Period {
     type Error = InvalidScalar;
 
     fn try_from(value: serde_json::Value) -> Result<Self, InvalidScalar> {
-        // `0` is the only number that humantime accepts without a unit.
-        let parsed = value.as_str().filter(|it| *it != "0").and_then(|it| humantime::parse_duration(it).ok());
-        let expected = InvalidScalar("a duration with a unit, such as 90s, 1h30m or 7d");
-        parsed.filter(|it| *it <= MAX_PERIOD).map(Self).ok_or(expected)
+        let expected = InvalidScalar("a duration with a unit, in whole seconds, such as 90s, 1h30m or 7d");
+        value.as_str().and_then(Self::parse).ok_or(expected)
     }
+}
+
+/// Deserializes a [`Period`], or milliseconds such as `500ms`.
+pub(crate) fn short_period<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Period, D::Error> {
+    let value = serde_json::Value::deserialize(deserializer)?;
+    match value.as_str().and_then(|it| whole_number(it.strip_suffix("ms")?, 6)) {
+        Some(milliseconds) => Ok(Period(Duration::from_millis(milliseconds))),
+        None => Period::try_from(value).map_err(D::Error::custom),
+    }
+}
+
+fn whole_number(text: &str, max_digits: usize) -> Option<u64> {
+    text.parse().ok().filter(|_| text.len() <= max_digits && !text.starts_with('+'))
+}
+
+/// Deserializes CIDRs. `IpNet` alone accepts leading zeros and IPv4 notation inside an IPv6 address, which
+/// other programs read in different ways.
+pub(crate) fn cidrs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
+    let parse = |text: &String| {
+        let (address, prefix) = text.split_once('/')?;
+        let cidr = IpNet::new(address.parse().ok()?, prefix.parse().ok()?).ok()?;
+        let is_mixed = address.contains(':') && address.contains('.');
+        (!is_mixed && cidr.prefix_len().to_string() == prefix).then_some(cidr)
+    };
+    let parsed: Option<_> = Vec::<String>::deserialize(deserializer)?.iter().map(parse).collect();
+    parsed.ok_or_else(|| D::Error::custom(InvalidScalar("CIDRs such as 10.96.0.0/16 or fd00:96::/112")))
 }
 
 /// A number of bytes, written like a Kubernetes quantity: `2Gi` or `500M`.
@@ -74,7 +121,15 @@ impl TryFrom<String> for Bytes {
         let power =
             |units: [&str; 5], base: u64| Some(base.pow(units.iter().position(|it| *it == unit)? as u32));
         let factor = power(["", "k", "M", "G", "T"], 1000).or(power(["", "Ki", "Mi", "Gi", "Ti"], 1024));
-        let bytes = factor.and_then(|factor| factor.checked_mul(number.parse().ok()?));
+        // With these lengths, every size fits the 63 bits of the chart's numbers.
+        let digits = if unit.starts_with('T') {
+            6
+        } else if unit.is_empty() {
+            18
+        } else {
+            9
+        };
+        let bytes = factor.and_then(|factor| factor.checked_mul(whole_number(number, digits)?));
         bytes.map(Self).ok_or(InvalidScalar("a size without decimals, such as 2Gi or 500M"))
     }
 }

@@ -18,7 +18,6 @@ use crate::config::scalars::{HostPort, Period};
 use crate::config::typed::Config;
 use crate::config::{external_etcd, subnets};
 
-const SECOND: Duration = Duration::from_secs(1);
 /// Smallest `etcd.quota`, in bytes, that leaves a Kubernetes cluster room for its history.
 const MIN_QUOTA: u64 = 100 * 1024 * 1024;
 
@@ -152,7 +151,7 @@ fn sections(config: &Config) -> Checked {
         positive(supervision.startup_timeout, format_args!("{section}.supervision.startupTimeout"))?;
         positive(supervision.crash_window, format_args!("{section}.supervision.crashWindow"))?;
     }
-    seconds(config.hibernation.after, SECOND, "hibernation.after")?;
+    positive(config.hibernation.after, "hibernation.after")?;
     clients(config)?;
     etcd(config)?;
     external_etcd::check(config)?;
@@ -189,12 +188,12 @@ fn clients(config: &Config) -> Checked {
 fn etcd(Config { etcd, .. }: &Config) -> Checked {
     let defragmentation = &etcd.defragmentation;
     within(&defragmentation.min_free_percent, 1..=99, "etcd.defragmentation.minFreePercent")?;
-    seconds(
+    at_least(
         defragmentation.settle_time,
         timings::MIN_DEFRAGMENTATION_SETTLE_TIME,
         "etcd.defragmentation.settleTime",
     )?;
-    seconds(etcd.update_settle_time, timings::MIN_UPDATE_SETTLE_TIME, "etcd.updateSettleTime")
+    at_least(etcd.update_settle_time, timings::MIN_UPDATE_SETTLE_TIME, "etcd.updateSettleTime")
 }
 
 fn api_server(Config { api_server: api, .. }: &Config) -> Checked {
@@ -204,8 +203,6 @@ fn api_server(Config { api_server: api, .. }: &Config) -> Checked {
     let usable: BTreeSet<_> = issuers.iter().filter(|it| !it.is_empty() && !it.contains(',')).collect();
     let problem = "list at least one issuer, without commas or duplicates";
     ensure(!issuers.is_empty() && usable.len() == issuers.len(), "apiServer.serviceAccountIssuers", problem)?;
-    seconds(api.shutdown.delay, Duration::ZERO, "apiServer.shutdown.delay")?;
-    seconds(api.shutdown.watch_grace_period, Duration::ZERO, "apiServer.shutdown.watchGracePeriod")?;
     let kms = &api.encryption.kms;
     ensure(
         !kms.name.is_empty() && !kms.name.contains(':'),
@@ -213,12 +210,12 @@ fn api_server(Config { api_server: api, .. }: &Config) -> Checked {
         "use a name without colons",
     )?;
     ensure(kms.socket.is_absolute(), "apiServer.encryption.kms.socket", "use an absolute path")?;
-    seconds(kms.timeout, SECOND, "apiServer.encryption.kms.timeout")
+    positive(kms.timeout, "apiServer.encryption.kms.timeout")
 }
 
 fn certificate_authority(Config { certificate_authority: authority, .. }: &Config) -> Checked {
     for (profile, lifetime) in &authority.lifetimes {
-        seconds(
+        at_least(
             *lifetime,
             profile.row().minimum_lifetime,
             &format!("certificateAuthority.lifetimes.{profile}"),
@@ -233,10 +230,7 @@ fn certificate_authority(Config { certificate_authority: authority, .. }: &Confi
     ] {
         within(&number, 1..=1_000_000, &key(name))?;
     }
-    seconds(rotation.service_account_key_notice, Duration::ZERO, &key("serviceAccountKeyNotice"))?;
-    seconds(rotation.encryption_key_retention, Duration::ZERO, &key("encryptionKeyRetention"))?;
-    seconds(rotation.service_account_key_overlap, Duration::ZERO, &key("serviceAccountKeyOverlap"))?;
-    seconds(rotation.certificate_authority_overlap, Duration::ZERO, &key("certificateAuthorityOverlap"))
+    Ok(())
 }
 
 fn nodes(Config { nodes, addons, .. }: &Config) -> Checked {
@@ -250,7 +244,6 @@ fn nodes(Config { nodes, addons, .. }: &Config) -> Checked {
         let has_type = fields.contains_key("apiVersion") || fields.contains_key("kind");
         ensure(!has_type, key, "remove apiVersion and kind, which cannot be changed")?;
     }
-    seconds(nodes.outage_guard, Duration::ZERO, "nodes.outageGuard")?;
     within(&addons.core_dns.replicas.unwrap_or(1), 1..=1000, "addons.coreDNS.replicas")
 }
 
@@ -306,11 +299,7 @@ fn within<T: PartialOrd + Display>(value: &T, range: RangeInclusive<T>, key: &st
     ensure(range.contains(value), key, format_args!("use a number from {} to {}", range.start(), range.end()))
 }
 
-/// Checks that a period has whole seconds and is at least `minimum`. Certificates, stored records
-/// and upstream flags hold whole seconds.
-fn seconds(period: impl Into<Option<Period>>, minimum: Duration, key: &str) -> Checked {
-    let Some(Period(given)) = period.into() else { return Ok(()) };
-    ensure(given.subsec_nanos() == 0, key, "use whole seconds, such as 90s, 1h30m or 7d")?;
+fn at_least(Period(given): Period, minimum: Duration, key: &str) -> Checked {
     ensure(
         given >= minimum,
         key,

@@ -18,7 +18,9 @@ use crate::config::scalars::{Bytes, CertificateName, Period, Text};
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Network {
+    #[serde(deserialize_with = "crate::config::scalars::cidrs")]
     pub service_subnets: Vec<IpNet>,
+    #[serde(deserialize_with = "crate::config::scalars::cidrs")]
     pub pod_subnets: Vec<IpNet>,
     pub dns_domain: String,
 }
@@ -207,6 +209,7 @@ pub struct Backup {
     pub retention: Period,
     pub base_interval: Period,
     pub verify_interval: Period,
+    #[serde(deserialize_with = "crate::config::scalars::short_period")]
     pub max_upload_delay: Period,
 }
 
