@@ -24,6 +24,13 @@ global: {imageRegistry: "", imagePullSecrets: []}
 # @change fixed. A new name would be a new, empty control plane.
 nameOverride: ""
 
+# -- Additional labels for all objects and Pods that the chart renders. A change replaces the Pods.
+# etcd's volume claims do not get them, because their template is immutable. Neither do the Secrets
+# and other objects that the control plane creates while it runs.
+# @schema {open: string}
+# @change safe
+commonLabels: {}
+
 # -- Name of the hosted cluster in the controllers' `--cluster-name` and in kubeadm's configuration.
 # Cloud providers name load balancers and routes by it, so it must be unique in your cloud account.
 # Keep it when you move or restore the control plane. Defaults to the control plane's name and a
@@ -51,13 +58,6 @@ emulatedVersion: ""
 # @change safe
 allowUntestedKubernetes: false
 
-# -- Names of fields to accept in values that have an upstream format, such as audit rules or parts of
-# a Pod spec. Any other unknown field is an error. Use it for a field of a newer version, for example
-# `[newField]`. See docs/how-to/configure-components.md.
-# @schema {items: {type: string, minLength: 1}}
-# @change safe
-allowUnknownFields: []
-
 # -- Your consent to changes that lose data or access, such as `[end-backup/1798737068]`. Copy
 # each entry from the message that rejected the change. An entry allows only that one change. See
 # docs/how-to/change-values.md.
@@ -68,7 +68,6 @@ acceptedChanges: []
 # -- Keep the cluster's state on uninstall, so that a reinstall under the same name reuses it.
 # The state is etcd's volumes, the CA and key Secrets, and the ConfigMaps `<release>-*-record`.
 # Reinstall with at least as many `etcd.replicas` as before, or etcd has no quorum.
-# Must be false if `etcd.storage.emptyDir` is true.
 # @change safe
 keepStateOnUninstall: true
 
@@ -289,11 +288,6 @@ etcd:
     # -- Storage class of the volumes. Defaults to the management cluster's default class.
     # @change fixed. Restore a backup into a new release to change it.
     className: ""
-    # -- Store data in an emptyDir instead of a persistent volume. For development only: deleting a
-    # Pod deletes its data. A single member therefore blocks node drains and its own updates.
-    # Requires `keepStateOnUninstall: false`.
-    # @change fixed. Restore a backup into a new release to change it.
-    emptyDir: false
   # -- Database size at which etcd rejects writes. At most 80% of `etcd.storage.size`, and at least
   # 400Mi less than that size. Stay below 40% of the volume to leave space for defragmenting a full
   # database.
@@ -365,8 +359,8 @@ etcd:
   # @change safe
   terminationGracePeriodSeconds: 120
   # -- Resources of the etcd container and its init container. The memory limit should be four
-  # times `etcd.quota`. GOMEMLIMIT is set to 90% of the limit. See
-  # docs/how-to/size-the-control-plane.md.
+  # times `etcd.quota`. GOMEMLIMIT is set to 90% of the limit. In all `resources`, an empty string
+  # removes a default, as in `limits: {memory: ""}`. See docs/how-to/size-the-control-plane.md.
   # @schema {open: true}
   # @change safe
   resources:
@@ -386,11 +380,14 @@ etcd:
   pod: {}
 
 apiServer:
-  # -- Number of kube-apiserver replicas. Set it to null to let an autoscaler choose 2 or more. See
-  # docs/how-to/autoscale.md.
-  # @schema {type: [integer, "null"], minimum: 1, maximum: 16}
+  # -- Number of kube-apiserver replicas, unless `apiServer.autoscaled` is true.
+  # @schema {minimum: 1, maximum: 16}
   # @change safe
   replicas: 2
+  # -- Leave the number of replicas to an autoscaler, which must keep 2 or more. See
+  # docs/how-to/autoscale.md.
+  # @change safe
+  autoscaled: false
   # -- Override the kube-apiserver image.
   # @schema {like: etcd.image}
   # @change safe
@@ -496,7 +493,8 @@ apiServer:
     # @schema {open: string}
     # @change safe
     labels: {}
-    # -- Annotations for the Ingresses. They must make your controller pass TLS through.
+    # -- Annotations for the Ingresses. They must make your controller pass TLS through. An empty
+    # string removes the default annotation.
     # @schema {open: string}
     # @change safe
     annotations: {nginx.ingress.kubernetes.io/ssl-passthrough: "true"}
@@ -1291,7 +1289,7 @@ import:
   awaitSnapshot: false
 
 # -- Create PodDisruptionBudgets that let a node drain evict one Pod per component at a time. A
-# single etcd member with a volume gets no budget. With `etcd.storage.emptyDir`, etcd always gets one.
+# single etcd member gets no budget.
 # @change safe
 podDisruptionBudgets: true
 
@@ -1371,7 +1369,7 @@ grafanaDashboard:
   # Prometheus scrapes, so enable it in one release only.
   # @change safe
   enabled: false
-  # -- Labels by which Grafana's sidecar finds the ConfigMap.
+  # -- Labels by which Grafana's sidecar finds the ConfigMap. An empty string removes the default label.
   # @schema {open: string}
   # @change safe
   labels: {grafana_dashboard: "1"}

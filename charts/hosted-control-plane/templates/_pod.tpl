@@ -17,7 +17,8 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
 
 {{/* The component's `pod` values, merged over the shared `pods` values, as YAML. */}}
 {{- define "pilothouse.podValues" }}
-  {{- merge (.values.pod | default dict | deepCopy) .root.Values.pods | toYaml }}
+  {{- $common := dict "labels" (.root.Values.commonLabels | default dict) }}
+  {{- merge (.values.pod | default dict | deepCopy) (deepCopy .root.Values.pods) $common | toYaml }}
 {{- end }}
 
 {{/* Metadata of a Pod template. */}}
@@ -29,13 +30,9 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
   {{- end }}
   {{- $metadata := dict "labels" $labels "annotations" (.annotations | default dict | deepCopy) }}
   {{- $pod := include "pilothouse.podValues" . | fromYaml }}
-  {{- /* cluster-autoscaler keeps a node that has an emptyDir on disk, unless the Pod lists that volume. It can
-         be configured to ignore emptyDirs, so a Pod with etcd's data in one also objects explicitly. */}}
+  {{- /* cluster-autoscaler keeps a node that has an emptyDir on disk, unless the Pod lists that volume. */}}
   {{- $given := $pod.annotations | default dict }}
-  {{- if and .stateful .root.Values.etcd.storage.emptyDir }}
-    {{- $key := "cluster-autoscaler.kubernetes.io/safe-to-evict" }}
-    {{- $_ := set $metadata.annotations $key (get $given $key | default "false") }}
-  {{- else if and (not .service) (eq .root.Values.images.supervisorDelivery "InitContainer") }}
+  {{- if and (not .service) (eq .root.Values.images.supervisorDelivery "InitContainer") }}
     {{- $key := "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" }}
     {{- $_ := set $metadata.annotations $key (list "supervisor" (get $given $key) | compact | join ",") }}
   {{- end }}
@@ -74,15 +71,13 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
 {{- $pod := include "pilothouse.podValues" . | fromYaml }}
 {{- /* These tolerations evict Pods from a failed node sooner than the Kubernetes default of 300 s. etcd
        keeps the default, because a StatefulSet does not replace a Pod until its node is known to be
-       gone. With an emptyDir, etcd is never evicted, so that its data returns with the node. */}}
+       gone. */}}
 {{- $tolerations := list }}
 {{- range $key := list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" }}
   {{- $toleration := dict "key" $key "operator" "Exists" "effect" "NoExecute" }}
   {{- if not $.stateful }}
     {{- $seconds := include "pilothouse.seconds" $.root.Values.nodeFailureToleration | int64 }}
     {{- $tolerations = append $tolerations (set $toleration "tolerationSeconds" $seconds) }}
-  {{- else if $.root.Values.etcd.storage.emptyDir }}
-    {{- $tolerations = append $tolerations $toleration }}
   {{- end }}
 {{- end -}}
 serviceAccountName: {{ include "pilothouse.release" .root }}-{{ .name }}
@@ -187,7 +182,7 @@ initContainers:
     resources:
       {{- /* Reusing the main container's resources does not increase the Pod's total. It also
              satisfies any ResourceQuota that the main container satisfies. */}}
-      {{- toYaml .values.resources | nindent 6 }}
+      {{- include "pilothouse.resources" .values.resources | nindent 6 }}
     {{- include "pilothouse.containerSecurity" "" | nindent 4 }}
     terminationMessagePolicy: FallbackToLogsOnError
     volumeMounts:
@@ -197,6 +192,13 @@ initContainers:
   {{- toYaml . | nindent 2 }}
   {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* A container's resources as YAML, without the amounts that are empty. Argument: a `resources` value. */}}
+{{- define "pilothouse.resources" }}
+  {{- $resources := . | default dict | deepCopy }}
+  {{- include "pilothouse.removeEmpty" $resources }}
+  {{- toYaml $resources }}
 {{- end }}
 
 {{/* A container's security context. Argument: a capability to add, or "". */}}
@@ -230,7 +232,7 @@ env:
   {{- toYaml . | nindent 2 }}
   {{- end }}
 resources:
-  {{- toYaml .values.resources | nindent 2 }}
+  {{- include "pilothouse.resources" .values.resources | nindent 2 }}
 {{ include "pilothouse.containerSecurity" .capability }}
 terminationMessagePolicy: FallbackToLogsOnError
 {{- /* Probes go to the Pilothouse process, never to its child. They need no initial delay and no startup

@@ -20,8 +20,8 @@ tests:
     template: validation/validate.yaml
     values: [scenarios/autoscaled.yaml]
     set: {hibernation.after: 1h}
-    asserts: [{failedTemplate: {errorPattern: Set apiServer.replicas to a number}}]
-  - it: rejects an autoscaler for etcd
+    asserts: [{failedTemplate: {errorPattern: apiServer.autoscaled}}]
+  - it: rejects a missing replica count
     template: validation/validate.yaml
     set: {etcd.replicas: null}
     asserts: [{failedTemplate: {errorPattern: etcd.replicas}}]
@@ -34,12 +34,3 @@ tests:
           value:
             backup.velero.io/backup-volumes-excludes: runtime
             cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: "supervisor,logs"
-  - it: keeps the node of an emptyDir with etcd's data
-    template: etcd/statefulset.yaml
-    set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false}
-    asserts:
-      - equal:
-          path: spec.template.metadata.annotations
-          value:
-            backup.velero.io/backup-volumes-excludes: runtime
-            cluster-autoscaler.kubernetes.io/safe-to-evict: "false"

@@ -56,32 +56,6 @@ tests:
     template: etcd/statefulset.yaml
     asserts:
       - notExists: {path: "spec.volumeClaimTemplates[0].spec.storageClassName"}
-  - it: has no claim with an emptyDir
-    template: etcd/statefulset.yaml
-    set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false}
-    asserts:
-      - notExists: {path: spec.volumeClaimTemplates}
-      - contains: {path: spec.template.spec.volumes, content: {name: data, emptyDir: {}}}
-      - contains:
-          path: spec.template.spec.tolerations
-          content: {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute}
-  - it: has a claim with the small preset
-    template: etcd/statefulset.yaml
-    values: [../values-small.yaml]
-    asserts:
-      - exists: {path: spec.volumeClaimTemplates}
-  - it: may not evict the only copy of the data
-    template: etcd/rbac.yaml
-    documentSelector: {path: kind, value: Role}
-    set: {etcd.storage.emptyDir: true, etcd.replicas: 1}
-    asserts:
-      - notContains: {path: rules, any: true, content: {resources: [pods/eviction]}}
-  - it: always has a disruption budget with an emptyDir
-    template: etcd/policies.yaml
-    documentIndex: 0
-    set: {etcd.storage.emptyDir: true, podDisruptionBudgets: false}
-    asserts:
-      - equal: {path: spec.maxUnavailable, value: 1}
   - it: passes the quota and shutdown timing
     template: etcd/statefulset.yaml
     asserts:

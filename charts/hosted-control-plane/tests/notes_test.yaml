@@ -23,13 +23,10 @@ tests:
       - matchRegexRaw: {pattern: "delete configmap demo-etcd-record demo-settings-record demo-version-record\n"}
       - matchRegexRaw: {pattern: "Reinstall with etcd.replicas=3 or more"}
       - notMatchRegexRaw: {pattern: "WARNING"}
-  - it: warns about an emptyDir
+  - it: says that an uninstall deletes the data if state is not kept
     values: [../values-small.yaml]
-    set: {etcd.storage.emptyDir: true}
     asserts:
       - matchRegexRaw: {pattern: "deletes all data, CAs and keys"}
-      - notMatchRegexRaw: {pattern: "delete persistentvolumeclaims"}
-      - matchRegexRaw: {pattern: "WARNING: Deleting an etcd Pod deletes its data"}
   - it: warns if etcd's memory is less than four times its quota
     set: {etcd.quota: 4Gi}
     asserts:

@@ -68,22 +68,9 @@ tests:
   - it: accepts decimal units
     set: {etcd.quota: 8G, etcd.storage.size: 10G}
     asserts: [{notFailedTemplate: {}}]
-  - it: rejects a storage class with an emptyDir
-    set: {etcd.storage.emptyDir: true, etcd.storage.className: fast}
-    asserts: [{failedTemplate: {errorPattern: "Remove etcd.storage.className"}}]
-  - it: rejects keeping state with an emptyDir
-    set: {etcd.storage.emptyDir: true}
-    asserts:
-      - {failedTemplate: {errorPattern: "Set keepStateOnUninstall to false, or set etcd.storage.emptyDir to false"}}
-  - it: rejects a pause with an emptyDir
-    set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false, paused: true}
-    asserts: [{failedTemplate: {errorPattern: "Pausing etcd would delete its data"}}]
   - it: rejects a pause if state is not kept
     set: {keepStateOnUninstall: false, paused: true}
     asserts: [{failedTemplate: {errorPattern: "Apply keepStateOnUninstall: true first"}}]
-  - it: accepts an emptyDir if state is not kept
-    set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false}
-    asserts: [{notFailedTemplate: {}}]
   - it: rejects the client port as metrics port
     set: {etcd.metricsPort: 2379}
     asserts: [{failedTemplate: {errorPattern: "Port 2379 .*Set etcd.metricsPort to another port"}}]

@@ -192,63 +192,27 @@ async fn repeated_syncs_keep_what_the_processes_wrote() {
     }
 }
 
-/// No kubelet runs, so the test writes the Pod's status.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn storage_cannot_change_and_the_only_copy_cannot_be_evicted() {
+async fn storage_cannot_change() {
     let management = Management::ready().await;
     let kubectl = |line: &str| management.kubectl(&format!("--namespace=tenants {line}"));
     let small = [chart().join("values-small.yaml")];
     let helm = |line: &str| management.helm(HELM, line, Some(&chart()), &small);
-    let assert_fails = |command: &mut Command, line: &str, expected: &str| {
-        command
-            .args(line.split(' '))
-            .arg("--namespace=tenants")
-            .env("KUBECONFIG", management.plane.kubeconfig());
-        let errors = String::from_utf8(command.output().expect("it starts").stderr).expect("text");
-        assert!(errors.contains(expected), "{line}: {errors}");
-    };
-    let assert_rejected = |release: &str, line: &str, expected: &str| {
+    let assert_rejected = |release: &str, setting: &str, expected: &str| {
         let mut command = Command::new(std::env::var_os(HELM).expect("the path of Helm is set"));
-        assert_fails(
-            command.args(["upgrade", release]).arg(chart()).arg("-f").arg(&small[0]),
-            line,
-            expected,
-        );
-    };
-    let assert_kubectl_fails = |line: &str, input: &str, expected: &str| {
-        let mut file = tempfile::NamedTempFile::new().expect("a file");
-        file.write_all(input.as_bytes()).expect("the file is written");
-        let line = format!("{line} --filename={}", file.path().display());
-        assert_fails(&mut Command::new(component("kubectl")), &line, expected);
+        command.args(["upgrade", release]).arg(chart()).arg("-f").arg(&small[0]);
+        command.args([setting, "--namespace=tenants"]).env("KUBECONFIG", management.plane.kubeconfig());
+        let errors = String::from_utf8(command.output().expect("it starts").stderr).expect("text");
+        assert!(errors.contains(expected), "{setting}: {errors}");
     };
 
     helm("install volume");
     management.pods("volume", 7 + 1).await;
-    assert_rejected("volume", "--set=etcd.storage.emptyDir=true", "Set etcd.storage.emptyDir to false");
     assert_rejected("volume", "--set=etcd.storage.className=fast", r#"Set etcd.storage.className to """#);
     assert_rejected("volume", "--set=etcd.storage.size=3Gi", "cannot change from 2Gi to 3Gi");
     helm("upgrade volume --set=etcd.storage.size=2048Mi");
     kubectl("delete statefulset volume-etcd --cascade=orphan");
     assert_rejected("volume", "--set=etcd.storage.size=3Gi", "data-volume-etcd-0 has only 2Gi");
-
-    helm("install empty --set=etcd.storage.emptyDir=true");
-    management.pods("empty", 7).await;
-    assert_rejected("empty", "--set=logging.level=debug", "Set etcd.storage.emptyDir to true");
-    // Without `lookup`, Kubernetes rejects the whole StatefulSet, so its Pod is not outdated.
-    let rendered = helm("template empty --show-only=templates/etcd/statefulset.yaml");
-    assert_kubectl_fails("apply --server-side --field-manager=helm", &rendered, "is invalid");
-    for (ready, healthy) in [("True", 1), ("False", 0)] {
-        let status = serde_json::json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": ready}]}});
-        kubectl(&format!("patch pod empty-etcd-0 --subresource=status --patch={status}"));
-        kubectl(&format!(
-            "wait pdb/empty-etcd-only-copy --for=jsonpath={{.status.currentHealthy}}={healthy}"
-        ));
-        assert_kubectl_fails(
-            "create --raw=/api/v1/namespaces/tenants/pods/empty-etcd-0/eviction",
-            r#"{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "empty-etcd-0"}}"#,
-            "disruption budget",
-        );
-    }
 }
 
 /// Runs the commands of the `helm test` Pod against a control plane that is still starting.

@@ -111,7 +111,6 @@ running:
       says: the running API servers could not read
       oneSide: The chart does not repeat this rule. The old Pods keep serving.
       leaves: {apiServer.encryption.kms.mode: DecryptOnly}
-    - {set: {etcd.storage.emptyDir: true}, by: [chart], says: from false to true, oneSide: *objects}
     - set: {paused: true, keepStateOnUninstall: true}
       by: [chart]
       says: only once the Pods have run
@@ -207,8 +206,3 @@ claims:
   kubectl: [delete statefulset claims-etcd --cascade=foreground]
   cases:
     - {set: {etcd.storage.size: 20Gi}, by: [chart], says: has only 10Gi, oneSide: *objects}
-    - set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false}
-      by: [chart]
-      says: has data in the claim
-      oneSide: *objects
-      leaves: {keepStateOnUninstall: false}

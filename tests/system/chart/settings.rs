@@ -158,7 +158,6 @@ fn a_value_rolls_exactly_the_components_that_read_it() -> Result<()> {
         (r#"apiServer.serviceAccountIssuers=["other"]"#, &[Authority, Api]),
         ("apiServer.anonymousIssuerDiscovery=true", &[Api, Bootstrap]),
         (r#"apiServer.encryption.resources=["configmaps"]"#, &[Authority, Api, Bootstrap]),
-        (r#"allowUnknownFields=["newField"]"#, &[Api, Bootstrap]),
         ("nodes.kubeletConfiguration.featureGates.One=true", &[Api, Bootstrap]),
         ("nodes.delayCARotation=false", &[Authority]),
         ("nodes.kubeletConfiguration.maxPods=9,addons.coreDNS.replicas=9", &[Bootstrap]),

@@ -13,10 +13,6 @@ valid:
   - {acceptedChanges: [remove-access/a, end-backup/1, drop-timeline/a, use-older-keys/a, import/a.b]}
   - {acceptedChanges: [forget-nodes/1, "ignore-recorded/a.example:443"]}
   - {etcd.extraArgs: ["--listen-metrics-urls=http://[fd00::2381]:12381"], konnectivity.extraArgs: [--admin-port=8093]}
-  - allowUnknownFields: [newField]
-    nodes.kubeletConfiguration: {newField: 1}
-    apiServer.audit: {enabled: true, rules: [{level: None, newField: [a]}]}
-    pods.tolerations: [{operator: Exists, newField: {any: 1}}]
   # Fields of embedded structs, and fields that take a number or a string.
   - pods.volumes:
       - {name: a, configMap: {name: a, defaultMode: 420}}
@@ -95,7 +91,7 @@ invalid:
   # Unknown fields in an upstream format. kube-apiserver would apply this rule to every request.
   apiServer.audit.rules[0].user:
     - apiServer.audit: &audit {enabled: true, rules: [{level: None, user: ["system:kube-proxy"]}, {level: Metadata}]}
-    - {apiServer.audit: *audit, allowUntestedKubernetes: true, allowUnknownFields: [other]}
+    - {apiServer.audit: *audit, allowUntestedKubernetes: true}
   apiServer.audit.rules[1].resources[0].resourcenames:
     - apiServer.audit.rules: [{level: Metadata}, {level: None, resources: [{resourcenames: [a]}]}]
   apiServer.jwtAuthenticators[0].claimValidationRule:

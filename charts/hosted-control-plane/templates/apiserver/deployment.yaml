@@ -20,13 +20,13 @@
       "annotations" $annotations "capability" "NET_BIND_SERVICE" }}
 {{- /* A pause removes an autoscaled Deployment, because the autoscaler owns its replica count
        (docs/design/management-cluster.md#autoscaling). */}}
-{{- if or $api.replicas (not .Values.paused) }}
+{{- if not (and $api.autoscaled .Values.paused) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
 spec:
-  {{- if $api.replicas }}
+  {{- if not $api.autoscaled }}
   replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $api.replicas) }}
   {{- end }}
   {{- include "pilothouse.rollout" (dict "maxSurge" 1) | nindent 2 }}
@@ -52,7 +52,7 @@ spec:
           args:
             {{- $omitted := list
                   "service" "externalAddresses" "endpointAddresses" "tlsRoute" "ingress" "certSANs"
-                  "jwtAuthenticators" "audit" }}
+                  "jwtAuthenticators" "audit" "autoscaled" }}
             {{- include "pilothouse.arguments" (dict
                   "component" $component
                   "section" "apiServer"
@@ -125,7 +125,6 @@ apiServer:
 {{- if include "pilothouse.nodeProxyAddress" . }}
 instance: {ports: {nodeProxy: 6445}}
 {{- end }}
-allowUnknownFields: {{ toJson .Values.allowUnknownFields }}
 kubernetesVersion: {{ include "pilothouse.kubernetesVersion" . | quote }}
 emulatedVersion: {{ toJson .Values.emulatedVersion }}
 featureGates: {{ toJson .Values.featureGates }}

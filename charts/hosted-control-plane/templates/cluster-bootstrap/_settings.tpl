@@ -7,7 +7,6 @@
 nodes: {{ toJson $nodes }}
 addons: {{ include "pilothouse.settings.addons" . }}
 acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "forget-nodes")) }}
-allowUnknownFields: {{ toJson .Values.allowUnknownFields }}
 clusterName: {{ include "pilothouse.clusterName" . | quote }}
 manifests: {{ .Values.manifests | default list | toJson }}
 management:

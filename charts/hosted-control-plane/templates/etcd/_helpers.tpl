@@ -1,11 +1,5 @@
 {{/* Helpers that several templates of etcd share. */}}
 
-{{/* "true" if deleting one etcd Pod would delete the only copy of the data, or nothing.
-     Argument: context. */}}
-{{- define "pilothouse.podHasOnlyCopy" }}
-  {{- if and .Values.etcd.storage.emptyDir (eq (int .Values.etcd.replicas) 1) }}true{{ end }}
-{{- end }}
-
 {{/* The port of etcd's plain HTTP metrics, or 0. Argument: context. */}}
 {{- define "pilothouse.etcdMetricsPort" }}
   {{- if kindIs "invalid" .Values.etcd.metricsPort }}
@@ -19,7 +13,7 @@
      immutable, so the name has its hash. Argument: context. */}}
 {{- define "pilothouse.preflightSuffix" }}
   {{- $etcd := .Values.etcd }}
-  {{- $isNeverUpdated := or ($etcd.external).endpoints $etcd.storage.emptyDir .Values.paused }}
+  {{- $isNeverUpdated := or ($etcd.external).endpoints .Values.paused }}
   {{- if and $etcd.preflight (eq (int $etcd.replicas) 1) (not $isNeverUpdated) -}}
     etcd-preflight-{{ include "pilothouse.preflightPod" . | sha256sum | trunc 8 }}
   {{- end }}

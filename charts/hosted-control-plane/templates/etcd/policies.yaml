@@ -3,23 +3,9 @@
        node-local disk. The budget allows one disruption even with five members, because two
        concurrent drains would leave no margin. If two members are unhealthy, the budget therefore
        denies all evictions, and the leader's supervisor deletes an unhealthy, outdated Pod instead.
-       A single member with a volume gets no budget, because a drain could never finish. */}}
-{{- if and (or .Values.podDisruptionBudgets .Values.etcd.storage.emptyDir) (gt (int .Values.etcd.replicas) 1) }}
+       A single member gets no budget, because a drain could never finish. */}}
+{{- if and .Values.podDisruptionBudgets (gt (int .Values.etcd.replicas) 1) }}
 {{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "etcd" "unhealthyPodEvictionPolicy" "IfHealthyBudget") }}
----
-{{- end }}
-{{- /* This budget allows no eviction, because the Pod has the only copy of the data. */}}
-{{- if include "pilothouse.podHasOnlyCopy" . }}
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  {{- include "pilothouse.metadata" (dict "root" $ "name" "etcd" "suffix" "etcd-only-copy") | nindent 2 }}
-spec:
-  maxUnavailable: 0
-  unhealthyPodEvictionPolicy: IfHealthyBudget
-  selector:
-    matchLabels:
-      {{- include "pilothouse.selector" (dict "root" $ "name" "etcd") | nindent 6 }}
 ---
 {{- end }}
 {{- $clients := dict "root" $ "components" (list "kube-apiserver" "etcd-backup") "ports" (list 2379) }}

@@ -47,7 +47,7 @@ rules:
     resources: [jobs]
     verbs: [get]
   {{- $replacesLostVolumes := include "pilothouse.seconds" .Values.etcd.lostVolumeTimeout | int }}
-  {{- if and $replacesLostVolumes (not .Values.etcd.storage.emptyDir) }}
+  {{- if $replacesLostVolumes }}
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     resourceNames:
@@ -56,7 +56,6 @@ rules:
       {{- end }}
     verbs: [delete]
   {{- end }}
-  {{- if not (include "pilothouse.podHasOnlyCopy" .) }}
   - apiGroups: [""]
     resources: [pods/eviction]
     resourceNames:
@@ -67,5 +66,4 @@ rules:
     resourceNames:
       {{- toYaml $pods | nindent 6 }}
     verbs: [delete]
-  {{- end }}
 {{- end }}

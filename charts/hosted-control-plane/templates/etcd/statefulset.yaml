@@ -80,12 +80,6 @@
           configMap: {name: {{ $release }}-restore-ca, optional: true}
         {{- end }}
         {{- end }}
-        {{- if $etcd.storage.emptyDir }}
-        {{- /* No sizeLimit: the kubelet enforces it by deleting the Pod, and a defragmentation can
-               exceed it. etcd.quota limits the data. */}}
-        - name: data
-          emptyDir: {}
-        {{- end }}
 {{- end }}
 
 {{- if not (.Values.etcd.external).endpoints }}
@@ -128,7 +122,6 @@ spec:
       {{- include "pilothouse.selector" $component | nindent 6 }}
   template:
     {{- include "pilothouse.etcdPod" . }}
-  {{- if not $etcd.storage.emptyDir }}
   volumeClaimTemplates:
     {{- /* The API server adds apiVersion and kind. Setting them avoids a diff in GitOps tools. */}}
     - apiVersion: v1
@@ -144,7 +137,6 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ $etcd.storage.size }}}
-  {{- end }}
 {{- end }}
 
 {{- /* The settings that come from outside the component's own values, as YAML. Argument: context. */}}

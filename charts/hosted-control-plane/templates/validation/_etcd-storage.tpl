@@ -19,20 +19,11 @@
     - etcd.quota {{ $etcd.quota }} is too small for a working cluster. Set it to at least 100Mi.
   {{- end }}
 
-  {{- if and $storage.emptyDir $storage.className }}
-    - An emptyDir has no storage class. Remove etcd.storage.className, or set etcd.storage.emptyDir to false.
-  {{- end }}
   {{- $pausesEtcd := and .Values.paused (not ($etcd.external).endpoints) }}
-  {{- if and $pausesEtcd $storage.emptyDir }}
-    - Pausing etcd would delete its data, because etcd.storage.emptyDir is true. Set paused to false.
-  {{- else if and $pausesEtcd (not .Values.keepStateOnUninstall) }}
+  {{- if and $pausesEtcd (not .Values.keepStateOnUninstall) }}
     {{- /* Kubernetes removes the owner of a claim only while its Pod exists. */}}
     - The volumes of a paused etcd cannot be protected from an uninstall later. Apply keepStateOnUninstall: true
       first, and then set paused.
-  {{- end }}
-  {{- if and $storage.emptyDir .Values.keepStateOnUninstall }}
-    - etcd.storage.emptyDir cannot be combined with keepStateOnUninstall, because a reinstall would wait forever
-      for the deleted data. Set keepStateOnUninstall to false, or set etcd.storage.emptyDir to false.
   {{- end }}
 
   {{- /* Kubernetes also rejects a changed claim template, but only after Helm has applied the other
@@ -42,21 +33,7 @@
     {{- $name := printf "%s-etcd" (include "pilothouse.release" .) }}
     {{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace $name }}
     {{- $claimTemplate := dig "spec" "volumeClaimTemplates" list $statefulSet | first }}
-    {{- /* During a volume expansion, the Pods run without a StatefulSet. */}}
-    {{- $firstPod := lookup "v1" "Pod" $namespace (printf "%s-0" $name) }}
-    {{- $pod := dig "spec" "template" dict $statefulSet | default $firstPod }}
-    {{- $wantsEmptyDir := not (empty $storage.emptyDir) }}
-    {{- $hasEmptyDir := false }}
-    {{- range dig "spec" "volumes" list $pod }}
-      {{- if and (eq .name "data") (hasKey . "emptyDir") }}
-        {{- $hasEmptyDir = true }}
-      {{- end }}
-    {{- end }}
-
-    {{- if and .Release.IsUpgrade $pod (ne $hasEmptyDir $wantsEmptyDir) }}
-      - etcd.storage.emptyDir cannot change from {{ $hasEmptyDir }} to {{ $wantsEmptyDir }}. Set
-        etcd.storage.emptyDir to {{ $hasEmptyDir }}. To change it, restore a backup into a new release.
-    {{- else if $claimTemplate }}
+    {{- if $claimTemplate }}
       {{- $class := $claimTemplate.spec.storageClassName | default "" }}
       {{- $wantedClass := $storage.className | default "" }}
       {{- if ne $class $wantedClass }}
@@ -75,10 +52,7 @@
         {{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace $claimName }}
         {{- if and $claim (not $claim.metadata.deletionTimestamp) }}
           {{- $size := $claim.spec.resources.requests.storage }}
-          {{- if $wantsEmptyDir }}
-            - etcd.storage.emptyDir is true, but this release has data in the claim {{ $claimName }}. Set
-              etcd.storage.emptyDir to false, or use another release name.
-          {{- else if lt (include "pilothouse.bytes" $size | int64) $bytes }}
+          {{- if lt (include "pilothouse.bytes" $size | int64) $bytes }}
             - etcd.storage.size is {{ $storage.size }}, but the claim {{ $claimName }} has only {{ $size }}. Set
               etcd.storage.size to {{ $size }}, or expand the claim first.
           {{- end }}

@@ -29,7 +29,7 @@
           "backup.url" .Values.backup.url
           "restore.url" .Values.restore.url
           "import.awaitSnapshot" .Values.import.awaitSnapshot
-          "etcd.storage" (or (ne $storage.size $defaults.storage.size) $storage.className $storage.emptyDir)
+          "etcd.storage" (or (ne $storage.size $defaults.storage.size) $storage.className)
           "etcd.supervision" ($etcd.supervision | default dict | values | compact)
           "etcd.metricsPort" $etcd.metricsPort
           "etcd.extraArgs" $etcd.extraArgs

@@ -3,7 +3,6 @@ global: {imageRegistry: mirror.example.com, imagePullSecrets: [mirror]}
 kubernetesVersion: 1.36.3
 emulatedVersion: 1.35.4
 allowUntestedKubernetes: true
-allowUnknownFields: [newField]
 acceptedChanges: [end-backup/1]
 keepStateOnUninstall: false
 images:
@@ -15,6 +14,7 @@ images:
 network: {podSubnets: [10.244.0.0/15], dnsDomain: example.internal}
 featureGates: {ContextualLogging: true}
 logging: {level: debug, format: text}
+commonLabels: {example.com/cost-center: "42"}
 pods:
   labels: {team: harbor}
   annotations: {example.com/contact: harbor}

@@ -82,7 +82,7 @@ impl Values {
             ensure(values.replicas(component) <= max, format_args!("{section}.replicas"), problem)?;
         }
         values.config.validate()?;
-        values.config.check_upstream_fields(&values.saved)?;
+        values.saved.check_upstream_fields()?;
         check_keys(values.saved.clone())?;
         check_advertised(&values.config)?;
         check_stores(&values.config)?;

@@ -92,5 +92,5 @@ fn validate(settings: &[Setting]) -> Result<(), ConfigError> {
     let document = Document(keeping_values(settings).as_object().cloned().unwrap_or_default());
     let config = Config::new(&document)?;
     config.validate()?;
-    config.check_upstream_fields(&document)
+    document.check_upstream_fields()
 }

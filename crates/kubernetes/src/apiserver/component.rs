@@ -239,7 +239,7 @@ impl Supervised for Apiserver {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         // If the previous child could not be spawned, `on_exit` has not run.
         self.child.take();
-        audit_policy::check(&self.context.config, &self.context.child.extra_arguments)?;
+        audit_policy::check(&self.context.child.extra_arguments)?;
         retry_while_disk_full(progress, || self.config_files.refresh(), RenderError::is_disk_full).await?;
         let quorum = async {
             if let Some(fence) = &self.checks.fence {

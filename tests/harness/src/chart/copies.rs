@@ -35,6 +35,19 @@ impl ChartCopies {
         Ok(copy)
     }
 
+    /// Copies the main chart, replaces etcd's volume claim with an emptyDir, and returns the copy's path.
+    pub fn with_etcd_in_an_empty_dir(&self) -> Result<PathBuf> {
+        let copy = self.directory.path().join("ephemeral");
+        copy_directory(&checkout().join("charts/hosted-control-plane"), &copy)?;
+        let file = copy.join("templates/etcd/statefulset.yaml");
+        let text = fs::read_to_string(&file)?;
+        // The claim follows the Pod's list of volumes, and ends at the next unindented line.
+        let (before, claim) = text.split_once("  volumeClaimTemplates:").context("etcd has no claim")?;
+        let after = &claim[claim.find("\n{{").context("the claim has no end")?..];
+        write(&file, &[before, "        - {name: data, emptyDir: {}}", after].concat())?;
+        Ok(copy)
+    }
+
     /// Renders a copy of the chart that has another version.
     pub fn render_with_version(
         &self,

@@ -54,7 +54,7 @@ pub(super) struct Evidence {
 /// add-ons.
 pub(super) type Configuration = BTreeMap<String, Value>;
 
-fn describe(error: impl std::error::Error + 'static) -> String {
+pub(super) fn describe(error: impl std::error::Error + 'static) -> String {
     base_telemetry::error_chain(&error)
 }
 
@@ -63,7 +63,7 @@ fn secret_name(step: usize) -> String {
 }
 
 /// Creates or updates an object in the namespace `default`.
-async fn put<K>(client: &Client, name: &str, mut object: Value) -> Result<K, String>
+pub(super) async fn put<K>(client: &Client, name: &str, mut object: Value) -> Result<K, String>
 where
     K: Resource<Scope = kube::core::NamespaceResourceScope, DynamicType = ()>,
     K: Clone + std::fmt::Debug + serde::de::DeserializeOwned,
@@ -208,7 +208,6 @@ pub(super) fn verdict(status: &Status, rejection: Rejection, expected: &[Reason]
         .any(|reason| verdict.is_degraded_by(*reason, ""));
     let is_right = match rejection {
         Rejection::Never => is_ready,
-        Rejection::Possible => is_ready || is_rejected,
         Rejection::Required => is_rejected,
     };
     if is_right {

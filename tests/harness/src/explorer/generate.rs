@@ -146,9 +146,6 @@ impl Generator {
                 self.values.extend(values(option));
             }
         }
-        if self.place == Place::Hosted && !self.has_three_members() && self.random.random_bool(0.2) {
-            self.values.extend(values(json!({"etcd.storage.emptyDir": true, "keepStateOnUninstall": false})));
-        }
         self.plan.nodes = self.random.random();
         if self.plan.nodes {
             // A CA rotation must not wait for the fake nodes, which cannot run its script.
@@ -170,11 +167,6 @@ impl Generator {
 
     fn has_three_members(&self) -> bool {
         !self.values.contains_key("etcd.replicas")
-    }
-
-    /// Whether etcd's data ends with its Pod. Updates of that Pod are then blocked.
-    fn is_ephemeral(&self) -> bool {
-        self.values.contains_key("etcd.storage.emptyDir")
     }
 
     /// Adds one step, or several that belong together.
@@ -237,10 +229,6 @@ impl Generator {
         for _ in 0..self.random.random_range(0..4_u32) {
             set.extend(self.sample(Class::Safe).map(|more| more.set.clone()).unwrap_or_default());
         }
-        if self.is_ephemeral() {
-            self.add(Change::Set(set));
-            return self.add(Change::RollBack);
-        }
         self.add_with_some_faults(Change::Set(set.clone()));
         if class != Class::OneWay && self.random.random() {
             self.add_with_some_faults(Change::RollBack);
@@ -263,9 +251,6 @@ impl Generator {
     /// Adds a step in which something happens to a sleeping control plane.
     fn add_sleep(&mut self) {
         if !self.values.contains_key(HIBERNATION) {
-            if self.is_ephemeral() {
-                return;
-            }
             let set = values(json!({HIBERNATION: "5s", FREEZE: self.choose(&["0s", "10s", "1h"])}));
             self.values.extend(set.clone());
             self.add(Change::Set(set));
@@ -274,7 +259,7 @@ impl Generator {
         let event = match self.random.random_range(0..4_u32) {
             0 => Event::Change(Change::Rotate(self.choose(&RotationTarget::ALL))),
             1 => Event::Change(Change::RevokeAdminKubeconfig),
-            2 => Event::Change(Change::Restart(self.restartable())),
+            2 => Event::Change(Change::Restart(self.choose(&WITH_CHILD))),
             _ => Event::Fault(Fault::Kill(vec![(self.replica_of(component), Role::Supervisor)])),
         };
         self.plan.steps.push([Event::Change(Change::Sleep), event].map(at_once).into());
@@ -291,13 +276,8 @@ impl Generator {
             }
             (Place::Hosted, 2) => Change::AbortRollout,
             (_, 3) => Change::Defragment(member),
-            _ => Change::Restart(self.restartable()),
+            _ => Change::Restart(self.choose(&WITH_CHILD)),
         }
-    }
-
-    fn restartable(&mut self) -> Component {
-        let first = usize::from(self.is_ephemeral());
-        self.choose(&WITH_CHILD[first..])
     }
 
     /// Adds overlapping faults. On one machine they are many, and mixed with changes.
@@ -368,9 +348,7 @@ impl Generator {
         let (instance, process) = self.process();
         match self.random.random_range(0..8_u32) {
             0 | 1 => Fault::Freeze { instance, process, lasts: self.millis(SHORT_FAULT) },
-            2 | 3 if !(self.is_ephemeral() && matches!(instance, Target::Replica(Etcd, _))) => {
-                Fault::Stop(instance)
-            }
+            2 | 3 => Fault::Stop(instance),
             4 if self.place == Place::Local => {
                 Fault::Kill((0..self.random.random_range(2..=6_u32)).map(|_| self.process()).collect())
             }

@@ -38,8 +38,6 @@ pub(super) enum UndoKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rejection {
     Never,
-    /// The only etcd member cannot be replaced, and the change may concern its Pod.
-    Possible,
     Required,
 }
 
@@ -129,14 +127,7 @@ impl Model {
     }
 
     pub(super) fn rejection(&self) -> Rejection {
-        let is_ephemeral = self.values.get("etcd.storage.emptyDir").is_some_and(|value| value == true);
-        if self.has_forbidden_values {
-            Rejection::Required
-        } else if is_ephemeral && self.undo.is_some() {
-            Rejection::Possible
-        } else {
-            Rejection::Never
-        }
+        if self.has_forbidden_values { Rejection::Required } else { Rejection::Never }
     }
 
     /// Returns the values that the running processes use, which are not the forbidden ones.

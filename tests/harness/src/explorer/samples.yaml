@@ -12,7 +12,6 @@ samples:
   - set: {featureGates: {APIResponseCompression: false}}
   - set: {lowPower: true}
   - set: {allowUntestedKubernetes: true}
-  - set: {allowUnknownFields: [newField]}
   - set: {acceptedChanges: [end-backup/1, remove-access/0123abcd]}
   - set: {hibernation.after: 5s}
   - set: {hibernation.after: 5s, hibernation.freezeFor: 1h}
@@ -57,6 +56,7 @@ samples:
   - set: {backup.extraEnv: [{name: TZ, value: UTC}]}
   - {place: hosted, set: {keepStateOnUninstall: false}}
   - {place: hosted, set: {images.pullPolicy: Never}}
+  - {place: hosted, set: {commonLabels: {cost-center: a}}}
   - {place: hosted, set: {pods.labels: {team: a}}}
   - {place: hosted, set: {pods.annotations: {note: b}, pods.excludeFromServiceMesh: true}}
   - {place: hosted, set: {pods.nodeSelector: {kubernetes.io/os: linux}, pods.tolerations: [{key: dedicated, operator: Exists}]}}
@@ -117,7 +117,6 @@ samples:
   - {forbidden: byHelm, place: hosted, set: {platformAssignedIDs: true}}
   - {forbidden: byHelm, place: hosted, set: {etcd.storage.size: 2Gi}}
   - {forbidden: byHelm, place: hosted, set: {etcd.storage.className: other}}
-  - {forbidden: byHelm, place: hosted, set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false}}
 
 # Valid values with which a Pod cannot run. The explorer sets them in Pods, and then rolls back.
 unworkable:
@@ -150,6 +149,7 @@ notExplored:
     - pods
     - "*.pod"
     - listenAddress
+    - apiServer.autoscaled
     - apiServer.service
     - apiServer.tlsRoute
     - apiServer.ingress

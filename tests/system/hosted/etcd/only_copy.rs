@@ -4,8 +4,12 @@ use std::time::Duration;
 
 use base_names::Component::Etcd;
 use net::health::Reason;
+use test_harness::chart::ChartCopies;
 use test_harness::eventually;
-use test_harness::hosted::{HostedPlane, Release, TestNodes, create_secrets, read_secrets, with_release_on};
+use test_harness::hosted::{
+    Helm, HostedApi, HostedPlane, Release, Tenant, TestNodes, create_secrets, helm_binary, read_secrets,
+    with_release_on,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 const PODS: usize = 7;
@@ -20,43 +24,50 @@ async fn the_small_preset_keeps_its_data_in_an_update() {
         PODS,
         async |plane, _| {
             create_secrets(plane.hosted).await;
-            assert_data_outlives_the_pod(plane, DEBUG).await;
+            assert_data_outlives_the_pod(plane, &[DEBUG]).await;
         },
     ))
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_empty_dir_blocks_the_update_until_there_are_more_members() {
-    let values = [&*Release::values_file("values-small.yaml"), "--set=etcd.storage.emptyDir=true"];
-    Box::pin(with_release_on(
-        TestNodes::own("empty", |it| it.nodes = 1).await,
-        &values,
-        PODS,
-        async |plane, _| {
-            create_secrets(plane.hosted).await;
-            let member = plane.pods_of(Etcd).await.remove(0);
-            plane.release.change(&[DEBUG]).await;
-            eventually("the member reports the blocked update", TIMEOUT, async || {
-                let problems = plane.document(&member).await?.problems;
-                let is_blocked = problems.iter().any(|problem| problem.reason == Reason::UpdateBlocked);
-                if is_blocked { Ok(()) } else { Err(format!("{problems:?}")) }
-            })
-            .await;
-            plane.until_healthy(TIMEOUT).await;
-            plane.assert_eviction_blocked(1, Etcd).await;
-            assert_eq!(plane.uids_of(Etcd).await, [member.uid].into());
+async fn an_empty_dir_in_a_custom_chart_blocks_the_update_until_there_are_more_members() {
+    let copies = ChartCopies::new().unwrap();
+    let chart = copies.with_etcd_in_an_empty_dir().unwrap();
+    let nodes = TestNodes::own("empty", |it| it.nodes = 1).await;
+    let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
+    let helm = Helm::new(helm_binary(), tenant.kubeconfig());
+    let values = [&*Release::values_file("values-small.yaml"), "--set=etcd.preflight=false"];
+    let release = Release::new(&tenant, &helm, "demo", &values).from_chart(&chart);
+    release.install().await;
+    let hosted = HostedApi::new(&nodes.cluster, &tenant, &release, TIMEOUT).await;
+    let plane = HostedPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted, pods: PODS };
+    plane.until_healthy(TIMEOUT).await;
+    create_secrets(plane.hosted).await;
 
-            // Follow the remedy.
-            let scaled = HostedPlane { pods: PODS + 2, ..*plane };
-            assert_data_outlives_the_pod(&scaled, "--set=etcd.replicas=3").await;
-        },
-    ))
+    let member = plane.pods_of(Etcd).await.remove(0);
+    release.upgrade(&chart, &[DEBUG]).await;
+    eventually("the member reports the blocked update", TIMEOUT, async || {
+        let problems = plane.document(&member).await?.problems;
+        let is_blocked = problems.iter().any(|problem| problem.reason == Reason::UpdateBlocked);
+        if is_blocked { Ok(()) } else { Err(format!("{problems:?}")) }
+    })
     .await;
+    plane.until_healthy(TIMEOUT).await;
+    assert_eq!(plane.uids_of(Etcd).await, [member.uid].into());
+
+    // Follow the remedy.
+    let scaled = HostedPlane { pods: PODS + 2, ..plane };
+    assert_data_outlives_the_pod(&scaled, &[DEBUG, "--set=etcd.replicas=3"]).await;
+    nodes.cluster.down().await.unwrap();
 }
 
-async fn assert_data_outlives_the_pod(plane: &HostedPlane<'_>, change: &str) {
-    plane.replaced(Etcd, TIMEOUT, async || drop(plane.release.change(&[change]).await)).await;
+async fn assert_data_outlives_the_pod(plane: &HostedPlane<'_>, change: &[&str]) {
+    let upgrade = async || {
+        let result = plane.release.try_upgrade(change).await;
+        assert!(result.succeeded, "{}", result.errors);
+    };
+    plane.replaced(Etcd, TIMEOUT, upgrade).await;
     plane.until_healthy(TIMEOUT).await;
     eventually("the API responds", TIMEOUT, async || {
         plane.hosted.kubectl(1, &["get", "--raw=/readyz"]).await

@@ -1,7 +1,7 @@
 //! Checks the values that are passed on in an upstream format against upstream's types. No I/O.
 //!
 //! Their readers may ignore an unknown field. For example, an audit rule with `user` instead of `users`
-//! matches every request. The chart has the same check in `_upstream-fields.tpl`.
+//! matches every request. The chart's schema is generated from the same types.
 
 use std::collections::BTreeMap;
 
@@ -10,32 +10,30 @@ use serde_json::{Map, Value};
 
 use crate::config::document::Document;
 use crate::config::error::{ConfigError, ensure};
-use crate::config::typed::Config;
 
 /// `tests/support/upstream/configuration-types` generates this file and describes its format.
 const TYPES: &str = include_str!("../../../../../charts/hosted-control-plane/upstream-types.json");
 const AUDIT_POLICY: &str = "apiserver/pkg/apis/audit/v1.Policy";
-const UNKNOWN_FIELD: &str = "unknown field; correct its spelling and case, or add its name to \
-                             allowUnknownFields if only another version has it";
+const UNKNOWN_FIELD: &str = "unknown field; correct its spelling and case, or remove it";
 
 type Checked = Result<(), ConfigError>;
 /// The name of a type, by key.
 type TypeNames = BTreeMap<&'static str, &'static str>;
 
-impl Config {
-    /// Rejects unknown fields and wrong types in the values of `document` that have an upstream format.
+impl Document {
+    /// Rejects unknown fields and wrong types in the values that have an upstream format.
     ///
-    /// This is not part of [`Self::new`], so that a control plane with a saved mistake can be stopped.
-    pub fn check_upstream_fields(&self, document: &Document) -> Checked {
-        let types = Types::new(&self.allow_unknown_fields)?;
-        types.values.iter().try_for_each(|(key, expected)| {
-            types.check(document.get(key).unwrap_or(&Value::Null), expected, key)
-        })
+    /// This is not part of `Config::new`, so that a control plane with a saved mistake can be stopped.
+    pub fn check_upstream_fields(&self) -> Checked {
+        let types = Types::new()?;
+        let mut values = types.values.iter();
+        values
+            .try_for_each(|(key, expected)| types.check(self.get(key).unwrap_or(&Value::Null), expected, key))
     }
 
-    /// Rejects unknown fields and wrong types in an audit policy. The key of an error starts with `policy`.
-    pub fn check_audit_policy(&self, policy: &Document) -> Checked {
-        Types::new(&self.allow_unknown_fields)?.check_map(&policy.0, AUDIT_POLICY, "policy")
+    /// Checks this document as an audit policy. The key of an error starts with `policy`.
+    pub fn check_audit_policy(&self) -> Checked {
+        Types::new()?.check_map(&self.0, AUDIT_POLICY, "policy")
     }
 }
 
@@ -44,15 +42,11 @@ impl Config {
 struct Types {
     values: TypeNames,
     structs: BTreeMap<&'static str, TypeNames>,
-    /// The names of unknown fields that are accepted.
-    #[serde(skip)]
-    allowed: Vec<String>,
 }
 
 impl Types {
-    fn new(allowed: &[String]) -> Result<Self, ConfigError> {
-        let types = serde_json::from_str(TYPES).map_err(|it| ConfigError::new("upstream-types.json", it))?;
-        Ok(Self { allowed: allowed.to_vec(), ..types })
+    fn new() -> Result<Self, ConfigError> {
+        serde_json::from_str(TYPES).map_err(|it| ConfigError::new("upstream-types.json", it))
     }
 
     fn check(&self, value: &Value, expected: &str, key: &str) -> Checked {
@@ -88,7 +82,7 @@ impl Types {
             let in_struct = || self.structs.get(expected)?.get(name.as_str()).copied();
             match expected.strip_prefix("map[string]").or_else(in_struct) {
                 Some(expected) => self.check(value, expected, &key)?,
-                None => ensure(self.allowed.contains(name), key, UNKNOWN_FIELD)?,
+                None => return Err(ConfigError::new(key, UNKNOWN_FIELD)),
             }
         }
         Ok(())
@@ -128,17 +122,18 @@ mod tests {
         ("nodeSelector", "the keys are labels"),
     ];
 
-    /// Returns the keys of the values in which the schema accepts a map with any key.
+    /// Returns the keys of the values in which the schema accepts an upstream type or a map with any key.
     fn open_values(root: &Value, schema: &Value, key: &str) -> BTreeSet<String> {
-        if let Some(reference) = schema["$ref"].as_str() {
+        let is_upstream = schema["$comment"] == "upstream type";
+        if let Some(reference) = schema["$ref"].as_str().filter(|_| !is_upstream) {
             return open_values(root, root.pointer(reference.trim_start_matches('#')).unwrap(), key);
         }
         let may_be_map = match &schema["type"] {
-            Value::Null => schema["enum"].is_null() && *schema != false,
+            Value::Null => schema["enum"].is_null() && schema["if"].is_null() && *schema != false,
             Value::Array(types) => types.contains(&json!("object")),
             one => one == "object",
         };
-        if may_be_map && schema["additionalProperties"] != false {
+        if is_upstream || may_be_map && schema["additionalProperties"] != false {
             return BTreeSet::from([key.trim_start_matches('.').to_owned()]);
         }
         let maps = ["properties", "patternProperties"].into_iter().filter_map(|it| schema[it].as_object());
@@ -155,7 +150,7 @@ mod tests {
             let exempt = open.extract_if(.., |key| key.rsplit('.').next() == Some(name));
             assert!(exempt.count() > 0, "no value needs the exemption {name}");
         }
-        let checked = Types::new(&[]).unwrap().values.into_keys().map(str::to_owned).collect();
+        let checked = Types::new().unwrap().values.into_keys().map(str::to_owned).collect();
         let different: Vec<_> = open.symmetric_difference(&checked).collect();
         assert!(
             different.is_empty(),
@@ -181,12 +176,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_unknown_field_at_any_depth_is_named_unless_it_is_allowed(value: usize, choices: [usize; 6]) {
-            let types = Types::new(&["other".to_owned()]).unwrap();
+        fn an_unknown_field_at_any_depth_is_named(value: usize, choices: [usize; 6]) {
+            let types = Types::new().unwrap();
             let (key, expected) = types.values.iter().nth(value % types.values.len()).unwrap();
             let (value, typo) = with_typo(&types, expected, key, &choices).unwrap();
             prop_assert_eq!(types.check(&value, expected, key), Err(ConfigError::new(typo, UNKNOWN_FIELD)));
-            prop_assert_eq!(Types::new(&["typo".to_owned()]).unwrap().check(&value, expected, key), Ok(()));
         }
     }
 }

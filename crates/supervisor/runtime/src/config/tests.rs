@@ -23,7 +23,7 @@ fn every_default_has_a_type_or_applies_only_to_pods() {
     let defaults = Document::defaults().unwrap();
     let config = Config::new(&defaults).unwrap();
     config.validate().unwrap();
-    config.check_upstream_fields(&defaults).unwrap();
+    defaults.check_upstream_fields().unwrap();
     for component in Component::ALL {
         config.validate_for(component, &[]).unwrap();
     }
@@ -84,6 +84,12 @@ fn null_empties_lists_removes_entries_and_resets_other_values() {
     assert_eq!((config.etcd.replicas, config.backup.retention.0), (3, Duration::from_hours(7 * 24)));
     assert_eq!(config.addons.core_dns.resources.unwrap().keys().collect::<Vec<_>>(), ["requests"]);
     assert_eq!(json!(config.nodes.kubelet_configuration), json!({"clusterDNS": null}));
+}
+
+#[test]
+fn an_empty_string_removes_a_resource() {
+    let resources = config("addons.kubeProxy.resources.requests.cpu=").unwrap().addons.kube_proxy.resources;
+    assert_eq!(json!(resources), json!({"requests": {"memory": "64Mi"}}));
 }
 
 #[test]

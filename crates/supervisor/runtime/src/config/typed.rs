@@ -37,7 +37,6 @@ pub struct Config {
     pub kubernetes_version: Option<String>,
     pub emulated_version: Option<Text<KubernetesVersion>>,
     pub allow_untested_kubernetes: bool,
-    pub allow_unknown_fields: Vec<String>,
     pub accepted_changes: AcceptedChanges,
     pub keep_state_on_uninstall: bool,
     pub low_power: bool,
@@ -77,7 +76,7 @@ impl Config {
     /// Merges `document` with the defaults. Fails for an unknown key or a wrong type.
     ///
     /// Rules about ranges and combinations are in [`Self::validate`] and [`Self::validate_for`].
-    /// [`Self::check_upstream_fields`] checks the values that have an upstream format.
+    /// [`Document::check_upstream_fields`] checks the values that have an upstream format.
     pub fn new(document: &Document) -> Result<Self, ConfigError> {
         serde_path_to_error::deserialize(document.resolved()?).map_err(|error| {
             let message = error.inner().to_string();

@@ -13,10 +13,10 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use tokio::task::LocalSet;
 
 use crate::config::{Config, ConfigError, Scope, ValueArguments};
+use crate::context::ChildBinary;
+use crate::context::error::RuntimeError;
 use crate::lifecycle::{EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED};
 use crate::process::component::{Service, SupervisedComponent};
-use crate::process::context::ChildBinary;
-use crate::process::error::RuntimeError;
 use crate::process::identity::Settings;
 use crate::process::run::{run_service, run_supervisor};
 
@@ -145,7 +145,7 @@ pub fn load_config(
     if component == Component::Etcd {
         config.validate_etcd_environment(base_process::environment_variables())?;
     }
-    config.check_upstream_fields(&document)?;
+    document.check_upstream_fields()?;
     Ok(Arc::new(config))
 }
 
