@@ -14,8 +14,19 @@ jobs:
   trial:
     uses: ./.github/workflows/trial.yaml
 
+  claims:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - name: Check the README's claims
+        run: sudo --preserve-env env "PATH=$PATH" cargo --locked xtask test --suite release
+
   release:
-    needs: [ci, trial]
+    needs: [ci, trial, claims]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:

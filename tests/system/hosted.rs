@@ -3,19 +3,19 @@
 //! Run them with `cargo xtask test --suite hosted`. `--long` adds the ignored tests. Each test
 //! creates and removes its own management cluster.
 
-mod autoscaling;
+mod argo_cd;
 mod backup;
 mod causes;
 mod cgroup_v2;
 mod changes;
-mod cluster_api;
+pub(crate) mod cluster_api;
 mod commands;
 mod compatibility;
 mod demo;
-mod etcd;
+pub(crate) mod etcd;
 mod explorer;
-mod flux;
-mod hibernation;
+pub(crate) mod flux;
+pub(crate) mod hibernation;
 mod http_proxy;
 mod ipv6;
 mod isolation;
@@ -24,10 +24,9 @@ mod lifecycle;
 mod management_load;
 mod monitoring;
 mod network_policies;
-mod node_failure;
+pub(crate) mod node_failure;
 mod older_nodes;
 mod oldest_cluster;
-mod pause;
 mod platform;
 mod readme;
 mod resize;
@@ -36,7 +35,7 @@ mod routes;
 mod self_healing;
 mod services;
 mod shell;
-mod standalone;
+pub(crate) mod standalone;
 mod takeover;
 mod tenants;
 mod test_nodes;

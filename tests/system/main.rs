@@ -16,5 +16,7 @@ mod hosted;
 #[cfg(feature = "all-suites")]
 mod local;
 #[cfg(feature = "all-suites")]
+mod release;
+#[cfg(feature = "all-suites")]
 mod scenarios;
 mod smoke;

@@ -5,3 +5,5 @@ pub(crate) mod ca_rotation;
 pub(crate) mod hibernation;
 pub(crate) mod key_rotation;
 pub(crate) mod plans;
+pub(crate) mod postgresql;
+pub(crate) mod vendor_files;

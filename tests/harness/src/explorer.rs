@@ -9,6 +9,7 @@ mod checks;
 mod fake_nodes;
 mod generate;
 mod health;
+mod invariants;
 mod launch;
 mod model;
 mod plan;
@@ -16,6 +17,7 @@ mod run;
 mod samples;
 
 pub use generate::soak_faults;
+pub use invariants::check_invariants_around;
 pub use launch::{Options, explore};
 pub use plan::{Event, Plan, TimedEvent};
 pub use run::Outcome;

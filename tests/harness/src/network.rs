@@ -12,6 +12,7 @@ use management_cluster::ManagementCluster;
 use nix::sched::{CloneFlags, setns};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
+use tokio::task::JoinSet;
 
 use crate::hosted::{PodView, node_of};
 
@@ -108,6 +109,14 @@ impl NetworkNamespace {
             .build()
             .unwrap();
         Ok(Self { runtime: Some(runtime) })
+    }
+
+    /// Makes a `server` of the test's own network reachable at `address` in this namespace, until the
+    /// result is dropped.
+    pub async fn expose(&self, server: SocketAddr, address: SocketAddr) -> JoinSet<()> {
+        let listener = self.run(async move { std::net::TcpListener::bind(address).unwrap() }).await;
+        listener.set_nonblocking(true).unwrap();
+        JoinSet::from_iter([forward(listener, server)])
     }
 
     /// Runs a future to completion in the namespace.

@@ -1,51 +1,19 @@
 //! A change that would damage a cluster is rejected while the cluster keeps serving.
 
-use base_names::Component::{CertificateAuthority, ClusterBootstrap, KubeApiserver, KubeControllerManager};
 use serde_json::json;
 use supervisor_runtime::config::Document;
 use test_harness::hosted::{Helm, TestNodes, WORKER_TIMEOUT, Workers, chart, helm_binary, with_workers};
 use test_harness::remedy::{chart_errors, follow, offered_consent};
 use test_harness::{Backups, eventually};
 
-const OTHER_SUBNET: &str = "--set=network.serviceSubnets={10.101.0.0/16}";
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn harmful_changes_are_rejected_and_dns_keeps_working() {
+async fn forgotten_values_and_rollbacks_lose_nothing_silently() {
     let nodes = TestNodes::own("subnet", |it| it.nodes = 1).await;
     with_workers(&nodes, &["apiServer.replicas=1", "konnectivity.replicas=1"], async |workers| {
-        let (plane, release) = (&workers.plane, workers.plane.release);
         workers.join_all().await;
         workers.until_add_ons_ready().await;
         Box::pin(forgotten_values_remove_neither_the_node_port_nor_the_backup(workers)).await;
         Box::pin(a_rollback_that_ends_the_backup_is_reported(workers)).await;
-        let error = release.upgrade_rejected(&[OTHER_SUBNET]).await;
-        assert!(error.contains("network.serviceSubnets cannot change"), "{error}");
-        let other_address = "--set=apiServer.externalAddresses={other.example}";
-        let error = release.upgrade_rejected(&[other_address]).await;
-        assert!(error.contains("Nodes reach the API at"), "{error}");
-
-        let mut serving = Vec::new();
-        for component in [CertificateAuthority, KubeApiserver, KubeControllerManager, ClusterBootstrap] {
-            serving.push((component, plane.uids_of(component).await));
-        }
-        release.sync(&[OTHER_SUBNET]).await;
-        for (component, _) in &serving {
-            plane.until_change_rejected(*component, "set network.serviceSubnets to", WORKER_TIMEOUT).await;
-        }
-        let waited = release.wait().await.unwrap_err();
-        assert!(waited.contains("network.serviceSubnets cannot change"), "{waited}");
-        workers.until(&["--namespace=kube-system", "delete", "pods", "--selector=k8s-app=kube-dns"]).await;
-        workers.until_add_ons_ready().await;
-
-        release.sync(&[]).await;
-        release.wait().await.unwrap();
-        for (component, before) in serving {
-            eventually("only the old Pods remain", WORKER_TIMEOUT, async || {
-                let now = plane.uids_of(component).await;
-                if now == before { Ok(()) } else { Err(now) }
-            })
-            .await;
-        }
     })
     .await;
 }

@@ -28,7 +28,7 @@ const VALUES: [&str; 4] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn machines_join_drain_get_replaced_and_complete_a_ca_rotation() {
+async fn machines_get_replaced_and_complete_a_ca_rotation() {
     let nodes = TestNodes::own("capi", |it| it.nodes = 1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
@@ -44,23 +44,21 @@ async fn machines_join_drain_get_replaced_and_complete_a_ca_rotation() {
     let steps = async {
         test.mistakes_are_reported().await;
         println!("the mistakes were reported");
-        test.scale_up_and_drain().await;
-        println!("scaled from 0 to 2 to 1");
+        api.until("scale machinedeployment demo --replicas=1").await;
+        hosted.api.apply(1, &resolver()).await;
+        test.until_nodes(&["worker-1"]).await;
         test.replace_a_dead_machine().await;
         println!("a dead machine was replaced");
         test.rotate().await;
         println!("the old CA is gone");
-        api.until("delete cluster demo --ignore-not-found").await;
-        test.until_reported(Component::ClusterBootstrap, "PilothouseControlPlane demo was deleted").await;
-        hosted.until("get deployment resolver").await;
     };
     api.with_provider(&hosted, Box::pin(steps)).await;
 }
 
-struct Test<'a> {
-    api: &'a ClusterApi<'a>,
-    hosted: &'a SmallCluster<'a>,
-    plane: HostedPlane<'a>,
+pub(crate) struct Test<'a> {
+    pub(crate) api: &'a ClusterApi<'a>,
+    pub(crate) hosted: &'a SmallCluster<'a>,
+    pub(crate) plane: HostedPlane<'a>,
 }
 
 impl Test<'_> {
@@ -75,29 +73,6 @@ impl Test<'_> {
         self.api.until("wait cluster/demo --for=condition=Available").await;
     }
 
-    async fn scale_up_and_drain(&self) {
-        let Self { api, hosted, .. } = self;
-        api.until("scale machinedeployment demo --replicas=2").await;
-        hosted.api.apply(1, &resolver()).await;
-        self.until_nodes(&["worker-1", "worker-2"]).await;
-        // Only a drain respects a disruption budget.
-        hosted.until("create poddisruptionbudget hold --selector=app=resolver --min-available=1").await;
-        let node = hosted.until("get pods --output=jsonpath={..spec.nodeName}").await;
-        let machines = self.machines().await;
-        let machine = machines.iter().find(|it| it["status"]["nodeRef"]["name"] == node).unwrap();
-        let name = machine["metadata"]["name"].as_str().unwrap();
-        api.until(&format!("annotate machine {name} cluster.x-k8s.io/delete-machine=yes")).await;
-        api.until("scale machinedeployment demo --replicas=1").await;
-        eventually("the budget holds the drain", TIMEOUT, async || {
-            let status = api.until(&format!("get machine {name} --output=jsonpath={{.status}}")).await;
-            if status.contains("disruption budget") { Ok(()) } else { Err(status) }
-        })
-        .await;
-        assert_eq!(api.workers().len(), 2);
-        hosted.until("delete poddisruptionbudget hold").await;
-        self.until_nodes(&[if node == "worker-1" { "worker-2" } else { "worker-1" }]).await;
-    }
-
     async fn replace_a_dead_machine(&self) {
         let set_timeout = async |seconds: u32| {
             let path = "/spec/checks/unhealthyNodeConditions/0/timeoutSeconds";
@@ -106,7 +81,7 @@ impl Test<'_> {
         };
         set_timeout(5).await;
         self.api.workers()[0].kill().await.unwrap();
-        self.until_nodes(&["worker-3"]).await;
+        self.until_nodes(&["worker-2"]).await;
         set_timeout(300).await;
     }
 
@@ -114,8 +89,8 @@ impl Test<'_> {
         let Self { api, hosted, plane } = self;
         let (target, old) = (RotationTarget::CertificateAuthorities, self.secret("demo-ca", "tls.crt").await);
         plane.release.change(&["--set", &format!("{}=2", rotation_value(target))]).await;
-        self.until_reported(Component::CertificateAuthority, "still depend on the old CA: worker-3;").await;
-        println!("the rotation waits for worker-3");
+        self.until_reported(Component::CertificateAuthority, "still depend on the old CA: worker-2;").await;
+        println!("the rotation waits for worker-2");
         hosted.api.refresh_kubeconfig(&hosted.tenant, plane.release).await;
         let now = OffsetDateTime::now_utc().replace_nanosecond(0).unwrap().format(&Rfc3339).unwrap();
         let patch = json!({"spec": {"rollout": {"after": now}}});
@@ -127,8 +102,8 @@ impl Test<'_> {
         // An open connection would hide a kubelet that still needs the old CA.
         api.workers()[0].restart_kubelet().await.unwrap();
         api.until("scale machinedeployment demo --replicas=2").await;
-        self.until_nodes(&["worker-4", "worker-5"]).await;
-        hosted.until("get --raw=/api/v1/nodes/worker-4/proxy/healthz").await;
+        self.until_nodes(&["worker-3", "worker-4"]).await;
+        hosted.until("get --raw=/api/v1/nodes/worker-3/proxy/healthz").await;
         let file = hosted.api.kubeconfig().with_file_name("reader");
         base_fs::write_private(&file, self.secret("demo-kubeconfig-reader", "value").await.as_bytes())
             .unwrap();
@@ -136,7 +111,7 @@ impl Test<'_> {
     }
 
     /// Waits until exactly these Nodes have ready Machines, and a Pod on them has resolved a Service.
-    async fn until_nodes(&self, names: &[&str]) {
+    pub(crate) async fn until_nodes(&self, names: &[&str]) {
         eventually(&format!("the Machines are {names:?}"), TIMEOUT, async || {
             let machines = self.machines().await;
             let has = |name: &&str| machines.iter().any(|it| it["status"]["nodeRef"]["name"] == *name);
@@ -149,7 +124,7 @@ impl Test<'_> {
         self.hosted.until("wait deployment/resolver --for=condition=Available --timeout=8s").await;
     }
 
-    async fn machines(&self) -> Vec<Value> {
+    pub(crate) async fn machines(&self) -> Vec<Value> {
         let path = "/apis/cluster.x-k8s.io/v1beta2/namespaces/tenant/machines";
         let request = http::Request::get(path).body(Vec::new()).unwrap();
         let list: Value = self.hosted.tenant.administrator().request(request).await.unwrap_or_default();
@@ -161,7 +136,7 @@ impl Test<'_> {
         String::from_utf8(data.remove(key).unwrap().0).unwrap()
     }
 
-    async fn until_reported(&self, component: Component, text: &str) {
+    pub(crate) async fn until_reported(&self, component: Component, text: &str) {
         eventually(&format!("{component} reports {text:?}"), TIMEOUT, async || {
             let pod = self.plane.pods_of(component).await.pop().filter(|pod| pod.ready).ok_or("not ready")?;
             let document = format!("{:?}", self.plane.document(&pod).await?);

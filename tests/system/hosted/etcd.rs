@@ -15,7 +15,9 @@ use base_names::Component;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::DeleteParams;
 use pod_tracker::PodTracker;
-use test_harness::hosted::{HostedApi, HostedPlane, PodView, Release, Tenant, chart, with_release};
+use test_harness::hosted::{
+    HostedApi, HostedPlane, PodView, Release, Tenant, TestNodes, chart, with_release_on,
+};
 use test_harness::{
     Instance, Load, Status, assert_leader_transfers, assert_scaled_to_one_member, eventually,
 };
@@ -26,13 +28,13 @@ use tokio::time::Instant;
 const OTHER_PODS: usize = 11;
 /// The initial number of etcd members.
 const MEMBERS: usize = 3;
-const TIMEOUT: Duration = Duration::from_secs(240);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(240);
 /// Longer than the rollout would wait before it evicts the next member.
 const QUIET_PERIOD: Duration = Duration::from_secs(25);
-const CHANGED_ANNOTATION: &str = "--set=etcd.pod.annotations.noted=changed";
+pub(crate) const CHANGED_ANNOTATION: &str = "--set=etcd.pod.annotations.noted=changed";
 
 /// The release under test.
-struct EtcdTest<'a> {
+pub(crate) struct EtcdTest<'a> {
     plane: &'a HostedPlane<'a>,
     tenant: &'a Tenant,
     release: &'a Release<'a>,
@@ -40,10 +42,9 @@ struct EtcdTest<'a> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: about 5 minutes"]
-async fn a_rollout_replaces_one_member_at_a_time_and_stops_at_a_broken_image() {
-    with_etcd_test("rolling", async |test| {
-        Box::pin(test.roll()).await;
+#[ignore = "long: about 3 minutes"]
+async fn a_rollout_stops_at_a_broken_image() {
+    with_etcd_test(TestNodes::shared(3).await, async |test| {
         Box::pin(test.roll_out_missing_image()).await;
     })
     .await;
@@ -52,19 +53,16 @@ async fn a_rollout_replaces_one_member_at_a_time_and_stops_at_a_broken_image() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 4 minutes"]
 async fn a_blocked_rollout_reports_why_and_resumes() {
-    with_etcd_test("hindered", async |test| {
+    with_etcd_test(TestNodes::own("hindered", |_| ()).await, async |test| {
         Box::pin(test.block_rollout()).await;
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: about 5 minutes"]
-async fn one_value_scales_etcd_up_and_down() {
-    with_etcd_test("scaling", async |test| {
-        Box::pin(test.scale(3, 5)).await;
-        Box::pin(test.scale(5, 1)).await;
-        Box::pin(test.scale(1, 3)).await;
+#[ignore = "long: about 3 minutes"]
+async fn etcd_scales_down_with_a_dead_member_and_returns_from_zero() {
+    with_etcd_test(TestNodes::shared(3).await, async |test| {
         Box::pin(test.kill_member_while_scaling_down()).await;
         Box::pin(test.roll_single_member()).await;
         Box::pin(test.scale_to_zero_and_back()).await;
@@ -75,7 +73,7 @@ async fn one_value_scales_etcd_up_and_down() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 3 minutes"]
 async fn scaling_to_one_member_under_fifty_writes_per_second_works_with_any_leader() {
-    with_etcd_test("shrinking", async |test| {
+    with_etcd_test(TestNodes::shared(3).await, async |test| {
         for leader in [1, 2, 0] {
             test.plane(MEMBERS).make_etcd_leader(leader).await;
             let settings = Settings {
@@ -96,7 +94,7 @@ async fn scaling_to_one_member_under_fifty_writes_per_second_works_with_any_lead
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 3 minutes"]
 async fn the_last_departing_member_crashes_while_it_is_needed_for_quorum() {
-    with_etcd_test("needed", async |test| {
+    with_etcd_test(TestNodes::shared(3).await, async |test| {
         Box::pin(test.kill_last_departing_process()).await;
         Box::pin(test.scale(1, MEMBERS)).await;
         Box::pin(test.kill_last_departing_pod()).await;
@@ -104,29 +102,33 @@ async fn the_last_departing_member_crashes_while_it_is_needed_for_quorum() {
     .await;
 }
 
-async fn with_etcd_test(name: &str, change: impl AsyncFnOnce(EtcdTest<'_>)) {
+async fn with_etcd_test(nodes: TestNodes, change: impl AsyncFnOnce(EtcdTest<'_>)) {
     let values = Release::values_file("values-ha.yaml");
-    with_release(name, &[&values], MEMBERS + OTHER_PODS, async |plane, tenant| {
-        change(EtcdTest { plane, tenant, release: plane.release, hosted: plane.hosted }).await;
+    with_release_on(nodes, &[&values], MEMBERS + OTHER_PODS, async |plane, _| {
+        change(EtcdTest::of(plane)).await;
     })
     .await;
 }
 
-impl EtcdTest<'_> {
+impl<'a> EtcdTest<'a> {
+    pub(crate) fn of(plane: &'a HostedPlane<'a>) -> Self {
+        Self { plane, tenant: plane.release.tenant(), release: plane.release, hosted: plane.hosted }
+    }
+
     fn plane(&self, members: usize) -> HostedPlane<'_> {
         let pods = members + OTHER_PODS;
         HostedPlane { cluster: self.plane.cluster, release: self.release, hosted: self.hosted, pods }
     }
 
-    async fn load(&self) -> Load {
+    pub(crate) async fn load(&self) -> Load {
         Load::start(self.plane.cluster, 1, self.hosted).await
     }
 
-    fn tracker(&self, members: usize) -> PodTracker {
+    pub(crate) fn tracker(&self, members: usize) -> PodTracker {
         PodTracker::follow(self.tenant.objects::<Pod>(), self.release.name(), members)
     }
 
-    async fn members(&self) -> Vec<PodView> {
+    pub(crate) async fn members(&self) -> Vec<PodView> {
         self.plane(0).pods_of(Component::Etcd).await
     }
 
@@ -135,48 +137,15 @@ impl EtcdTest<'_> {
     }
 
     /// Returns the leader's row from `pilothouse status`.
-    async fn leader(&self) -> Result<Instance, Vec<Instance>> {
+    pub(crate) async fn leader(&self) -> Result<Instance, Vec<Instance>> {
         self.status().await.etcd_leader().cloned()
     }
 
     /// Waits until the leader lists exactly `members` voters and every Pod is ready.
-    async fn until_listed(&self, members: usize) {
+    pub(crate) async fn until_listed(&self, members: usize) {
         let listed = async || self.status().await.etcd_lists(self.release, members);
         eventually(&format!("etcd has {members} members"), TIMEOUT, listed).await;
         self.plane(members).until_healthy(TIMEOUT).await;
-    }
-
-    async fn roll(&self) {
-        let leader = self.leader().await.unwrap().name;
-        let before = self.members().await;
-        let tracker = self.tracker(3);
-        let load = self.load().await;
-        let started = Instant::now();
-        load.mark("settings changed");
-        self.release.upgrade(&chart(), &[CHANGED_ANNOTATION]).await;
-        eventually("every member is replaced", TIMEOUT, async || {
-            let seen = tracker.observations();
-            if seen.replaced.len() >= 3 { Ok(()) } else { Err((seen, self.leader().await)) }
-        })
-        .await;
-        self.until_listed(3).await;
-        let took = started.elapsed();
-        let report = load.finish(&format!("etcd rolled in {took:.0?}, its leadership moved once")).await;
-        assert_leader_transfers(&report, 1);
-        let seen = tracker.observations();
-        println!(
-            "replaced: {}; at most {} unavailable; {leader} was the leader",
-            seen.replaced.join(", "),
-            seen.max_unavailable
-        );
-        assert_eq!((seen.replaced.last(), seen.max_unavailable), (Some(&leader), 1));
-        let mut replaced = seen.replaced;
-        replaced.sort();
-        let names: Vec<String> = before.iter().map(|pod| pod.name.clone()).collect();
-        assert_eq!(replaced, names, "each exactly once");
-        for pod in self.members().await {
-            assert_eq!(pod.restarts, 0, "{pod:?}");
-        }
     }
 
     async fn roll_out_missing_image(&self) {
@@ -184,9 +153,7 @@ impl EtcdTest<'_> {
         let tracker = self.tracker(3);
         let load = self.load().await;
         load.mark("an image that does not exist");
-        self.release
-            .upgrade(&chart(), &[CHANGED_ANNOTATION, "--set=etcd.image.tag=3.7.3-does-not-exist"])
-            .await;
+        self.release.upgrade(&chart(), &["--set=etcd.image.tag=3.7.3-does-not-exist"]).await;
         let stuck = eventually("one member waits for its image", TIMEOUT, async || {
             let members = self.members().await;
             let waits = |pod: &&PodView| pod.waiting.iter().any(|why| why.contains("Image"));
@@ -209,7 +176,7 @@ impl EtcdTest<'_> {
         assert_eq!(tracker.observations().replaced, [stuck.as_str()]);
         let started = Instant::now();
         load.mark("corrected");
-        self.release.upgrade(&chart(), &[CHANGED_ANNOTATION]).await;
+        self.release.upgrade(&chart(), &[]).await;
         self.until_listed(3).await;
         let what = format!("missing etcd image, recovered {:.0?} after the fix", started.elapsed());
         let report = load.finish(&what).await;
@@ -223,7 +190,7 @@ impl EtcdTest<'_> {
         assert_eq!(untouched(&self.members().await), untouched(&before));
     }
 
-    async fn scale(&self, from: usize, to: usize) {
+    pub(crate) async fn scale(&self, from: usize, to: usize) {
         self.scale_under_load(self.load().await, from, to).await;
     }
 
@@ -232,7 +199,7 @@ impl EtcdTest<'_> {
         let started = Instant::now();
         let value = format!("--set=etcd.replicas={to}");
         load.mark(&value);
-        self.release.upgrade(&chart(), &[&value]).await;
+        self.release.change(&[&value]).await;
         self.until_listed(to).await;
         let took = started.elapsed();
         let now = self.leader().await.unwrap().name;

@@ -21,47 +21,52 @@ use crate::hosted::shell::{Shell, guide_blocks};
 async fn flux_manages_a_release_and_finds_no_drift() {
     let nodes = TestNodes::own("flux", |it| it.nodes = 1).await;
     let cluster = &nodes.cluster;
-    let tenant = Tenant::new(&cluster.kubeconfig(), "tenant").await;
-    let backups = Backups::in_directory();
-    let registry = Registry::start().await;
-    let _controllers = Controllers::start(cluster, &registry.environment()).await;
-    let helm = Helm::new(helm_binary(), tenant.kubeconfig());
-    let release = Release::new(&tenant, &helm, "demo", &[]);
-    let [_argo_cd, example, remediation] = guide_blocks("use-gitops.md", "yaml");
-    with_slow_polling(Box::pin(async {
-        install(cluster, &tenant, &registry, &example, &backups).await;
-        release.wait().await.unwrap();
-        let hosted = HostedApi::new(cluster, &tenant, &release, SETTLE_TIMEOUT).await;
-        let pods = release.pods().await.len();
-        let plane = HostedPlane { cluster, release: &release, hosted: &hosted, pods };
-        let revision = until_stored(&plane, "before").await;
-
-        let old = plane.pods_of(Component::Etcd).await.remove(0);
-        change(cluster, json!({"etcd": {"quota": "300Mi"}})).await;
-        let new = plane.pods_of(Component::Etcd).await.remove(0);
-        assert!(new.uid != old.uid && new.ready, "Flux has not waited for etcd: {new:?}");
-
+    with_slow_polling(Box::pin(with_flux(cluster, async |plane, backups| {
+        let HostedPlane { release, hosted, .. } = plane;
+        let revision = until_stored(plane, "before").await;
         change(cluster, json!({"certificateAuthority": {"rotation": {"encryptionKey": 2}}})).await;
         plane
             .until_rotation(RotationTarget::Encryption, CHANGE_TIMEOUT, |it| it.key == 2 && !it.in_progress)
             .await;
         release.wait().await.unwrap();
 
-        reject_changes(&plane, &remediation).await;
+        reject_changes(plane).await;
 
         change(cluster, json!({"paused": true})).await;
         release.until_ready(0, SETTLE_TIMEOUT).await;
         change(cluster, json!({"paused": null})).await;
         release.wait().await.unwrap();
 
-        until_stored(&plane, "after").await;
-        backups.restore_in_place(&plane, &[&format!("--revision={revision}"), "--yes"]).await.unwrap();
+        until_stored(plane, "after").await;
+        backups.restore_in_place(plane, &[&format!("--revision={revision}"), "--yes"]).await.unwrap();
         let list = async || hosted.kubectl(1, &["get", "secrets", "--output=name"]).await;
         assert_eq!(eventually("the API serves", SETTLE_TIMEOUT, list).await.trim(), "secret/before");
-
-        only_a_manual_change_is_drift(&tenant).await;
-    }))
+    })))
     .await;
+}
+
+/// Installs a release through Flux, and runs `test`. Flux must find no drift during that time.
+pub(crate) async fn with_flux(
+    cluster: &ManagementCluster,
+    test: impl AsyncFnOnce(&HostedPlane<'_>, &Backups),
+) {
+    let tenant = Tenant::new(&cluster.kubeconfig(), "tenant").await;
+    let backups = Backups::in_directory();
+    let registry = Registry::start().await;
+    let _controllers = Controllers::start(cluster, &registry.environment()).await;
+    let helm = Helm::new(helm_binary(), tenant.kubeconfig());
+    let release = Release::new(&tenant, &helm, "demo", &[]);
+    let [_argo_cd, example, _remediation] = guide_blocks("use-gitops.md", "yaml");
+    install(cluster, &tenant, &registry, &example, &backups).await;
+    release.wait().await.unwrap();
+    let hosted = HostedApi::new(cluster, &tenant, &release, SETTLE_TIMEOUT).await;
+    let pods = release.pods().await.len();
+    let plane = HostedPlane { cluster, release: &release, hosted: &hosted, pods };
+    Box::pin(test(&plane, &backups)).await;
+    only_a_manual_change_is_drift(&tenant).await;
+    // Only the controllers remove their finalizers. A suspended release stays installed.
+    patch(cluster, json!({"suspend": true})).await;
+    cluster.kubectl(["-n=tenant", "delete", "helmreleases,ocirepositories", "--all"]).await.unwrap();
 }
 
 /// Pushes the chart, and applies the guide's objects with the values of a small release with a backup.
@@ -110,14 +115,15 @@ async fn install(
 }
 
 /// The chart rejects one change, and a new Pod rejects another, which Flux rolls back.
-async fn reject_changes(plane: &HostedPlane<'_>, remediation: &str) {
+async fn reject_changes(plane: &HostedPlane<'_>) {
+    let [_argo_cd, _example, remediation] = guide_blocks("use-gitops.md", "yaml");
     let cluster = plane.cluster;
     let servers = plane.pods_of(Component::KubeApiserver).await;
     patch(cluster, json!({"values": {"network": {"serviceSubnets": ["10.111.0.0/16"]}}})).await;
     let message = until_condition(cluster, "Released", "UpgradeFailed").await;
     assert!(message.contains("network.serviceSubnets cannot change"), "{message}");
 
-    let mut spec: Value = serde_saphyr::from_str(remediation).unwrap();
+    let mut spec: Value = serde_saphyr::from_str(&remediation).unwrap();
     spec["upgrade"]["strategy"] = Value::Null;
     spec["upgrade"]["timeout"] = json!("60s");
     spec["values"] = json!({"network": null, "apiServer": {"extraArgs": ["--no-such-flag=true"]}});
@@ -165,7 +171,7 @@ async fn until_stored(plane: &HostedPlane<'_>, secret: &str) -> u64 {
     .await
 }
 
-async fn change(cluster: &ManagementCluster, values: Value) {
+pub(crate) async fn change(cluster: &ManagementCluster, values: Value) {
     patch(cluster, json!({"values": values})).await;
     until_condition(cluster, "Ready", "UpgradeSucceeded").await;
 }

@@ -14,7 +14,7 @@ use test_harness::{Change, Plane as _, eventually, with_slow_polling};
 use tokio::time::Instant;
 
 use crate::hosted::network_policies::{egress_to_the_management_api, first_endpoint};
-use crate::scenarios::hibernation::{assert_checks_do_not_wake, change_while_asleep};
+use crate::scenarios::hibernation::change_while_asleep;
 
 /// Two API servers, and one Pod of every other component.
 const SMALL: [&str; 2] = [
@@ -35,7 +35,6 @@ async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
         [SMALL[0], SMALL[1], HIBERNATE, "--set=hibernation.freezeFor=1h", &kubernetes_version(older)];
     let steps = async |plane: &HostedPlane<'_>, _: &Tenant| {
         create_secrets(plane.hosted).await;
-        assert_checks_do_not_wake(plane).await;
         let changes = [Change::UpgradeKubernetes, Change::Rotate(RotationTarget::Encryption)];
         Box::pin(change_while_asleep(plane, &changes)).await;
         let status = plane.until_asleep(TIMEOUT).await;
@@ -125,7 +124,7 @@ async fn it_is_turned_on_used_and_turned_off_under_enforced_network_policies() {
 }
 
 /// Sends one write, which kubectl does not repeat.
-async fn wake(plane: &HostedPlane<'_>) {
+pub(crate) async fn wake(plane: &HostedPlane<'_>) {
     let file = plane.hosted.kubeconfig().with_file_name("object.json");
     std::fs::write(&file, r#"{"metadata": {"generateName": "wake-"}}"#).unwrap();
     let line = ["create", "--raw=/api/v1/namespaces/default/configmaps", "-f", file.to_str().unwrap()];

@@ -1,4 +1,4 @@
-//! A node of the management cluster dies, or only seems to.
+//! A node of the management cluster is cut off, or only seems to be dead.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,109 +6,13 @@ use std::time::Duration;
 use base_names::Component::{self, CertificateAuthority, Etcd, Konnectivity, KubeApiserver};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use net::health::Reason;
-use test_harness::hosted::node_failure::{OpenLoopClients, placement, until_monitored};
-use test_harness::hosted::{
-    HostedPlane, PodView, Tenant, TestNodes, Workers, node_of, with_release_on, with_workers,
-};
+use test_harness::hosted::node_failure::{placement, until_monitored};
+use test_harness::hosted::{HostedPlane, PodView, Tenant, TestNodes, node_of, with_release_on};
 use test_harness::{eventually, with_slow_polling};
 
-const TIMEOUT: Duration = Duration::from_secs(360);
-/// Longer than two heartbeats and the hosted cluster's grace period for nodes.
-const OBSERVATION: Duration = Duration::from_secs(90);
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_node_leaves_the_services_and_its_etcd_member_returns() {
-    let nodes = TestNodes::own("dead-node", |_| ()).await;
-    // Both workers lose their API server. In a real cluster, too few do to start the outage guard.
-    with_workers(
-        &nodes,
-        &[&placement(), "etcd.lostVolumeTimeout=5s,nodes.outageGuard=0s"],
-        async |workers| {
-            workers.join_all().await;
-            let claim = format!("data-{}", pod_on(&workers.plane, Etcd, 2).await.name);
-            let before = claims(workers.tenant).await;
-            Box::pin(the_node_dies(workers)).await;
-            Box::pin(the_member_returns(&workers.plane, workers.tenant)).await;
-            let after = claims(workers.tenant).await;
-            let replaced: Vec<_> = before.iter().filter(|it| !after.contains(it)).map(|it| &it.0).collect();
-            assert_eq!(replaced, [&claim]);
-        },
-    )
-    .await;
-}
-
-async fn the_node_dies(workers: &Workers<'_>) {
-    let plane = &workers.plane;
-    // This moves the connections of all kubelets and controllers to the node that will die.
-    plane.kill_child(&pod_on(plane, KubeApiserver, 3).await).await;
-    plane.until_healthy(TIMEOUT).await;
-    until_monitored(plane).await;
-    let before = transitions(workers).await;
-    let service = (plane.hosted.server(), plane.hosted.server_name());
-    let clients = OpenLoopClients::start(plane, service, &[], OBSERVATION).await;
-    // The worst moment: the kubelet receives a watch event just before its next heartbeat is due.
-    let due = next_heartbeat(workers).await.1 + Duration::from_secs(8);
-    tokio::time::sleep(Timestamp::now().duration_until(due).try_into().unwrap_or_default()).await;
-    workers.until(&["annotate", "node", "worker-1", "changed=true"]).await;
-    plane.cluster.kill_node(2).await.unwrap();
-    until_only_node_3_serves(workers.tenant).await;
-    assert!(pod_on(plane, Etcd, 2).await.ready, "Kubernetes noticed the dead node first");
-    let (last, next) = next_heartbeat(workers).await;
-    println!("worker-1 sent no heartbeat for {:#}", last.duration_until(next));
-    println!("{:?}", clients.finish().await);
-    assert_eq!(transitions(workers).await, before);
-    workers.until_add_ons_ready().await;
-}
-
-/// Waits for a heartbeat of the first worker. Returns the times of the previous one and of this one.
-async fn next_heartbeat(workers: &Workers<'_>) -> (Timestamp, Timestamp) {
-    let line = [
-        "-n=kube-node-lease",
-        "get",
-        "lease/worker-1",
-        "--request-timeout=5s",
-        "-o=jsonpath={.spec.renewTime}",
-    ];
-    let read = async || workers.until(&line).await.parse::<Timestamp>().unwrap();
-    let last = read().await;
-    let renewed = async || Some(read().await).filter(|now| *now != last).ok_or(last);
-    (last, eventually("the kubelet renews its Lease", TIMEOUT, renewed).await)
-}
-
-/// Changes if a worker stops being Ready, or a controller loses its Lease.
-async fn transitions(workers: &Workers<'_>) -> [String; 2] {
-    let ready = "-o=jsonpath={.items[*].status.conditions[?(@.type=='Ready')].lastTransitionTime}";
-    let holders = "-o=jsonpath={.items[*].spec.holderIdentity}";
-    let leases = ["-n=kube-system", "get", "leases", "kube-controller-manager", "kube-scheduler", holders];
-    [workers.until(&["get", "nodes", ready]).await, workers.until(&leases).await]
-}
-
-async fn the_member_returns(plane: &HostedPlane<'_>, tenant: &Tenant) {
-    // As in most clusters, the scheduler's message alone then does not prove that the Node is gone.
-    plane.cluster.kubectl(["taint", "node", "node-1", "reserved:NoSchedule"]).await.unwrap();
-    plane.cluster.kubectl(["delete", "node", "node-2"]).await.unwrap();
-    until_waits_for_own_node(tenant, Etcd).await;
-    // The machine registers as a new Node.
-    plane.cluster.revive_node(2).await.unwrap();
-    eventually("three members are Ready", TIMEOUT, async || {
-        let members = plane.pods_of(Etcd).await;
-        let ready = members.iter().filter(|pod| pod.ready).count();
-        if ready == 3 { Ok(()) } else { Err(members) }
-    })
-    .await;
-    eventually("the old member is replaced", TIMEOUT, async || {
-        let signals = plane.document(&plane.etcd_leader().await).await?.signals;
-        if (signals.members, signals.voters) == (Some(3), Some(3)) {
-            Ok(())
-        } else {
-            Err(format!("{signals:?}"))
-        }
-    })
-    .await;
-}
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(360);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_and_drains_remove_nothing_that_is_needed() {
@@ -200,14 +104,14 @@ async fn heal(plane: &HostedPlane<'_>) {
     plane.until_healthy(TIMEOUT).await;
 }
 
-async fn pod_on(plane: &HostedPlane<'_>, component: Component, node: u8) -> PodView {
+pub(crate) async fn pod_on(plane: &HostedPlane<'_>, component: Component, node: u8) -> PodView {
     let pods = plane.pods_of(component).await;
     let found = pods.iter().find(|pod| node_of(pod) == node);
     found.unwrap_or_else(|| panic!("no Pod is on node-{node}: {pods:?}")).clone()
 }
 
 /// Waits until the scheduler keeps a replica off the nodes of the others.
-async fn until_waits_for_own_node(tenant: &Tenant, component: Component) {
+pub(crate) async fn until_waits_for_own_node(tenant: &Tenant, component: Component) {
     let labeled = ListParams::default().labels(&format!("app.kubernetes.io/component={component}"));
     eventually(&format!("a Pod of {component} waits for its own node"), TIMEOUT, async || {
         let pods = tenant.objects::<Pod>().list(&labeled).await.unwrap();
@@ -228,7 +132,7 @@ async fn remaining(plane: &HostedPlane<'_>, pods: &[PodView]) -> usize {
 }
 
 /// Returns the name and UID of each claim.
-async fn claims(tenant: &Tenant) -> Vec<(String, String)> {
+pub(crate) async fn claims(tenant: &Tenant) -> Vec<(String, String)> {
     let listed = tenant.objects::<PersistentVolumeClaim>().list(&ListParams::default()).await.unwrap();
     listed.into_iter().filter_map(|claim| claim.metadata.name.zip(claim.metadata.uid)).collect()
 }
@@ -248,7 +152,7 @@ async fn until_reports(plane: &HostedPlane<'_>, pod: &PodView, reason: Reason, t
     println!("{report}");
 }
 
-async fn until_only_node_3_serves(tenant: &Tenant) {
+pub(crate) async fn until_only_node_3_serves(tenant: &Tenant) {
     let exposed =
         ListParams::default().labels("kubernetes.io/service-name in (demo-kube-apiserver,demo-konnectivity)");
     eventually("only node-3 is in the Services", TIMEOUT, async || {

@@ -1,15 +1,12 @@
 //! Measures and bounds the client disruption of routine changes and single failures.
 //!
-//! Covers an upgrade, rollbacks, restarts, crashes, a node drain and scaling etcd. For a comparison
+//! Covers restarts, crashes, a node drain and scaling etcd. For a comparison
 //! with unsupervised Pods, run `cargo xtask bench disruption`.
 
 use std::time::Duration;
 
 use base_names::Component;
-use test_harness::hosted::{
-    HostedPlane, Release, TestNodes, Upgrade, kubernetes_version, node_of, node_options, upgrade_versions,
-    with_release_on,
-};
+use test_harness::hosted::{HostedPlane, Release, TestNodes, node_of, with_release_on};
 use test_harness::{
     Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
     assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
@@ -28,17 +25,9 @@ const MAX_PAUSE_AFTER_CONTAINER_KILL: f64 = 10.0;
 const MAX_GAP_WITH_ONE_SERVER: f64 = 20.0;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn upgrades_and_restarts_do_not_disrupt_clients() {
-    let nodes = TestNodes::own("changes", node_options::older_images).await;
-    let versions = upgrade_versions().await;
-    let [.., older, newer] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };
-    let values = [&Release::values_file("values-ha.yaml"), &*kubernetes_version(older)];
-    with_release_on(nodes, &values, HA_PODS, async |plane, tenant| {
-        let upgrade = Upgrade { plane, tenant, older, newer };
-        upgrade.recorded(older).await;
-        Box::pin(upgrade.roll_back_partial_upgrade()).await;
-        Box::pin(upgrade.upgrade_kubernetes()).await;
-        Box::pin(upgrade.check_downgrade_rejected()).await;
+async fn restarts_do_not_disrupt_clients() {
+    let nodes = TestNodes::own("changes", |_| ()).await;
+    with_release_on(nodes, &[&Release::values_file("values-ha.yaml")], HA_PODS, async |plane, _| {
         Box::pin(restart_every_component(plane)).await;
         Box::pin(scale_etcd_to_one_and_back(plane)).await;
         Box::pin(one_api_server(plane)).await;

@@ -1,4 +1,4 @@
-//! Fails Pods, processes, volumes, nodes and the management cluster while clients run.
+//! Fails Pods, processes, nodes and the management cluster while clients run.
 //!
 //! The control plane must recover automatically, without a consistency violation.
 
@@ -7,7 +7,7 @@ mod total_outage;
 use std::time::Duration;
 
 use base_names::Component;
-use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DeleteParams};
 use test_harness::hosted::{COMPONENTS, HostedPlane, PodView, Release, Tenant, node_of, with_release};
 use test_harness::{Instance, Load, RowState, Status, assert_no_failures, eventually};
@@ -22,15 +22,12 @@ const MANAGEMENT_OUTAGE: Duration = Duration::from_secs(120);
 const MAX_PAUSE_SECONDS: f64 = 10.0;
 /// Longer than the allowed controller pause, but shorter than the leader's renew deadline (10 s).
 const FROZEN: Duration = Duration::from_secs(7);
-/// The value of `etcd.metricsPort`.
-const ETCD_METRICS: u16 = 2382;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 10 minutes"]
 async fn recovers_from_pod_node_and_management_cluster_failures() {
     let values = Release::values_file("values-ha.yaml");
-    let metrics = format!("--set=etcd.metricsPort={ETCD_METRICS}");
-    with_release("healing", &[&values, &metrics], HA_PODS, async |plane, tenant| {
+    with_release("healing", &[&values], HA_PODS, async |plane, tenant| {
         Box::pin(run_all_failures(plane, tenant)).await;
     })
     .await;
@@ -38,7 +35,6 @@ async fn recovers_from_pod_node_and_management_cluster_failures() {
 
 async fn run_all_failures(plane: &HostedPlane<'_>, tenant: &Tenant) {
     timed("pause", Box::pin(a_pause_that_outlasts_the_load_is_measured(plane))).await;
-    timed("volume", Box::pin(a_member_loses_its_volume(plane, tenant))).await;
     timed("pods", Box::pin(pods_are_deleted(plane, tenant))).await;
     timed("processes", Box::pin(processes_are_killed(plane))).await;
     let revived = timed("node", Box::pin(a_node_dies(plane, tenant))).await;
@@ -127,39 +123,6 @@ async fn until_restart_reported(plane: &HostedPlane<'_>, before: &PodView) {
 async fn view(plane: &HostedPlane<'_>, pod: &PodView) -> PodView {
     let now = plane.release.pods().await;
     now.into_iter().find(|view| view.uid == pod.uid).expect("the same Pod")
-}
-
-async fn a_member_loses_its_volume(plane: &HostedPlane<'_>, tenant: &Tenant) {
-    let members = plane.pods_of(Component::Etcd).await;
-    let victim = &members[1];
-    let claim = format!("data-{}", victim.name);
-    let claims = tenant.objects::<PersistentVolumeClaim>();
-    let before = claims.get(&claim).await.unwrap().metadata.uid;
-    under_load(plane, "Pod of etcd deleted with its volume", 1, async || {
-        claims.delete(&claim, &DeleteParams::default()).await.unwrap();
-        tenant.objects::<Pod>().delete(&victim.name, &DeleteParams::default()).await.unwrap();
-        eventually("the claim is recreated", READY_TIMEOUT, async || {
-            let now = claims.get_opt(&claim).await.unwrap().and_then(|claim| claim.metadata.uid);
-            if now.is_some() && now != before { Ok(()) } else { Err(now) }
-        })
-        .await;
-        plane.until_healthy(READY_TIMEOUT).await;
-    })
-    .await;
-    let members = plane.pods_of(Component::Etcd).await;
-    let mut keys = Vec::new();
-    for member in &members {
-        let metrics = plane.get(member, ETCD_METRICS, "/metrics").await.unwrap();
-        let value = |name: &str| {
-            let line = metrics.lines().find_map(|line| line.strip_prefix(&format!("{name} ")));
-            line.and_then(|value| value.parse::<f64>().ok()).expect("etcd exports the metric")
-        };
-        assert!(value("etcd_server_is_learner") < 0.5, "{} votes", member.name);
-        keys.push(value("etcd_debugging_mvcc_keys_total"));
-    }
-    println!("keys of the members: {keys:?}");
-    // The members are scraped at slightly different times, so their key counts can differ a little.
-    assert!(keys.iter().all(|count| *count > 100.0 && (count - keys[0]).abs() < 50.0), "{keys:?}");
 }
 
 /// Runs the clients on the `revived` node. Other nodes keep conntrack entries for the dead API

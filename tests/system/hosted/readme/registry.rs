@@ -11,7 +11,6 @@ use management_cluster::ManagementCluster;
 use serde_json::json;
 use test_harness::NetworkNamespace;
 use test_harness::{eventually, free_port};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,7 +21,7 @@ const HTPASSWD: &str = "tester:$2b$04$eREQfCAg5rUmDzte.y93Vu.fmpd43ufvlIEqPQhNa/
 /// A registry that is killed when it is dropped.
 pub(crate) struct Registry {
     address: SocketAddr,
-    forwarders: JoinSet<()>,
+    forwarders: Vec<JoinSet<()>>,
     _process: Child,
     directory: tempfile::TempDir,
 }
@@ -62,7 +61,7 @@ impl Registry {
         })
         .await;
         assert_eq!(anonymous.status(), 401);
-        Self { address, forwarders: JoinSet::new(), _process: process, directory }
+        Self { address, forwarders: Vec::new(), _process: process, directory }
     }
 
     /// Serves the registry on each node's loopback interface, where containerd accepts any
@@ -70,19 +69,7 @@ impl Registry {
     pub(super) async fn serve_on_nodes(&mut self, cluster: &ManagementCluster) {
         let address = self.address;
         for node in (1..).take(cluster.node_states().len()) {
-            let bind = async move { std::net::TcpListener::bind(address).unwrap() };
-            let listener = NetworkNamespace::enter(cluster, node).run(bind).await;
-            listener.set_nonblocking(true).unwrap();
-            let listener = TcpListener::from_std(listener).unwrap();
-            self.forwarders.spawn(async move {
-                let mut connections = JoinSet::new();
-                while let Ok((mut client, _)) = listener.accept().await {
-                    connections.spawn(async move {
-                        tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(address).await?)
-                            .await
-                    });
-                }
-            });
+            self.forwarders.push(NetworkNamespace::enter(cluster, node).expose(address, address).await);
         }
     }
 

@@ -2,103 +2,19 @@
 
 use std::time::Duration;
 
-use base_process::{Child, Output, Signal, Spawn};
 use etcd_client::{Client, Compare, CompareOp, Txn, TxnOp};
 use net::health::Reason;
-use net::tls::TlsFiles;
 use pki_certificates::RotationTarget::Encryption;
-use tempfile::TempDir;
 use test_harness::{
-    Health, LocalPlane, Nobody, Plane, SMALLEST, TestCa, client, create_secret, eventually, free_port,
-    has_secret, kine, output_of, postgresql_tool, with_slow_polling,
+    Health, LocalPlane, Plane, client, create_secret, eventually, has_secret, with_slow_polling,
 };
 
 use super::external::{until_blocked, until_rotation_waits_for, until_unavailable};
+use crate::scenarios::postgresql::Datastore;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 const OLD_VALUE: &str = "k8s:enc:secretbox:v1:key1:";
 const FIRST_START: &str = "/registry/pilothouse/first-start";
-
-/// PostgreSQL, which refuses to run as root, and kine.
-struct Datastore {
-    address: String,
-    processes: Vec<Child>,
-    directory: TempDir,
-}
-
-impl Datastore {
-    async fn start() -> Self {
-        net::tls::install_provider();
-        let (directory, ca) = (TempDir::new().unwrap(), TestCa::new("kine"));
-        for name in ["server", "client"] {
-            ca.issue(name, &["localhost"]).mount(&directory.path().join(name));
-        }
-        Nobody::owns(directory.path());
-        let (path, port) = (directory.path().display().to_string(), free_port());
-        let mut store = Self { address: format!("localhost:{port}"), processes: Vec::new(), directory };
-        store
-            .run("initdb", &["--no-sync", "--no-locale", "--encoding=UTF8", "--username=kine"])
-            .await
-            .unwrap();
-        let flags = ["-F", "-k", &path, "--listen_addresses=", "--dynamic_shared_memory_type=mmap"];
-        store.spawn(store.tool("postgres").arguments(flags));
-        eventually("PostgreSQL serves", TIMEOUT, async || store.query("SELECT 1").await).await;
-        let line = format!(
-            "--endpoint=postgres://kine@/postgres?host={path} --listen-address=127.0.0.1:{port} \
-             --datastore-max-open-connections=20 --trusted-ca-file={path}/server/ca.crt \
-             --server-cert-file={path}/server/tls.crt --server-key-file={path}/server/tls.key"
-        );
-        store.spawn(Spawn::new(kine()).arguments(line.split(' ')));
-        eventually("kine serves", TIMEOUT, async || store.client().await.get("a", None).await).await;
-        store
-    }
-
-    fn spawn(&mut self, program: Spawn) {
-        let program = program.output(Output::Append(self.directory.path().join("log")));
-        self.processes.push(program.death_signal(Some(Signal::SIGKILL)).allow_any_thread().start().unwrap());
-    }
-
-    fn tool(&self, name: &str) -> Spawn {
-        let path = self.directory.path();
-        let tool = Nobody::runs(&postgresql_tool(name)).working_directory(path);
-        tool.environment("PGDATA", path.join("data")).environment("PGHOST", path).environment("LC_ALL", "C")
-    }
-
-    async fn run(&self, name: &str, arguments: &[&str]) -> Result<String, String> {
-        let (code, output) = output_of(self.tool(name).arguments(arguments), TIMEOUT).await;
-        if code == 0 { Ok(output) } else { Err(output) }
-    }
-
-    async fn query(&self, sql: &str) -> Result<String, String> {
-        self.run("psql", &["--no-psqlrc", "--tuples-only", "--command", sql, "postgres", "kine"]).await
-    }
-
-    async fn client(&self) -> Client {
-        let [authority, certificate, key] =
-            ["ca.crt", "tls.crt", "tls.key"].map(|it| self.directory.path().join("client").join(it));
-        let files = TlsFiles { authority, certificate, key };
-        etcd_api::etcd_client_without_timeout(&[format!("https://{}", self.address)], &files).await.unwrap()
-    }
-
-    fn up(&self, plane: &mut LocalPlane, prefix: &str) {
-        let values = format!(
-            "--set=etcd.external.endpoints={{https://{}}},etcd.external.prefix={prefix},\
-             credentials.files.apiserver-etcd-client={},apiServer.extraArgs={{--etcd-compaction-interval=5s}}",
-            self.address,
-            self.directory.path().join("client").display()
-        );
-        plane.set_arguments(&[&SMALLEST[1..], &[values.as_str()]].concat());
-        plane.start();
-    }
-}
-
-impl Drop for Datastore {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            println!("{}", std::fs::read_to_string(self.directory.path().join("log")).unwrap_or_default());
-        }
-    }
-}
 
 async fn delete(etcd: &mut Client, key: &str) {
     let revision = etcd.get(key, None).await.unwrap().kvs()[0].mod_revision();
@@ -152,8 +68,7 @@ async fn a_control_plane_on_postgresql_rotates_its_key_and_compacts() {
         })
         .await;
         plane.stop().await;
-        // Unlike SIGKILL, this frees the shared memory.
-        store.run("pg_ctl", &["stop", "--mode=immediate"]).await.unwrap();
+        store.stop().await;
     }))
     .await;
 }
@@ -173,7 +88,7 @@ async fn a_read_only_database_makes_the_control_plane_unavailable() {
         set_read_only(false).await;
         plane.until_verdict("writes succeed again", TIMEOUT, |it| it.health == Health::Ready).await;
         plane.stop().await;
-        store.run("pg_ctl", &["stop", "--mode=immediate"]).await.unwrap();
+        store.stop().await;
     }))
     .await;
 }

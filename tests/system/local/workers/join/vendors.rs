@@ -9,6 +9,7 @@ use test_harness::{Health, LocalPlane, SMALLEST, client, components, eventually,
 
 use super::objects::{create, get, patch, until_field};
 use super::{NETWORK, TIMEOUT, in_own_network, restart_with, until_degraded};
+use crate::scenarios::vendor_files::{BUNDLE, LABELED, write_vendor_files};
 
 const CHART_VALUES: &str = include_str!("../../../../../charts/hosted-control-plane/values.yaml");
 const SHOP: &str = "/api/v1/namespaces/shop";
@@ -16,26 +17,6 @@ const DNS: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
 const COREFILE: &str = "/api/v1/namespaces/kube-system/configmaps/coredns";
 const BUDGET: &str = "/apis/policy/v1/namespaces/kube-system/poddisruptionbudgets/pilothouse-coredns";
 
-const LABELED: &str = "{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {level: high}}}";
-const BUNDLE: &str = r#"
-apiVersion: v1
-kind: List
-items:
-- {apiVersion: v1, kind: Namespace, metadata: {name: shop}}
-- apiVersion: batch/v1
-  kind: Job
-  metadata: {name: setup}
-  spec:
-    suspend: yes
-    template:
-      spec:
-        restartPolicy: Never
-        volumes: [{name: a, secret: {secretName: a, defaultMode: 0440}}]
-        containers:
-        - &first {name: first, image: "setup:1", args: [2001-01-01, 1.2.3, --a=b, '1', "\L\t\\é"]}
-        - <<: *first
-          name: second
-"#;
 const MANAGED: &str = "{name: coredns, labels: {app.kubernetes.io/managed-by: pilothouse}}";
 const OWN_DNS: &str = "
 {apiVersion: v1, kind: ServiceAccount, metadata: {name: coredns}}
@@ -62,26 +43,16 @@ async fn kubectl(plane: &LocalPlane, line: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calico_and_a_bundle_apply_as_shipped_within_the_memory_limit() {
+async fn calico_and_broken_manifests_stay_within_the_memory_limit() {
     let (own, vendor) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (labeled, bundle) = (own.path().join("shop.yaml"), vendor.path().join("bundle.yaml"));
+    let (labeled, bundle) = (own.path().join("shop.yaml"), write_vendor_files(vendor.path()).await);
     write(&labeled, LABELED);
-    write(&bundle, BUNDLE);
-    let calico = std::env::var("PILOTHOUSE_CALICO_CRDS").expect("run this test with `cargo xtask test`");
-    let archive = vendor.path().join("crds.yaml.gz").display().to_string();
-    shell(&format!("for it in '{calico}'/*.yaml; do echo ---; cat \"$it\"; done | gzip > '{archive}'")).await;
     let sources = json!([{"directory": own.path()}, {"directory": vendor.path(), "namespace": "shop"}]);
     let sources = format!("--set-json=manifests={sources}");
     let plane = LocalPlane::ready(&[&SMALLEST[..], &[&sources]].concat()).await;
     let admin = &client(&plane.kubeconfig()).await;
     plane.until_verdict("the manifests are applied", TIMEOUT, |it| it.health == Health::Ready).await;
     assert_eq!(get(admin, SHOP).await["metadata"]["labels"]["level"], "high");
-    let job = get(admin, "/apis/batch/v1/namespaces/shop/jobs/setup").await;
-    assert_eq!(job["spec"]["template"]["spec"]["containers"][1]["image"], "setup:1");
-    kubectl(&plane, "get crd installations.operator.tigera.io").await;
-    // This fails with a conflict if kubectl reads any value differently.
-    let files = format!("-f {calico} -f {}", bundle.display());
-    kubectl(&plane, &format!("apply --server-side --dry-run=server -n shop {files}")).await;
 
     write(&bundle, &BUNDLE.replace("setup:1", "setup:2"));
     shell(&format!("head -c 100M /dev/zero | gzip -1 > '{}'", labeled.display())).await;

@@ -5,32 +5,16 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
-use test_harness::hosted::{HostedPlane, Release, Tenant, with_release};
-use test_harness::{Load, Plane as _, assert_no_delays, values, with_slow_polling};
+use test_harness::hosted::{HostedPlane, Release, Tenant};
+use test_harness::{Load, Plane as _, assert_no_delays, values};
 
+use super::installations::KEY_OVERLAP;
 use crate::scenarios::key_rotation::rotate_both_keys;
 
-const PODS: usize = 11;
 const READY_TIMEOUT: Duration = Duration::from_secs(240);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: about 6 minutes"]
-async fn two_values_rotate_both_keys() {
-    let settings = [
-        "--set=etcd.replicas=1",
-        "--set=scheduler.replicas=1",
-        // Shorten the six API server restarts.
-        "--set=apiServer.shutdown.delay=8s",
-        "--set=apiServer.shutdown.watchGracePeriod=8s",
-        "--set=certificateAuthority.rotation.serviceAccountKeyOverlap=30s",
-    ];
-    with_release("keys", &settings, PODS, async |plane, tenant| {
-        Box::pin(rotate_keys(plane, tenant)).await;
-    })
-    .await;
-}
-
-async fn rotate_keys(plane: &HostedPlane<'_>, tenant: &Tenant) {
+pub(super) async fn rotate(plane: &HostedPlane<'_>) {
+    let tenant = plane.release.tenant();
     let before = keys(tenant, plane.release).await;
     let load = Load::start(plane.cluster, 1, plane.hosted).await;
     let raised = values(json!({
@@ -38,7 +22,7 @@ async fn rotate_keys(plane: &HostedPlane<'_>, tenant: &Tenant) {
         "certificateAuthority.rotation.encryptionKey": 2,
     }));
     let start = async || plane.set_values(&raised).await.unwrap();
-    let kills = with_slow_polling(Box::pin(rotate_both_keys(plane, Duration::from_secs(30), start))).await;
+    let kills = Box::pin(rotate_both_keys(plane, Duration::from_secs(KEY_OVERLAP), start)).await;
     assert!(kills >= 3, "the certificate authority was killed only {kills} times");
     plane.until_healthy(READY_TIMEOUT).await;
     assert_no_delays(&load.finish("both keys rotated").await);

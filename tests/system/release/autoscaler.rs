@@ -5,22 +5,21 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use base_names::Component;
+use management_cluster::ManagementCluster;
 use serde_json::json;
-use test_harness::hosted::{HostedPlane, Release, Tenant, TestNodes, chart, with_release_on};
+use test_harness::hosted::{HostedPlane, Tenant, chart};
 use test_harness::{Load, assert_no_failures};
 
+use super::installations::{SMALL_PODS, new_tenant, with_small};
+
 /// The Pods of the small preset, without the API server.
-const OTHER_PODS: usize = 6;
+const OTHER_PODS: usize = SMALL_PODS - 1;
 const TIMEOUT: Duration = Duration::from_secs(240);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn api_servers_scale_without_a_failed_request_and_resume_after_a_pause() {
-    let values = [
-        &*Release::values_file("values-small.yaml"),
-        "--set=apiServer.replicas=null,apiServer.shutdown.delay=15s,keepStateOnUninstall=true",
-    ];
-    let nodes = TestNodes::own("autoscaling", |it| it.nodes = 1).await;
-    with_release_on(nodes, &values, OTHER_PODS + 1, async |plane, tenant| {
+pub(super) async fn scale_and_pause(cluster: &ManagementCluster) {
+    let values = ["--set=apiServer.autoscaled=true,apiServer.shutdown.delay=15s,keepStateOnUninstall=true"];
+    let tenant = &new_tenant(cluster).await;
+    with_small(cluster, tenant, &values, SMALL_PODS, async |plane| {
         Box::pin(scale_under_load(plane, tenant)).await;
 
         plane.release.upgrade(&chart(), &["--set=paused=true"]).await;
@@ -37,7 +36,10 @@ async fn scale_under_load(plane: &HostedPlane<'_>, tenant: &Tenant) {
     scale(plane, tenant, 2).await;
     let load = Load::start(plane.cluster, 1, plane.hosted).await;
     scale(plane, tenant, 4).await;
+    let servers = plane.uids_of(Component::KubeApiserver).await;
+    plane.release.upgrade(&chart(), &[]).await;
     plane.release.wait().await.unwrap();
+    assert_eq!(plane.uids_of(Component::KubeApiserver).await, servers, "an upgrade keeps the replicas");
     load.wait_for_progress().await;
     load.mark("scaling down");
     scale(plane, tenant, 2).await;

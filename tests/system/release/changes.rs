@@ -1,0 +1,51 @@
+//! One value upgrades Kubernetes. A harmful value is rejected while the cluster keeps serving.
+
+use base_names::Component::{CertificateAuthority, ClusterBootstrap, KubeApiserver, KubeControllerManager};
+use test_harness::hosted::{HostedPlane, Upgrade, WORKER_TIMEOUT, Workers, upgrade_versions};
+use test_harness::{Load, assert_no_failures, eventually};
+
+const OTHER_SUBNET: &str = "--set=network.serviceSubnets={10.101.0.0/16}";
+
+pub(super) async fn upgrade(plane: &HostedPlane<'_>) {
+    let versions = upgrade_versions().await;
+    let [older, newer] = versions.as_slice() else { panic!("expected two versions: {versions:?}") };
+    let upgrade = Upgrade { plane, tenant: plane.release.tenant(), older, newer };
+    upgrade.recorded(older).await;
+    Box::pin(upgrade.roll_back_partial_upgrade()).await;
+    Box::pin(upgrade.upgrade_kubernetes()).await;
+    Box::pin(upgrade.check_downgrade_rejected()).await;
+}
+
+pub(super) async fn reject(workers: &Workers<'_>) {
+    let (plane, release) = (&workers.plane, workers.plane.release);
+    let load = Load::start(plane.cluster, 1, plane.hosted).await;
+    let error = release.upgrade_rejected(&[OTHER_SUBNET]).await;
+    assert!(error.contains("network.serviceSubnets cannot change"), "{error}");
+    let other_address = "--set=apiServer.externalAddresses={other.example}";
+    let error = release.upgrade_rejected(&[other_address]).await;
+    assert!(error.contains("Nodes reach the API at"), "{error}");
+
+    let mut serving = Vec::new();
+    for component in [CertificateAuthority, KubeApiserver, KubeControllerManager, ClusterBootstrap] {
+        serving.push((component, plane.uids_of(component).await));
+    }
+    release.sync(&[OTHER_SUBNET]).await;
+    for (component, _) in &serving {
+        plane.until_change_rejected(*component, "set network.serviceSubnets to", WORKER_TIMEOUT).await;
+    }
+    let waited = release.wait().await.unwrap_err();
+    assert!(waited.contains("network.serviceSubnets cannot change"), "{waited}");
+    workers.until(&["--namespace=kube-system", "delete", "pods", "--selector=k8s-app=kube-dns"]).await;
+    workers.until_add_ons_ready().await;
+
+    release.sync(&[]).await;
+    release.wait().await.unwrap();
+    for (component, before) in serving {
+        eventually("only the old Pods remain", WORKER_TIMEOUT, async || {
+            let now = plane.uids_of(component).await;
+            if now == before { Ok(()) } else { Err(now) }
+        })
+        .await;
+    }
+    assert_no_failures(&load.finish("harmful changes rejected").await);
+}

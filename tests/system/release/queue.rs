@@ -1,0 +1,53 @@
+//! The steps that `cargo xtask test` has selected, and the file in which it expects their results.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::Write as _;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use serde_json::json;
+use tokio::time::{Instant, timeout};
+
+/// About three times as long as the slowest step. A hung step must not hide the results of later ones.
+const STEP_TIMEOUT: Duration = Duration::from_mins(15);
+
+pub(super) struct Queue {
+    pending: VecDeque<String>,
+    results: File,
+    /// The end of the previous step. A step's time therefore includes its setup.
+    since: Instant,
+}
+
+impl Queue {
+    pub(super) fn from_environment() -> Self {
+        let variable = |name| std::env::var(name).expect("run `cargo xtask test --suite release`");
+        Self {
+            pending: variable("PILOTHOUSE_STEPS").split(',').map(str::to_owned).collect(),
+            results: File::options().create(true).append(true).open(variable("PILOTHOUSE_RESULTS")).unwrap(),
+            since: Instant::now(),
+        }
+    }
+
+    /// Returns the first step without a result.
+    pub(super) fn current(&self) -> Option<&str> {
+        self.pending.front().map(String::as_str)
+    }
+
+    /// Runs the current step, and records that it passed. If `check` panics, the step stays current.
+    pub(super) async fn run(&mut self, check: LocalBoxFuture<'_, ()>) {
+        println!("\n=== {}: started after {:.0?} of setup", self.pending[0], self.since.elapsed());
+        timeout(STEP_TIMEOUT, check).await.expect("the step finishes before its timeout");
+        self.finish(true);
+    }
+
+    /// Records the result of the current step, and returns its name.
+    pub(super) fn finish(&mut self, passed: bool) -> String {
+        let step = self.pending.pop_front().expect("a current step");
+        let seconds = std::mem::replace(&mut self.since, Instant::now()).elapsed().as_secs();
+        println!("=== {step}: {} after {seconds}s", if passed { "passed" } else { "FAILED" });
+        let line = format!("{}\n", json!({"step": step, "passed": passed, "seconds": seconds}));
+        self.results.write_all(line.as_bytes()).unwrap();
+        step
+    }
+}
