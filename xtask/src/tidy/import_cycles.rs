@@ -2,7 +2,7 @@
 //! (`docs/design/builds-and-tests.md#crates`).
 //!
 //! A file depends on the file that defines a name that it uses. Declaring a module, re-exporting a
-//! name and test code do not count.
+//! name and test code do not count. The rule also holds for the top-level modules, each with all its files.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,6 +12,8 @@ use super::tree::Tree;
 
 /// Ends the resolution of an import that refers to itself, such as `use anyhow::anyhow`.
 const MAX_REEXPORTS: usize = 16;
+/// The crates whose top-level modules still form cycles. Do not add to this list.
+const FILES_ONLY: [&str; 2] = ["crates/etcd/driver/src/lib.rs", "crates/pki/authority/src/lib.rs"];
 
 /// The segments of a Rust path. The path of a module starts below the crate root.
 type Path = Vec<String>;
@@ -32,17 +34,27 @@ pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     for (root, _) in tree.rust_files().filter(|(path, _)| is_crate_root(path)) {
         let mut modules = Modules::new();
         load(tree, root, &[], &mut modules);
-        let (graph, mut reported) = (graph(&modules), BTreeSet::new());
-        for (file, cycle) in graph.keys().filter_map(|file| Some((file, shortest_cycle(&graph, file)?))) {
-            if reported.contains(file) {
-                continue;
-            }
-            let step = |pair: &[&str]| format!("uses `{}` from {}", graph[pair[0]][pair[1]], pair[1]);
-            let steps = cycle.windows(2).map(step).collect::<Vec<_>>().join(", which ");
-            let message = format!("import cycle: this file {steps}: move the shared items below their users");
-            findings.push(Finding::new(file, message));
-            reported.extend(cycle);
+        let of_files = cycles(&graph(&modules, usize::MAX), "file");
+        // A cycle of files would be reported again for their top-level modules.
+        if of_files.is_empty() && !FILES_ONLY.contains(&root) {
+            findings.extend(cycles(&graph(&modules, 1), "module"));
         }
+        findings.extend(of_files);
+    }
+    findings
+}
+
+fn cycles(graph: &Graph<'_>, unit: &str) -> Vec<Finding> {
+    let (mut findings, mut reported) = (Vec::new(), BTreeSet::new());
+    for (file, cycle) in graph.keys().filter_map(|file| Some((file, shortest_cycle(graph, file)?))) {
+        if reported.contains(file) {
+            continue;
+        }
+        let step = |pair: &[&str]| format!("uses `{}` from {}", graph[pair[0]][pair[1]], pair[1]);
+        let steps = cycle.windows(2).map(step).collect::<Vec<_>>().join(", which ");
+        let message = format!("import cycle: this {unit} {steps}: move the shared items below their users");
+        findings.push(Finding::new(file, message));
+        reported.extend(cycle);
     }
     findings
 }
@@ -175,15 +187,14 @@ fn resolve(modules: &Modules, mut module: Path, path: &[String], depth: usize) -
     None
 }
 
-fn graph(modules: &Modules) -> Graph<'_> {
+/// A module that is nested deeper than `depth` counts as part of its parent.
+fn graph(modules: &Modules, depth: usize) -> Graph<'_> {
+    let file = |path: &[String]| modules[&path[..depth.min(path.len())]].file.as_str();
     let mut graph = Graph::new();
     for (path, module) in modules {
         let items = module.used.iter().filter_map(|used| resolve(modules, path.clone(), used, MAX_REEXPORTS));
-        let others = items.filter(|(owner, _)| owner != path);
-        graph.insert(
-            &module.file,
-            others.map(|(owner, name)| (modules[&owner].file.as_str(), name)).collect(),
-        );
+        let owners = items.map(|(owner, name)| (file(&owner), name));
+        graph.entry(file(path)).or_default().extend(owners.filter(|(owner, _)| *owner != file(path)));
     }
     graph
 }
@@ -225,6 +236,19 @@ mod tests {
                        bin/x/src/b/c.rs, which uses `A` from bin/x/src/a.rs: move the shared items below \
                        their users";
         assert_eq!(findings("use crate::a::A;"), [Finding::new("bin/x/src/a.rs", message)]);
+    }
+
+    #[test]
+    fn top_level_modules_can_form_a_cycle_although_their_files_do_not() {
+        let findings = check(&Tree::of(&[
+            ("bin/x/src/main.rs", "mod a; mod b;"),
+            ("bin/x/src/a.rs", "mod c; use crate::b::B;"),
+            ("bin/x/src/a/c.rs", "pub struct C;"),
+            ("bin/x/src/b.rs", "pub struct B(crate::a::c::C);"),
+        ]));
+        let message = "import cycle: this module uses `B` from bin/x/src/b.rs, which uses `C` from \
+                       bin/x/src/a.rs: move the shared items below their users";
+        assert_eq!(findings, [Finding::new("bin/x/src/a.rs", message)]);
     }
 
     #[test]

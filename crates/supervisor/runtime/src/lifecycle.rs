@@ -11,9 +11,11 @@ mod supervised;
 mod timings;
 
 pub use base_process::ChildExit;
-pub use driver::{Configuration, ExitReport, RestartReason, run};
+pub use driver::{Configuration, ExitReport, run};
 pub(crate) use exit::EXIT_CODE_INTERRUPTED;
 pub use exit::{CleanExits, EXIT_CODE_CONFIG};
 pub use last_error::LastError;
 pub use supervised::{ChildCommand, Health, PrepareError, RestartCheck, Supervised};
 pub use timings::Timings;
+
+pub use crate::context::RestartReason;

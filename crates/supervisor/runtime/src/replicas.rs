@@ -1,6 +1,5 @@
-//! Finds the other instances, and coordinates restarts, hibernation and a pause with them.
+//! Coordinates restarts, hibernation and a pause with the other instances.
 
 pub(crate) mod hibernation;
 pub(crate) mod pause;
 pub(crate) mod restart;
-pub(crate) mod service;

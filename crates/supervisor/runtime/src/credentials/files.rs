@@ -30,8 +30,8 @@ use tokio::time::Instant;
 use self::acceptance::{Current, Rejection, accept};
 use self::inputs::{FileInput, name};
 use self::switch::{Switch, only_in};
+use crate::context::{Credentials, Paths};
 use crate::credentials::loaded::bundle_on_disk;
-use crate::process::context::{Credentials, Paths};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Largest file, in bytes.

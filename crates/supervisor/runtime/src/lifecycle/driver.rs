@@ -18,6 +18,7 @@ use net::health::{LAST_CRASH_DETAIL, OutOfMemory, ProbeOutcome, State, StatusReg
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::context::RestartReason;
 use crate::lifecycle::exit::{EXIT_CODE_CANNOT_EXECUTE, EXIT_CODE_NOT_FOUND, describe};
 use crate::lifecycle::last_error::LastError;
 use crate::lifecycle::machine::{Action, Machine, Observation, SpawnFailure};
@@ -61,10 +62,6 @@ impl Configuration {
         }
     }
 }
-
-/// Why the child must restart, such as "the certificate apiserver-etcd-client was renewed".
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RestartReason(pub String);
 
 /// The result of [`run`]. The child has been reaped.
 #[derive(Debug, Clone, PartialEq, Eq)]

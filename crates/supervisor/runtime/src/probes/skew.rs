@@ -4,7 +4,7 @@ use base_wait::CheckResult;
 use net::health::{Problem, StatusRegistry};
 use supervisor_flags::skew::SkewCheck;
 
-use crate::process::pod_events::PodEvents;
+use crate::context::pod_events::PodEvents;
 
 const CHECK: &str = "version";
 

@@ -4,10 +4,10 @@ use base_names::Component;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
+use crate::context::error::RuntimeError;
+use crate::context::{Context, Credentials};
 use crate::credentials::files::inputs::FileInput;
 use crate::lifecycle::Supervised;
-use crate::process::context::{Context, Credentials};
-use crate::process::error::RuntimeError;
 
 /// A component with an upstream child process. Implemented by its settings.
 pub trait SupervisedComponent: Sized {

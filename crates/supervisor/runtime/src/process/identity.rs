@@ -1,15 +1,14 @@
 //! Derives the settings that all supervisors and services share from the configuration.
 
 use base_names::{Component, is_dns_label, ports};
-use net::management_api::ManagementAccess;
 
 use crate::config::process::{Location, Replica};
 use crate::config::{Config, ensure, required};
+use crate::context::Credentials;
+use crate::context::error::RuntimeError;
+use crate::context::replicas::Replicas;
 use crate::credentials::files::inputs::{self, FileInput};
 use crate::lifecycle::Configuration;
-use crate::process::context::Credentials;
-use crate::process::error::RuntimeError;
-use crate::replicas::restart::peers::Replicas;
 
 /// The validated identity and peers of a process.
 #[derive(Debug)]
@@ -69,12 +68,6 @@ pub fn instance_name(config: &Config) -> Result<String, RuntimeError> {
         format!("`{name}` is not a DNS label; use 1 to 63 lowercase letters, digits and inner hyphens");
     ensure(is_dns_label(&name), "instance.name", problem)?;
     Ok(name)
-}
-
-/// Returns the settings for a client of the management cluster.
-#[must_use]
-pub fn management_access(Config { management, .. }: &Config) -> ManagementAccess {
-    ManagementAccess { url: management.url.clone(), credentials: management.credentials_directory.clone() }
 }
 
 /// Overrides a component's default timings with its `supervision` keys.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base_names::Component;
 use base_process::Signals;
-use base_wait::{Pace, Progress, wait_for};
+use base_wait::{Pace, wait_for};
 use net::health::{HealthClient, HealthServer, Problem, State, StatusRegistry};
 use net::management_api::PodReference;
 use pki_certificates::{
@@ -22,17 +22,18 @@ use tokio_util::sync::CancellationToken;
 use crate::Credentials;
 use crate::config::Config;
 use crate::config::process::Location;
+use crate::context::error::RuntimeError;
+use crate::context::management::{Management, management_access};
+use crate::context::pod_events::PodEvents;
+use crate::context::progress::StatusProgress;
+use crate::context::{ChildBinary, Context, Paths, RestartRequester};
 use crate::credentials::files::FileSource;
 use crate::credentials::loaded::Loaded;
 use crate::credentials::trust_mirror::TrustMirror;
 use crate::lifecycle::child::ManagedChild;
 use crate::lifecycle::{Configuration, RestartReason};
 use crate::process::component::{Service, SupervisedComponent};
-use crate::process::context::{ChildBinary, Context, Paths, RestartRequester};
-use crate::process::error::RuntimeError;
-use crate::process::identity::{Settings, lifecycle, management_access};
-use crate::process::management::Management;
-use crate::process::pod_events::PodEvents;
+use crate::process::identity::{Settings, lifecycle};
 use crate::replicas::restart::Restarter;
 use crate::replicas::restart::claim::ClaimLock;
 use crate::replicas::restart::lease::LeaseLock;
@@ -327,19 +328,4 @@ pub(crate) async fn run_service<S: Service>(
     process.context.registry.enter(State::Stopped, "the service has stopped");
     process.shut_down().await;
     served.map(|()| 0)
-}
-
-/// Shows a wait in the status registry.
-pub(crate) struct StatusProgress<'a> {
-    pub(crate) registry: &'a StatusRegistry,
-    pub(crate) state: State,
-}
-
-impl Progress for StatusProgress<'_> {
-    fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
-        self.registry.enter(self.state, awaits);
-        if let Some(seen) = last_seen {
-            self.registry.observed(seen);
-        }
-    }
 }

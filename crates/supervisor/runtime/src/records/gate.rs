@@ -9,7 +9,7 @@ use base_telemetry::error_chain;
 use base_wait::{Condition, Pace, wait_for};
 use net::health::{State, StatusRegistry};
 
-use crate::process::run::StatusProgress;
+use crate::context::progress::StatusProgress;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Gate {

@@ -16,6 +16,10 @@ use net::management_api::{
     Creation, Followed, ManagementApi, ManagementError, create_only, find, follow, replace,
 };
 
+use crate::config::process::Location;
+use crate::context::error::RuntimeError;
+use crate::context::management::Management;
+
 /// Largest record file, in bytes. The cluster record of five etcd members is below 1 KiB.
 const MAX_FILE_SIZE: u64 = 256 * 1024;
 /// Longest wait for the lock file. A write takes milliseconds.
@@ -40,6 +44,18 @@ pub trait Record: Sized {
 
     /// Renders the text that [`Self::parse`] reads.
     fn render(&self) -> Result<String, Self::Error>;
+}
+
+impl Management {
+    /// Returns the store that a key such as `state.versionRecord` names. Fails if that is a ConfigMap,
+    /// and the instance has no access to a management cluster.
+    pub fn store<R: Record>(&self, location: Option<&Location>) -> Result<Option<Store<R>>, RuntimeError> {
+        Ok(match location {
+            Some(Location::Object(name)) => Some(Store::config_map(self.api()?, name)),
+            Some(Location::Path(file)) => Some(Store::file(file)),
+            None => None,
+        })
+    }
 }
 
 /// A failure to read or write a record. `origin` is the path or the ConfigMap.

@@ -19,12 +19,12 @@ use net::health::{HealthClient, RESTART_DETAIL, State, StatusDocument, StatusReg
 use pki_certificates::{Change, acquire_restart_lock};
 use tokio::sync::mpsc;
 
-use crate::Paths;
 use crate::lifecycle::memory_limit::MemoryLimit;
 use crate::lifecycle::{RestartCheck, RestartReason, Supervised};
 use crate::replicas::restart::lock::{AnyRestartLock, RestartGuard};
-use crate::replicas::restart::peers::{PeerMonitor, PeerState, Replicas, Trusted};
+use crate::replicas::restart::peers::{PeerMonitor, PeerState, Trusted};
 use crate::replicas::restart::pending::PendingRestart;
+use crate::{Paths, Replicas};
 
 /// Poll interval for the child and the other replicas while a restart is pending.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

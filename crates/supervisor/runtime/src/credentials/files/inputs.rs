@@ -9,7 +9,7 @@ use pki_certificates::provided::Requirements;
 use pki_certificates::{Changed, Profile, SharedKeySet, SubjectAltName, Usage, identities};
 
 use crate::config::{Config, ConfigError, HostPort, ensure};
-use crate::process::context::Credentials;
+use crate::context::Credentials;
 
 const KEY: &str = "credentials.files";
 

@@ -12,9 +12,9 @@ use net::health::{Problem, Reason, StatusRegistry};
 use time::OffsetDateTime;
 
 use crate::config::Config;
-use crate::process::context::Context;
-use crate::process::error::RuntimeError;
-use crate::process::pod_events::PodEvents;
+use crate::context::Context;
+use crate::context::error::RuntimeError;
+use crate::context::pod_events::PodEvents;
 use crate::records::gate::Gate;
 use crate::records::settings::writer::SettingsWriter;
 use crate::records::{RecordedSettings, RejectedChange, SettingsRecord};

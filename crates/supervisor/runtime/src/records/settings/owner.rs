@@ -18,11 +18,10 @@ use pki_certificates::SubjectAltName;
 use tokio::sync::watch;
 
 use crate::config::{Config, ContainerArguments, HostPort};
-use crate::process::error::RuntimeError;
-use crate::process::identity::management_access;
-use crate::process::management::Management;
-use crate::process::pod_events::PodEvents;
-use crate::process::run::StatusProgress;
+use crate::context::error::RuntimeError;
+use crate::context::management::{Management, management_access};
+use crate::context::pod_events::PodEvents;
+use crate::context::progress::StatusProgress;
 use crate::records::settings::check::SettingsCheck;
 use crate::records::settings::writer::SettingsWriter;
 use crate::records::{RecordedSettings, Update, cloud_cluster_name};

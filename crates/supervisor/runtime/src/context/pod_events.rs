@@ -9,7 +9,7 @@ use base_wait::Backoff;
 use net::management_api::{PodReference, create_warning_event};
 use tokio::time::Instant;
 
-use crate::process::management::Management;
+use crate::context::management::Management;
 
 /// The `reason` field of the Event.
 const REASON: &str = "Rejected";

@@ -1,5 +1,12 @@
 //! The handles and paths that the runtime passes to a component.
 
+pub(crate) mod error;
+pub(crate) mod management;
+pub(crate) mod pod_events;
+pub(crate) mod progress;
+pub(crate) mod replica_service;
+pub(crate) mod replicas;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +20,7 @@ use pki_certificates::{
 use tokio::sync::mpsc;
 
 use crate::config::Config;
-use crate::lifecycle::RestartReason;
-use crate::process::management::Management;
+use crate::context::management::Management;
 use crate::{PodEvents, Replicas};
 
 /// The certificates, shared keys and trust bundles that a component needs before it can start, and
@@ -67,6 +73,10 @@ pub struct Context {
     /// Requests a restart of the child.
     pub restart_requester: RestartRequester,
 }
+
+/// Why the child must restart, such as "the certificate apiserver-etcd-client was renewed".
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestartReason(pub String);
 
 /// Asks the lifecycle to stop the child gracefully and start a new one.
 #[derive(Debug, Clone)]

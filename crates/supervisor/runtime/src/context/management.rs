@@ -4,9 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use net::management_api::{ManagementAccess, ManagementApi};
 
-use crate::config::process::Location;
-use crate::process::error::RuntimeError;
-use crate::records::{Record, Store};
+use crate::config::Config;
+use crate::context::error::RuntimeError;
 
 /// A shared client of the management cluster, created on first use. A local control plane has no
 /// management cluster and never creates it.
@@ -29,14 +28,10 @@ impl Management {
         let api = self.access.connect()?;
         Ok(self.api.get_or_init(|| api).clone())
     }
+}
 
-    /// Returns the store that a key such as `state.versionRecord` names. Fails if that is a ConfigMap,
-    /// and the instance has no access to a management cluster.
-    pub fn store<R: Record>(&self, location: Option<&Location>) -> Result<Option<Store<R>>, RuntimeError> {
-        Ok(match location {
-            Some(Location::Object(name)) => Some(Store::config_map(self.api()?, name)),
-            Some(Location::Path(file)) => Some(Store::file(file)),
-            None => None,
-        })
-    }
+/// Returns the settings for a client of the management cluster.
+#[must_use]
+pub fn management_access(Config { management, .. }: &Config) -> ManagementAccess {
+    ManagementAccess { url: management.url.clone(), credentials: management.credentials_directory.clone() }
 }

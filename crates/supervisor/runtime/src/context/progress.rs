@@ -1,0 +1,19 @@
+//! Reports the progress of a wait on the health endpoints.
+
+use base_wait::Progress;
+use net::health::{State, StatusRegistry};
+
+/// Shows a wait in the status registry.
+pub(crate) struct StatusProgress<'a> {
+    pub(crate) registry: &'a StatusRegistry,
+    pub(crate) state: State,
+}
+
+impl Progress for StatusProgress<'_> {
+    fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
+        self.registry.enter(self.state, awaits);
+        if let Some(seen) = last_seen {
+            self.registry.observed(seen);
+        }
+    }
+}
