@@ -48,6 +48,8 @@ const NEED_A_FILE: [(&str, &str); 4] = [
     ("enable-admission-plugins", "EventRateLimit"),
     ("enable-admission-plugins", "ImagePolicyWebhook"),
 ];
+/// Flags whose values start with a slash, but name no file.
+const NOT_FILES: [&str; 2] = ["authorization-always-allow-paths", "etcd-prefix"];
 
 /// Returns the settings, and the Kubernetes version if it is known.
 pub(crate) fn settings(maps: &ConfigMaps) -> (Vec<Setting>, Option<String>) {
@@ -125,6 +127,7 @@ fn components(cluster: &Value) -> Vec<Setting> {
         for (flag, value) in listed.chain(mapped) {
             match flag {
                 "service-account-issuer" => issuers.push(value.to_owned()),
+                _ if is_implied(component, flag, value, cluster) => {}
                 _ => found.push(Setting::flag(list, flag, value, obstacle(component, flag, value))),
             }
         }
@@ -149,6 +152,33 @@ fn components(cluster: &Value) -> Vec<Setting> {
     found
 }
 
+/// Whether a reserved flag only repeats what the new control plane does with the printed values.
+fn is_implied(component: Component, flag: &str, value: &str, cluster: &Value) -> bool {
+    match flag {
+        "bind-address" => value == "0.0.0.0",
+        "secure-port" => matches!(
+            (component, value),
+            (Component::KubeApiserver, "6443")
+                | (Component::KubeControllerManager, "10257")
+                | (Component::KubeScheduler, "10259")
+        ),
+        "service-cluster-ip-range" => cluster["networking"]["serviceSubnet"] == value,
+        "cluster-cidr" => cluster["networking"]["podSubnet"] == value,
+        "request-timeout" => ["60s", "1m", "1m0s"].contains(&value),
+        "quota-backend-bytes" => value == "2147483648",
+        "leader-elect-resource-lock" => value == "leases",
+        "leader-elect-resource-namespace" => value == "kube-system",
+        "leader-elect-resource-name" => value == component.to_string(),
+        "leader-elect"
+        | "encryption-provider-config-automatic-reload"
+        | "client-cert-auth"
+        | "peer-client-cert-auth"
+        | "strict-reconfig-check" => value.eq_ignore_ascii_case("true"),
+        "auto-tls" | "peer-auto-tls" | "enable-grpc-gateway" => value.eq_ignore_ascii_case("false"),
+        _ => false,
+    }
+}
+
 fn obstacle(component: Component, flag: &str, value: &str) -> Option<String> {
     let needs_file = |it| NEED_A_FILE.contains(&(flag, it));
     match check_extra_arguments(component, &[format!("--{flag}={value}")]) {
@@ -162,6 +192,10 @@ fn obstacle(component: Component, flag: &str, value: &str) -> Option<String> {
         Ok(()) if value.split(',').any(needs_file) => {
             Some("provide its configuration file, and then set the flag".to_owned())
         }
+        Ok(()) if flag == "etcd-servers-overrides" => {
+            Some("an import copies only one etcd cluster".to_owned())
+        }
+        Ok(()) if NOT_FILES.contains(&flag) => None,
         Ok(()) => (value.starts_with('/') || flag.ends_with("-file"))
             .then(|| "provide the file, and then set the flag".to_owned()),
     }

@@ -119,6 +119,37 @@ controllerManager: {extraArgs: {node-cidr-mask-size: '120'}}";
     old.check(&values).unwrap();
 }
 
+#[test]
+fn a_reserved_flag_is_lost_only_if_it_differs_from_the_default() {
+    let defaults = supervisor_runtime::config::Document::defaults().unwrap();
+    let address = defaults.get("listenAddress").unwrap().as_str().unwrap();
+    for (section, flag, same, other) in [
+        ("apiServer", "bind-address", address, "192.0.2.7"),
+        ("apiServer", "request-timeout", "1m0s", "5m"),
+        ("controllerManager", "service-cluster-ip-range", "10.96.0.0/12", "10.96.0.0/16"),
+        ("scheduler", "secure-port", "10259", "10257"),
+        ("scheduler", "leader-elect", "True", "false"),
+        ("scheduler", "leader-elect-resource-name", "kube-scheduler", "other"),
+    ] {
+        for (value, is_lost) in [(same, false), (other, true)] {
+            let old =
+                Old::new(&format!("{PLAIN}\n{section}: {{extraArgs: {{{flag}: '{value}'}}}}"), "{}", "{}");
+            assert_eq!(old.file.contains(flag), is_lost, "{}", old.file);
+            assert_eq!(old.check(&old.values()).is_err(), is_lost, "{flag}={value}");
+        }
+    }
+}
+
+#[test]
+fn a_url_path_is_not_taken_for_a_file() {
+    let flags = "{authorization-always-allow-paths: '/healthz,/metrics', config: /etc/scheduler.yaml}";
+    let values = Old::new(&format!("{PLAIN}\nscheduler: {{extraArgs: {flags}}}"), "{}", "{}").values();
+    assert_eq!(
+        values["scheduler"]["extraArgs"],
+        json!(["--authorization-always-allow-paths=/healthz,/metrics"])
+    );
+}
+
 proptest! {
     #[test]
     fn every_kubelet_field_is_kept_or_named(
