@@ -17,7 +17,7 @@ pub(super) struct Sidebar {
 
 impl Sidebar {
     /// Each list in the index becomes a part. The README of a folder in docs also brings the other
-    /// pages of that folder. Fails if a page in docs is left out.
+    /// pages of that folder, in the order of its links. Fails if a page in docs is left out.
     pub(super) fn of(tree: &Tree) -> Result<Self> {
         let documents =
             || tree.files().filter(|(path, _)| path.starts_with("docs/") && has_extension(path, "md"));
@@ -33,8 +33,13 @@ impl Sidebar {
             let (page, _) = resolve_link(INDEX, link);
             writeln!(summary, "- [{title}]({page})")?;
             if let Some(folder) = page.strip_suffix("README.md") {
-                for (path, text) in documents().filter(|(path, _)| path.starts_with(folder) && *path != page)
-                {
+                let readme = tree.text(&page).unwrap_or_default();
+                let mut children: Vec<_> =
+                    documents().filter(|(path, _)| path.starts_with(folder) && *path != page).collect();
+                children.sort_by_key(|(path, _)| {
+                    readme.find(&path.replacen(folder, "](", 1)).unwrap_or(usize::MAX)
+                });
+                for (path, text) in children {
                     let title = text.lines().find_map(|line| line.strip_prefix("# ")).unwrap_or(path);
                     writeln!(summary, "  - [{title}]({path})")?;
                     pages.push(path.to_owned());
@@ -60,13 +65,18 @@ mod tests {
 
     #[test]
     fn lists_become_parts_and_folders_become_children() {
-        let index = "## Learn\n\n- [Decisions](adr/README.md)\n\n## Terms\n";
-        let files =
-            [(INDEX, index), ("docs/adr/README.md", ""), ("docs/adr/1.md", "# One\n"), ("docs/a.md", "")];
-        let summary = Sidebar::of(&Tree::of(&files[..3])).unwrap().summary;
-        assert!(
-            summary.ends_with("# Learn\n\n- [Decisions](docs/adr/README.md)\n  - [One](docs/adr/1.md)\n")
-        );
+        let index = "## Learn\n\n- [Manual](b/README.md)\n\n## Terms\n";
+        let files = [
+            (INDEX, index),
+            ("docs/b/README.md", "[First](2.md)"),
+            ("docs/b/2.md", "# Two\n"),
+            ("docs/b/1.md", "# One\n"),
+            ("docs/a.md", ""),
+        ];
+        let summary = Sidebar::of(&Tree::of(&files[..4])).unwrap().summary;
+        assert!(summary.ends_with(
+            "# Learn\n\n- [Manual](docs/b/README.md)\n  - [Two](docs/b/2.md)\n  - [One](docs/b/1.md)\n"
+        ));
         assert!(Sidebar::of(&Tree::of(&files)).is_err());
     }
 
