@@ -33,7 +33,7 @@ pub(crate) fn resolve_link<'a>(page: &str, link: &'a str) -> (String, &'a str) {
     (elements.join("/"), anchor)
 }
 
-fn exists(tree: &Tree, page: &str, link: &str) -> bool {
+pub(super) fn exists(tree: &Tree, page: &str, link: &str) -> bool {
     let (target, anchor) = resolve_link(page, link);
     match tree.text(&target) {
         Some(text) => anchor.is_empty() || anchors(text).any(|found| found == anchor),

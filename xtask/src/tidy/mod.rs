@@ -1,6 +1,6 @@
 //! `cargo xtask tidy`: checks the repository's conventions, with one module per rule.
 
-mod adr_numbers;
+mod design_references;
 mod file_names;
 mod finding;
 mod import_cycles;
@@ -33,7 +33,7 @@ const TREE_RULES: [fn(&Tree) -> Vec<Finding>; 10] = [
     typed_errors::check,
     packages::check,
     local_paths::check,
-    adr_numbers::check,
+    design_references::check,
     values_file::check,
 ];
 
