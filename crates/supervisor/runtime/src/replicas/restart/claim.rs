@@ -7,7 +7,7 @@ use net::health::{HealthClient, StatusRegistry};
 use pki_certificates::LockError;
 use tokio::task::JoinSet;
 
-use super::peers::Replicas;
+use crate::Replicas;
 
 pub(crate) struct ClaimLock {
     pub(crate) replicas: Replicas,
