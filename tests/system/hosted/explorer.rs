@@ -1,14 +1,11 @@
 //! The explorer in Pods.
 
+mod saved_plans;
+
 use test_harness::Place;
 use test_harness::explorer::Plan;
 
-use crate::scenarios::plans::{assert_holds, assert_saved_plans_hold};
-
-#[test]
-fn saved_plans_violate_no_invariant() {
-    assert_saved_plans_hold(Place::Hosted);
-}
+use crate::scenarios::plans::assert_holds;
 
 /// Set `PILOTHOUSE_SEED` for other faults.
 #[test]

@@ -1,5 +1,7 @@
 //! Replays the explorer's plans. Those in tests/system/plans have each found a bug.
 
+use std::collections::BTreeMap;
+
 use test_harness::explorer::{Options, Plan, explore};
 use test_harness::{Place, repository_root};
 
@@ -9,16 +11,38 @@ pub(crate) fn assert_holds(plan: &Plan, place: Place) {
     assert_eq!(outcome.steps, plan.steps.len());
 }
 
-/// Replays each saved plan that is not meant for another place.
-pub(crate) fn assert_saved_plans_hold(place: Place) {
-    let directory = repository_root().join("tests/system/plans");
-    let mut files: Vec<_> = directory.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
-    files.sort();
-    for file in files {
+/// Returns the saved plans that are not meant for another place, by the names of their tests.
+pub(crate) fn saved(place: Place) -> BTreeMap<String, Plan> {
+    let files = repository_root().join("tests/system/plans").read_dir().unwrap();
+    let plans = files.map(|entry| {
+        let file = entry.unwrap().path();
         let plan = Plan::read(&std::fs::read_to_string(&file).unwrap());
         let plan = plan.unwrap_or_else(|why| panic!("{}: {why}", file.display()));
-        if plan.place.is_none_or(|only| only == place) {
-            assert_holds(&plan, place);
-        }
-    }
+        (file.file_stem().unwrap().to_string_lossy().replace('-', "_"), plan)
+    });
+    plans.filter(|(_, plan)| plan.place.is_none_or(|only| only == place)).collect()
 }
+
+/// Defines a test for each named plan, and one that fails if a saved plan is not named.
+macro_rules! plan_tests {
+    ($place:expr; $($(#[$attribute:meta])* fn $name:ident;)*) => {
+        use $crate::scenarios::plans::{assert_holds, saved};
+
+        $(
+            #[test]
+            $(#[$attribute])*
+            fn $name() {
+                assert_holds(&saved($place)[stringify!($name)], $place);
+            }
+        )*
+
+        #[test]
+        fn every_plan_has_a_test() {
+            let mut tests = [$(stringify!($name)),*];
+            tests.sort_unstable();
+            let plans: Vec<_> = saved($place).into_keys().collect();
+            assert_eq!(plans, tests, "name each plan of tests/system/plans in {}", file!());
+        }
+    };
+}
+pub(crate) use plan_tests;
