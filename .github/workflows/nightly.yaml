@@ -16,10 +16,11 @@ jobs:
       fail-fast: false
       matrix:
         arguments:
-          - test --suite chart --long -- --ignored
+          - test --suite chart --long
           - test --suite smoke --kubernetes 1.38
           - test --suite local
           - test --suite hosted
+          - test --suite release
           - test --suite local --long
           - test --suite hosted --long -- --ignored
           - explore --duration 1h

@@ -53,6 +53,7 @@ impl Build {
 }
 
 #[test]
+#[ignore = "long: builds an earlier commit"]
 fn the_two_builds_differ() {
     for name in base_names::Component::ALL.map(base_names::Component::supervisor) {
         let [old, new] = [Build::Previous, Build::Current].map(|it| std::fs::read(it.binary(name)).unwrap());

@@ -9,6 +9,7 @@ const PODS: usize = 9;
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: needs Kubernetes 1.33"]
 async fn kubernetes_1_33_hosts_a_control_plane() {
     let nodes = TestNodes::own("oldest", node_options::oldest_kubernetes).await;
     let kubelet = ["get", "node/node-1", "-o=jsonpath={.status.nodeInfo.kubeletVersion}"];

@@ -87,6 +87,7 @@ fn left_behind() -> Vec<PathBuf> {
 }
 
 #[tokio::test]
+#[ignore = "long: tests the harness"]
 async fn nodes_recover_from_faults_and_down_removes_everything() {
     let started = TestCluster::up(&["--nodes=2", "--volumes=1", "--node-grace-period=6s", "--toleration=2s"]);
     let cluster = ManagementCluster::open(&directory()).unwrap();

@@ -19,6 +19,7 @@ const REMOVED_GATE: &str = "NFTablesProxyMode";
 const PROXY_GATES: &str = "addons.kubeProxy.configuration.featureGates";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: builds the next Kubernetes version"]
 async fn the_next_version_rejects_removed_gates_and_serves_workers() {
     let older = &ComponentVersions::of(&components()).await.unwrap();
     let newer = &ComponentVersions::of(&next_components()).await.unwrap();

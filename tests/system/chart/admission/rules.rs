@@ -64,7 +64,6 @@ struct Release<'a> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: runs Helm more than 100 times"]
 async fn both_sides_agree_and_every_remedy_is_safe_and_helps() -> Result<()> {
     let table: BTreeMap<String, Setup> =
         serde_json::from_value(read_chart_file("tests/system/chart", "changes.yaml")?)?;

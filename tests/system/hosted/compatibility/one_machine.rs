@@ -22,6 +22,7 @@ impl Drop for StateFlag {
 }
 
 #[tokio::test]
+#[ignore = "long: builds an earlier commit"]
 async fn each_build_starts_the_state_directory_of_the_other() {
     // Keys and records are written once, so each build must also be the creator.
     for (creator, other) in [(Previous, Current), (Current, Previous)] {

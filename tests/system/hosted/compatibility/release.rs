@@ -19,6 +19,7 @@ use crate::hosted::compatibility::previous;
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: builds an earlier commit"]
 async fn a_release_is_upgraded_rolled_back_and_restored() {
     let nodes = TestNodes::own("previous", |_| ()).await;
     let cluster = &nodes.cluster;

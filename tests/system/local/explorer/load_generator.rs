@@ -26,6 +26,7 @@ async fn quiet_run(settings: Settings) -> Report {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: tests the harness"]
 async fn a_quiet_run_has_no_failures_and_a_killed_api_server_has_them_counted() {
     let plane = LocalPlane::ready(&[]).await;
 

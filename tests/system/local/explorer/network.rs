@@ -15,6 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[test]
+#[ignore = "long: tests the harness"]
 fn a_partitioned_leader_is_replaced_and_rejoins_as_a_follower() {
     in_own_namespaces(async || {
         let small = ["--api-servers=1", "--set=controllerManager.replicas=1", "--set=scheduler.replicas=1"];
@@ -53,6 +54,7 @@ fn a_partitioned_leader_is_replaced_and_rejoins_as_a_follower() {
 }
 
 #[test]
+#[ignore = "long: tests the harness"]
 fn a_packet_delay_keeps_connections_and_ends_on_drop() {
     const PACKET: Duration = Duration::from_millis(150);
     in_own_namespaces(async || {
