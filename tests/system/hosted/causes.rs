@@ -28,36 +28,31 @@ async fn the_status_names_memory_evictions_quotas_and_an_incomplete_backup() {
         &backup_volume,
         &scheduler_volume,
     ];
-    let test = with_release_on(
-        TestNodes::own("causes", |it| it.nodes = 1).await,
-        &values,
-        7,
-        async |plane, tenant| {
-            let release = plane.release;
-            Box::pin(evict_and_exhaust_memory(plane, tenant)).await;
+    let test = with_release_on(TestNodes::shared(1).await, &values, 7, async |plane, tenant| {
+        let release = plane.release;
+        Box::pin(evict_and_exhaust_memory(plane, tenant)).await;
 
-            release.change(&["--set=paused=true"]).await;
-            release.wait().await.unwrap();
-            let status = Status::of(release, tenant.kubeconfig()).await;
-            assert_eq!((status.code, status.verdict.health), (0, Health::Paused), "{}", status.output);
+        release.change(&["--set=paused=true"]).await;
+        release.wait().await.unwrap();
+        let status = Status::of(release, tenant.kubeconfig()).await;
+        assert_eq!((status.code, status.verdict.health), (0, Health::Paused), "{}", status.output);
 
-            tenant.kubectl(&["get", "configmap/demo-pause-record"]).await.unwrap();
-            release.change(&["--set=paused=false,backup.url=/read-only"]).await;
-            let outage = until_reported(release, tenant, Reason::EtcdUnavailable, "").await;
-            assert!(outage.remedy.contains("is starting"), "{outage:?}");
-            tenant.kubectl(&["get", "configmap/demo-pause-record"]).await.unwrap_err();
-            until_reported(release, tenant, Reason::BackupFailing, "/read-only").await;
-            release.change(&["--set=paused=true"]).await;
-            until_reported(release, tenant, Reason::BackupIncomplete, "/read-only").await;
+        tenant.kubectl(&["get", "configmap/demo-pause-record"]).await.unwrap();
+        release.change(&["--set=paused=false,backup.url=/read-only"]).await;
+        let outage = until_reported(release, tenant, Reason::EtcdUnavailable, "").await;
+        assert!(outage.remedy.contains("is starting"), "{outage:?}");
+        tenant.kubectl(&["get", "configmap/demo-pause-record"]).await.unwrap_err();
+        until_reported(release, tenant, Reason::BackupFailing, "/read-only").await;
+        release.change(&["--set=paused=true"]).await;
+        until_reported(release, tenant, Reason::BackupIncomplete, "/read-only").await;
 
-            let quota = json!({"metadata": {"name": "cpu"}, "spec": {"hard": {"limits.cpu": "8"}}});
-            let quotas = Api::<ResourceQuota>::namespaced(tenant.administrator().clone(), tenant.namespace());
-            quotas.create(&PostParams::default(), &serde_json::from_value(quota).unwrap()).await.unwrap();
-            release.change(&["--set=paused=false"]).await;
-            let rejected = until_reported(release, tenant, Reason::InstanceNotReady, "limits.cpu").await;
-            assert!(rejected.remedy.contains("quota"), "{rejected:?}");
-        },
-    );
+        let quota = json!({"metadata": {"name": "cpu"}, "spec": {"hard": {"limits.cpu": "8"}}});
+        let quotas = Api::<ResourceQuota>::namespaced(tenant.administrator().clone(), tenant.namespace());
+        quotas.create(&PostParams::default(), &serde_json::from_value(quota).unwrap()).await.unwrap();
+        release.change(&["--set=paused=false"]).await;
+        let rejected = until_reported(release, tenant, Reason::InstanceNotReady, "limits.cpu").await;
+        assert!(rejected.remedy.contains("quota"), "{rejected:?}");
+    });
     with_slow_polling(Box::pin(test)).await;
 }
 

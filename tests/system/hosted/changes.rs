@@ -8,7 +8,7 @@ use test_harness::{Backups, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forgotten_values_and_rollbacks_lose_nothing_silently() {
-    let nodes = TestNodes::own("subnet", |it| it.nodes = 1).await;
+    let nodes = TestNodes::shared(1).await;
     with_workers(&nodes, &["apiServer.replicas=1", "konnectivity.replicas=1"], async |workers| {
         workers.join_all().await;
         workers.until_add_ons_ready().await;
@@ -16,6 +16,7 @@ async fn forgotten_values_and_rollbacks_lose_nothing_silently() {
         Box::pin(a_rollback_that_ends_the_backup_is_reported(workers)).await;
     })
     .await;
+    nodes.finish().await;
 }
 
 /// Turns on a backup. Then it upgrades without the values of the Service and of the backup, and follows

@@ -1,7 +1,7 @@
 //! `wait`, `list`, `logs`, `env` and `rotate` with a release, from an operator's shell.
 
 use test_harness::binary;
-use test_harness::hosted::with_release;
+use test_harness::hosted::{TestNodes, with_release_on};
 
 use crate::hosted::shell::Shell;
 
@@ -63,7 +63,7 @@ async fn the_commands_work_with_a_release() {
         "--set=etcd.replicas=1,apiServer.replicas=1,controllerManager.replicas=1,scheduler.replicas=1",
         "--set=certificateAuthority.replicas=1,konnectivity.enabled=false",
     ];
-    with_release("commands", &settings, 6, async |_, tenant| {
+    with_release_on(TestNodes::shared(1).await, &settings, 6, async |_, tenant| {
         let shell = Shell::new(tenant).with_environment(vec![("XDG_STATE_HOME", String::new())]);
         let program = std::path::absolute(binary("pilothouse")).unwrap();
         std::os::unix::fs::symlink(program, shell.directory().join("pilothouse")).unwrap();

@@ -58,7 +58,7 @@ async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
 #[ignore = "long: about 3 minutes"]
 async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
     const DELAY: Duration = Duration::from_secs(10);
-    let nodes = TestNodes::own("awake", |it| it.nodes = 1).await;
+    let nodes = TestNodes::shared(1).await;
     let delay = format!("hibernation.after={}s", DELAY.as_secs());
     // Without these add-ons, the kubelet is the only client.
     let alone = "addons.kubeProxy.enabled=false,addons.coreDNS.enabled=false";
@@ -81,6 +81,7 @@ async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
         plane.until_asleep(TIMEOUT).await;
     })
     .await;
+    nodes.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

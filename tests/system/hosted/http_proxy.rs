@@ -1,7 +1,7 @@
 //! A control plane works although every container has `HTTPS_PROXY`, as on many corporate platforms.
 
 use serde_json::json;
-use test_harness::hosted::{Release, with_release};
+use test_harness::hosted::{Release, TestNodes, with_release_on};
 
 /// values-small.yaml, with two more etcd members.
 const PODS: usize = 7 + 2;
@@ -27,7 +27,7 @@ async fn internal_traffic_ignores_an_unreachable_proxy() {
     let small = Release::values_file("values-small.yaml");
     let mut values = vec![small.as_str(), "--set=etcd.replicas=3", "--set=pods.excludeFromServiceMesh=true"];
     values.extend(proxies.iter().map(String::as_str));
-    with_release("proxy", &values, PODS, async |plane, _| {
+    with_release_on(TestNodes::shared(3).await, &values, PODS, async |plane, _| {
         let reported = plane.release.test().await;
         assert!(reported.succeeded, "helm test: {}{}", reported.output, reported.errors);
     })

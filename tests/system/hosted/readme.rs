@@ -78,7 +78,7 @@ async fn a_release_installs_from_a_private_registry() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn workers_join_and_the_tunnel_reaches_their_kubelets() {
-    let nodes = TestNodes::own("join", |it| it.nodes = 1).await;
+    let nodes = TestNodes::shared(1).await;
     with_workers(&nodes, &["apiServer.replicas=1", "konnectivity.replicas=1"], async |workers| {
         workers.join_all().await;
         for worker in &workers.machines {
@@ -87,6 +87,7 @@ async fn workers_join_and_the_tunnel_reaches_their_kubelets() {
         }
     })
     .await;
+    nodes.finish().await;
 }
 
 /// Runs the release command in the checkout. Returns the directory with the release's files.

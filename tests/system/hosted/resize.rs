@@ -16,41 +16,36 @@ const ALONE_AFTER: Duration = Duration::from_mins(5);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_memory_request_restarts_nothing_and_a_limit_restarts_only_the_child() {
     let values = [&*Release::values_file("values-small.yaml"), "--set=konnectivity.enabled=false"];
-    let test = with_release_on(
-        TestNodes::own("resize", |it| it.nodes = 1).await,
-        &values,
-        6,
-        async |plane, tenant| {
-            // The `admin` role does not include this subresource.
-            let pods = Api::namespaced(tenant.administrator().clone(), tenant.namespace());
-            // The scheduler's limit rises, and the others fall.
-            for (component, limit) in
-                [(Component::KubeScheduler, 300), (Component::KubeApiserver, 900), (Component::Etcd, 450)]
-            {
-                let pod = plane.pods_of(component).await.remove(0);
-                let child = plane.upstream(&pod).unwrap();
-                resize(&pods, &pod, "requests", 200).await;
-                assert_eq!(plane.upstream(&pod), Some(child), "{pod:?}");
+    let test = with_release_on(TestNodes::shared(1).await, &values, 6, async |plane, tenant| {
+        // The `admin` role does not include this subresource.
+        let pods = Api::namespaced(tenant.administrator().clone(), tenant.namespace());
+        // The scheduler's limit rises, and the others fall.
+        for (component, limit) in
+            [(Component::KubeScheduler, 300), (Component::KubeApiserver, 900), (Component::Etcd, 450)]
+        {
+            let pod = plane.pods_of(component).await.remove(0);
+            let child = plane.upstream(&pod).unwrap();
+            resize(&pods, &pod, "requests", 200).await;
+            assert_eq!(plane.upstream(&pod), Some(child), "{pod:?}");
 
-                resize(&pods, &pod, "limits", limit).await;
-                let expected = format!("GOMEMLIMIT={}", (limit << 20) / 100 * 90);
-                let delay = if component == Component::Etcd { ALONE_AFTER } else { Duration::ZERO };
-                eventually(&expected, delay + TIMEOUT, async || {
-                    let read = |pid| std::fs::read_to_string(format!("/proc/{pid}/environ")).ok();
-                    let environment = plane.upstream(&pod).and_then(read).unwrap_or_default();
-                    if environment.split('\0').any(|it| it == expected) {
-                        Ok(())
-                    } else {
-                        Err(plane.document(&pod).await)
-                    }
-                })
-                .await;
-                plane.until_healthy(TIMEOUT).await;
-                let after = plane.pods_of(component).await.remove(0);
-                assert_eq!((after.uid, after.restarts), (pod.uid, pod.restarts));
-            }
-        },
-    );
+            resize(&pods, &pod, "limits", limit).await;
+            let expected = format!("GOMEMLIMIT={}", (limit << 20) / 100 * 90);
+            let delay = if component == Component::Etcd { ALONE_AFTER } else { Duration::ZERO };
+            eventually(&expected, delay + TIMEOUT, async || {
+                let read = |pid| std::fs::read_to_string(format!("/proc/{pid}/environ")).ok();
+                let environment = plane.upstream(&pod).and_then(read).unwrap_or_default();
+                if environment.split('\0').any(|it| it == expected) {
+                    Ok(())
+                } else {
+                    Err(plane.document(&pod).await)
+                }
+            })
+            .await;
+            plane.until_healthy(TIMEOUT).await;
+            let after = plane.pods_of(component).await.remove(0);
+            assert_eq!((after.uid, after.restarts), (pod.uid, pod.restarts));
+        }
+    });
     Box::pin(test).await;
 }
 

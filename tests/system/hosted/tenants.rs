@@ -19,7 +19,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(300);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 7 minutes"]
 async fn control_planes_of_several_tenants_coexist() {
-    let nodes = TestNodes::own("tenants", |_| ()).await;
+    let nodes = TestNodes::shared(3).await;
     let cluster = &nodes.cluster;
     let admin_kubeconfig = cluster.kubeconfig();
     let first = Tenant::new(&admin_kubeconfig, "first").await;
@@ -53,5 +53,5 @@ async fn control_planes_of_several_tenants_coexist() {
 
     Box::pin(isolation::check(cluster, &[(&first, &demo), (&first, &neighbor), (&second, &kept)])).await;
     println!("total, without starting the management cluster: {:.1?}", started.elapsed());
-    nodes.cluster.down().await.unwrap();
+    nodes.finish().await;
 }

@@ -14,7 +14,7 @@ const PUBLIC_NAME: &str = "public.example.com";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_guides_for_the_plugin_oidc_and_a_public_certificate_work() {
-    let nodes = TestNodes::own("access", |it| it.nodes = 1).await;
+    let nodes = TestNodes::shared(1).await;
     let provider = IdentityProvider::start(&nodes.cluster, 1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let cluster = SmallCluster::install(&nodes.cluster, tenant, &[]).await;
@@ -79,6 +79,7 @@ async fn the_guides_for_the_plugin_oidc_and_a_public_certificate_work() {
     until_logged_in(&switch).await;
     // The other host names still have a certificate of the cluster's CA.
     cluster.until("get namespaces").await;
+    nodes.finish().await;
 }
 
 /// Returns a script that prints `token` in the format of a credential plugin.

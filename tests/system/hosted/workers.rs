@@ -62,6 +62,7 @@ async fn two_workers_behind_nat_run_workloads() {
 
 /// The conformance tests in which the API server connects to a kubelet or a Pod.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: builds e2e.test"]
 async fn upstream_tests_of_the_path_to_nodes_pass() {
     let parts = [
         "AdmissionWebhook",
@@ -74,7 +75,7 @@ async fn upstream_tests_of_the_path_to_nodes_pass() {
     let mut names = conformance_tests().await;
     names.retain(|name| parts.iter().any(|part| name.contains(part)));
     assert_eq!(names.len(), 31, "{names:#?}");
-    let nodes = TestNodes::own("upstream", |it| it.nodes = 1).await;
+    let nodes = TestNodes::shared(1).await;
     with_workers(&nodes, &[], async |workers| {
         workers.join_all().await;
         let (kubeconfig, log) = (workers.kubeconfig(), tempfile::NamedTempFile::new().unwrap());
@@ -85,6 +86,7 @@ async fn upstream_tests_of_the_path_to_nodes_pass() {
         assert!(failed.is_empty(), "{}\n{failed:#?}", std::fs::read_to_string(&log).unwrap());
     })
     .await;
+    nodes.finish().await;
 }
 
 /// The first worker uses `pilothouse join-command`, and the second `kubeadm token create`.

@@ -11,7 +11,7 @@ use super::run::{Backup, Outcome, run};
 use crate::change::set_flags;
 use crate::hosted::{Helm, HostedApi, HostedPlane, Release, Tenant, TestNodes, chart, helm_binary};
 use crate::{
-    Address, Backups, Fault, LocalPlane, Minio, Place, SETTLE_TIMEOUT, START_TIMEOUT, Values,
+    Address, Backups, Change, Fault, LocalPlane, Minio, Place, SETTLE_TIMEOUT, START_TIMEOUT, Values,
     in_own_namespaces, older_components, values, with_slow_polling,
 };
 
@@ -84,6 +84,26 @@ async fn on_one_machine(plan: &Plan, options: &Options) -> Outcome {
     with_slow_polling(run(&plane, backup.as_ref(), plan, options.deadline)).await
 }
 
+async fn nodes_for(plan: &Plan, options: &Options, older: Option<PathBuf>) -> TestNodes {
+    // More nodes would only cost CPU time.
+    let count = if plan.values.get("etcd.replicas") == Some(&json!(1)) { 1 } else { 3 };
+    let stays_in_namespace = plan.events().all(|event| match event {
+        Event::Fault(fault) => matches!(fault, Fault::FillDatabase),
+        Event::Change(change) => !matches!(change, Change::Drain),
+    });
+    if stays_in_namespace && older.is_none() && options.build.is_none() {
+        return TestNodes::shared(count).await;
+    }
+    TestNodes::own(&format!("explore-{}", std::process::id() % 1_000), |nodes| {
+        (nodes.nodes, nodes.volume_disk) = (count, Some(DISK));
+        nodes.extra_components.extend(older);
+        if let Some(build) = &options.build {
+            nodes.images = management_cluster::archives_in(&build.join("images")).unwrap();
+        }
+    })
+    .await
+}
+
 async fn in_pods(plan: &Plan, options: &Options) -> Outcome {
     let mut all = short_rotations();
     all.extend(values(json!({
@@ -99,16 +119,7 @@ async fn in_pods(plan: &Plan, options: &Options) -> Outcome {
         let versions = ComponentVersions::of(directory).await.unwrap();
         all.extend(values(json!({"kubernetesVersion": versions.kubernetes, "etcd.version": versions.etcd})));
     }
-    let nodes = TestNodes::own(&format!("explore-{}", std::process::id() % 1_000), |nodes| {
-        nodes.volume_disk = Some(DISK);
-        // More nodes would only cost CPU time.
-        nodes.nodes = if plan.values.get("etcd.replicas") == Some(&json!(1)) { 1 } else { 3 };
-        nodes.extra_components.extend(older);
-        if let Some(build) = &options.build {
-            nodes.images = management_cluster::archives_in(&build.join("images")).unwrap();
-        }
-    })
-    .await;
+    let nodes = nodes_for(plan, options, older).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
 
     let mut server = None;
@@ -144,6 +155,8 @@ async fn in_pods(plan: &Plan, options: &Options) -> Outcome {
     let plane = HostedPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted, pods: 0 };
     let outcome = run(&plane, backup.as_ref(), plan, options.deadline).await;
     drop(server);
-    nodes.cluster.down().await.unwrap();
+    if outcome.violations.is_empty() {
+        nodes.finish().await;
+    }
     outcome
 }

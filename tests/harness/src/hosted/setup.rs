@@ -1,4 +1,4 @@
-//! The common test setup: one healthy release on a management cluster that is removed afterward.
+//! The common test setup: one healthy release on a management cluster.
 
 use std::time::Duration;
 
@@ -39,5 +39,5 @@ pub async fn with_release_on(
     let plane = HostedPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted, pods };
     plane.until_healthy(TIMEOUT).await;
     change(&plane, &tenant).await;
-    nodes.cluster.down().await.unwrap();
+    nodes.finish().await;
 }

@@ -1,15 +1,18 @@
-//! Creates the management cluster for one test, with the Pilothouse images loaded.
+//! Provides the management cluster of a test, with the Pilothouse images loaded.
 
 use std::path::{Path, PathBuf};
 
 use management_cluster::{Binaries, ComponentVersions, ManagementCluster, Options};
 
+use crate::hosted::sharing::Lease;
 use crate::{Build, components, older_components};
 
-/// A management cluster that is removed when it is dropped.
+/// The management cluster of a test. Dropping it removes the cluster, unless the cluster is shared.
 pub struct TestNodes {
     /// The cluster.
     pub cluster: ManagementCluster,
+    /// Set if the cluster is shared.
+    lease: Option<Lease>,
     /// Its temporary state directory, if any. Dropped after the cluster.
     _directory: Option<tempfile::TempDir>,
 }
@@ -21,7 +24,30 @@ impl TestNodes {
         let mut options = options(&directory.path().join("state"), name);
         adjust(&mut options);
         let cluster = ManagementCluster::up(options).await.expect("the nodes are Ready");
-        Self { cluster, _directory: Some(directory) }
+        Self { cluster, lease: None, _directory: Some(directory) }
+    }
+
+    /// Returns the shared cluster, for a test that changes only its namespaces and its workers. The test
+    /// must end with [`Self::finish`].
+    ///
+    /// A test gets its own cluster if it runs alone, or has no row in `xtask/src/test/schedule.rs`.
+    pub async fn shared(nodes: u8) -> Self {
+        let Some(directory) = std::env::var_os("PILOTHOUSE_SHARED_CLUSTER") else {
+            let name = format!("test-{}", std::process::id() % 1_000);
+            return Box::pin(Self::own(&name, |it| it.nodes = nodes)).await;
+        };
+        let options = Options { nodes, ..options(Path::new(&directory), "shared") };
+        let (cluster, lease) = Box::pin(Lease::acquire(options)).await;
+        Self { cluster, lease: Some(lease), _directory: None }
+    }
+
+    /// Removes an own cluster. In the shared cluster, removes the test's namespaces and workers, and
+    /// panics if the test has left anything else.
+    pub async fn finish(self) {
+        match self.lease {
+            Some(lease) => Box::pin(lease.release(&self.cluster)).await,
+            None => self.cluster.down().await.unwrap(),
+        }
     }
 }
 

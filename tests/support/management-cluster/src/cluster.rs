@@ -195,6 +195,11 @@ impl ManagementCluster {
         worker::start(&self.layout, &self.record, numbers, options).await
     }
 
+    /// Removes all workers and their router, with their disks.
+    pub async fn remove_workers(&self) -> Result<()> {
+        worker::remove_all(&self.layout, &self.record).await
+    }
+
     /// Kills all nodes and the hub, like the loss of a data center. Workers keep running.
     pub async fn destroy_all_but_workers(&self) -> Result<()> {
         try_join_all(self.nodes().map(|node| async move { node.machine.kill().await })).await?;

@@ -105,6 +105,19 @@ pub(crate) async fn start(
     try_join_all(started).await
 }
 
+pub(crate) async fn remove_all(layout: &Layout, record: &Record) -> Result<()> {
+    let workers = (1..=9).map(|number| Machine::new(layout, &format!("worker-{number}")));
+    for machine in workers.chain([router::machine(layout)]) {
+        let directory = &machine.layout.root;
+        if directory.exists() {
+            machine.kill().await?;
+            cgroups::remove(&cgroups::of_node(&record.name, &machine.name)).await?;
+            std::fs::remove_dir_all(directory).map_err(ClusterError::path("remove", directory))?;
+        }
+    }
+    Ok(())
+}
+
 impl Worker {
     /// The host name, which is also the name of its Node.
     #[must_use]

@@ -12,7 +12,7 @@ use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
 use runbook::Operator;
-use test_harness::hosted::{HostedApi, HostedPlane, PodView, Tenant, with_release};
+use test_harness::hosted::{HostedApi, HostedPlane, PodView, Tenant, TestNodes, with_release_on};
 use test_harness::{Status, component, eventually};
 use tokio::time::Instant;
 
@@ -28,11 +28,16 @@ const BOTH_LOST: &str = "recover --lost demo-etcd-1 --lost demo-etcd-2";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 6 minutes"]
 async fn recovers_from_a_surviving_member_a_snapshot_and_a_backup() {
-    with_release("recover", &["--set=scheduler.replicas=1"], PODS, async |plane, tenant| {
-        Box::pin(recover_from_survivor(plane, tenant)).await;
-        Box::pin(recover_from_snapshot(plane, tenant)).await;
-        Box::pin(recover_from_backup(plane, tenant)).await;
-    })
+    with_release_on(
+        TestNodes::shared(3).await,
+        &["--set=scheduler.replicas=1"],
+        PODS,
+        async |plane, tenant| {
+            Box::pin(recover_from_survivor(plane, tenant)).await;
+            Box::pin(recover_from_snapshot(plane, tenant)).await;
+            Box::pin(recover_from_backup(plane, tenant)).await;
+        },
+    )
     .await;
 }
 

@@ -65,7 +65,7 @@ async fn until_reported(release: &Release<'_>, tenant: &Tenant, reason: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_backup_commands_reach_a_release_that_backs_up_to_a_volume() {
-    let nodes = TestNodes::own("backup", |it| it.nodes = 1).await;
+    let nodes = TestNodes::shared(1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
     let identity: Identity = Identity::generate_text().parse().unwrap();
@@ -89,6 +89,7 @@ async fn the_backup_commands_reach_a_release_that_backs_up_to_a_volume() {
         let output = test_harness::shell(&format!("{} backup {command} {flags}", program.display())).await;
         assert!(output.contains(expected) && output.contains("tenant.demo_"), "{output}");
     }
+    nodes.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -235,7 +236,7 @@ async fn the_migration_guide_imports_a_kubeadm_cluster() {
     old.stop_api_server();
     old.snapshot("snapshot.db").await;
 
-    let nodes = TestNodes::own("import", |it| it.nodes = 1).await;
+    let nodes = TestNodes::shared(1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
     let release = Release::new(&tenant, &helm, "demo", &[]);
@@ -268,4 +269,5 @@ async fn the_migration_guide_imports_a_kubeadm_cluster() {
         .await;
     let read = async || hosted.kubectl(1, &["-n=shop", "get", "secret", "password"]).await;
     eventually("the data is still there", WORKER_TIMEOUT, read).await;
+    nodes.finish().await;
 }

@@ -36,50 +36,43 @@ async fn fill_and_delete(values: &[&str], expected: fn(&StatusDocument) -> bool)
     // The harness sets a higher quota, which takes precedence over a values file.
     let values =
         [&[small.as_str(), "--set=etcd.quota=256Mi,konnectivity.enabled=false"][..], values].concat();
-    Box::pin(with_release_on(
-        TestNodes::own("full", |it| it.nodes = 1).await,
-        &values,
-        6,
-        async |plane, _| {
-            let pods = [plane.pods_of(Etcd).await.remove(0), plane.pods_of(KubeApiserver).await.remove(0)];
-            let processes = || pods.each_ref().map(|pod| plane.upstream(pod));
-            let before = processes();
-            let directory = tempfile::tempdir().unwrap();
-            let file = directory.path().join("large.json");
-            let object = serde_json::json!({
-                "apiVersion": "v1", "kind": "ConfigMap",
-                "metadata": {"generateName": "large-"}, "data": {"a": "x".repeat(1_000_000)},
-            });
-            base_fs::write_private(&file, object.to_string().repeat(20).as_bytes()).unwrap();
-            let kubectl = async |arguments: &[&str]| plane.hosted.kubectl(1, arguments).await;
+    Box::pin(with_release_on(TestNodes::shared(1).await, &values, 6, async |plane, _| {
+        let pods = [plane.pods_of(Etcd).await.remove(0), plane.pods_of(KubeApiserver).await.remove(0)];
+        let processes = || pods.each_ref().map(|pod| plane.upstream(pod));
+        let before = processes();
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("large.json");
+        let object = serde_json::json!({
+            "apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"generateName": "large-"}, "data": {"a": "x".repeat(1_000_000)},
+        });
+        base_fs::write_private(&file, object.to_string().repeat(20).as_bytes()).unwrap();
+        let kubectl = async |arguments: &[&str]| plane.hosted.kubectl(1, arguments).await;
 
-            eventually("etcd is full, and the status names the cause", 2 * TIMEOUT, async || {
-                let status = plane.document(&pods[0]).await?;
-                assert_eq!(processes(), before, "{status:#?}");
-                if expected(&status) && rejects_writes(&status, "largest resources: configmaps (2") {
-                    println!("{:#?}", status.details);
-                    return Ok(());
-                }
-                if !status.signals.rejects_writes {
-                    kubectl(&["create", "--validate=false", "-f", file.to_str().unwrap()]).await?;
-                }
-                Err(format!("{:?}", status.details))
-            })
-            .await;
-
-            // A table has no contents, so this list is small.
-            let table = kubectl(&["get", "configmaps", "--no-headers", "--chunk-size=20"]).await.unwrap();
-            let names: Vec<&str> = table.split_whitespace().filter(|it| it.starts_with("large-")).collect();
-            assert!(names.len() > 200, "{table}");
-            for some in names.chunks(50) {
-                kubectl(&[&["delete", "configmaps", "--wait=false"], some].concat()).await.unwrap();
+        eventually("etcd is full, and the status names the cause", 2 * TIMEOUT, async || {
+            let status = plane.document(&pods[0]).await?;
+            assert_eq!(processes(), before, "{status:#?}");
+            if expected(&status) && rejects_writes(&status, "largest resources: configmaps (2") {
+                println!("{:#?}", status.details);
+                return Ok(());
             }
-            eventually("writes work again", TIMEOUT, async || {
-                kubectl(&["create", "configmap", "after"]).await
-            })
+            if !status.signals.rejects_writes {
+                kubectl(&["create", "--validate=false", "-f", file.to_str().unwrap()]).await?;
+            }
+            Err(format!("{:?}", status.details))
+        })
+        .await;
+
+        // A table has no contents, so this list is small.
+        let table = kubectl(&["get", "configmaps", "--no-headers", "--chunk-size=20"]).await.unwrap();
+        let names: Vec<&str> = table.split_whitespace().filter(|it| it.starts_with("large-")).collect();
+        assert!(names.len() > 200, "{table}");
+        for some in names.chunks(50) {
+            kubectl(&[&["delete", "configmaps", "--wait=false"], some].concat()).await.unwrap();
+        }
+        eventually("writes work again", TIMEOUT, async || kubectl(&["create", "configmap", "after"]).await)
             .await;
-            assert_eq!(processes(), before);
-        },
-    ))
+        assert_eq!(processes(), before);
+    }))
     .await;
 }

@@ -18,15 +18,10 @@ const DEBUG: &str = "--set=logging.level=debug";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_small_preset_keeps_its_data_in_an_update() {
     let values = [&*Release::values_file("values-small.yaml")];
-    Box::pin(with_release_on(
-        TestNodes::own("volume", |it| it.nodes = 1).await,
-        &values,
-        PODS,
-        async |plane, _| {
-            create_secrets(plane.hosted).await;
-            assert_data_outlives_the_pod(plane, &[DEBUG]).await;
-        },
-    ))
+    Box::pin(with_release_on(TestNodes::shared(1).await, &values, PODS, async |plane, _| {
+        create_secrets(plane.hosted).await;
+        assert_data_outlives_the_pod(plane, &[DEBUG]).await;
+    }))
     .await;
 }
 
@@ -34,7 +29,7 @@ async fn the_small_preset_keeps_its_data_in_an_update() {
 async fn an_empty_dir_in_a_custom_chart_blocks_the_update_until_there_are_more_members() {
     let copies = ChartCopies::new().unwrap();
     let chart = copies.with_etcd_in_an_empty_dir().unwrap();
-    let nodes = TestNodes::own("empty", |it| it.nodes = 1).await;
+    let nodes = TestNodes::shared(1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
     let values = [&*Release::values_file("values-small.yaml"), "--set=etcd.preflight=false"];
@@ -59,7 +54,7 @@ async fn an_empty_dir_in_a_custom_chart_blocks_the_update_until_there_are_more_m
     // Follow the remedy.
     let scaled = HostedPlane { pods: PODS + 2, ..plane };
     assert_data_outlives_the_pod(&scaled, &[DEBUG, "--set=etcd.replicas=3"]).await;
-    nodes.cluster.down().await.unwrap();
+    nodes.finish().await;
 }
 
 async fn assert_data_outlives_the_pod(plane: &HostedPlane<'_>, change: &[&str]) {

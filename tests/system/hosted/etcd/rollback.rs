@@ -16,49 +16,44 @@ const WRONG_FLAG: &str = "--set=etcd.extraArgs={--heartbeat-interval=5000}";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_only_member_stays_until_its_replacement_can_start() {
     let values = [&*Release::values_file("values-small.yaml")];
-    Box::pin(with_release_on(
-        TestNodes::own("stays", |it| it.nodes = 1).await,
-        &values,
-        PODS,
-        async |plane, _| {
-            create_secrets(plane.hosted).await;
-            let quota = ["create", "quota", "memory", "--namespace=tenant", "--hard=limits.memory=50Gi"];
-            plane.cluster.kubectl(quota).await.unwrap();
-            let member = plane.pods_of(Etcd).await.remove(0);
-            for (value, cause) in [
-                (WRONG_SELECTOR, "node affinity/selector"),
-                ("--set=etcd.image.repository=localhost/does-not-exist", "does-not-exist"),
-                ("--set=etcd.resources.requests.cpu=1000", "Insufficient cpu"),
-                // Every Job lacks its Pod at first. The remedy appears only if that lasts.
-                ("--set=etcd.resources.limits.memory=100Gi", "describe job"),
-                (WRONG_FLAG, "--heartbeat-interval"),
-            ] {
-                plane.release.change(&[value]).await;
-                let status = eventually(&format!("the member reports {cause:?}"), TIMEOUT, async || {
-                    assert_eq!(plane.uids_of(Etcd).await, [member.uid.clone()].into(), "{value}");
-                    let document = plane.document(&member).await?;
-                    let status = format!("{:?} {:?}", document.details.get("update"), document.problems);
-                    if status.contains(cause) { Ok(status) } else { Err(status) }
-                })
-                .await;
-                println!("{value}: {status}");
-                read_secrets(plane.hosted).await;
-                plane.release.roll_back().await;
-                until_repaired(plane).await;
+    Box::pin(with_release_on(TestNodes::shared(1).await, &values, PODS, async |plane, _| {
+        create_secrets(plane.hosted).await;
+        let quota = ["create", "quota", "memory", "--namespace=tenant", "--hard=limits.memory=50Gi"];
+        plane.cluster.kubectl(quota).await.unwrap();
+        let member = plane.pods_of(Etcd).await.remove(0);
+        for (value, cause) in [
+            (WRONG_SELECTOR, "node affinity/selector"),
+            ("--set=etcd.image.repository=localhost/does-not-exist", "does-not-exist"),
+            ("--set=etcd.resources.requests.cpu=1000", "Insufficient cpu"),
+            // Every Job lacks its Pod at first. The remedy appears only if that lasts.
+            ("--set=etcd.resources.limits.memory=100Gi", "describe job"),
+            (WRONG_FLAG, "--heartbeat-interval"),
+        ] {
+            plane.release.change(&[value]).await;
+            let status = eventually(&format!("the member reports {cause:?}"), TIMEOUT, async || {
                 assert_eq!(plane.uids_of(Etcd).await, [member.uid.clone()].into(), "{value}");
-            }
-
-            let harmless = ["--set=etcd.extraArgs={--heartbeat-interval=150}"];
-            plane.replaced(Etcd, TIMEOUT, async || drop(plane.release.change(&harmless).await)).await;
-            until_repaired(plane).await;
-
-            // Without the check, the member leaves. The rollback must then bring it back.
-            plane.release.change(&["--set=etcd.preflight=false", WRONG_SELECTOR]).await;
-            until_unscheduled(plane, 1).await;
+                let document = plane.document(&member).await?;
+                let status = format!("{:?} {:?}", document.details.get("update"), document.problems);
+                if status.contains(cause) { Ok(status) } else { Err(status) }
+            })
+            .await;
+            println!("{value}: {status}");
+            read_secrets(plane.hosted).await;
             plane.release.roll_back().await;
             until_repaired(plane).await;
-        },
-    ))
+            assert_eq!(plane.uids_of(Etcd).await, [member.uid.clone()].into(), "{value}");
+        }
+
+        let harmless = ["--set=etcd.extraArgs={--heartbeat-interval=150}"];
+        plane.replaced(Etcd, TIMEOUT, async || drop(plane.release.change(&harmless).await)).await;
+        until_repaired(plane).await;
+
+        // Without the check, the member leaves. The rollback must then bring it back.
+        plane.release.change(&["--set=etcd.preflight=false", WRONG_SELECTOR]).await;
+        until_unscheduled(plane, 1).await;
+        plane.release.roll_back().await;
+        until_repaired(plane).await;
+    }))
     .await;
 }
 
@@ -68,33 +63,28 @@ async fn going_back_repairs_three_members_that_a_resume_has_stranded() {
         &*Release::values_file("values-small.yaml"),
         "--set=etcd.replicas=3,podDisruptionBudgets=true,keepStateOnUninstall=true",
     ];
-    Box::pin(with_release_on(
-        TestNodes::own("stranded", |it| it.nodes = 1).await,
-        &values,
-        PODS + 2,
-        async |plane, _| {
-            create_secrets(plane.hosted).await;
-            plane.release.change(&["--set=paused=true"]).await;
-            plane.release.wait().await.unwrap();
-            plane.release.change(&["--set=paused=false", WRONG_SELECTOR]).await;
-            until_unscheduled(plane, 3).await;
+    Box::pin(with_release_on(TestNodes::shared(1).await, &values, PODS + 2, async |plane, _| {
+        create_secrets(plane.hosted).await;
+        plane.release.change(&["--set=paused=true"]).await;
+        plane.release.wait().await.unwrap();
+        plane.release.change(&["--set=paused=false", WRONG_SELECTOR]).await;
+        until_unscheduled(plane, 3).await;
 
-            // The correction has another mistake. The disruption budget protects these running Pods.
-            let corrected = plane.release.try_upgrade(&[WRONG_FLAG]).await;
-            assert!(corrected.succeeded, "{}", corrected.errors);
-            eventually("etcd crashes in all Pods", TIMEOUT, async || {
-                let mut crashed = 0;
-                for pod in plane.pods_of(Etcd).await.iter().filter(|pod| pod.address.is_some()) {
-                    crashed += usize::from(pod.restarts > 0 || plane.document(pod).await?.signals.crashed);
-                }
-                if crashed == 3 { Ok(()) } else { Err(format!("{crashed} have crashed")) }
-            })
-            .await;
+        // The correction has another mistake. The disruption budget protects these running Pods.
+        let corrected = plane.release.try_upgrade(&[WRONG_FLAG]).await;
+        assert!(corrected.succeeded, "{}", corrected.errors);
+        eventually("etcd crashes in all Pods", TIMEOUT, async || {
+            let mut crashed = 0;
+            for pod in plane.pods_of(Etcd).await.iter().filter(|pod| pod.address.is_some()) {
+                crashed += usize::from(pod.restarts > 0 || plane.document(pod).await?.signals.crashed);
+            }
+            if crashed == 3 { Ok(()) } else { Err(format!("{crashed} have crashed")) }
+        })
+        .await;
 
-            plane.release.roll_back_to(1).await;
-            until_repaired(plane).await;
-        },
-    ))
+        plane.release.roll_back_to(1).await;
+        until_repaired(plane).await;
+    }))
     .await;
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use pki_certificates::Authority;
-use test_harness::hosted::{HostedPlane, Tenant, with_release};
+use test_harness::hosted::{HostedPlane, Tenant, TestNodes, with_release_on};
 use test_harness::{Load, Phase, Plane as _};
 
 use crate::scenarios::ca_rotation::{Before, assert_is_new_ca, kill_at_every_stage};
@@ -22,7 +22,7 @@ async fn one_value_rotates_all_cas() {
         "--set=apiServer.shutdown.watchGracePeriod=8s",
         "--set=certificateAuthority.rotation.certificateAuthorityOverlap=30s",
     ];
-    with_release("authorities", &settings, PODS, async |plane, tenant| {
+    with_release_on(TestNodes::shared(3).await, &settings, PODS, async |plane, tenant| {
         Box::pin(rotate_cas(plane, tenant)).await;
     })
     .await;

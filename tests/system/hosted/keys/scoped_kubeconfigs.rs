@@ -15,7 +15,7 @@ const EDIT: &str = "get secrets --namespace=shop";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_kubeconfig_has_only_its_roles_and_is_renewed_and_revoked() {
-    let nodes = TestNodes::own("scoped", |it| it.nodes = 1).await;
+    let nodes = TestNodes::shared(1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let cluster =
         &SmallCluster::install(&nodes.cluster, tenant, &[GRANTS, "--set=hibernation.after=20s"]).await;
@@ -71,6 +71,7 @@ async fn a_kubeconfig_has_only_its_roles_and_is_renewed_and_revoked() {
         until_access(cluster, &current, VIEW, true).await;
     }))
     .await;
+    nodes.finish().await;
 }
 
 /// Writes the Secret's keys to files, as a volume does.

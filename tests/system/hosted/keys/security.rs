@@ -8,7 +8,7 @@ use base_names::Component;
 use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::ListParams;
-use test_harness::hosted::{HostedPlane, Tenant, with_release};
+use test_harness::hosted::{HostedPlane, Tenant, TestNodes, with_release_on};
 use test_harness::{binary, eventually, unpack};
 
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -20,7 +20,7 @@ async fn one_value_revokes_all_kubeconfigs_and_diagnose_leaks_nothing() {
         "--set=certificateAuthority.replicas=1,konnectivity.enabled=false",
         "--set=scheduler.extraEnv[0].name=ANYTHING,scheduler.extraEnv[0].value=planted",
     ];
-    with_release("security", &settings, 6, async |plane, tenant| {
+    with_release_on(TestNodes::shared(1).await, &settings, 6, async |plane, tenant| {
         let directory = tempfile::tempdir().unwrap();
         Box::pin(diagnose_leaks_nothing(tenant, directory.path())).await;
         Box::pin(revoke(plane, tenant, directory.path())).await;

@@ -9,9 +9,9 @@ use test_harness::with_slow_polling;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_load_balancer_carries_the_api_and_the_tunnel() {
-    let nodes = TestNodes::own("balancer", |it| it.nodes = 1).await;
+    let nodes = TestNodes::shared(1).await;
     with_slow_polling(Box::pin(run(&nodes.cluster))).await;
-    nodes.cluster.down().await.unwrap();
+    nodes.finish().await;
 }
 
 async fn run(management: &ManagementCluster) {

@@ -18,7 +18,7 @@ const ROTATION_TIMEOUT: Duration = Duration::from_secs(600);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 12 minutes"]
 async fn nodes_survive_a_ca_rotation() {
-    let nodes = TestNodes::own("rejoin", |it| it.nodes = 1).await;
+    let nodes = TestNodes::shared(1).await;
     // A single etcd member waits 5 minutes before each restart.
     let values = ["etcd.replicas=3", "certificateAuthority.rotation.certificateAuthorityOverlap=30s"];
     let values = [QUICK_SHUTDOWN, values];
@@ -47,6 +47,7 @@ async fn nodes_survive_a_ca_rotation() {
         assert_cluster_works(workers).await;
     })
     .await;
+    nodes.finish().await;
 }
 
 async fn until_waiting_for(workers: &Workers<'_>, nodes: &str) {

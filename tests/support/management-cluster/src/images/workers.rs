@@ -50,8 +50,8 @@ pub(crate) async fn of_kube_proxy(directory: &Path, versions: &ComponentVersions
     })
 }
 
-/// The images of upstream's tests, from the programs and files in `tools`. The demo's tools have no
-/// sample API server, and give only busybox and agnhost.
+/// The images of upstream's tests, from the programs and files in `tools`. Without the sample API
+/// server, these are only busybox and agnhost.
 pub(crate) async fn of_tests(tools: &Path, etcd: StandIn) -> Result<Vec<StandIn>> {
     let name = |image: &str| format!("registry.k8s.io/e2e-test-images/{image}");
     let source = |path: &str| Entry::Copy(tools.join("images").join(path));
