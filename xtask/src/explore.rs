@@ -43,6 +43,8 @@ fn fixtures(words: &[OsString]) -> Vec<Fixture> {
     let mut fixtures = vec![Fixture::StaticBinaries, Fixture::FaultTools];
     if has("--hosted") {
         fixtures.extend([Fixture::Nodes, Fixture::Minio]);
+    } else {
+        fixtures.push(Fixture::FakeClock);
     }
     if has("--previous") {
         fixtures.push(Fixture::PreviousBuild);

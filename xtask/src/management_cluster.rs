@@ -67,7 +67,7 @@ pub(crate) fn use_nodes(command: &mut Command) -> Result<()> {
     use_helm(command)
 }
 
-/// Builds kubeadm and upstream's tests, and tells `command` where they are.
+/// Builds kubeadm and agnhost, and tells `command` where they are.
 pub(crate) fn use_workers(command: &mut Command) -> Result<()> {
     command.env("PILOTHOUSE_WORKER_TOOLS", components::ensure_tools(Tools::Workers)?);
     Ok(())
@@ -79,10 +79,9 @@ pub(crate) fn use_upstream_tests(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Builds Helm 3 and 4, and tells `command` where they are.
+/// Builds Helm 4, and tells `command` where it is.
 pub(crate) fn use_helm(command: &mut Command) -> Result<()> {
-    let tools = components::ensure_tools(Tools::Chart)?;
-    command.env("PILOTHOUSE_HELM", tools.join("helm-4")).env("PILOTHOUSE_HELM_3", tools.join("helm-3"));
+    command.env("PILOTHOUSE_HELM", components::ensure_helm(4)?);
     Ok(())
 }
 

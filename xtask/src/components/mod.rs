@@ -97,6 +97,11 @@ pub(crate) fn ensure_older() -> Result<Vec<PathBuf>> {
     Release::older()?.iter().map(ensure).collect()
 }
 
+/// The binaries that `pilothouse up` needs for the previous Kubernetes release.
+pub(crate) fn ensure_previous() -> Result<PathBuf> {
+    ensure_minimal(&Release::older()?.pop().context("only one release is pinned")?)
+}
+
 /// The servers of the previous Kubernetes release with the default etcd: the start of an upgrade.
 pub(crate) fn ensure_previous_servers() -> Result<PathBuf> {
     let before = Release::older()?.pop().context("only one release is pinned")?;
@@ -131,6 +136,14 @@ pub(crate) fn ensure_older_nodes() -> Result<Vec<PathBuf>> {
 /// A set of test tools.
 pub(crate) fn ensure_tools(tools: Tools) -> Result<PathBuf> {
     build_set(&ComponentSet::of_tools(tools)?)
+}
+
+/// Builds Helm 3 or 4 without the other chart tools. Returns the path of the binary.
+pub(crate) fn ensure_helm(major: u8) -> Result<PathBuf> {
+    let name = format!("helm-{major}");
+    let mut set = ComponentSet::of_tools(Tools::Chart)?;
+    set.recipes.retain(|recipe| recipe.name == name);
+    Ok(build_set(&set)?.join(name))
 }
 
 fn build_set(set: &ComponentSet) -> Result<PathBuf> {

@@ -13,15 +13,13 @@ use super::set::{ComponentSet, Tools};
 const COMPILER_FLAGS: &[&str] = &["-gcflags=all=-dwarf=false -l", "-gcflags=std=-dwarf=false"];
 
 /// Programs that only tests run.
-const NOT_IN_DEMO: [&str; 8] = [
+const NOT_IN_DEMO: [&str; 6] = [
     "cloud-controller-manager",
-    "ginkgo",
     "helm-3",
     "helm-unittest",
     "kms-plugin-fake",
     "kubeconform",
     "open-loop-clients",
-    "sample-apiserver",
 ];
 
 fn module() -> Result<GoModule> {

@@ -22,7 +22,7 @@ pub(crate) struct ComponentSet {
 pub(crate) enum Tools {
     /// kubelet, kube-proxy, containerd, the CNI plugins, CoreDNS and konnectivity.
     Node,
-    /// kubeadm and the programs of upstream's test images.
+    /// kubeadm, agnhost and a load generator.
     Workers,
     /// The same, and upstream's end-to-end tests.
     Conformance,
@@ -201,11 +201,12 @@ impl ComponentSet {
     pub(crate) fn of_tools(tools: Tools) -> Result<Self> {
         match tools {
             Tools::Node => Self::of_node(&Release::pinned(DEFAULT_KUBERNETES)?),
-            Tools::Workers => Self::of_sources(
-                "Tools for workers",
-                "workers",
-                [&Source { tests: "", ..WORKERS }].into_iter(),
-            ),
+            Tools::Workers => {
+                let source = Source { tests: "", ..WORKERS };
+                let mut set = Self::of_sources("Tools for workers", "worker", [&source].into_iter())?;
+                set.recipes.retain(|recipe| !["ginkgo", "sample-apiserver"].contains(&recipe.name.as_str()));
+                Ok(set)
+            }
             Tools::Conformance => {
                 Self::of_sources("Conformance tests", "conformance", [&WORKERS].into_iter())
             }
@@ -267,7 +268,7 @@ mod tests {
             names(Tools::Conformance),
             ["open-loop-clients", "images", "ginkgo", "kubeadm", "agnhost", "sample-apiserver", "e2e.test"]
         );
-        assert_eq!(names(Tools::Workers), names(Tools::Conformance)[..6]);
+        assert_eq!(names(Tools::Workers), ["open-loop-clients", "images", "kubeadm", "agnhost"]);
         let node = names(Tools::Node);
         assert!(node.ends_with(&["proxy-agent".to_owned(), "proxy-server".to_owned()]), "{node:?}");
         for name in

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::Arguments;
 use super::archive::write_text;
-use crate::components::{self, Tools};
+use crate::components;
 use crate::images::DEFAULT_REPOSITORY;
 use crate::{checkout, program, requirements};
 
@@ -20,9 +20,9 @@ const RUNBOOKS: &str = "docs/runbooks.md";
 pub(super) fn helm() -> Result<PathBuf> {
     match requirements::find("helm") {
         Some(helm) => Ok(helm),
-        None => Ok(components::ensure_tools(Tools::Chart)
-            .context("helm is not on the PATH and cannot be built: install Helm")?
-            .join("helm-4")),
+        None => {
+            components::ensure_helm(4).context("helm is not on the PATH and cannot be built: install Helm")
+        }
     }
 }
 

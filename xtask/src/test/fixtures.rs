@@ -6,11 +6,12 @@ use std::process::Command;
 use anyhow::Result;
 
 use self::Fixture::{
-    Calico, CertManager, Cilium, ClusterApi, DebugBinaries, Emulator, EveryStore, FaultTools, Flux, Helm,
-    Kine, Kubeadm, Minio, NextVersion, NodeTools, Nodes, OlderEtcd, OlderNodes, OlderVersions, OldestCluster,
-    PreviousBuild, PreviousServers, Prometheus, Registry, Routers, StaticBinaries, UpstreamTests, Workers,
+    ArgoCd, Calico, CertManager, Cilium, ClusterApi, DebugBinaries, Emulator, EveryStore, FakeClock,
+    FaultTools, Flux, Helm, Helm3, Kine, Kubeadm, Minio, NextVersion, NodeTools, Nodes, OlderEtcd,
+    OlderNodes, OlderVersions, OldestCluster, PreviousBuild, PreviousServers, PreviousVersion, Prometheus,
+    Registry, Routers, StaticBinaries, UpstreamTests, Workers,
 };
-use super::{previous, routes, stores};
+use super::{argo_cd, previous, routes, stores};
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, Release, Tools};
 use crate::requirements::{self, Need};
@@ -19,18 +20,22 @@ use crate::{checkout, images, management_cluster, products, program};
 /// A test needs the fixtures of every row whose first column starts its name.
 const TABLE: &[(&str, &[Fixture])] = &[
     ("smoke::", &[DebugBinaries]),
-    ("chart::", &[DebugBinaries, Helm]),
+    ("chart::", &[DebugBinaries, Helm, Helm3]),
     ("chart::alerts::", &[Prometheus]),
     ("local::", &[StaticBinaries, FaultTools]),
+    ("local::authority_in_cluster::", &[FakeClock]),
     ("local::backup::bad_input::", &[EveryStore]),
     ("local::backup::connection::", &[Minio]),
     ("local::backup::history::", &[EveryStore]),
-    ("local::backup::import::", &[Kubeadm, OlderVersions]),
+    ("local::backup::import::", &[Kubeadm]),
+    ("local::backup::import::a_kubeadm_cluster", &[PreviousVersion]),
     ("local::backup::outages::", &[EveryStore]),
-    ("local::backup::restore::a_restore_across_an_upgrade", &[OlderVersions]),
+    ("local::backup::restore::a_restore_across_an_upgrade", &[PreviousVersion]),
     ("local::backup::revocation::", &[EveryStore]),
     ("local::etcd::downgrade::", &[OlderEtcd]),
     ("local::etcd::kine::", &[Kine]),
+    ("local::explorer::saved_plans::certificate_from_the_future", &[FakeClock]),
+    ("local::health::clock::a_clock_before", &[FakeClock]),
     ("local::keys::own_ca::", &[Kubeadm]),
     ("local::lifecycle::upgrade::upgrades_keep_the_data", &[OlderVersions]),
     ("local::standalone::a_whole_control_plane", &[NodeTools]),
@@ -39,7 +44,7 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("local::workers::join::kubeadm_and_kube_proxy_follow", &[OlderVersions]),
     ("local::workers::join::vendors::calico", &[Calico]),
     ("hosted::", &[StaticBinaries, Nodes]),
-    ("hosted::backup::in_place::", &[Workers]),
+    ("hosted::argo_cd::", &[ArgoCd, Registry]),
     ("hosted::backup::restore::a_lost_management_cluster", &[Minio, Workers]),
     ("hosted::backup::restore::moving::", &[Minio, Workers]),
     ("hosted::backup::restore::the_migration_guide", &[Kubeadm, FaultTools]),
@@ -55,15 +60,15 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::hibernation::a_kubelet_keeps_it_awake", &[Workers]),
     ("hosted::hibernation::a_sleeping_control_plane_is_upgraded", &[OlderVersions]),
     ("hosted::hibernation::it_is_turned_on", &[Cilium]),
+    ("hosted::lifecycle::", &[Helm3]),
     ("hosted::monitoring::", &[Prometheus]),
     ("hosted::network_policies::", &[Cilium]),
     ("hosted::node_failure::", &[Workers]),
     ("hosted::older_nodes::", &[OlderVersions, OlderNodes]),
     ("hosted::oldest_cluster::", &[OldestCluster]),
-    ("hosted::pause::", &[Minio, Workers]),
     ("hosted::readme::", &[Registry, Workers]),
-    ("hosted::rollouts::", &[PreviousServers]),
     ("hosted::routes::", &[Routers, Workers]),
+    ("hosted::services::", &[Helm3]),
     ("hosted::standalone::cert_manager::", &[CertManager]),
     ("hosted::tenants::", &[FaultTools]),
     ("hosted::test_nodes::", &[FaultTools]),
@@ -72,6 +77,18 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::upgrade::upgrades_through_every_minor_version", &[OlderVersions]),
     ("hosted::workers::", &[Workers]),
     ("hosted::workers::upstream_tests", &[UpstreamTests]),
+    ("release::", &[StaticBinaries, Nodes]),
+    ("release::backup", &[Workers]),
+    ("release::cluster_api", &[ClusterApi, Workers]),
+    ("release::dead_node", &[Workers]),
+    ("release::flux", &[Flux, Registry]),
+    ("release::harmful_change", &[Workers]),
+    ("release::kubeadm", &[Workers]),
+    ("release::manifests", &[Calico]),
+    ("release::pause", &[Workers]),
+    ("release::postgresql", &[Kine]),
+    ("release::restore", &[Workers]),
+    ("release::upgrade", &[PreviousServers]),
 ];
 
 /// The component directories of older versions, oldest first.
@@ -84,10 +101,14 @@ pub(crate) enum Fixture {
     DebugBinaries,
     /// The binaries of the images, and all upstream control plane binaries.
     StaticBinaries,
+    /// libfaketime, and the debug binaries, because a static binary cannot preload it.
+    FakeClock,
+    /// Helm 4.
     Helm,
+    Helm3,
     Prometheus,
     FaultTools,
-    /// The images, the node binaries and Helm.
+    /// The images, the node binaries and Helm 4.
     Nodes,
     /// Only the node binaries, which include konnectivity.
     NodeTools,
@@ -95,12 +116,15 @@ pub(crate) enum Fixture {
     /// kubeadm and the programs of the workers' images.
     Workers,
     ClusterApi,
+    ArgoCd,
     Flux,
     CertManager,
     /// Upstream's end-to-end tests. Their directory replaces that of the workers' tools above.
     UpstreamTests,
     /// The servers and kube-proxy of the Kubernetes version after the default.
     NextVersion,
+    /// The control plane of the previous Kubernetes version, with its own etcd.
+    PreviousVersion,
     /// The control planes of all older Kubernetes versions.
     OlderVersions,
     /// Only the etcd server of the previous minor version.
@@ -114,7 +138,7 @@ pub(crate) enum Fixture {
     /// The previous version of Pilothouse.
     PreviousBuild,
     Minio,
-    /// MinIO. The test is then repeated with each other object store.
+    /// MinIO. With `--long`, the test is repeated with each other object store.
     EveryStore,
     /// Traefik and Flannel.
     Routers,
@@ -178,6 +202,12 @@ impl Fixture {
             }
             StaticBinaries => use_static_binaries(command, workspace, release)?,
             Helm => management_cluster::use_helm(command)?,
+            Helm3 => _ = command.env("PILOTHOUSE_HELM_3", components::ensure_helm(3)?),
+            FakeClock => {
+                program::run(&mut products::debug_build(workspace))?;
+                command.env("PILOTHOUSE_PRELOADABLE_BINARIES", products::debug_directory(workspace));
+                command.envs(requirements::libfaketime().map(|library| ("PILOTHOUSE_FAKE_CLOCK", library)));
+            }
             Nodes => {
                 images::with_profile(products::TEST_PROFILE)?;
                 management_cluster::use_nodes(command)?;
@@ -185,6 +215,7 @@ impl Fixture {
             NodeTools => _ = command.env("PILOTHOUSE_NODE_TOOLS", components::ensure_tools(Tools::Node)?),
             Kubeadm | Workers => management_cluster::use_workers(command)?,
             UpstreamTests => management_cluster::use_upstream_tests(command)?,
+            PreviousVersion => _ = command.env(UPGRADE_FROM, components::ensure_previous()?),
             OlderVersions => _ = command.env(UPGRADE_FROM, env::join_paths(components::ensure_older()?)?),
             NextVersion => _ = command.env("PILOTHOUSE_UPGRADE_TO", components::ensure_next()?),
             OlderEtcd => _ = command.env("PILOTHOUSE_OLDER_ETCD", components::ensure_older_etcd()?),
@@ -207,6 +238,7 @@ impl Fixture {
                 command.env("PILOTHOUSE_CERT_MANAGER", components::ensure_tools(Tools::CertManager)?);
             }
             ClusterApi => management_cluster::use_cluster_api(command)?,
+            ArgoCd => argo_cd::provide(command)?,
             Flux => management_cluster::use_flux(command)?,
             Cilium => _ = command.env("PILOTHOUSE_POLICY_TOOLS", components::ensure_tools(Tools::Policies)?),
             Kine => {
@@ -231,16 +263,10 @@ impl Fixture {
 }
 
 /// Builds the static binaries and tells `command` where they and the upstream binaries are.
-///
-/// Tests with a wrong clock use the debug binaries, because a static binary cannot preload
-/// libfaketime.
 fn use_static_binaries(command: &mut Command, workspace: &Workspace, release: &Release) -> Result<()> {
     program::run(&mut products::static_build(workspace))?;
-    program::run(&mut products::debug_build(workspace))?;
     command.env("PILOTHOUSE_COMPONENTS", components::ensure(release)?);
     command.env("PILOTHOUSE_BINARIES", products::static_directory(workspace));
-    command.env("PILOTHOUSE_PRELOADABLE_BINARIES", products::debug_directory(workspace));
-    command.envs(requirements::libfaketime().map(|library| ("PILOTHOUSE_FAKE_CLOCK", library)));
     Ok(())
 }
 
@@ -251,14 +277,22 @@ mod tests {
     #[test]
     fn every_prefix_names_a_module_or_a_test() {
         let exists = |prefix: &str| {
+            if crate::test::release::steps().iter().any(|step| step.name == prefix) {
+                return true;
+            }
             let (module, test) = prefix.rsplit_once("::").unwrap();
             let file = checkout::root().join(format!("tests/system/{}.rs", module.replace("::", "/")));
             let source = std::fs::read_to_string(file);
             source.is_ok_and(|source| test.is_empty() || source.contains(&format!("fn {test}")))
         };
-        let stale: Vec<_> =
-            TABLE.iter().map(|(prefix, _)| *prefix).filter(|prefix| !exists(prefix)).collect();
-        assert_eq!(stale, [""; 0], "update these rows of the table");
+        let scheduled = crate::test::schedule::TABLE.iter().map(|(prefix, _)| *prefix);
+        let stale: Vec<_> = TABLE
+            .iter()
+            .map(|(prefix, _)| *prefix)
+            .chain(scheduled)
+            .filter(|prefix| !exists(prefix))
+            .collect();
+        assert_eq!(stale, [""; 0], "update these rows, here or in schedule.rs");
     }
 
     #[test]

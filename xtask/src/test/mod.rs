@@ -1,10 +1,14 @@
 //! `cargo xtask test`: runs test suites by name and reports the result and time of each
 //! (`docs/design/builds-and-tests.md#test-suites`).
 
+mod argo_cd;
 mod fixtures;
 mod lint;
 mod previous;
+mod release;
 mod routes;
+mod runner;
+mod schedule;
 mod selection;
 mod stores;
 mod suites;
@@ -33,7 +37,7 @@ pub(crate) struct Arguments {
     /// Add the long tests, and repeat faults more often. For `unit`, add the tests that need root.
     #[arg(long)]
     long: bool,
-    /// Kubernetes version: 1.35 to 1.38. The hosted suite always runs the default.
+    /// Kubernetes version: 1.35 to 1.38. The hosted and release suites always run the default.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
     /// Parts of test names, such as `etcd::`, and options such as --skip, --list and --ignored.
@@ -54,8 +58,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     requirements::ensure(&[Need::Protoc])?;
     let scratch = Scratch::claim()?;
     let workspace = Workspace::read()?;
-    let needs_all_suites =
-        [Suite::Chart, Suite::Local, Suite::Hosted].iter().any(|suite| suites.contains(suite));
+    let needs_all_suites = [Suite::Chart, Suite::Local, Suite::Hosted, Suite::Release]
+        .iter()
+        .any(|suite| suites.contains(suite));
     let context =
         Context { release, workspace, scratch: scratch.path(), selection: &selection, needs_all_suites };
     let plans = suites.into_iter().map(|suite| context.plan(suite)).collect::<Result<Vec<_>>>()?;
@@ -80,7 +85,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
 /// Checks what xtask cannot install, so that the error does not come after minutes of compiling.
 fn check_before_building(suites: &BTreeSet<Suite>, release: &Release) -> Result<()> {
-    if suites.contains(&Suite::Local) || suites.contains(&Suite::Hosted) {
+    if [Suite::Local, Suite::Hosted, Suite::Release].iter().any(|suite| suites.contains(suite)) {
         requirements::ensure(&[Need::Root])?;
     }
     if suites.iter().any(|suite| !matches!(suite, Suite::Unit | Suite::Lint)) {
@@ -134,8 +139,10 @@ mod tests {
         for suite in Suite::value_variants() {
             let is_run = match suite {
                 Suite::Unit | Suite::Smoke => true,
-                Suite::Lint | Suite::Chart => ci.contains("--suite lint,chart\n"),
-                Suite::Local | Suite::Hosted => nightly.contains(&format!("--suite {}\n", suite.name())),
+                Suite::Lint | Suite::Chart => ci.contains("--suite lint,chart "),
+                Suite::Local | Suite::Hosted | Suite::Release => {
+                    nightly.contains(&format!("--suite {}\n", suite.name()))
+                }
             };
             assert!(is_run, "{suite:?}");
         }

@@ -21,9 +21,13 @@ pub(crate) fn use_minio(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// The store that the environment selects, or else all stores.
-pub(super) fn selected() -> Vec<String> {
-    std::env::var(SELECTION).map_or_else(|_| STORES.map(str::to_owned).into(), |store| vec![store])
+/// The store that the environment selects, or else MinIO. A long run has all stores.
+pub(super) fn selected(is_long: bool) -> Vec<String> {
+    match std::env::var(SELECTION) {
+        Ok(store) => vec![store],
+        Err(_) if is_long => STORES.map(str::to_owned).into(),
+        Err(_) => vec![STORES[0].to_owned()],
+    }
 }
 
 /// Installs `store` into the cache if needed, and makes the tests of `command` use it.

@@ -11,13 +11,14 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use super::fixtures::{Fixture, fixtures_of, requirements_of};
+use super::runner::{self, Runner};
 use super::selection::{self, Long, Selection, Test};
-use super::{lint, stores};
+use super::{lint, release, stores};
 use crate::cargo_metadata::Workspace;
 use crate::components::{DEFAULT_KUBERNETES, Release};
 use crate::requirements::Need;
 use crate::steps::Step;
-use crate::{chart, program, scratch};
+use crate::{chart, products, program, scratch};
 
 const ROUNDS: &str = "PILOTHOUSE_ROUNDS";
 
@@ -36,6 +37,8 @@ pub(super) enum Suite {
     Local,
     /// Control planes in Pods on real nodes. Needs root and Go, and for some tests micromamba
     Hosted,
+    /// Each claim of the README's feature list, on real nodes. Needs root and Go
+    Release,
 }
 
 impl Suite {
@@ -47,6 +50,7 @@ impl Suite {
             Self::Chart => "chart",
             Self::Local => "local",
             Self::Hosted => "hosted",
+            Self::Release => "release",
         }
     }
 
@@ -58,6 +62,7 @@ impl Suite {
             Self::Smoke => Step { title: "Run the smoke suite", minutes: 2 },
             Self::Chart => Step { title: "Run the chart suite", minutes: 10 },
             Self::Local => Step { title: "Run the local suite", minutes: 120 },
+            Self::Release => Step { title: "Run the release suite", minutes: 110 },
             Self::Hosted => Step { title: "Run the hosted suite", minutes: 150 },
         }
     }
@@ -102,7 +107,10 @@ impl Context<'_> {
         }
         program::run(self.cargo_test(suite).arg("--no-run"))?;
         let list = |options: &[&str]| program::output(self.cargo_test(suite).arg("--").args(options));
-        let mut tests = selection::parse_lists(&list(&["--list"])?, &list(&["--list", "--ignored"])?);
+        let mut tests = match suite {
+            Suite::Release => release::steps(),
+            _ => selection::parse_lists(&list(&["--list"])?, &list(&["--list", "--ignored"])?),
+        };
         let module = if suite == Suite::Unit { String::new() } else { format!("{}::", suite.name()) };
         tests.retain(|test| test.name.starts_with(&module) && self.selection.includes(test));
         Ok(Plan { suite, tests })
@@ -112,11 +120,15 @@ impl Context<'_> {
         match plan.suite {
             Suite::Lint => return lint::run(&self.workspace),
             Suite::Unit => return self.run_unit(&plan.tests),
+            Suite::Release => {
+                let prepare = |steps: &[Test]| self.with_fixtures(plan.suite, steps);
+                return release::run(&plan.tests, &self.workspace.target_directory, prepare);
+            }
             Suite::Chart if !self.selection.is_narrowed() => chart::check()?,
             _ => {}
         }
         // All batches run even if one fails.
-        let batches = batches(&plan.tests, &stores::selected());
+        let batches = batches(&plan.tests, &stores::selected(self.selection.long != Long::Excluded));
         let results: Vec<_> = batches.iter().map(|batch| self.run_batch(plan.suite, batch)).collect();
         results.into_iter().collect()
     }
@@ -130,7 +142,6 @@ impl Context<'_> {
             // No other package of the workspace has default features.
             command.args((!self.needs_all_suites).then_some("--no-default-features"));
             if self.selection.long != Long::Excluded {
-                command.args(["--profile", "load"]);
                 command.env(ROUNDS, env::var_os(ROUNDS).unwrap_or_else(|| "full".into()));
             }
         }
@@ -143,23 +154,44 @@ impl Context<'_> {
         run_exactly(&mut command, tests)
     }
 
-    fn run_batch(&self, suite: Suite, batch: &Batch) -> Result<()> {
+    /// Builds what the `tests` need, and returns a `cargo test` command that finds it.
+    fn with_fixtures(&self, suite: Suite, tests: &[Test]) -> Result<Command> {
         let default = Release::pinned(DEFAULT_KUBERNETES)?;
-        let release = if suite == Suite::Hosted { &default } else { &self.release };
+        let release = if matches!(suite, Suite::Hosted | Suite::Release) { &default } else { &self.release };
         let mut command = self.cargo_test(suite);
-        for fixture in fixtures_of(names(&batch.tests)) {
+        for fixture in fixtures_of(names(tests)) {
             fixture.provide(&mut command, &self.workspace, release)?;
         }
+        Ok(command)
+    }
+
+    fn run_batch(&self, suite: Suite, batch: &Batch) -> Result<()> {
+        let mut command = self.with_fixtures(suite, &batch.tests)?;
+        if let Some(store) = &batch.store {
+            stores::select(&mut command, store)?;
+            eprintln!("\n=== With {store}");
+        }
         let options = &self.selection.options;
+        // Cargo starts the emulator.
+        let is_emulated = fixtures_of(names(&batch.tests)).contains(&Fixture::Emulator);
+        if matches!(suite, Suite::Local | Suite::Hosted) && !is_emulated {
+            let runner = Runner {
+                executable: runner::executable(&mut self.cargo_test(suite))?,
+                environment: &command,
+                options,
+                scratch: self.scratch,
+                cluster_tool: products::static_directory(&self.workspace).join(products::MANAGEMENT_CLUSTER),
+            };
+            let result = runner.run(names(&batch.tests));
+            let Some(store) = &batch.store else { return result };
+            return result.with_context(|| format!("with {store}"));
+        }
         // A second control plane on two cores would cause timeouts.
         let defaults = [("--test-threads", "--test-threads=1"), ("--nocapture", "--nocapture")];
         let is_set = |name: &str| options.iter().any(|option| option.starts_with(name));
         command.arg("--").args(options);
         command.args(defaults.iter().filter(|(name, _)| !is_set(name)).map(|(_, default)| default));
-        let Some(store) = &batch.store else { return run_exactly(&mut command, &batch.tests) };
-        stores::select(&mut command, store)?;
-        eprintln!("\n=== With {store}");
-        run_exactly(&mut command, &batch.tests).with_context(|| format!("with {store}"))
+        run_exactly(&mut command, &batch.tests)
     }
 }
 
@@ -175,7 +207,7 @@ fn names(tests: &[Test]) -> impl Iterator<Item = &str> {
     tests.iter().map(|test| test.name.as_str())
 }
 
-/// Tests that run in one process, and so with the same environment.
+/// Tests that run with the same environment.
 struct Batch {
     tests: Vec<Test>,
     store: Option<String>,
@@ -230,8 +262,8 @@ mod tests {
             ("hosted::cgroup_v2::a", false),
             ("hosted::older_nodes::b", true),
             ("hosted::readme::c", false),
-            ("hosted::rollouts::d", false),
+            ("hosted::upgrade::an_emulated_upgrade", false),
         ];
-        assert_eq!(split(&tests), [":b,c", ":d", ":a"]);
+        assert_eq!(split(&tests), [":b,c", ":an_emulated_upgrade", ":a"]);
     }
 }
