@@ -76,7 +76,8 @@ state:
 {{/* "true" if a component gets `lowPower`, or nothing. Scaling must not change etcd's Pods, so its
      supervisor counts the members itself. Argument: component, as in _pod.tpl. */}}
 {{- define "pilothouse.lowPower" }}
-  {{- if and .root.Values.lowPower (or (eq .name "etcd") (eq (int .values.replicas) 1)) }}true{{ end }}
+  {{- $isSingle := and (eq (int .values.replicas) 1) (not .values.autoscaled) }}
+  {{- if and .root.Values.lowPower (or (eq .name "etcd") $isSingle) }}true{{ end }}
 {{- end }}
 
 {{/* The settings of a leader-elected component, as YAML. Argument: dict with root and section. */}}

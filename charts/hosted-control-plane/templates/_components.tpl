@@ -34,8 +34,8 @@ from this list.
   {{- toYaml $names }}
 {{- end }}
 
-{{/* "true" if there are several API servers, or nothing. Without a count, an autoscaler keeps at least two.
+{{/* "true" if there are several API servers, or nothing. An autoscaler keeps at least two.
      Argument: context. */}}
 {{- define "pilothouse.hasSeveralApiServers" }}
-  {{- if gt (int (.Values.apiServer.replicas | default 2)) 1 }}true{{ end }}
+  {{- if or .Values.apiServer.autoscaled (gt (int .Values.apiServer.replicas) 1) }}true{{ end }}
 {{- end }}

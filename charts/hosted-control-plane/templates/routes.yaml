@@ -28,11 +28,16 @@ spec:
         - {name: {{ $service }}, port: {{ $backend.port }}}
 {{- end }}
 {{- if $api.ingress.enabled }}
+{{- $ingress := deepCopy $api.ingress }}
+{{- $default := "nginx.ingress.kubernetes.io/ssl-passthrough" }}
+{{- if and $ingress.annotations (not (get $ingress.annotations $default)) }}
+  {{- $_ := unset $ingress.annotations $default }}
+{{- end }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
-  {{- include "pilothouse.metadata" (dict "root" $ "name" $name "custom" $api.ingress) | nindent 2 }}
+  {{- include "pilothouse.metadata" (dict "root" $ "name" $name "custom" $ingress) | nindent 2 }}
 spec:
   {{- with $api.ingress.className }}
   ingressClassName: {{ . | quote }}

@@ -23,7 +23,7 @@ env:
   {{- toYaml . | nindent 2 }}
   {{- end }}
 resources:
-  {{- toYaml $values.etcd.resources | nindent 2 }}
+  {{- include "pilothouse.resources" $values.etcd.resources | nindent 2 }}
 {{ include "pilothouse.containerSecurity" "" }}
 terminationMessagePolicy: FallbackToLogsOnError
 volumeMounts:

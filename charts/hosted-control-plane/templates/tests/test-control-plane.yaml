@@ -55,7 +55,7 @@ data:
 apiVersion: v1
 kind: Pod
 metadata:
-  {{- $metadata := include "pilothouse.metadata" (dict "root" $ "name" "test") | fromYaml }}
+  {{- $metadata := include "pilothouse.metadata" (dict "root" $ "name" "test" "custom" .Values.pods) | fromYaml }}
   {{- $_ := set $metadata "annotations" (dict
         "helm.sh/hook" "test"
         "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded") }}
@@ -106,7 +106,7 @@ spec:
       command: [/cluster-bootstrap]
       args: [check-release, {{ $release | quote }}, --timeout={{ not .Values.paused | ternary $stepSeconds $deadline }}s]
       resources:
-        {{- toYaml .Values.test.resources | nindent 8 }}
+        {{- include "pilothouse.resources" .Values.test.resources | nindent 8 }}
       {{- include "pilothouse.containerSecurity" "" | nindent 6 }}
       volumeMounts:
         - {name: management, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
@@ -138,7 +138,7 @@ env:
   {{- /* kubectl connects only to the API servers, even if the platform injects HTTPS_PROXY. */}}
   - {name: NO_PROXY, value: "*"}
 resources:
-  {{- toYaml $root.Values.test.resources | nindent 2 }}
+  {{- include "pilothouse.resources" $root.Values.test.resources | nindent 2 }}
 {{ include "pilothouse.containerSecurity" "" }}
 volumeMounts:
   - {name: kubeconfig, mountPath: /kubeconfig, readOnly: true}

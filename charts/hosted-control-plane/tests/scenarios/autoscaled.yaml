@@ -1,2 +1,2 @@
 apiServer:
-  replicas: null
+  autoscaled: true

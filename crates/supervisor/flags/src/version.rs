@@ -32,7 +32,7 @@ pub enum VersionError {
     /// A binary that is not exactly one minor version newer than the emulated version.
     #[error(
         "Kubernetes {binary} cannot emulate {emulated}, only the previous minor version; to roll back or \
-         to finish an upgrade, set emulatedVersion to null"
+         to finish an upgrade, set emulatedVersion to an empty string"
     )]
     CannotEmulate {
         /// The binary's version.

@@ -72,8 +72,8 @@ impl ChartCopies {
         Ok(parent)
     }
 
-    /// Renders a parent chart that has the chart as a conditional dependency.
-    pub fn render_in_parent(&self, chart: &str, settings: &[&str]) -> Result<Rendered> {
+    /// Renders a parent chart that has the chart as a conditional dependency, and `values` as its values.yaml.
+    pub fn render_in_parent(&self, chart: &str, values: &serde_json::Value) -> Result<Rendered> {
         let parent = self.directory.path().join("parent");
         let name =
             Path::new(chart).file_name().and_then(|name| name.to_str()).context("a chart has a name")?;
@@ -84,7 +84,8 @@ impl ChartCopies {
             &parent.join("Chart.yaml"),
             &format!("apiVersion: v2\nname: parent\nversion: 1.0.0\n{dependency}"),
         )?;
-        Rendered::at(&parent, &[], settings)
+        write(&parent.join("values.yaml"), &values.to_string())?;
+        Rendered::at(&parent, &[], &[])
     }
 }
 

@@ -15,7 +15,7 @@ const PRIVATE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
 /// The keys that a user has set, without defaults.
 ///
 /// `null` empties a list and removes an entry from a map of flags or resources. Anywhere else it
-/// selects the default.
+/// selects the default. An empty string also removes a resource, because Argo CD loses `null`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Document(pub Map<String, Value>);
@@ -153,11 +153,9 @@ fn resolve(
         given.insert(name.clone(), value);
     }
     if parent.contains(".resources") {
-        given
-            .values_mut()
-            .filter_map(Value::as_object_mut)
-            .for_each(|it| it.retain(|_, value| !value.is_null()));
-        given.retain(|_, value| !value.is_null());
+        let is_set = |_: &String, value: &mut Value| !value.is_null() && *value != "";
+        given.values_mut().filter_map(Value::as_object_mut).for_each(|it| it.retain(is_set));
+        given.retain(is_set);
     }
 }
 

@@ -33,11 +33,11 @@ const KEY_SCOPES: &[(Scope, &[&str])] = &[
     (Scope::Chart, &[
         "global", "nameOverride", "images", "pods", "platformAssignedIDs", "nodeFailureToleration",
         "readinessProbePeriodSeconds", "ipFamilyPolicy", "clusterBootstrap", "podDisruptionBudgets",
-        "networkPolicies", "prometheusRule", "grafanaDashboard", "test", "paused",
+        "networkPolicies", "prometheusRule", "grafanaDashboard", "test", "paused", "commonLabels",
         "*.image", "*.supervisorImage", "*.resources", "*.pod", "*.extraEnv",
         "*.serviceAccountAnnotations", "*.terminationGracePeriodSeconds",
         "etcd.version", "etcd.storage", "etcd.metricsPort", "etcd.preflight",
-        "apiServer.endpointAddresses", "apiServer.tlsRoute", "apiServer.ingress",
+        "apiServer.autoscaled", "apiServer.endpointAddresses", "apiServer.tlsRoute", "apiServer.ingress",
         "apiServer.service.type", "apiServer.service.labels", "apiServer.service.ipFamilies",
         "apiServer.service.additionalPorts", "apiServer.service.annotations",
         "apiServer.service.allowK3sAPIPort",
