@@ -41,26 +41,29 @@ app.kubernetes.io/managed-by: {{ .root.Release.Service }}
 app.kubernetes.io/version: {{ .root.Chart.AppVersion | quote }}
 {{- end }}
 
-{{/* Labels of all other objects. Argument: component. */}}
-{{- define "pilothouse.labels" -}}
-{{ include "pilothouse.podLabels" . }}
-{{- /* Flux appends "+DIGEST" to the version, which can exceed the length of a label. */}}
-{{- $chart := printf "%s-%s" .root.Chart.Name .root.Chart.Version }}
-helm.sh/chart: {{ $chart | replace "+" "_" | trunc 63 | trimAll "-_." }}
+{{/* Labels of all other objects. Argument: as for "pilothouse.metadata". */}}
+{{- define "pilothouse.labels" }}
+  {{- $labels := include "pilothouse.podLabels" . | fromYaml }}
+  {{- /* Flux appends "+DIGEST" to the version, which can exceed the length of a label. */}}
+  {{- $chart := printf "%s-%s" .root.Chart.Name .root.Chart.Version }}
+  {{- $_ := set $labels "helm.sh/chart" ($chart | replace "+" "_" | trunc 63 | trimAll "-_.") }}
+  {{- $common := .root.Values.commonLabels | default dict }}
+  {{- range $key, $_ := $common }}
+    {{- if or (hasKey $labels $key) (hasPrefix "pilothouse.io/" $key) }}
+      {{- fail (printf "Remove %s from commonLabels. The chart sets this label itself." $key) }}
+    {{- end }}
+  {{- end }}
+  {{- merge $labels ((.custom).labels | default dict) $common | toYaml }}
 {{- end }}
 
 {{/* An object's metadata. Argument: component, optionally with these keys:
        suffix  The end of the object's name. Defaults to the component's name.
        custom  A section of the values with the user's `labels` and `annotations`. */}}
 {{- define "pilothouse.metadata" -}}
-{{- $labels := include "pilothouse.labels" . }}
-{{- with .custom }}
-  {{- $labels = merge (fromYaml $labels) (.labels | default dict) | toYaml }}
-{{- end -}}
 name: {{ include "pilothouse.release" .root }}-{{ .suffix | default .name }}
 namespace: {{ .root.Release.Namespace | quote }}
 labels:
-  {{- $labels | nindent 2 }}
+  {{- include "pilothouse.labels" . | nindent 2 }}
 {{- with (.custom).annotations }}
 annotations:
   {{- toYaml . | nindent 2 }}

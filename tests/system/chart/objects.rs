@@ -84,7 +84,7 @@ fn autoscaled_api_servers_differ_from_two_only_in_the_count() -> Result<()> {
     let with = |replicas: &str| {
         Rendered::of(CHART, &["values-small.yaml"], &[replicas, "podDisruptionBudgets=true"])
     };
-    let (two, autoscaled) = (with("apiServer.replicas=2")?, with("apiServer.replicas=null")?);
+    let (two, autoscaled) = (with("apiServer.replicas=2")?, with("apiServer.autoscaled=true")?);
     for (mut expected, found) in two.objects().cloned().zip(autoscaled.objects()) {
         if expected["kind"] == "Deployment" && expected["metadata"]["name"] == "demo-kube-apiserver" {
             expected["spec"].as_object_mut().context("no spec")?.remove("replicas");
@@ -227,18 +227,37 @@ fn upgrade_changes_no_immutable_field() -> Result<()> {
 }
 
 #[test]
+fn common_labels_reach_all_objects_and_pods_but_no_immutable_field() -> Result<()> {
+    let with = |labels: &str| Rendered::of(CHART, &[EVERYTHING], &["etcd.replicas=1", labels]);
+    let (plain, labeled) =
+        (with("commonLabels={}")?, with(r#"commonLabels={"cost-center":"42","team":"a"}"#)?);
+    for mut object in labeled.objects().cloned() {
+        for pointer in ["/metadata", "/spec/template/metadata"] {
+            if let Some(metadata) = object.pointer_mut(pointer).map(Value::take) {
+                assert_eq!(metadata["labels"]["cost-center"], "42", "{metadata}");
+            }
+        }
+        assert!(!object.to_string().contains("cost-center"), "{object}");
+    }
+    for (name, pod) in labeled.pods() {
+        assert_eq!(pod["metadata"]["labels"]["team"], "harbor", "pods.labels has precedence in {name}");
+    }
+    let job = |rendered: &Rendered| rendered.kind("Job").next().map(|it| it["metadata"]["name"].clone());
+    assert_ne!(job(&plain), job(&labeled), "the template of a Job is immutable");
+    Ok(())
+}
+
+#[test]
 fn works_as_a_dependency_with_a_condition_and_globals() -> Result<()> {
     let copies = ChartCopies::new()?;
     let chart = "hosted-control-plane";
-    let on = copies.render_in_parent(
-        CHART,
-        &[r#"global={"any":{"thing":1}}"#, &format!(r#"{chart}={{"enabled":true}}"#)],
-    )?;
+    let on = copies
+        .render_in_parent(CHART, &json!({"global": {"any": {"thing": 1}}, chart: {"enabled": true}}))?;
     let alone = Rendered::of(CHART, &[], &[])?;
     assert_eq!(on.objects().count(), alone.objects().count());
-    let off = copies.render_in_parent(CHART, &[&format!(r#"{chart}={{"enabled":false}}"#)])?;
+    let off = copies.render_in_parent(CHART, &json!({chart: {"enabled": false}}))?;
     assert_eq!(off.objects().count(), 0);
-    let unknown = copies.render_in_parent(CHART, &[&format!(r#"{chart}={{"bogus":1}}"#)]);
+    let unknown = copies.render_in_parent(CHART, &json!({chart: {"bogus": 1}}));
     assert!(format!("{:#}", unknown.unwrap_err()).contains("bogus"));
     Ok(())
 }

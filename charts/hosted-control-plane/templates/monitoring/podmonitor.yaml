@@ -34,8 +34,7 @@ metadata:
   name: {{ $release | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- $chartLabels := include "pilothouse.labels" (dict "root" $ "name" "monitoring") | fromYaml }}
-    {{- merge $chartLabels $monitor.labels | toYaml | nindent 4 }}
+    {{- include "pilothouse.labels" (dict "root" $ "name" "monitoring" "custom" $monitor) | nindent 4 }}
 spec:
   selector:
     matchLabels:

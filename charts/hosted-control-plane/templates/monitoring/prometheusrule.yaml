@@ -27,8 +27,7 @@ metadata:
   name: {{ $release | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- $chartLabels := include "pilothouse.labels" (dict "root" $ "name" "monitoring") | fromYaml }}
-    {{- merge $chartLabels $values.labels | toYaml | nindent 4 }}
+    {{- include "pilothouse.labels" (dict "root" $ "name" "monitoring" "custom" $values) | nindent 4 }}
 spec:
   groups:
     {{- toYaml $groups | nindent 4 }}
