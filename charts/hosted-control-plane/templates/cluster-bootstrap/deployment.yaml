@@ -3,6 +3,23 @@
 {{- $component := dict
       "root" $ "name" "cluster-bootstrap" "values" $values
       "image" $image "binary" "cluster-bootstrap" "uid" 10007 "service" true }}
+{{- /* docs/how-to/configure-components.md collects these comments for a mirror. The tags repeat
+       crates/base/names/src/images.rs. */}}
+# cluster-bootstrap runs these images in the hosted cluster:
+{{- $addons := include "pilothouse.settings.addons" . | fromJson }}
+{{- $version := .Values.emulatedVersion | default (include "pilothouse.kubernetesVersion" .) }}
+{{- $tags := dict "coreDNS" "v1.14.6" "kubeProxy" (printf "v%s" $version) "apiServerProxy" "3.2-alpine" }}
+{{- if .Values.konnectivity.enabled }}
+  {{- $_ := set $tags "konnectivityAgent" "v0.36.0" }}
+{{- end }}
+{{- range $key, $tag := $tags }}
+{{- $addon := get $addons $key }}
+{{- if and $addon (dig "enabled" true $addon) }}
+{{- with $addon.image }}
+# image: {{ .repository }}{{ if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $tag }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:

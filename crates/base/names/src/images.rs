@@ -2,6 +2,7 @@
 //! (`docs/design/management-cluster.md#portable-defaults`).
 //!
 //! kube-proxy has the cluster's version. The chart has the defaults of the control plane's images.
+//! Its `cluster-bootstrap/deployment.yaml` repeats these tags for mirrors, and a test compares them.
 
 /// An image that another project publishes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
