@@ -1,0 +1,104 @@
+//! Runs Argo CD's application controller, its repo server and Redis as processes.
+
+use std::path::{Path, PathBuf};
+
+use base_process::{Child, Output, Signal, Spawn};
+use management_cluster::ManagementCluster;
+use test_harness::hosted::helm_binary;
+use test_harness::{SETTLE_TIMEOUT, eventually, free_port};
+use tokio::net::TcpStream;
+
+const LOG: &str = "argo-cd.log";
+/// The objects that Argo CD's own API server would create.
+const DEFAULTS: &str = "
+apiVersion: v1
+kind: Secret
+metadata: {name: argocd-secret, labels: {app.kubernetes.io/part-of: argocd}}
+stringData: {server.secretkey: unused}
+---
+apiVersion: argoproj.io/v1alpha1
+kind: AppProject
+metadata: {name: default}
+spec: {sourceRepos: ['*'], destinations: [{server: '*', namespace: '*'}]}
+";
+
+/// Dropping this kills the processes. If the test has failed, it prints the end of their log.
+pub(super) struct Controllers {
+    _processes: [Child; 3],
+    directory: tempfile::TempDir,
+}
+
+impl Controllers {
+    /// Argo CD is a cluster administrator, as in its default installation.
+    pub(super) async fn start(cluster: &ManagementCluster, environment: &[(&str, String)]) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let home = directory.path();
+        create_objects(cluster, home).await;
+        std::os::unix::fs::symlink(std::path::absolute(helm_binary()).unwrap(), home.join("helm")).unwrap();
+        let start = |spawn: Spawn, arguments: String| {
+            let spawn = spawn.arguments(arguments.split(' ')).working_directory(home);
+            let spawn = spawn.output(Output::Append(home.join(LOG)));
+            spawn.death_signal(Some(Signal::SIGKILL)).allow_any_thread().start().unwrap()
+        };
+        let (redis_port, repo_port) = (free_port(), free_port());
+        let argo_cd = |name: &str| {
+            let spawn = Spawn::new(provided("PILOTHOUSE_ARGO_CD"))
+                .arguments([
+                    &format!("--redis=127.0.0.1:{redis_port}"),
+                    "--metrics-port=0",
+                    "--logformat=text",
+                ])
+                .environment("ARGOCD_BINARY_NAME", name)
+                // The destination kubernetes.default.svc then means the cluster in KUBECONFIG.
+                .environment("ARGOCD_FAKE_IN_CLUSTER", "true")
+                .environment("ARGOCD_GPG_ENABLED", "false")
+                .environment("KUBECONFIG", cluster.kubeconfig())
+                .environment("PATH", format!("{}:{}", home.display(), std::env::var("PATH").unwrap()))
+                .environment("HOME", home)
+                .environment("TMPDIR", home);
+            environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value))
+        };
+        let redis =
+            start(Spawn::new(provided("PILOTHOUSE_REDIS")), format!("--bind 127.0.0.1 --port {redis_port}"));
+        let repo_server = start(
+            argo_cd("argocd-repo-server"),
+            format!("--address=127.0.0.1 --metrics-address=127.0.0.1 --port={repo_port}"),
+        );
+        for (what, port) in [("Redis listens", redis_port), ("the repo server listens", repo_port)] {
+            eventually(what, SETTLE_TIMEOUT, async || TcpStream::connect(("127.0.0.1", port)).await).await;
+        }
+        // No flag limits its metrics port to loopback.
+        let controller = start(
+            argo_cd("argocd-application-controller"),
+            format!("--namespace=argocd --repo-server=127.0.0.1:{repo_port}"),
+        );
+        Self { _processes: [controller, repo_server, redis], directory }
+    }
+}
+
+fn provided(variable: &str) -> PathBuf {
+    std::env::var_os(variable).expect("`cargo xtask test` provides Argo CD").into()
+}
+
+async fn create_objects(cluster: &ManagementCluster, directory: &Path) {
+    let (manifests, defaults) = (provided("PILOTHOUSE_ARGO_CD_MANIFESTS"), directory.join("defaults.yaml"));
+    std::fs::write(&defaults, DEFAULTS).unwrap();
+    cluster.kubectl(["create", "namespace", "argocd"]).await.unwrap();
+    let upstream = ["crds/application-crd.yaml", "crds/appproject-crd.yaml", "base/config/argocd-cm.yaml"];
+    for file in upstream.map(|it| manifests.join(it)).into_iter().chain([defaults]) {
+        let file = format!("--filename={}", file.display());
+        // A new CRD is served after a moment.
+        let apply = async || cluster.kubectl(["-n=argocd", "apply", "--server-side", &file]).await;
+        eventually("Argo CD's objects exist", SETTLE_TIMEOUT, apply).await;
+    }
+}
+
+impl Drop for Controllers {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let log = std::fs::read_to_string(self.directory.path().join(LOG)).unwrap_or_default();
+            let lines: Vec<_> = log.lines().collect();
+            println!("--- Argo CD\n{}", lines[lines.len().saturating_sub(60)..].join("\n"));
+        }
+    }
+}
