@@ -14,7 +14,7 @@
 # path, for example `mirror.example.com/cache`. `imagePullSecrets` lists names of Secrets, or objects
 # with a `name`, and is added to `images.pullSecrets`.
 # @schema {open: true, properties: {
-#   imageRegistry: {type: [string, "null"]},
+#   imageRegistry: {is: registry, or: ["", null]},
 #   imagePullSecrets: {type: [array, "null"], items: {type: [string, object], required: [name]}}}}
 # @change safe
 global: {imageRegistry: "", imagePullSecrets: []}
@@ -40,7 +40,7 @@ clusterName: ""
 
 # -- Version of kube-apiserver, kube-controller-manager and kube-scheduler: 1.35.x to 1.38.x, or
 # a pre-release such as 1.38.0-rc.0. Defaults to 1.37.2.
-# @schema {pattern: '^([0-9]+\.[0-9]+\.[0-9]+(-(alpha|beta|rc)\.(0|[1-9][0-9]?))?)?$'}
+# @schema {is: version}
 # @change one-way. Raise it by one minor version at a time. You can go back only if you set
 #   `emulatedVersion` in the same change. If the value is empty and the default is a newer minor
 #   version, `helm upgrade` fails.
@@ -49,7 +49,7 @@ kubernetesVersion: ""
 # -- Version whose APIs, features and storage formats the components keep, so that you can roll back
 # a minor upgrade. Set it to your previous `kubernetesVersion`, such as 1.36.3, and clear it to finish
 # the upgrade. Must be one minor version below `kubernetesVersion`. See docs/how-to/upgrade.md.
-# @schema {pattern: '^(1\.[1-9][0-9]*\.(0|[1-9][0-9]*)(-(alpha|beta|rc)\.(0|[1-9][0-9]?))?)?$'}
+# @schema {is: version}
 # @change one-way. Clearing it finishes the upgrade.
 emulatedVersion: ""
 
@@ -101,16 +101,16 @@ images:
 # Network settings of the hosted cluster.
 network:
   # -- CIDRs for Service IPs: one, or one per IP family.
-  # @schema {items: {type: string, pattern: '^[0-9a-fA-F.:]+/[0-9]+$'}, minItems: 1, maxItems: 2}
+  # @schema {items: {is: cidr}, minItems: 1, maxItems: 2}
   # @change fixed. The only allowed change is to add a second IP family.
   serviceSubnets: [10.96.0.0/16]
   # -- CIDRs from which each node gets its Pod CIDR. One must have the IP family of the first
   # Service subnet. An empty list disables Pod CIDR allocation.
-  # @schema {items: {type: string, pattern: '^[0-9a-fA-F.:]+/[0-9]+$'}, maxItems: 2}
+  # @schema {items: {is: cidr}, maxItems: 2}
   # @change conditional. Must contain the Pod CIDRs of all nodes, or be empty.
   podSubnets: [10.244.0.0/16]
   # -- DNS domain of the hosted cluster.
-  # @schema {pattern: '^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?(\.[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$'}
+  # @schema {is: domain}
   # @change conditional. Fixed while the cluster has nodes.
   dnsDomain: cluster.local
 
@@ -205,7 +205,7 @@ serviceAccountAnnotations: {}
 
 # -- Time that a Pod stays on a not-ready or unreachable node before it is evicted. Does not apply
 # to etcd.
-# @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+# @schema {is: duration}
 # @change safe
 nodeFailureToleration: 30s
 
@@ -246,7 +246,7 @@ etcd:
   # Use an existing etcd cluster instead of running one. See docs/how-to/use-an-external-etcd.md.
   external:
     # -- Client URLs of the members, each as `https://HOST:PORT`. Setting them turns external etcd on.
-    # @schema {maxItems: 9, items: {type: string}}
+    # @schema {maxItems: 9, items: {is: memberURL}}
     # @change conditional. Must lead to the same data. A release cannot switch between its own and
     #   an external etcd.
     endpoints: []
@@ -256,11 +256,11 @@ etcd:
     # @change fixed. The data would not move.
     prefix: ""
     # -- Secret with the client certificate: `tls.crt`, `tls.key` and `ca.crt`.
-    # @schema {like: restore.credentialsSecret}
+    # @schema {is: objectName}
     # @change safe
     secretName: ""
   # -- Version of etcd: 3.6.x or 3.7.x. Defaults to 3.7.3.
-  # @schema {like: kubernetesVersion}
+  # @schema {is: version}
   # @change one-way. To return to an older minor version, follow the guide "Downgrade etcd". If the
   #   value is empty and the default is a newer minor version, `helm upgrade` fails.
   version: ""
@@ -282,7 +282,7 @@ etcd:
   supervisorImage: {repository: "", tag: "", digest: ""}
   storage:
     # -- Size of each member's volume.
-    # @schema {pattern: '^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$'}
+    # @schema {is: size}
     # @change fixed. To expand the volumes, follow "Expand etcd's volumes" in the chart's README.
     size: 10Gi
     # -- Storage class of the volumes. Defaults to the management cluster's default class.
@@ -291,7 +291,7 @@ etcd:
   # -- Database size at which etcd rejects writes. At most 80% of `etcd.storage.size`, and at least
   # 400Mi less than that size. Stay below 40% of the volume to leave space for defragmenting a full
   # database.
-  # @schema {pattern: '^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$'}
+  # @schema {is: size}
   # @change conditional. Must stay above the size of the database.
   quota: 2Gi
   # etcd's database file only shrinks when it is defragmented. Members are defragmented one at a
@@ -307,16 +307,16 @@ etcd:
     # @change safe
     minFreePercent: 50
     # -- Minimum reclaimable space that triggers defragmentation. Ignored near the quota.
-    # @schema {pattern: '^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$'}
+    # @schema {is: size}
     # @change safe
     minFreeBytes: 100Mi
     # -- Time that all members must be healthy before the next member is defragmented. At least 6s.
-    # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+    # @schema {is: duration}
     # @change safe
     settleTime: 30s
   # -- Time that all other members must be healthy before a rolling update evicts the next Pod. API
   # servers need it to resolve the address of the Pod that was just replaced. At least 8s.
-  # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+  # @schema {is: duration}
   # @change safe
   updateSettleTime: 15s
   # -- Update a single member only after a Job has started an empty etcd with the new settings. The Job
@@ -326,17 +326,17 @@ etcd:
   # -- Time that a member's Pod waits for its volume after the volume's Node was deleted. If the other
   # members have a quorum, the leader then deletes the claim, and the member joins again with a new
   # volume. `0s` never deletes a claim.
-  # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+  # @schema {is: duration}
   # @change safe
   lostVolumeTimeout: 5m
   # Override when the supervisor restarts its child or exits. The defaults depend on the component.
   supervision:
     # -- Time that the liveness probe may keep failing before the child is restarted.
-    # @schema {pattern: '^([1-9][0-9]{0,5}[smhd]){0,4}$'}
+    # @schema {is: positiveDuration}
     # @change safe
     livenessTimeout: ""
     # -- Time that a new child has to pass its first liveness probe.
-    # @schema {pattern: '^([1-9][0-9]{0,5}[smhd]){0,4}$'}
+    # @schema {is: positiveDuration}
     # @change safe
     startupTimeout: ""
     # -- Number of crashes within `crashWindow` after which the supervisor exits.
@@ -344,7 +344,7 @@ etcd:
     # @change safe
     maxCrashes:
     # -- Period over which crashes are counted.
-    # @schema {pattern: '^([1-9][0-9]{0,5}[smhd]){0,4}$'}
+    # @schema {is: positiveDuration}
     # @change safe
     crashWindow: ""
   # -- Port on which etcd serves its metrics over plain HTTP. The port exposes no stored data. 0
@@ -355,7 +355,7 @@ etcd:
   # -- Termination grace period of etcd Pods, at least 45 seconds. Stopping etcd takes up to 35
   # seconds. If stopping would break quorum, the member first waits for up to the rest of the
   # period.
-  # @schema {minimum: 1}
+  # @schema {minimum: 45, notNull: true}
   # @change safe
   terminationGracePeriodSeconds: 120
   # -- Resources of the etcd container and its init container. The memory limit should be four
@@ -431,7 +431,7 @@ apiServer:
     # @change conditional. Kubernetes rejects a change while the Service has a load balancer.
     loadBalancerClass: ""
     # -- Client CIDRs that the load balancer allows. Requires type LoadBalancer.
-    # @schema {items: {type: string}}
+    # @schema {items: {is: cidr}}
     # @change safe
     loadBalancerSourceRanges: []
     # -- Node port of the Service. Required for type NodePort. For type LoadBalancer, 0 lets
@@ -449,10 +449,7 @@ apiServer:
   # the Service's DNS name if there is no load balancer. All entries are added to the serving
   # certificates. The kubeconfig uses the first entry. The port defaults to 443 with a
   # TLSRoute or Ingress, and otherwise to the Service's node port or port.
-  # @schema {items: {
-  #   type: string,
-  #   pattern: '^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?$',
-  #   maxLength: 259}}
+  # @schema {items: {is: externalAddress}}
   # @change conditional. Rejected if a node would lose the API address that it uses.
   externalAddresses: []
   # -- IPs or host names that become the endpoints of the hosted cluster's `kubernetes` Service, each
@@ -502,15 +499,12 @@ apiServer:
   # `HOST:PORT` with the host written as in its URL. List your audit, authentication and authorization
   # webhooks and your tracing collector. A tenant's webhooks can reach these destinations too. JWT
   # issuers need no entry.
-  # @schema {items: {type: string}}
+  # @schema {items: {is: urlHostPort}}
   # @change safe
   directEgress: []
   # -- Additional host names and IPs for the API servers' serving certificates. A name can be a
   # wildcard such as `*.example.com`.
-  # @schema {items: {
-  #   type: string,
-  #   pattern: '^([0-9a-fA-F:]+|(\*\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?\.)?[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)$',
-  #   maxLength: 253}}
+  # @schema {items: {is: certificateName}}
   # @change conditional. Rejected if a node would lose the API address that it uses.
   certSANs: []
   # -- Accepted issuers of ServiceAccount tokens. New tokens use the first issuer. Its discovery
@@ -548,7 +542,7 @@ apiServer:
       # @change safe
       socket: /run/kms/kms.sock
       # -- Timeout for each request to the plugin.
-      # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+      # @schema {is: positiveDuration}
       # @change safe
       timeout: 3s
   # -- JWT (OIDC) authenticators, in the format of the `jwt` list of an AuthenticationConfiguration.
@@ -573,11 +567,11 @@ apiServer:
     # -- Time that an API server keeps accepting requests after SIGTERM, so that load balancers and
     # kube-proxy can remove it first. Defaults to 15s for Service type ClusterIP, and to 30s
     # for the other types.
-    # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
+    # @schema {is: duration}
     # @change safe
     delay: ""
     # -- Longest time to spend closing open watches. Closing them usually takes less than a second.
-    # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+    # @schema {is: duration}
     # @change safe
     watchGracePeriod: 25s
     # -- After `shutdown.delay`, answer new requests with 429 and Retry-After instead of rejecting
@@ -587,7 +581,7 @@ apiServer:
   # -- Minimum time before a crashed API server is restarted. The delay lets the Service
   # remove the Pod from its endpoints, because a starting API server answers 403 until its caches
   # are filled. Defaults to 2s, or to 0s if there is only one replica.
-  # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
+  # @schema {is: duration}
   # @change safe
   minRestartDelay: ""
   # -- Termination grace period of API server Pods. Defaults to the time that a shutdown needs:
@@ -723,7 +717,7 @@ cloudControllerManager:
   # -- ServiceAccounts in the hosted cluster's `kube-system` that your provider's own code uses with
   # `--use-service-account-credentials`. The controller may request their tokens, and they get its
   # ClusterRole. The defaults are those of AWS and Azure.
-  # @schema {items: {type: string, maxLength: 253, pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'}}
+  # @schema {items: {is: domain}}
   # @change safe
   serviceAccounts: [aws-cloud-provider, tagging-controller, azure-cloud-provider]
   # -- Override the image of the cloud-controller-manager supervisor.
@@ -768,7 +762,7 @@ konnectivity:
   replicas: 2
   # -- Version of the konnectivity server. Must be 0.36.0 or newer.
   # Kubernetes 1.37.2 names the default image in `cluster/gce/manifests/konnectivity-server.yaml`.
-  # @schema {pattern: '^[0-9]+\.[0-9]+\.[0-9]+$'}
+  # @schema {is: version}
   # @change safe
   version: 0.36.0
   # -- Override the konnectivity server image.
@@ -783,8 +777,7 @@ konnectivity:
   # Ingress, use a host name that differs from the API's. For type NodePort, it defaults to the
   # API's first endpoint address or external address. Otherwise it defaults to the Service's load
   # balancer or cluster IP.
-  # @schema {maxLength: 259,
-  #   pattern: '^((\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?)?$'}
+  # @schema {is: externalAddress}
   # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
   externalAddress: ""
   service:
@@ -816,7 +809,7 @@ konnectivity:
     # @change conditional. Kubernetes rejects a change while the Service has a load balancer.
     loadBalancerClass: ""
     # -- Client CIDRs that the load balancer allows. Defaults to those of the API servers.
-    # @schema {items: {type: string}}
+    # @schema {items: {is: cidr}}
     # @change safe
     loadBalancerSourceRanges: []
   # -- Resources of the konnectivity container and its init container. GOMEMLIMIT is set to 90% of the
@@ -872,7 +865,7 @@ certificateAuthority:
   #     cluster-bootstrap-client, etcd-backup-client, administrator, emergency-administrator,
   #     certificate-authority-serving, metrics-client, node-client, node-serving, kube-proxy-client]},
   #   open: string,
-  #   additionalProperties: {type: string, pattern: '^([0-9]{1,6}[smhd]){1,4}$'}}
+  #   additionalProperties: {is: duration}}
   # @change safe
   lifetimes: {}
   # -- Algorithm that signs ServiceAccount tokens: ES256 or RS256. Some clouds' workload identity
@@ -891,12 +884,12 @@ certificateAuthority:
     # -- Time that a new ServiceAccount key is published before it signs tokens. This lets external
     # verifiers refresh their copy of `/openid/v1/jwks`. Defaults to 2h if you use a custom issuer,
     # and to 0s otherwise. You can change it during a rotation.
-    # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
+    # @schema {is: duration}
     # @change safe
     serviceAccountKeyNotice: ""
     # -- Time that the old ServiceAccount key stays trusted after it stops signing. Set it to at
     # least the lifetime of your tokens. The kubelet renews a Pod's token within 24 hours.
-    # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+    # @schema {is: duration}
     # @change one-way. A shorter time can finish a running rotation.
     serviceAccountKeyOverlap: 25h
     # -- Sequence number of the key that encrypts Secrets in etcd. Increase it by one to rotate the
@@ -907,7 +900,7 @@ certificateAuthority:
     # -- Minimum time that a retired encryption key still decrypts, so that earlier snapshots of etcd
     # stay usable. The first rotation that ends after this time deletes the key. Defaults to 30d with
     # an external etcd, and to 0s otherwise.
-    # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
+    # @schema {is: duration}
     # @change one-way. With a shorter time, the next rotation can delete more keys.
     encryptionKeyRetention: ""
     # -- Sequence number of the CAs: cluster, etcd, etcd peer, front proxy and internal. Increase it by
@@ -919,7 +912,7 @@ certificateAuthority:
     # -- Time for you to update external clients during a CA rotation. The rotation waits this long
     # twice: before the new CAs start signing, and before the old CAs are removed. You can change it
     # during a rotation.
-    # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+    # @schema {is: duration}
     # @change one-way. A shorter time can finish a running rotation.
     certificateAuthorityOverlap: 7d
     # -- Sequence number of the admin kubeconfig. Increase it to revoke all earlier admin
@@ -981,12 +974,15 @@ clusterBootstrap:
 nodes:
   # -- Address at which nodes reach the API servers, as `HOST:PORT`. The host must be in
   # `apiServer.externalAddresses` or `apiServer.certSANs`. Defaults to the address in the kubeconfig.
+  # @schema {is: hostPort}
   # @change conditional. A node keeps the address with which it joined, so the values must still
   #   serve that address.
   joinAddress: ""
   # -- Fields of the KubeletConfiguration that kubeadm installs, for example `{maxPods: 200}`. To
   # apply a change, run `kubeadm upgrade node` on each node.
-  # @schema {open: true, properties: {apiVersion: false, kind: false}}
+  # @schema {open: true, properties: {apiVersion: false, kind: false,
+  #   kubeReserved: &reserved {type: [object, "null"], additionalProperties: {is: quantity, or: [null]}},
+  #   systemReserved: *reserved}}
   # @change safe
   kubeletConfiguration: {}
   servingCertificates:
@@ -995,12 +991,12 @@ nodes:
     # @change safe
     approve: true
     # -- Approve only IP addresses in these ranges. An empty list allows all addresses.
-    # @schema {items: {type: string}}
+    # @schema {items: {is: cidr}}
     # @change safe
     allowedCIDRs: []
     # -- Approve only DNS names in these domains, for example `nodes.example.com`. A node name
     # without dots is always allowed. An empty list allows all names.
-    # @schema {items: {type: string, pattern: '^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?(\.[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$'}}
+    # @schema {items: {is: domain}}
     # @change safe
     allowedDNSSuffixes: []
   # -- Make a CA rotation wait until every node has the new CA. If false, the rotation does not
@@ -1009,7 +1005,7 @@ nodes:
   delayCARotation: true
   # -- Longest time to keep Nodes ready while all of them have lost the API, or its address fails, so
   # that their Pods keep serving. `0s` turns the guard off.
-  # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+  # @schema {is: duration}
   # @change safe
   outageGuard: 30m
 
@@ -1091,7 +1087,7 @@ addons:
     # -- IP at which the proxy listens on every node, on port 6443. Nothing else in the nodes'
     # network may use it. Defaults to 240.0.0.1, or to fd70:696c:6f74::1 if the first Service subnet
     # is IPv6.
-    # @schema {pattern: '^[0-9a-f:.]*$'}
+    # @schema {is: unicastIP}
     # @change safe
     nodeAddress: ""
     # -- Override the image, which must contain `haproxy`, `sh` and `ip`. The default is
@@ -1130,9 +1126,9 @@ addons:
 # @schema {uniqueItems: true, items: {type: object,
 #   oneOf: [{required: [configMap]}, {required: [secret]}, {required: [directory]}],
 #   additionalProperties: false, properties: {
-#   namespace: {type: string, pattern: '^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$'},
-#   configMap: {type: string, pattern: '^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$'},
-#   secret: {type: string, pattern: '^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$'},
+#   namespace: {is: dnsLabel},
+#   configMap: {is: objectName},
+#   secret: {is: objectName},
 #   directory: {type: string, pattern: '^/'}}}}
 # @change safe
 manifests: []
@@ -1144,7 +1140,7 @@ manifests: []
 #   '^[a-z0-9]([-a-z0-9]{0,28}[a-z0-9])?$': {type: [array, "null"], items: {
 #     type: object, required: [clusterRole], additionalProperties: false, properties: {
 #       clusterRole: {type: string, pattern: '^[A-Za-z0-9][-A-Za-z0-9_.:]{0,199}$'},
-#       namespace: {type: string, pattern: '^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$'}}}}}}
+#       namespace: {is: dnsLabel}}}}}}
 # @change one-way. Removing an entry revokes its kubeconfig.
 kubeconfigs: {}
 
@@ -1164,12 +1160,12 @@ clusterAPI:
 hibernation:
   # -- Time without clients after which the control plane sleeps, with a unit, such as `30m`.
   # The next connection wakes it. Pods and requests stay reserved. Empty turns hibernation off.
-  # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
+  # @schema {is: positiveDuration}
   # @change safe
   after: ""
   # -- Time for which a sleeping API server is frozen before it is stopped, such as `7d`. A frozen API
   # server keeps its memory and wakes much faster. Empty stops it at once. Needs `after`.
-  # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
+  # @schema {is: duration}
   # @change safe
   freezeFor: ""
 
@@ -1178,15 +1174,17 @@ backup:
   # -- Location of the backups. Setting it turns the backup on. Use `s3://BUCKET/PREFIX`,
   # `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX?account_name=NAME`, or a directory that you mount
   # with `backup.pod`. An S3 URL takes `?region=NAME&endpoint=URL`.
+  # @schema {is: store, notNull: true}
   # @change conditional. Ending the backup needs an entry in `acceptedChanges`.
   url: ""
   # -- age public keys, from `age-keygen`. Any one of the matching private keys (identities) can
   # restore the cluster. Keep the identities outside the management cluster.
-  # @schema {items: {type: string}}
+  # @schema {items: {is: recipient}}
   # @change one-way. A restore of an earlier time still needs the earlier identity.
   recipients: []
   # -- Secret whose keys are named like the provider's environment variables, such as
   # `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Leave it empty for workload identity.
+  # @schema {is: objectName}
   # @change safe
   credentialsSecret: ""
   # -- Annotations of etcd-backup's ServiceAccount, such as `eks.amazonaws.com/role-arn`.
@@ -1197,20 +1195,20 @@ backup:
   # @change safe
   caBundle: ""
   # -- How far back you can restore. The newest full snapshot is always kept.
-  # @schema {pattern: '^([1-9][0-9]{0,5}[smhd]){1,4}$'}
+  # @schema {is: positiveDuration}
   # @change one-way. A shorter time deletes the older backups.
   retention: 7d
   # -- Longest time between two bases (full snapshots).
-  # @schema {like: backup.retention}
+  # @schema {is: positiveDuration}
   # @change safe
   baseInterval: 24h
   # -- Time between two rounds of reading new objects back and deleting expired ones.
-  # @schema {like: backup.retention}
+  # @schema {is: positiveDuration}
   # @change safe
   verifyInterval: 1h
   # -- Longest time to collect changes before uploading them. A longer delay means fewer uploads,
-  # but more changes can be lost.
-  # @schema {like: backup.retention}
+  # but more changes can be lost. This duration can also be in milliseconds, such as `500ms`.
+  # @schema {is: shortDuration}
   # @change safe
   maxUploadDelay: 2s
   # -- Egress rules that let etcd-backup reach the store, if `networkPolicies.egress.enabled` is set.
@@ -1241,10 +1239,12 @@ backup:
 restore:
   # -- Location of the backups, in the format of `backup.url`. Setting it turns the restore on. A
   # release that already has keys rejects it. A directory must be mounted in `etcd.pod`.
+  # @schema {is: store, notNull: true}
   # @change one-way. Once the release has data, you can only remove this value.
   url: ""
   # -- Secret with the age identity that decrypts the backup, under the key `identity`. Delete it
   # after the restore.
+  # @schema {is: objectName}
   # @change safe
   identitySecret: ""
   # -- Time to restore, such as `2026-12-24T18:30:00Z`. Defaults to the latest state.
@@ -1259,7 +1259,7 @@ restore:
   # @change one-way. Once the release has data, you can only remove this value.
   cluster: ""
   # -- Secret with the credentials of the store, in the format of `backup.credentialsSecret`.
-  # @schema {pattern: '^([a-z0-9]([-.a-z0-9]*[a-z0-9])?)?$'}
+  # @schema {is: objectName}
   # @change safe
   credentialsSecret: ""
   # -- Annotations of etcd's ServiceAccount during the restore, for workload identity.
@@ -1280,7 +1280,7 @@ import:
   # -- Secret with the cluster CA: `tls.crt` and `tls.key`, or kubeadm's `ca.crt` and `ca.key`.
   # `front-proxy-ca.crt`, `front-proxy-ca.key` and `sa.key` are used if they exist. Ignored during a
   # restore.
-  # @schema {like: restore.credentialsSecret}
+  # @schema {is: objectName}
   # @change one-way. Once the release has data, you can only remove this value.
   secretName: ""
   # -- Wait for an etcd snapshot from `etcd-supervisor recover` instead of starting empty. The
@@ -1332,8 +1332,8 @@ podMonitor:
   # @schema {open: string}
   # @change safe
   labels: {}
-  # -- Scrape interval, in seconds or minutes.
-  # @schema {pattern: '^[0-9]+(s|m)$'}
+  # -- Scrape interval.
+  # @schema {is: positiveDuration}
   # @change safe
   interval: 30s
   # -- Rules that drop or rewrite samples before Prometheus stores them, in the format of a
@@ -1382,11 +1382,11 @@ test:
   image: {repository: "", tag: "", digest: ""}
   # -- Timeout for the whole test, including the wait for the control plane to start. If you
   # increase it, also pass `--timeout` to `helm test`.
-  # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+  # @schema {is: positiveDuration, notNull: true}
   # @change safe
   timeout: 5m
   # -- Timeout for each check that runs after the API server is available.
-  # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+  # @schema {is: positiveDuration, notNull: true}
   # @change safe
   stepTimeout: 2m
   # -- Resources of each test container.

@@ -6,11 +6,14 @@ mod alerts;
 mod cis;
 mod contract;
 mod documentation;
+mod formats;
+pub(crate) mod images;
 mod import_values;
 mod objects;
 mod settings;
 mod validation;
 mod values;
+mod without_null;
 
 const CHART: &str = "charts/hosted-control-plane";
 const EXAMPLE: &str = "charts/examples/etcd-and-api-server";

@@ -5,7 +5,7 @@
   {{- $factors := dict
         "" 1 "k" 1000 "M" 1000000 "G" 1000000000 "T" 1000000000000
         "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
-  {{- $number := toString . | regexFind "^[0-9]+" | int64 }}
+  {{- $number := toString . | regexFind "^[0-9]+" | atoi }}
   {{- $unit := toString . | regexFind "[A-Za-z]*$" }}
   {{- mul $number (get $factors $unit) }}
 {{- end }}

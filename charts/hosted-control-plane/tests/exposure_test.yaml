@@ -177,4 +177,4 @@ tests:
   - it: rejects a proxy at a link-local address
     set: {<<: *proxied, addons.apiServerProxy.nodeAddress: 169.254.0.9}
     template: validation/validate.yaml
-    asserts: [{failedTemplate: {errorPattern: "cannot listen at 169.254.0.9"}}]
+    asserts: [{failedTemplate: {errorPattern: "nodeAddress.* not unspecified, link-local"}}]

@@ -41,12 +41,12 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "Set apiServer.service.type to LoadBalancer"}}]
   - it: rejects an invalid IPv4 address
     set: {apiServer.externalAddresses: [192.0.2.256]}
-    asserts: [{failedTemplate: {errorPattern: "192.0.2.256 is not an IPv4 address"}}]
+    asserts: [{failedTemplate: {errorPattern: "/externalAddresses/0': value must be 'HOST or"}}]
   - it: rejects unspecified, link-local and multicast addresses
     set: {apiServer.externalAddresses: [0.0.0.0, 169.254.1.1, 224.0.0.1, "[::]", "[fe80::1]", "[ff02::1]"]}
     asserts:
       - failedTemplate:
-          errorPattern: "0.0.0.0 is an unspecified(.|\n)*169.254.1.1 is(.|\n)*224.0.0.1 is(.|\n)*\[::\] is(.|\n)*\[fe80::1\] is(.|\n)*\[ff02::1\] is"
+          errorPattern: "(?s)(value must be .HOST or.*){6}"
   - it: rejects an unknown audit level
     set: {apiServer.audit.rules: [{level: Everything}]}
     asserts: [{failedTemplate: {errorPattern: "/apiServer/audit/rules/0/level"}}]
@@ -58,7 +58,7 @@ tests:
     asserts: [{notFailedTemplate: {}}]
   - it: rejects an etcd grace period that is too short
     set: {etcd.terminationGracePeriodSeconds: 30}
-    asserts: [{failedTemplate: {errorPattern: "at least 45"}}]
+    asserts: [{failedTemplate: {errorPattern: "terminationGracePeriodSeconds.* want 45"}}]
   - it: rejects a quota that is too large for the volume
     set: {etcd.quota: 9Gi}
     asserts: [{failedTemplate: {errorPattern: "too large for etcd.storage.size 10Gi.* at most 8589934592 bytes"}}]
@@ -93,8 +93,8 @@ tests:
     set: {kubernetesVersion: 1.30.0, etcd.quota: 9Gi}
     asserts: [{failedTemplate: {errorPattern: "Set kubernetesVersion(.|\n)*Set etcd.quota"}}]
   - it: rejects durations that are too short
-    set: {apiServer.encryption.kms.timeout: 0s, test.timeout: 0s}
-    asserts: [{failedTemplate: {errorPattern: "kms.timeout is too short(.|\n)*test.timeout is too short"}}]
+    set: {test.timeout: 0s}
+    asserts: [{failedTemplate: {errorPattern: "/test/timeout.* above zero"}}]
   - it: accepts an etcd variable
     set: {etcd.extraEnv: [{name: ETCD_ELECTION_TIMEOUT, value: "5000"}]}
     asserts: [{notFailedTemplate: {}}]
@@ -150,7 +150,7 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "Remove the import values"}}]
   - it: rejects a private key as a recipient without printing it
     set: {backup: {url: "s3://bucket/demo", recipients: [AGE-SECRET-KEY-EXAMPLE]}}
-    asserts: [{failedTemplate: {errorPattern: 'backup.recipients.0. is not an age public key'}}]
+    asserts: [{failedTemplate: {errorPattern: '/backup/recipients/0.: value must be .an age public key'}}]
   - it: rejects a backup directory without a volume
     set: {backup.url: /backups}
     asserts: [{failedTemplate: {errorPattern: "backup.url is a directory, but no volume is mounted"}}]
@@ -165,19 +165,19 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "The add-ons would overwrite those of the imported cluster"}}]
   - it: rejects a registry with a scheme
     set: {global.imageRegistry: "https://mirror.example.com"}
-    asserts: [{failedTemplate: {errorPattern: 'global.imageRegistry is not a registry. Set it to HOST'}}]
+    asserts: [{failedTemplate: {errorPattern: '/global/imageRegistry.: value must be .HOST'}}]
   - it: rejects a URL as a direct destination
     set: {apiServer.directEgress: ["https://audit.example.com"]}
-    asserts: [{failedTemplate: {errorPattern: 'directEgress: .* is not HOST:PORT. Write only'}}]
+    asserts: [{failedTemplate: {errorPattern: '/directEgress/0.: value must be .only the HOST:PORT'}}]
   - it: rejects a store URL with credentials without printing it
     set: {backup.url: "s3://user:password@bucket"}
-    asserts: [{failedTemplate: {errorPattern: 'backup.url is not the location of a store.*backup.credentialsSecret'}}]
+    asserts: [{failedTemplate: {errorPattern: '/backup/url.: value must be .s3://BUCKET.*credentialsSecret'}}]
   - it: rejects an Azure container without an account
     set: {restore: {url: "az://backups/demo", identitySecret: age}}
     asserts: [{failedTemplate: {errorPattern: 'Add .account_name=NAME to restore.url'}}]
   - it: rejects a private key as the name of its Secret without printing it
     set: {restore.identitySecret: AGE-SECRET-KEY-EXAMPLE}
-    asserts: [{failedTemplate: {errorPattern: 'restore.identitySecret is not the name of a Secret'}}]
+    asserts: [{failedTemplate: {errorPattern: '/restore/identitySecret.: value must be .the name of a Secret'}}]
   - it: accepts host bits, a zone offset and an Azure account from a Secret
     set:
       nodes.servingCertificates.allowedCIDRs: [10.0.0.1/24, "2001:db8::/64"]
@@ -191,7 +191,7 @@ tests:
     set:
       nodes.kubeletConfiguration.kubeReserved.memory: 1GB
     asserts:
-      - failedTemplate: {errorPattern: kubeReserved.memory is not a quantity}
+      - failedTemplate: {errorPattern: kubeReserved/memory.* must be .a quantity}
   - it: rejects konnectivity's admin port on the port for agents
     set: {konnectivity.extraArgs: [--admin-port=8132]}
     asserts: [{failedTemplate: {errorPattern: "Port 8132 .*Set --admin-port in konnectivity.extraArgs"}}]

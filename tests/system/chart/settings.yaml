@@ -26,6 +26,7 @@ valid:
       shutdownGracePeriod: 1.5m30s
       registerWithTaints: [{key: gpu, effect: NoSchedule}]
     nodes.outageGuard: 0s
+  - {etcd.supervision.startupTimeout: 10m0s, backup.retention: 168h0m0s, backup.maxUploadDelay: 500ms}
   # The lower limits.
   - etcd:
       replicas: 1
@@ -155,6 +156,7 @@ invalid:
     - [128.0.0.0/1]
     - [10.96.0.0/16, "fd00:2::/63"]
     - [10.96.0.0/30]
+    - [10.96.0.0/16, "fd00:96::0:/112"]
   network.podSubnets:
     - [10.244.0/16]
     - [10.256.0.0/16]

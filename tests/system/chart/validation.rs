@@ -44,10 +44,11 @@ fn apply(row: &Row) -> Result<(Result<Rendered>, Result<()>)> {
 
 fn is_rejected<T>(result: Result<T>, key: &str) -> Result<()> {
     let Err(error) = result else { bail!("accepted") };
-    // Helm's schema errors name a key as `/a/b`, or as a property of `/a`.
+    // Helm's schema errors name a key as `/a/b` or `/a/0`, or as a property of `/a`.
     let separators = ["': additional properties '", "': missing property '", "/"];
     let text = separators.iter().fold(error.to_string(), |text, it| text.replace(it, "."));
-    ensure!(text.contains(key), "does not name {key}: {error}");
+    let with_dots = key.replace('[', ".").replace(']', "");
+    ensure!(text.contains(key) || text.contains(&with_dots), "does not name {key}: {error}");
     Ok(())
 }
 

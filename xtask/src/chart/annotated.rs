@@ -2,8 +2,12 @@
 //!
 //! - `# -- text` describes the key below it. The text may continue on further comment lines.
 //! - `# @schema {...}` adds JSON Schema keywords to the key below it. It ends at its last brace.
-//!   Two more keywords exist: `like: path` reuses the schema of another value, and `open` allows any
-//!   keys in a map (`open: true`, or the type of the map's values, such as `open: string`).
+//!   These keywords are not part of JSON Schema:
+//!   - `is: NAME` selects a format from formats.yaml, and `or: [...]` lists other valid values.
+//!   - `like: PATH` reuses the schema of another value.
+//!   - `open` allows any keys in a map: `open: true`, or the type of its values, such as `open: string`.
+//!     A value in upstream-types.json takes only the fields of its type.
+//!   - `notNull: true` rejects null, with which Helm would remove the default.
 //! - `# @change CLASS. text` says what a change of the value does to a running cluster. It comes last,
 //!   and the text may continue on further comment lines.
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 
 use super::annotated::Annotated;
-use super::{schema, table};
+use super::{definitions, schema, table};
 use crate::checkout;
 
 /// The directory of the main chart.
@@ -27,7 +27,10 @@ pub(super) fn annotated() -> Result<Annotated> {
 
 pub(super) fn generated() -> Result<[Generated; 4]> {
     let annotated = annotated()?;
-    let schema = serde_json::to_string_pretty(&schema::schema(&annotated)?)? + "\n";
+    let mut schema = schema::schema(&annotated)?;
+    let [formats, types] = ["formats.yaml", "upstream-types.json"].map(|name| read(&folder().join(name)));
+    definitions::add(&mut schema, &formats?, &types?)?;
+    let schema = serde_json::to_string_pretty(&schema)? + "\n";
     Ok([
         Generated { path: folder().join("values.schema.json"), content: schema },
         Generated { path: folder().join("reserved-flags.json"), content: reserved_flags()? },

@@ -4,6 +4,7 @@
 mod annotated;
 mod checks;
 pub(crate) mod configuration;
+mod definitions;
 mod files;
 mod openapi;
 mod schema;

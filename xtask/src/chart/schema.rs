@@ -34,14 +34,14 @@ fn object(annotated: &Annotated, path: &str, values: &Value) -> Result<Value> {
     Ok(schema)
 }
 
-/// Whether templates need the value: a map with non-empty defaults, or a list with `minItems`. Helm
-/// removes the default of a key that is set to null, so the schema must require such values.
+/// Whether templates need the value: a map with non-empty defaults, a list with `minItems`, or `notNull`.
+/// Helm removes the default of a key that is set to null, so the schema must require such values.
 fn is_required(annotated: &Annotated, path: &str, value: &Value) -> bool {
     let says = |keyword| annotated.annotation(path).is_some_and(|known| known.schema.contains_key(keyword));
     match value {
         Value::Object(_) => !says("like") && !says("open") && !is_empty(value),
         Value::Array(_) => says("minItems"),
-        _ => false,
+        _ => says("notNull"),
     }
 }
 
@@ -77,7 +77,9 @@ fn property(annotated: &Annotated, path: &str, value: &Value) -> Result<Value> {
     if !value.is_object() && !value.is_null() {
         keywords.insert("default".to_owned(), value.clone());
     }
-    keywords.extend(annotation.schema.into_iter().filter(|(keyword, _)| keyword != "open"));
+    keywords.extend(
+        annotation.schema.into_iter().filter(|(keyword, _)| keyword != "open" && keyword != "notNull"),
+    );
     // Helm reports a `propertyNames` error at the path of an unrelated value, so list the keys instead.
     if let Some(names) = keywords.remove("propertyNames") {
         let Some(names) = names["enum"].as_array() else { bail!("{path}: give `propertyNames` an `enum`") };

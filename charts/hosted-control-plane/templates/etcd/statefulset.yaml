@@ -150,7 +150,7 @@ etcd:
     shutdownTimeout: {{ $shutdownTimeout }}s
     {{- /* Longest time that a member may delay its shutdown to protect quorum. It is the grace period,
            minus the shutdown timeout, minus 10 s to confirm the shutdown with a peer and exit.
-           validation/_durations.tpl requires a grace period that leaves at least 10 s. */}}
+           The schema requires a grace period that leaves at least 10 s. */}}
     maxShutdownDelay: {{ sub (int .Values.etcd.terminationGracePeriodSeconds) (add $shutdownTimeout 10) }}s
 peers:
   etcd:

@@ -3,30 +3,19 @@
      The processes enforce the settings record again, because a rollback and Argo CD run no `lookup`.
      No lookup changes the output. */}}
 
-{{/* Errors for all such changes. Argument: context. */}}
-{{- define "pilothouse.validate.changes" }}
-  {{- /* The comparisons need valid subnets. */}}
-  {{- $allAreCIDRs := true }}
-  {{- range concat .Values.network.serviceSubnets (.Values.network.podSubnets | default list) }}
-    {{- if include "pilothouse.cidrProblem" . }}
-      {{- $allAreCIDRs = false }}
-    {{- end }}
-  {{- end }}
-
-  {{- if $allAreCIDRs }}
-    {{- $running := include "pilothouse.runningSettings" . | fromJson }}
-    {{- $record := include "pilothouse.settingsRecord" . | fromJson }}
-    {{- $cluster := dict "root" . "running" $running "record" $record }}
-    {{- include "pilothouse.validate.nameChanges" $cluster }}
-    {{- include "pilothouse.validate.etcdChanges" . }}
-    {{- include "pilothouse.validate.pause" . }}
-    {{- include "pilothouse.validate.versionChanges" . }}
-    {{- include "pilothouse.validate.storedDataChanges" $cluster }}
-    {{- include "pilothouse.validate.accessRemoval" $cluster }}
-    {{- include "pilothouse.validate.nodeChanges" $cluster }}
-    {{- include "pilothouse.validate.backupEnd" $cluster }}
-  {{- end }}
-{{- end }}
+{{- $running := include "pilothouse.runningSettings" . | fromJson }}
+{{- /* crates/supervisor/runtime defines the format of the settings record. */}}
+{{- $name := printf "%s-settings-record" (include "pilothouse.release" .) }}
+{{- $record := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "settings.json" "{}" | fromJson }}
+{{- $cluster := dict "root" . "running" $running "record" $record }}
+{{- include "pilothouse.validate.nameChanges" $cluster }}
+{{- include "pilothouse.validate.etcdChanges" . }}
+{{- include (print .Template.BasePath "/validation/_pause.tpl") . }}
+{{- include "pilothouse.validate.versionChanges" . }}
+{{- include "pilothouse.validate.storedDataChanges" $cluster }}
+{{- include "pilothouse.validate.accessRemoval" $cluster }}
+{{- include "pilothouse.validate.nodeChanges" $cluster }}
+{{- include "pilothouse.validate.backupEnd" $cluster }}
 
 {{/* The error for a value that cannot change. Argument: dict with key, from, to and reason. */}}
 {{- define "pilothouse.changeError" }}
@@ -152,7 +141,7 @@
     {{- $_ := set $running "kubernetesVersion" $version }}
   {{- end }}
   {{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace (printf "%s-etcd" $release) }}
-  {{- $etcdVersion := include "pilothouse.deployedEtcdVersion" $statefulSet }}
+  {{- $etcdVersion := dig "metadata" "annotations" "pilothouse.io/etcd-version" "" $statefulSet }}
   {{- $digest := (.Values.etcd.image).digest }}
   {{- if not .Values.etcd.version }}
     {{- $_ := set $running "etcd.version" $etcdVersion }}
@@ -282,7 +271,14 @@
   {{- $served := concat $externalAddresses (list $internalAddress .root.Values.nodes.joinAddress) }}
 
   {{- if and (eq $api.service.type "LoadBalancer") (hasSuffix (printf ":%d" $port) .address) }}
-    {{- $served = concat $served (include "pilothouse.loadBalancerAddresses" .root | fromJsonArray) }}
+    {{- $name := printf "%s-kube-apiserver" (include "pilothouse.release" .root) }}
+    {{- $service := lookup "v1" "Service" .root.Release.Namespace $name }}
+    {{- range dig "status" "loadBalancer" "ingress" list $service }}
+      {{- range list .ip .hostname | compact }}
+        {{- $format := contains ":" . | ternary "[%s]:%d" "%s:%d" }}
+        {{- $served = append $served (printf $format . (int (first $service.spec.ports).port)) }}
+      {{- end }}
+    {{- end }}
     {{- /* Any address that no value names came from the load balancer. Even if the load balancer has
            lost it or does not exist now, these values are not the cause. */}}
     {{- $configuredHosts := dig "cluster-bootstrap" "advertise" "reservedNames" list .running }}

@@ -1,61 +1,59 @@
-{{/* Errors in etcd's storage, and differences from the storage that exists. Argument: context. */}}
-{{- define "pilothouse.validate.etcdStorage" }}
-  {{- $etcd := .Values.etcd }}
-  {{- $storage := $etcd.storage }}
-  {{- $bytes := include "pilothouse.bytes" $storage.size | int64 }}
-  {{- $quota := include "pilothouse.bytes" $etcd.quota | int64 }}
-  {{- $mebibyte := 1048576 }}
+{{/* Errors in etcd's storage, and differences from the storage that exists. */}}
+{{- $etcd := .Values.etcd }}
+{{- $storage := $etcd.storage }}
+{{- $bytes := include "pilothouse.bytes" $storage.size | int64 }}
+{{- $quota := include "pilothouse.bytes" $etcd.quota | int64 }}
+{{- $mebibyte := 1048576 }}
 
-  {{- /* etcd keeps six WAL files of 64 MB each (server/etcdmain --max-wals, server/storage/wal). */}}
-  {{- $withoutLog := sub $bytes (mul 400 $mebibyte) }}
-  {{- $eightyPercent := div (mul $bytes 8) 10 }}
-  {{- $maximumQuota := min $withoutLog $eightyPercent | max 0 }}
-  {{- if gt $quota $maximumQuota }}
-    - etcd.quota {{ $etcd.quota }} is too large for etcd.storage.size {{ $storage.size }}. The write-ahead log and
-      snapshots need 20% of the volume, and at least 400Mi. Set etcd.quota to at most {{ $maximumQuota }} bytes, or
-      increase etcd.storage.size.
-  {{- end }}
-  {{- if lt $quota (mul 100 $mebibyte) }}
-    - etcd.quota {{ $etcd.quota }} is too small for a working cluster. Set it to at least 100Mi.
-  {{- end }}
+{{- /* etcd keeps six WAL files of 64 MB each (server/etcdmain --max-wals, server/storage/wal). */}}
+{{- $withoutLog := sub $bytes (mul 400 $mebibyte) }}
+{{- $eightyPercent := div (mul $bytes 8) 10 }}
+{{- $maximumQuota := min $withoutLog $eightyPercent | max 0 }}
+{{- if gt $quota $maximumQuota }}
+  - etcd.quota {{ $etcd.quota }} is too large for etcd.storage.size {{ $storage.size }}. The write-ahead log and
+    snapshots need 20% of the volume, and at least 400Mi. Set etcd.quota to at most {{ $maximumQuota }} bytes, or
+    increase etcd.storage.size.
+{{- end }}
+{{- if lt $quota (mul 100 $mebibyte) }}
+  - etcd.quota {{ $etcd.quota }} is too small for a working cluster. Set it to at least 100Mi.
+{{- end }}
 
-  {{- $pausesEtcd := and .Values.paused (not ($etcd.external).endpoints) }}
-  {{- if and $pausesEtcd (not .Values.keepStateOnUninstall) }}
-    {{- /* Kubernetes removes the owner of a claim only while its Pod exists. */}}
-    - The volumes of a paused etcd cannot be protected from an uninstall later. Apply keepStateOnUninstall: true
-      first, and then set paused.
-  {{- end }}
+{{- $pausesEtcd := and .Values.paused (not ($etcd.external).endpoints) }}
+{{- if and $pausesEtcd (not .Values.keepStateOnUninstall) }}
+  {{- /* Kubernetes removes the owner of a claim only while its Pod exists. */}}
+  - The volumes of a paused etcd cannot be protected from an uninstall later. Apply keepStateOnUninstall: true
+    first, and then set paused.
+{{- end }}
 
-  {{- /* Kubernetes also rejects a changed claim template, but only after Helm has applied the other
-         objects. The lookups never change the output. */}}
-  {{- if not ($etcd.external).endpoints }}
-    {{- $namespace := .Release.Namespace }}
-    {{- $name := printf "%s-etcd" (include "pilothouse.release" .) }}
-    {{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace $name }}
-    {{- $claimTemplate := dig "spec" "volumeClaimTemplates" list $statefulSet | first }}
-    {{- if $claimTemplate }}
-      {{- $class := $claimTemplate.spec.storageClassName | default "" }}
-      {{- $wantedClass := $storage.className | default "" }}
-      {{- if ne $class $wantedClass }}
-        - etcd.storage.className cannot change from {{ quote $class }} to {{ quote $wantedClass }}. Set
-          etcd.storage.className to {{ quote $class }}. To change it, restore a backup into a new release.
-      {{- end }}
-      {{- $size := $claimTemplate.spec.resources.requests.storage }}
-      {{- if ne (include "pilothouse.bytes" $size | int64) $bytes }}
-        - etcd.storage.size cannot change from {{ $size }} to {{ $storage.size }}. Set etcd.storage.size
-          to {{ $size }}, or follow "Expand etcd's volumes" in the chart's README.
-      {{- end }}
-    {{- else if not $statefulSet }}
-      {{- /* A new StatefulSet uses existing claims as they are. */}}
-      {{- range $ordinal := until (int $etcd.replicas) }}
-        {{- $claimName := printf "data-%s-%d" $name $ordinal }}
-        {{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace $claimName }}
-        {{- if and $claim (not $claim.metadata.deletionTimestamp) }}
-          {{- $size := $claim.spec.resources.requests.storage }}
-          {{- if lt (include "pilothouse.bytes" $size | int64) $bytes }}
-            - etcd.storage.size is {{ $storage.size }}, but the claim {{ $claimName }} has only {{ $size }}. Set
-              etcd.storage.size to {{ $size }}, or expand the claim first.
-          {{- end }}
+{{- /* Kubernetes also rejects a changed claim template, but only after Helm has applied the other
+       objects. The lookups never change the output. */}}
+{{- if not ($etcd.external).endpoints }}
+  {{- $namespace := .Release.Namespace }}
+  {{- $name := printf "%s-etcd" (include "pilothouse.release" .) }}
+  {{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace $name }}
+  {{- $claimTemplate := dig "spec" "volumeClaimTemplates" list $statefulSet | first }}
+  {{- if $claimTemplate }}
+    {{- $class := $claimTemplate.spec.storageClassName | default "" }}
+    {{- $wantedClass := $storage.className | default "" }}
+    {{- if ne $class $wantedClass }}
+      - etcd.storage.className cannot change from {{ quote $class }} to {{ quote $wantedClass }}. Set
+        etcd.storage.className to {{ quote $class }}. To change it, restore a backup into a new release.
+    {{- end }}
+    {{- $size := $claimTemplate.spec.resources.requests.storage }}
+    {{- if ne (include "pilothouse.bytes" $size | int64) $bytes }}
+      - etcd.storage.size cannot change from {{ $size }} to {{ $storage.size }}. Set etcd.storage.size
+        to {{ $size }}, or follow "Expand etcd's volumes" in the chart's README.
+    {{- end }}
+  {{- else if not $statefulSet }}
+    {{- /* A new StatefulSet uses existing claims as they are. */}}
+    {{- range $ordinal := until (int $etcd.replicas) }}
+      {{- $claimName := printf "data-%s-%d" $name $ordinal }}
+      {{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace $claimName }}
+      {{- if and $claim (not $claim.metadata.deletionTimestamp) }}
+        {{- $size := $claim.spec.resources.requests.storage }}
+        {{- if lt (include "pilothouse.bytes" $size | int64) $bytes }}
+          - etcd.storage.size is {{ $storage.size }}, but the claim {{ $claimName }} has only {{ $size }}. Set
+            etcd.storage.size to {{ $size }}, or expand the claim first.
         {{- end }}
       {{- end }}
     {{- end }}

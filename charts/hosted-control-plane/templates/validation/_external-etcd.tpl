@@ -1,60 +1,51 @@
-{{/* Errors in `etcd.external`, and values that an external etcd would ignore. Argument: context. */}}
-{{- define "pilothouse.validate.externalEtcd" }}
-  {{- $etcd := .Values.etcd }}
-  {{- $external := $etcd.external | default dict }}
-  {{- if $external.endpoints }}
-    {{- $label := "[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?" }}
-    {{- $pattern := printf `^https://(%s(\.%s)*|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}$` $label $label }}
-    {{- range $index, $url := $external.endpoints }}
-      {{- if or (not (regexMatch $pattern $url)) (include "pilothouse.addressProblem" (trimPrefix "https://" $url)) }}
-        - etcd.external.endpoints[{{ $index }}] is not the URL of a member. Use https://HOST:PORT.
-      {{- end }}
-    {{- end }}
-    {{- if not $external.secretName }}
-      - An external etcd needs a client certificate. Set etcd.external.secretName to a Secret with tls.crt,
-        tls.key and ca.crt.
-    {{- end }}
-
-    {{- /* Helm gives templates neither values.yaml nor values.schema.json, so this repeats their defaults. */}}
-    {{- $defaults := dict
-          "replicas" 3
-          "quota" "2Gi"
-          "storage" (dict "size" "10Gi")
-          "defragmentation" (dict "enabled" true "minFreeBytes" "100Mi" "minFreePercent" 50 "settleTime" "30s")
-          "updateSettleTime" "15s"
-          "lostVolumeTimeout" "5m"
-          "terminationGracePeriodSeconds" 120 }}
-    {{- $storage := $etcd.storage }}
-    {{- $isSetByKey := dict
-          "backup.url" .Values.backup.url
-          "restore.url" .Values.restore.url
-          "import.awaitSnapshot" .Values.import.awaitSnapshot
-          "etcd.storage" (or (ne $storage.size $defaults.storage.size) $storage.className)
-          "etcd.supervision" ($etcd.supervision | default dict | values | compact)
-          "etcd.metricsPort" $etcd.metricsPort
-          "etcd.extraArgs" $etcd.extraArgs
-          "etcd.extraEnv" $etcd.extraEnv
-          "etcd.pod" $etcd.pod }}
-    {{- range $key, $default := omit $defaults "storage" }}
-      {{- $_ := set $isSetByKey (printf "etcd.%s" $key) (ne (toJson (get $etcd $key)) (toJson $default)) }}
-    {{- end }}
-    {{- range $key, $isSet := $isSetByKey }}
-      {{- if $isSet }}
-        - {{ $key }} needs an etcd that the chart runs, but etcd.external.endpoints is set. Remove the value, and
-          use the tools of the external etcd.
-      {{- end }}
-    {{- end }}
-
-    {{- range $flag := list "etcd-prefix" "etcd-servers-overrides" }}
-      {{- if include "pilothouse.flagValue" (dict "args" $.Values.apiServer.extraArgs "flag" $flag) }}
-        - --{{ $flag }} would store data outside etcd.external.prefix. Remove it from apiServer.extraArgs.
-      {{- end }}
-    {{- end }}
-    {{- if not .Values.keepStateOnUninstall }}
-      - An uninstall would delete the keys but leave their data in the external etcd. Set keepStateOnUninstall to
-        true.
-    {{- end }}
-  {{- else if or $external.prefix $external.secretName }}
-    - An external etcd needs an address. Set etcd.external.endpoints, or remove the other etcd.external values.
+{{/* Errors in `etcd.external`, and values that an external etcd would ignore. */}}
+{{- $etcd := .Values.etcd }}
+{{- $external := $etcd.external | default dict }}
+{{- if $external.endpoints }}
+  {{- if not $external.secretName }}
+    - An external etcd needs a client certificate. Set etcd.external.secretName to a Secret with tls.crt,
+      tls.key and ca.crt.
   {{- end }}
+
+  {{- /* Helm gives templates neither values.yaml nor values.schema.json, so this repeats their defaults. */}}
+  {{- $defaults := dict
+        "replicas" 3
+        "quota" "2Gi"
+        "storage" (dict "size" "10Gi")
+        "defragmentation" (dict "enabled" true "minFreeBytes" "100Mi" "minFreePercent" 50 "settleTime" "30s")
+        "updateSettleTime" "15s"
+        "lostVolumeTimeout" "5m"
+        "terminationGracePeriodSeconds" 120 }}
+  {{- $storage := $etcd.storage }}
+  {{- $isSetByKey := dict
+        "backup.url" .Values.backup.url
+        "restore.url" .Values.restore.url
+        "import.awaitSnapshot" .Values.import.awaitSnapshot
+        "etcd.storage" (or (ne $storage.size $defaults.storage.size) $storage.className)
+        "etcd.supervision" ($etcd.supervision | default dict | values | compact)
+        "etcd.metricsPort" $etcd.metricsPort
+        "etcd.extraArgs" $etcd.extraArgs
+        "etcd.extraEnv" $etcd.extraEnv
+        "etcd.pod" $etcd.pod }}
+  {{- range $key, $default := omit $defaults "storage" }}
+    {{- $_ := set $isSetByKey (printf "etcd.%s" $key) (ne (toJson (get $etcd $key)) (toJson $default)) }}
+  {{- end }}
+  {{- range $key, $isSet := $isSetByKey }}
+    {{- if $isSet }}
+      - {{ $key }} needs an etcd that the chart runs, but etcd.external.endpoints is set. Remove the value, and
+        use the tools of the external etcd.
+    {{- end }}
+  {{- end }}
+
+  {{- range $flag := list "etcd-prefix" "etcd-servers-overrides" }}
+    {{- if include "pilothouse.flagValue" (dict "args" $.Values.apiServer.extraArgs "flag" $flag) }}
+      - --{{ $flag }} would store data outside etcd.external.prefix. Remove it from apiServer.extraArgs.
+    {{- end }}
+  {{- end }}
+  {{- if not .Values.keepStateOnUninstall }}
+    - An uninstall would delete the keys but leave their data in the external etcd. Set keepStateOnUninstall to
+      true.
+  {{- end }}
+{{- else if or $external.prefix $external.secretName }}
+  - An external etcd needs an address. Set etcd.external.endpoints, or remove the other etcd.external values.
 {{- end }}

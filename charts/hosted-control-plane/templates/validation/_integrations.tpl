@@ -1,29 +1,27 @@
-{{/* Errors in `clusterAPI` and `cloudControllerManager`. Argument: context. */}}
-{{- define "pilothouse.validate.integrations" }}
-  {{- if .Values.clusterAPI.enabled }}
-    {{- $kind := "controlplane.pilothouse.io/v1alpha1/PilothouseControlPlane" }}
-    {{- if not (.Capabilities.APIVersions.Has $kind) }}
-      - The management cluster does not serve PilothouseControlPlane. Ask its administrator to apply the chart's
-        cluster-api-crd.yaml, or set clusterAPI.enabled to false. With `helm template`, pass
-        --api-versions={{ $kind }}.
-    {{- end }}
-    {{- if (.Values.hibernation).after }}
-      - Cluster API stays connected, so the control plane would never sleep. Remove hibernation.after, or set
-        clusterAPI.enabled to false.
-    {{- end }}
-    {{- $caSecret := printf "%s-ca" (include "pilothouse.release" .) }}
-    {{- if eq (toString .Values.import.secretName) $caSecret }}
-      - Cluster API reads Secret {{ $caSecret }}, which must not hold the CA key. Rename that Secret, and set
-        import.secretName to the new name.
-    {{- end }}
+{{/* Errors in `clusterAPI` and `cloudControllerManager`. */}}
+{{- if .Values.clusterAPI.enabled }}
+  {{- $kind := "controlplane.pilothouse.io/v1alpha1/PilothouseControlPlane" }}
+  {{- if not (.Capabilities.APIVersions.Has $kind) }}
+    - The management cluster does not serve PilothouseControlPlane. Ask its administrator to apply the chart's
+      cluster-api-crd.yaml, or set clusterAPI.enabled to false. With `helm template`, pass
+      --api-versions={{ $kind }}.
   {{- end }}
+  {{- if (.Values.hibernation).after }}
+    - Cluster API stays connected, so the control plane would never sleep. Remove hibernation.after, or set
+      clusterAPI.enabled to false.
+  {{- end }}
+  {{- $caSecret := printf "%s-ca" (include "pilothouse.release" .) }}
+  {{- if eq (toString .Values.import.secretName) $caSecret }}
+    - Cluster API reads Secret {{ $caSecret }}, which must not hold the CA key. Rename that Secret, and set
+      import.secretName to the new name.
+  {{- end }}
+{{- end }}
 
-  {{- $cloud := .Values.cloudControllerManager }}
-  {{- if $cloud.enabled }}
-    {{- $hasImage := and $cloud.image.repository (or $cloud.image.tag $cloud.image.digest) }}
-    {{- if not (and $hasImage $cloud.command) }}
-      - The cloud controller manager needs an image and a command. Set cloudControllerManager.image.repository,
-        its tag or digest, and cloudControllerManager.command.
-    {{- end }}
+{{- $cloud := .Values.cloudControllerManager }}
+{{- if $cloud.enabled }}
+  {{- $hasImage := and $cloud.image.repository (or $cloud.image.tag $cloud.image.digest) }}
+  {{- if not (and $hasImage $cloud.command) }}
+    - The cloud controller manager needs an image and a command. Set cloudControllerManager.image.repository,
+      its tag or digest, and cloudControllerManager.command.
   {{- end }}
 {{- end }}

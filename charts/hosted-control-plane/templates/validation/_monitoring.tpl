@@ -1,20 +1,18 @@
-{{/* Errors in the values for metrics and alerts. Argument: context. */}}
-{{- define "pilothouse.validate.monitoring" }}
-  {{- if and .Values.prometheusRule.enabled (not .Values.podMonitor.enabled) }}
-    - The alerts need the metrics that the PodMonitor collects. Set podMonitor.enabled=true, or
-      prometheusRule.enabled=false.
-  {{- end }}
+{{/* Errors in the values for metrics and alerts. */}}
+{{- if and .Values.prometheusRule.enabled (not .Values.podMonitor.enabled) }}
+  - The alerts need the metrics that the PodMonitor collects. Set podMonitor.enabled=true, or
+    prometheusRule.enabled=false.
+{{- end }}
 
-  {{- $alerts := list }}
-  {{- range (include "pilothouse.alerts" . | fromYaml).groups }}
-    {{- range .rules }}
-      {{- $alerts = append $alerts .alert }}
-    {{- end }}
+{{- $alerts := list }}
+{{- range (include "pilothouse.alerts" . | fromYaml).groups }}
+  {{- range .rules }}
+    {{- $alerts = append $alerts .alert }}
   {{- end }}
-  {{- range $alert := .Values.prometheusRule.disabledAlerts }}
-    {{- if not (has $alert $alerts) }}
-      - There is no alert {{ $alert }}. Set prometheusRule.disabledAlerts to names from this list:
-        {{ join ", " $alerts }}.
-    {{- end }}
+{{- end }}
+{{- range $alert := .Values.prometheusRule.disabledAlerts }}
+  {{- if not (has $alert $alerts) }}
+    - There is no alert {{ $alert }}. Set prometheusRule.disabledAlerts to names from this list:
+      {{ join ", " $alerts }}.
   {{- end }}
 {{- end }}

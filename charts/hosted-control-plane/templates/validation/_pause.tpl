@@ -1,36 +1,34 @@
-{{/* Errors for changes that need running etcd members, together with a pause or a resume. Argument: context. */}}
-{{- define "pilothouse.validate.pause" }}
-  {{- $name := printf "%s-etcd" (include "pilothouse.release" .) }}
-  {{- $statefulSet := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-  {{- $pausedReplicas := dig "metadata" "annotations" "pilothouse.io/paused-replicas" "" $statefulSet }}
-  {{- $pauses := .Values.paused }}
-  {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-record" $name) }}
-  {{- if and $statefulSet $record (or $pauses $pausedReplicas) }}
-    {{- $whenDeleted := dig "spec" "persistentVolumeClaimRetentionPolicy" "whenDeleted" "" $statefulSet }}
-    {{- if and $pauses .Values.keepStateOnUninstall (eq $whenDeleted "Delete") }}
-      - keepStateOnUninstall protects the volumes and keys only once the Pods have run with it. Set paused to
-        false. Pause after `pilothouse wait` has succeeded.
-    {{- end }}
+{{/* Errors for changes that need running etcd members, together with a pause or a resume. */}}
+{{- $name := printf "%s-etcd" (include "pilothouse.release" .) }}
+{{- $statefulSet := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $pausedReplicas := dig "metadata" "annotations" "pilothouse.io/paused-replicas" "" $statefulSet }}
+{{- $pauses := .Values.paused }}
+{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-record" $name) }}
+{{- if and $statefulSet $record (or $pauses $pausedReplicas) }}
+  {{- $whenDeleted := dig "spec" "persistentVolumeClaimRetentionPolicy" "whenDeleted" "" $statefulSet }}
+  {{- if and $pauses .Values.keepStateOnUninstall (eq $whenDeleted "Delete") }}
+    - keepStateOnUninstall protects the volumes and keys only once the Pods have run with it. Set paused to
+      false. Pause after `pilothouse wait` has succeeded.
+  {{- end }}
 
-    {{- /* A resume may raise both values, which repairs a change that Helm did not check. */}}
-    {{- $members := $pausedReplicas | default $statefulSet.spec.replicas | int }}
-    {{- $replicas := int .Values.etcd.replicas }}
-    {{- if and $members (ne $replicas $members) (or $pauses (lt $replicas $members)) }}
-      {{- include "pilothouse.changeError" (dict
-            "key" "etcd.replicas" "from" $members "to" $replicas
-            "reason" "a paused etcd cannot change its members") }}
-    {{- end }}
+  {{- /* A resume may raise both values, which repairs a change that Helm did not check. */}}
+  {{- $members := $pausedReplicas | default $statefulSet.spec.replicas | int }}
+  {{- $replicas := int .Values.etcd.replicas }}
+  {{- if and $members (ne $replicas $members) (or $pauses (lt $replicas $members)) }}
+    {{- include "pilothouse.changeError" (dict
+          "key" "etcd.replicas" "from" $members "to" $replicas
+          "reason" "a paused etcd cannot change its members") }}
+  {{- end }}
 
-    {{- $version := include "pilothouse.deployedEtcdVersion" $statefulSet }}
-    {{- if $version }}
-      {{- $wanted := include "pilothouse.etcdVersion" . }}
-      {{- $step := sub (semver $wanted).Minor (semver $version).Minor }}
-      {{- if and $step (or $pauses (lt $step 0)) }}
-        - etcd.version cannot change from {{ $version }} to {{ $wanted }}, because a paused etcd cannot convert its
-          data. Set etcd.version to {{ $version }}.
-        {{- if or (.Values.etcd.image).tag (.Values.etcd.image).digest }}
-          - etcd.image must keep that version too. Revert etcd.image.
-        {{- end }}
+  {{- $version := dig "metadata" "annotations" "pilothouse.io/etcd-version" "" $statefulSet }}
+  {{- if $version }}
+    {{- $wanted := include "pilothouse.etcdVersion" . }}
+    {{- $step := sub (semver $wanted).Minor (semver $version).Minor }}
+    {{- if and $step (or $pauses (lt $step 0)) }}
+      - etcd.version cannot change from {{ $version }} to {{ $wanted }}, because a paused etcd cannot convert its
+        data. Set etcd.version to {{ $version }}.
+      {{- if or (.Values.etcd.image).tag (.Values.etcd.image).digest }}
+        - etcd.image must keep that version too. Revert etcd.image.
       {{- end }}
     {{- end }}
   {{- end }}

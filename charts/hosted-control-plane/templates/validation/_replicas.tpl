@@ -1,14 +1,12 @@
-{{/* Errors for replica counts that are null. Argument: context. */}}
-{{- define "pilothouse.validate.replicas" }}
-  {{- range $section := list
-        "etcd" "controllerManager" "scheduler" "cloudControllerManager" "konnectivity" "certificateAuthority"
-        "clusterBootstrap" }}
-    {{- if not (get $.Values $section).replicas }}
-      - Only the API servers can have an autoscaler. Set {{ $section }}.replicas to a number.
-    {{- end }}
+{{/* Errors for replica counts that are null. */}}
+{{- range $section := list
+      "etcd" "controllerManager" "scheduler" "cloudControllerManager" "konnectivity" "certificateAuthority"
+      "clusterBootstrap" "apiServer" }}
+  {{- if not (get $.Values $section).replicas }}
+    - Set {{ $section }}.replicas to a number. The only value for an autoscaler is apiServer.autoscaled.
   {{- end }}
-  {{- if and (not .Values.apiServer.replicas) (.Values.hibernation).after }}
-    - An autoscaler would take each wake for load, and each new Pod wakes the control plane. Set
-      apiServer.replicas to a number, or remove hibernation.after.
-  {{- end }}
+{{- end }}
+{{- if and .Values.apiServer.autoscaled (.Values.hibernation).after }}
+  - An autoscaler would take each wake for load, and each new Pod wakes the control plane. Set
+    apiServer.autoscaled to false, or remove hibernation.after.
 {{- end }}

@@ -1,37 +1,24 @@
 {{- /*
 Rejects invalid values and reports all errors at once. This template renders no objects.
 
-values.schema.json checks most single values. The files in this folder check the rest, one file per
-topic. tests/system/chart/settings.yaml checks that the binaries have the same rules.
+values.schema.json checks the type and format of each value. The files in this folder check the rest, one
+file per topic. tests/system/chart/settings.yaml checks that the binaries have the same rules.
 
-Each "pilothouse.validate.*" template prints its errors as plain text. An error begins with "- " on
-a new line, may continue on the next lines, and says what to set. Indentation does not matter.
+Each file gets Helm's context, and prints its errors as plain text. An error begins with "- " on a new
+line, may continue on the next lines, and says what to set. Indentation does not matter.
 */}}
-{{- $changes := include "pilothouse.validate.changes" . }}
-{{- $report := print
-      (include "pilothouse.validate.names" .)
-      (include "pilothouse.validate.versions" .)
-      (include "pilothouse.validate.managementCluster" .)
-      (include "pilothouse.validate.replicas" .)
-      (include "pilothouse.validate.upstreamFields" .)
-      (include "pilothouse.validate.extraSettings" .)
-      (include "pilothouse.validate.ports" .)
-      (include "pilothouse.validate.subnets" .)
-      (include "pilothouse.validate.addresses" .)
-      (include "pilothouse.validate.exposure" .)
-      (include "pilothouse.validate.konnectivity" .)
-      (include "pilothouse.validate.durations" .)
-      (include "pilothouse.validate.externalEtcd" .)
-      (include "pilothouse.validate.etcdStorage" .)
-      (include "pilothouse.validate.monitoring" .)
-      (include "pilothouse.validate.backup" .)
-      (include "pilothouse.validate.integrations" .)
-      $changes }}
-{{- if $report }}
-  {{- $errors := list }}
-  {{- range regexSplit `\n *- ` $report -1 | compact }}
-    {{- $errors = append $errors (regexReplaceAll `\n *` . " ") }}
-  {{- end }}
+{{- $report := "" }}
+{{- range $topic := list
+      "names" "versions" "management-cluster" "replicas" "audit" "extra-settings" "ports" "subnets" "addresses"
+      "exposure" "konnectivity" "durations" "external-etcd" "etcd-storage" "monitoring" "backup" "integrations" }}
+  {{- $report = print $report (include (printf "%s/validation/_%s.tpl" $.Template.BasePath $topic) $) }}
+{{- end }}
+{{- $changes := include (print .Template.BasePath "/validation/_changes.tpl") . | trim }}
+{{- $errors := list }}
+{{- range regexSplit `\n *- ` (print $report "\n" $changes) -1 }}
+  {{- $errors = append $errors (regexReplaceAll `\n *` (trim .) " ") | compact }}
+{{- end }}
+{{- if $errors }}
   {{- $hint := "" }}
   {{- if and $changes .Release.IsUpgrade }}
     {{- $command := printf "helm --namespace %s get values %s" .Release.Namespace .Release.Name }}
