@@ -22,6 +22,10 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
+      # MinIO comes from conda-forge.
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
       - name: Check the README's claims
         run: sudo --preserve-env env "PATH=$PATH" cargo --locked xtask test --suite release
 

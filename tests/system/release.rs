@@ -58,9 +58,9 @@ fn step(name: &str) -> Step {
         "cluster_api" => Step::Own(|cluster| Box::pin(joining::cluster_api(cluster))),
         KUBEADM => Step::Workers(|workers, _| Box::pin(joining::kubeadm(workers))),
         "harmful_change" => Step::Workers(|workers, _| Box::pin(changes::reject(workers))),
-        "backup" => Step::Workers(|workers, _| Box::pin(backup::store_each_write(workers))),
+        "backup" => Step::Workers(|workers, backups| Box::pin(backup::store_each_write(workers, backups))),
         "restore" => Step::Workers(|workers, backups| Box::pin(backup::restore_and_undo(workers, backups))),
-        "pause" => Step::Workers(|workers, _| Box::pin(pause::pause_and_resume(workers))),
+        "pause" => Step::Workers(|workers, backups| Box::pin(pause::pause_and_resume(workers, backups))),
         "dead_node" => Step::Workers(|workers, _| Box::pin(dead_node::kill_and_replace(workers))),
         _ => panic!("there is no step {name}"),
     }

@@ -9,19 +9,19 @@ use test_harness::{Backups, Plane as _, client, create_secret, eventually};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::installations::backup_store;
+use super::installations::catalog;
 
 /// Five times the default `backup.maxUploadDelay`.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) async fn store_each_write(workers: &Workers<'_>) {
+pub(super) async fn store_each_write(workers: &Workers<'_>, backups: &Backups) {
     until_stored(workers, "first").await;
-    let (store, client) = (backup_store(workers).await, client(&workers.kubeconfig()).await);
-    let snapshots = async || store.catalog().await.timelines.pop().unwrap().bases.len();
+    let client = client(&workers.kubeconfig()).await;
+    let snapshots = async || catalog(workers, backups).await.timelines.pop().unwrap().bases.len();
     let before = snapshots().await;
     for name in ["second", "third", "fourth"] {
         let target = Target::Revision(create_secret(&client, "default", name).await);
-        let plan = async || store.catalog().await.plan(None, target).map(drop);
+        let plan = async || catalog(workers, backups).await.plan(None, target).map(drop);
         eventually("the store has the write", UPLOAD_TIMEOUT, plan).await;
     }
     assert_eq!(snapshots().await, before, "the writes need no new snapshot");

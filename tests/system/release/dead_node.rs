@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use base_names::Component::{Etcd, KubeApiserver};
 use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use kube::Api;
+use kube::api::{Api, Patch, PatchParams};
+use serde_json::json;
 use test_harness::eventually;
 use test_harness::hosted::node_failure::{OpenLoopClients, until_monitored};
 use test_harness::hosted::{HostedPlane, Tenant, Workers};
@@ -47,7 +49,8 @@ async fn the_node_dies(workers: &Workers<'_>) {
     // The worst moment: the kubelet receives a watch event just before its next heartbeat is due.
     let due = last + Duration::from_secs(8);
     tokio::time::sleep(Timestamp::now().duration_until(due).try_into().unwrap_or_default()).await;
-    workers.until(&["annotate", "node", "worker-1", "changed=true"]).await;
+    let change = Patch::Merge(json!({"metadata": {"annotations": {"changed": "true"}}}));
+    Api::<Node>::all(survivor.clone()).patch("worker-1", &PatchParams::default(), &change).await.unwrap();
     let died = Timestamp::now();
     plane.cluster.kill_node(2).await.unwrap();
     let (next, ()) = tokio::join!(heartbeat_after(&survivor, last), async {

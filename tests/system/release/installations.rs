@@ -2,17 +2,15 @@
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 
+use backup::store::Catalog;
 use futures_util::FutureExt as _;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use kube::api::PostParams;
-use management_cluster::{ManagementCluster, values_for_workers};
-use serde_json::json;
+use management_cluster::{HUB_ADDRESS, ManagementCluster, values_for_workers};
 use test_harness::hosted::node_failure::placement;
 use test_harness::hosted::{
     Helm, HostedApi, HostedPlane, Release, Tenant, Workers, delete_namespace, helm_binary,
     kubernetes_version, upgrade_versions, with_workers_of,
 };
-use test_harness::{Backups, Plane as _, SETTLE_TIMEOUT, client};
+use test_harness::{Backups, Minio, NetworkNamespace, Plane as _, SETTLE_TIMEOUT, client};
 
 const DEFAULT_PODS: usize = 14;
 /// The number of Pods of the small preset.
@@ -78,23 +76,18 @@ async fn with_values(
     }
 }
 
-/// Installs a release that survives the death of node 2, and starts two workers. The backup goes to a
-/// volume on node 1. `steps` gets the operator's identity.
+/// Installs a release that survives the death of node 2 and backs up to MinIO. Starts two workers.
 pub(super) async fn with_workers(
     cluster: &ManagementCluster,
     steps: impl AsyncFnOnce(&Workers<'_>, &Backups),
 ) {
-    let (tenant, backups) = (new_tenant(cluster).await, Backups::in_directory());
-    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-    let claim = serde_json::from_value(json!({"metadata": {"name": "store"}, "spec": spec})).unwrap();
-    tenant.objects::<PersistentVolumeClaim>().create(&PostParams::default(), &claim).await.unwrap();
-    let backup = json!({"url": "/backups", "recipients": [backups.recipient()], "pod": {
-        "nodeSelector": {"kubernetes.io/hostname": "node-1"},
-        "volumes": [{"name": "store", "persistentVolumeClaim": {"claimName": "store"}}],
-        "volumeMounts": [{"name": "store", "mountPath": "/backups"}],
-    }});
+    let minio = Minio::start_in(&cluster.outside_network().unwrap(), HUB_ADDRESS).await;
+    let (tenant, backups) = (new_tenant(cluster).await, Backups::at(minio.url("demo")));
+    let credentials = format!("--from-file={}", backups.credentials().display());
+    tenant.kubectl(&["create", "secret", "generic", "store", &credentials]).await.unwrap();
     let values = [
-        &format!("--set-json=backup={backup}"),
+        &format!("--set=backup.url={},backup.credentialsSecret=store", backups.url),
+        &format!("--set=backup.recipients={{{}}}", backups.recipient()),
         &format!("--set={},{}", values_for_workers().join(","), placement()),
         "--set=apiServer.shutdown.delay=15s,etcd.lostVolumeTimeout=5s",
     ];
@@ -104,10 +97,10 @@ pub(super) async fn with_workers(
         .await;
 }
 
-/// Opens the store of [`with_workers`] on the node's disk. This also works while no Pod runs.
-pub(super) async fn backup_store(workers: &Workers<'_>) -> Backups {
-    let volume = workers.tenant.kubectl(&["get", "pvc/store", "-o=jsonpath={.spec.volumeName}"]).await;
-    Backups::at(workers.plane.cluster.volumes(1).unwrap().join(volume.unwrap()).display().to_string())
+/// Lists the store of [`with_workers`]. This also works while no Pod runs.
+pub(super) async fn catalog(workers: &Workers<'_>, backups: &Backups) -> Catalog {
+    let (store, network) = (backups.store(), NetworkNamespace::outside(workers.plane.cluster));
+    network.run(async move { store.catalog().await }).await.unwrap()
 }
 
 /// Removes the previous release with its workers and tools, without a graceful shutdown.

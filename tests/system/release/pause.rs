@@ -10,12 +10,12 @@ use kube::Api;
 use kube::api::{ObjectMeta, PostParams};
 use test_harness::hosted::Workers;
 use test_harness::hosted::samples::PORT;
-use test_harness::{Health, Status, client};
+use test_harness::{Backups, Health, Status, client};
 use tokio::time::{Instant, sleep};
 
-use super::installations::backup_store;
+use super::installations::catalog;
 
-pub(super) async fn pause_and_resume(workers: &Workers<'_>) {
+pub(super) async fn pause_and_resume(workers: &Workers<'_>, backups: &Backups) {
     let (tenant, release) = (workers.tenant, workers.plane.release);
     // With this delay, the last writes reach the store only because of the shutdown.
     workers.set("backup.maxUploadDelay=50s").await;
@@ -38,7 +38,7 @@ pub(super) async fn pause_and_resume(workers: &Workers<'_>) {
     assert_eq!((status.code, status.verdict.health), (0, Health::Paused), "{}", status.errors);
     let tested = release.test().await;
     assert!(tested.succeeded, "{}{}", tested.output, tested.errors);
-    let catalog = backup_store(workers).await.catalog().await;
+    let catalog = catalog(workers, backups).await;
     catalog.plan(None, Target::Revision(last.revision)).expect("the backup has the last write");
 
     let resumed = Instant::now();

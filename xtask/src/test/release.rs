@@ -4,7 +4,7 @@
 //! result to a file, whose name is a hash of the checkout.
 
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -76,11 +76,19 @@ pub(super) fn run(
         command.args(["--", "--nocapture", "--exact", "release::claims"]).env("PILOTHOUSE_RESULTS", &file);
         command.env("PILOTHOUSE_STEPS", pending.iter().map(step_of).collect::<Vec<_>>().join(","));
         has_succeeded = command.status().context("cannot start cargo")?.success();
+        // A test process that crashes records nothing, and an earlier pass of its step must not count.
+        if let Some(step) = pending.get(read(&file)?.len().saturating_sub(earlier.len())) {
+            has_succeeded = false;
+            let line = serde_json::json!({"step": step_of(step), "passed": false, "seconds": 0});
+            let opened = fs::File::options().create(true).append(true).open(&file);
+            opened
+                .and_then(|mut it| writeln!(it, "{line}"))
+                .with_context(|| format!("cannot write {}", file.display()))?;
+        }
     }
     let attempts = read(&file)?;
     println!("\n{}", table(selected, &attempts, earlier.len()));
-    let has_all_results = attempts.len() == earlier.len() + pending.len();
-    ensure!(has_succeeded && has_all_results, "some steps failed or did not run, as listed above");
+    ensure!(has_succeeded, "some steps failed or did not run, as listed above");
     Ok(())
 }
 

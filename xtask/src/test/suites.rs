@@ -37,7 +37,7 @@ pub(super) enum Suite {
     Local,
     /// Control planes in Pods on real nodes. Needs root and Go, and for some tests micromamba
     Hosted,
-    /// Each claim of the README's feature list, on real nodes. Needs root and Go
+    /// Each claim of the README's feature list, on real nodes. Needs root, Go and micromamba
     Release,
 }
 
