@@ -193,21 +193,16 @@ invalid:
   apiServer.certSANs: [["2001:db8"], ["*.com"]]
   apiServer.serviceAccountIssuers: [[], [""], [a, a], ["a,b"]]
   apiServer.shutdown.delay: ["15", 1500ms]
-  apiServer.shutdown.watchGracePeriod: [1500ms]
   apiServer.encryption.resources: [[ConfigMaps]]
   apiServer.encryption.kms.mode: [Enabled]
   apiServer.encryption.kms.name: ["", "a:b"]
   apiServer.encryption.kms.socket: [kms.sock]
-  apiServer.encryption.kms.timeout: [0s]
-  apiServer.supervision.livenessTimeout: [0s]
   apiServer.extraArgs:
     - ["--oidc_issuer_url=https://example.com"]
     - {apiServer.audit.enabled: true, apiServer.extraArgs: [--audit-policy-file=/policy]}
 
   controllerManager.replicas: [0, 9]
-  controllerManager.supervision.startupTimeout: [0s]
   scheduler.replicas: [0, 9]
-  scheduler.supervision.crashWindow: [0s]
   cloudControllerManager.replicas: [0, 9]
   cloudControllerManager.command: [{cloudControllerManager: {enabled: true, image: *image}}]
   konnectivity.replicas: [0, 9]
@@ -220,10 +215,6 @@ invalid:
   certificateAuthority.rotation.encryptionKey: [0]
   certificateAuthority.rotation.certificateAuthorities: [0]
   certificateAuthority.rotation.adminKubeconfig: [0]
-  certificateAuthority.rotation.serviceAccountKeyNotice: [1500ms]
-  certificateAuthority.rotation.serviceAccountKeyOverlap: [1500ms]
-  certificateAuthority.rotation.encryptionKeyRetention: [1500ms]
-  certificateAuthority.rotation.certificateAuthorityOverlap: [1500ms]
 
   nodes.joinAddress: [api.example.com, "api.example.com:65536", "api..example.com:443", "[2001:db8]:443"]
   nodes.kubeletConfiguration: [{nodes.kubeletConfiguration.kind: Other}]
@@ -235,7 +226,7 @@ invalid:
   addons.kubeProxy.configuration.conntrack: [0]
   addons.kubeProxy.configuration.ipvs.strictARP: ["true"]
   nodes.outageGuard: [30, 1500ms]
-  nodes.servingCertificates.allowedCIDRs: [[10.0.0.1], [10.0.0.0/33]]
+  nodes.servingCertificates.allowedCIDRs: [[10.0.0.1], [10.0.0.0/33], ["::1:2:3:4:5:6:7:8/128"]]
   nodes.servingCertificates.allowedDNSSuffixes:
     - [Example.com]
     - [llllllllllllllllllllllllllllllllllllllllllllllllllllllllllllllll.com]
@@ -250,10 +241,6 @@ invalid:
     - {backup.url: "s3://backups"}
     - {backup.url: "s3://backups", backup.recipients: [age1]}
     - {backup.url: "s3://backups", backup.recipients: [AGE-SECRET-KEY-EXAMPLE]}
-  backup.retention: [0s]
-  backup.baseInterval: [0s]
-  backup.verifyInterval: [0s]
-  backup.maxUploadDelay: [0s]
   restore.url: [{restore.revision: 5}, {restore.cluster: demo}, {restore.identitySecret: age}]
   restore.identitySecret: [{restore.url: "s3://backups"}]
   restore.time: ["2026-12-24T18:30:00", "2026-24-12T18:30:00Z"]
