@@ -12,7 +12,8 @@ use test_harness::hosted::{
 };
 use test_harness::{Backups, Minio, NetworkNamespace, Plane as _, SETTLE_TIMEOUT, client};
 
-const DEFAULT_PODS: usize = 14;
+/// The number of Pods with the default values, of which three are etcd members.
+pub(super) const DEFAULT_PODS: usize = 14;
 /// The number of Pods of the small preset.
 pub(super) const SMALL_PODS: usize = 7;
 /// The value of `etcd.metricsPort` in the default release.
@@ -54,7 +55,8 @@ pub(super) async fn with_small(
     Box::pin(with_values(cluster, tenant, &[&[preset.as_str()], values].concat(), pods, step)).await;
 }
 
-async fn with_values(
+/// Installs the chart with these Helm arguments. Prints its logs if `steps` panics.
+pub(super) async fn with_values(
     cluster: &ManagementCluster,
     tenant: &Tenant,
     values: &[&str],

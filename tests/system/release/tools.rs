@@ -5,7 +5,7 @@ use management_cluster::{HUB_ADDRESS, ManagementCluster};
 use serde_json::json;
 use test_harness::{NetworkNamespace, Plane as _, SETTLE_TIMEOUT, eventually};
 
-use super::installations::{SMALL_PODS, new_tenant, with_small};
+use super::installations::{DEFAULT_PODS, SMALL_PODS, new_tenant, with_small, with_values};
 use crate::hosted::flux::{change, with_flux};
 use crate::hosted::standalone::store;
 use crate::scenarios::postgresql::Datastore;
@@ -51,7 +51,7 @@ pub(super) async fn postgresql(cluster: &ManagementCluster) {
     store(&tenant, "etcd-client", &database.credentials).await;
     let values =
         format!("--set=etcd.external.endpoints={{https://{address}}},etcd.external.secretName=etcd-client");
-    with_small(cluster, &tenant, &[&values], SMALL_PODS - 1, async |plane| {
+    with_values(cluster, &tenant, &[&values], DEFAULT_PODS - 3, async |plane| {
         let tested = plane.release.test().await;
         assert!(tested.succeeded, "{}{}", tested.output, tested.errors);
         test_harness::create_secret(&plane.admin().await.unwrap().client, "default", "kept").await;
