@@ -11,7 +11,7 @@ use self::Fixture::{
     OlderNodes, OlderVersions, OldestCluster, PreviousBuild, PreviousServers, PreviousVersion, Prometheus,
     Registry, Routers, StaticBinaries, UpstreamTests, Workers,
 };
-use super::{argo_cd, previous, routes, stores};
+use super::{previous, routes, stores};
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, Release, Tools};
 use crate::requirements::{self, Need};
@@ -238,7 +238,11 @@ impl Fixture {
                 command.env("PILOTHOUSE_CERT_MANAGER", components::ensure_tools(Tools::CertManager)?);
             }
             ClusterApi => management_cluster::use_cluster_api(command)?,
-            ArgoCd => argo_cd::provide(command)?,
+            ArgoCd => {
+                // The binary of the command line also contains the servers.
+                command.env("PILOTHOUSE_ARGO_CD", crate::conda::ensure("argocd-cli=3.4.3", "argocd")?);
+                command.env("PILOTHOUSE_REDIS", crate::conda::ensure("redis-server=8.6.2", "redis-server")?);
+            }
             Flux => management_cluster::use_flux(command)?,
             Cilium => _ = command.env("PILOTHOUSE_POLICY_TOOLS", components::ensure_tools(Tools::Policies)?),
             Kine => {

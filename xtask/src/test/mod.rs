@@ -1,7 +1,6 @@
 //! `cargo xtask test`: runs test suites by name and reports the result and time of each
 //! (`docs/design/builds-and-tests.md#test-suites`).
 
-mod argo_cd;
 mod fixtures;
 mod lint;
 mod previous;

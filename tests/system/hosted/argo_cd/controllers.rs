@@ -4,13 +4,18 @@ use std::path::{Path, PathBuf};
 
 use base_process::{Child, Output, Signal, Spawn};
 use management_cluster::ManagementCluster;
+use serde_json::json;
 use test_harness::hosted::helm_binary;
 use test_harness::{SETTLE_TIMEOUT, eventually, free_port};
 use tokio::net::TcpStream;
 
 const LOG: &str = "argo-cd.log";
-/// The objects that Argo CD's own API server would create.
+/// The objects that Argo CD's installation and API server would create.
 const DEFAULTS: &str = "
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: argocd-cm, labels: {app.kubernetes.io/part-of: argocd}}
+---
 apiVersion: v1
 kind: Secret
 metadata: {name: argocd-secret, labels: {app.kubernetes.io/part-of: argocd}}
@@ -81,16 +86,30 @@ fn provided(variable: &str) -> PathBuf {
 }
 
 async fn create_objects(cluster: &ManagementCluster, directory: &Path) {
-    let (manifests, defaults) = (provided("PILOTHOUSE_ARGO_CD_MANIFESTS"), directory.join("defaults.yaml"));
-    std::fs::write(&defaults, DEFAULTS).unwrap();
     cluster.kubectl(["create", "namespace", "argocd"]).await.unwrap();
-    let upstream = ["crds/application-crd.yaml", "crds/appproject-crd.yaml", "base/config/argocd-cm.yaml"];
-    for file in upstream.map(|it| manifests.join(it)).into_iter().chain([defaults]) {
+    for objects in [&fake_definition("Application"), &fake_definition("AppProject"), DEFAULTS] {
+        let file = directory.join("objects.yaml");
+        std::fs::write(&file, objects).unwrap();
         let file = format!("--filename={}", file.display());
         // A new CRD is served after a moment.
         let apply = async || cluster.kubectl(["-n=argocd", "apply", "--server-side", &file]).await;
         eventually("Argo CD's objects exist", SETTLE_TIMEOUT, apply).await;
     }
+}
+
+/// Returns a CRD that accepts any field. The package with Argo CD's binary has no CRDs.
+fn fake_definition(kind: &str) -> String {
+    let plural = format!("{}s", kind.to_lowercase());
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let definition = json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": format!("{plural}.argoproj.io")},
+        "spec": {
+            "group": "argoproj.io", "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
+            "versions": [{"name": "v1alpha1", "served": true, "storage": true, "schema": schema}],
+        },
+    });
+    definition.to_string()
 }
 
 impl Drop for Controllers {
