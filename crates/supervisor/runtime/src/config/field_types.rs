@@ -117,6 +117,7 @@ mod tests {
         ("featureGates", "each version has other gates, and its binaries reject an unknown one at startup"),
         ("labels", "the user chooses the keys"),
         ("alertLabels", "the user chooses the keys"),
+        ("commonLabels", "the user chooses the keys"),
         ("annotations", "the user chooses the keys"),
         ("serviceAccountAnnotations", "the user chooses the keys"),
         ("nodeSelector", "the keys are labels"),
