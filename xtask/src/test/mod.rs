@@ -49,6 +49,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let long = if arguments.long { Long::Included } else { Long::Excluded };
     let selection = Selection::parse(&arguments.words, long)?;
     let suites: BTreeSet<_> = arguments.suites.iter().copied().collect();
+    ensure!(
+        selection.options.is_empty() || !suites.contains(&Suite::Release),
+        "the release suite does not support {}: use only filters, --skip, --exact and --list",
+        selection.options.join(" ")
+    );
     if !selection.only_lists {
         check_before_building(&suites, &release)?;
     }
