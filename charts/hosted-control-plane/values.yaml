@@ -61,7 +61,7 @@ allowUntestedKubernetes: false
 # -- Your consent to changes that lose data or access, such as `[end-backup/1798737068]`. Copy
 # each entry from the message that rejected the change. An entry allows only that one change. See
 # docs/how-to/change-values.md.
-# @schema {items: {type: string, pattern: '^(remove-access|end-backup|drop-timeline|use-older-keys|import|forget-nodes|ignore-recorded)/.+$'}}
+# @schema {items: {type: string, pattern: '^(remove-access|end-backup|drop-timeline|use-older-keys|import|intermediate-ca|forget-nodes|ignore-recorded)/.+$'}}
 # @change safe
 acceptedChanges: []
 

@@ -175,10 +175,11 @@ fn key_source(config: &Config) -> Result<Option<KeySource>, ConfigError> {
         "import.secretName",
         "missing; set it to the Secret with the CA",
     )?;
-    Ok(import
-        .secret_name
-        .clone()
-        .map(|secret| KeySource::Provided { secret, with_snapshot: import.await_snapshot }))
+    Ok(import.secret_name.clone().map(|secret| KeySource::Provided {
+        secret,
+        with_snapshot: import.await_snapshot,
+        accepted_changes: config.accepted_changes.0.clone(),
+    }))
 }
 
 fn directories(

@@ -312,7 +312,21 @@ async fn a_whole_control_plane_runs_on_files() {
     {
         machine.mount(name, &ca.issue(&format!("system:kube-{name}"), &["127.0.0.1"]));
         let files = format!("{name}-client={name} {name}-serving={name} ca-front-proxy=proxy{keys}");
-        start(name, server, &files).until_ready(TIMEOUT).await;
+        let mut values = server.to_owned();
+        if !keys.is_empty() {
+            let mut rejecting = start(name, server, &files);
+            let status = rejecting
+                .until("the signer is rejected", TIMEOUT, |it| {
+                    it.rejected_files.contains_key("cluster-signing")
+                })
+                .await;
+            let entry = status.rejected_files["cluster-signing"]
+                .split(' ')
+                .find(|it| it.starts_with("intermediate-ca/"));
+            values = format!("{server},acceptedChanges={{{}}}", entry.unwrap());
+            rejecting.stop(TIMEOUT).await;
+        }
+        start(name, &values, &files).until_ready(TIMEOUT).await;
     }
 
     let administrator = ca.issue_with("admin", &["127.0.0.1"], |it| {

@@ -60,7 +60,7 @@ peers:
 {{- end }}
 state:
   settingsRecord: {object: {{ $release }}-settings-record}
-acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "end-backup")) }}
+acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "end-backup" "intermediate-ca")) }}
 keepStateOnUninstall: {{ toJson .Values.keepStateOnUninstall }}
 network: {{ pick .Values.network "serviceSubnets" "dnsDomain" | toJson }}
 nodes: {{ pick .Values.nodes "delayCARotation" | toJson }}

@@ -118,7 +118,7 @@ pub(crate) async fn write(
 
 /// Reads and checks the keys in `import.directory`, and prints their warnings. A restore has its own keys.
 pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>, SeedError> {
-    let Config { import, restore, network, .. } = settings.config();
+    let Config { import, restore, network, accepted_changes, .. } = settings.config();
     let (Some(pki), None) = (&import.directory, &restore.url) else { return Ok(None) };
     let naming = NamingSettings {
         service_subnets: network.service_subnets.clone(),
@@ -133,8 +133,14 @@ pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>, S
         }
     }
     let with_snapshot = import.snapshot_file.is_some();
-    let keys =
-        ImportedKeys::from_files(&read_pki(pki)?, with_snapshot, &names, None, OffsetDateTime::now_utc())?;
+    let keys = ImportedKeys::from_files(
+        &read_pki(pki)?,
+        with_snapshot,
+        &names,
+        &accepted_changes.0,
+        None,
+        OffsetDateTime::now_utc(),
+    )?;
     for warning in &keys.warnings {
         base_telemetry::print_stderr(&format!("Warning: {warning}."));
     }

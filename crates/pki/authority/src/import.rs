@@ -149,12 +149,14 @@ impl ImportedKeys {
         files: &BTreeMap<String, String>,
         with_snapshot: bool,
         names: &ServedNames,
+        accepted_changes: &[String],
         tokens: Option<pki_certificates::TokenAlgorithm>,
         now: OffsetDateTime,
     ) -> Result<Self, ImportError> {
         let origin = if with_snapshot { IMPORTED_WITH_SNAPSHOT } else { IMPORTED };
         let mut warnings = Vec::new();
-        let stored = provided::key_sets(files, with_snapshot, names, tokens, now, &mut warnings)?;
+        let stored =
+            provided::key_sets(files, with_snapshot, names, accepted_changes, tokens, now, &mut warnings)?;
         Ok(Self { warnings, ..Self::with_manifest(stored, origin, None)? })
     }
 

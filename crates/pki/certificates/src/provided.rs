@@ -5,14 +5,18 @@ use base64::engine::general_purpose::STANDARD;
 use rcgen::{KeyPair, PublicKeyData as _};
 use time::OffsetDateTime;
 use x509_parser::pem::Pem;
-use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate, X509Version};
+use x509_parser::prelude::{
+    FromDer as _, ParsedExtension, SubjectPublicKeyInfo, X509Certificate, X509Version,
+};
 
 use crate::names::SubjectAltName;
 use crate::profiles::Usage;
-use crate::x509::{common_name, is_signed_by, pem_blocks, subject_alt_name};
+use crate::x509::{common_name, fingerprint, is_signed_by, pem_blocks, subject_alt_name};
 
 /// Longest chain that is followed.
 const MAX_CHAIN_LENGTH: usize = 8;
+/// The kind of the entry in `acceptedChanges` that allows a cluster CA with a parent.
+pub const INTERMEDIATE_CA: &str = "intermediate-ca";
 
 /// Why a file cannot be used. The message follows the file's path.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,6 +40,11 @@ pub enum Defect {
     CommonName(String),
     #[error("is not an X.509 v3 certificate; issue it again with an extension, such as extendedKeyUsage")]
     Version,
+    #[error(
+        "is not self-signed, so the hosted cluster's administrators could impersonate any server to the clients \
+         that trust its issuer; use a dedicated root CA, or add {entry} to acceptedChanges"
+    )]
+    Intermediate { entry: String },
 }
 
 /// What a certificate must allow. It may allow more.
@@ -92,6 +101,33 @@ pub fn validity(pem: &str) -> Result<(OffsetDateTime, OffsetDateTime), Defect> {
 pub fn check_version(pem: &str) -> Result<(), Defect> {
     let version = certificates(&blocks(pem)?)?[0].version();
     if version == X509Version::V3 { Ok(()) } else { Err(Defect::Version) }
+}
+
+/// Checks that the first certificate may sign a tenant's requests (`docs/design/keys.md#intermediate-cas`).
+/// It must be self-signed, or have its entry in `accepted_changes`.
+pub fn check_cluster_ca(pem: &str, accepted_changes: &[String]) -> Result<(), Defect> {
+    let blocks = blocks(pem)?;
+    let ca = certificates(&blocks)?.swap_remove(0);
+    let entry = format!("{INTERMEDIATE_CA}/{}", fingerprint(ca.public_key().raw));
+    if is_root(&ca) || accepted_changes.contains(&entry) {
+        Ok(())
+    } else {
+        Err(Defect::Intermediate { entry })
+    }
+}
+
+/// Compares names and key identifiers, like OpenSSL. A root's signature can have an unsupported algorithm.
+fn is_root(ca: &X509Certificate<'_>) -> bool {
+    let (mut own_key, mut issuer_key) = (None, None);
+    for extension in ca.extensions() {
+        match extension.parsed_extension() {
+            ParsedExtension::SubjectKeyIdentifier(id) => own_key = Some(id),
+            ParsedExtension::AuthorityKeyIdentifier(id) => issuer_key = id.key_identifier.as_ref(),
+            _ => {}
+        }
+    }
+    ca.issuer().to_string() == ca.subject().to_string()
+        && own_key.zip(issuer_key).is_none_or(|(own, issuer)| own == issuer)
 }
 
 /// Returns the subject of the first certificate, in DER.

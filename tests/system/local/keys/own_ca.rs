@@ -51,6 +51,12 @@ impl Pki {
         self.shell(&format!("openssl {key} > {name}.key; {request}")).await.unwrap();
     }
 
+    /// Returns the entry of `acceptedChanges` for an intermediate CA.
+    async fn consent(&self, name: &str) -> String {
+        let hash = self.shell(&format!("openssl pkey -in {name}.key -pubout -outform DER | sha256sum")).await;
+        format!("intermediate-ca/{:.32}", hash.unwrap())
+    }
+
     /// Sends a request with OpenSSL, which needs a chain up to a root, as in Python and Node.js.
     async fn get(&self, plane: &LocalPlane, trusted: &[u8], options: &str) -> Result<String, String> {
         self.write("trusted.crt", trusted);
@@ -112,7 +118,11 @@ async fn an_intermediate_ca_keeps_its_chain_through_a_restore_until_it_is_rotate
     let ready = async |more: &[&str]| LocalPlane::ready(&[&SMALLEST[..], &common, more].concat()).await;
 
     let backup = format!("--set=backup.url={store},backup.recipients={{{recipient}}}");
-    let plane = ready(&[&format!("--set=import.directory={}", pki.path("")), &backup]).await;
+    let (import, entry) = (format!("--set=import.directory={}", pki.path("")), pki.consent("own").await);
+    let for_sibling = format!("--set=acceptedChanges={{{}}}", pki.consent("sibling").await);
+    let rejected = [&SMALLEST[..], &[import.as_str(), &for_sibling]].concat();
+    LocalPlane::planned(&rejected).assert_start_fails(&["is not self-signed", &entry]).await;
+    let plane = ready(&[&import, &backup, &format!("--set=acceptedChanges={{{entry}}}")]).await;
     assert_only_clients_trust_the_root(&plane, &pki, "imported").await;
     let (code, _, error) = plane.command(&["backup", "create"]).await;
     assert_eq!(code, 0, "{error}");
@@ -171,11 +181,13 @@ async fn files_that_kubeadm_accepts_sign_valid_certificates_or_get_a_remedy() {
         ("genrsa -primes 3 2048", PLAIN, Some("two primes")),
         ("ecparam -genkey -name secp224r1", PLAIN, Some("P-256")),
         (P256, "-subj /CN=ca -addext extendedKeyUsage=clientAuth", Some("serverAuth")),
+        (P256, "-subj /CN=ca -CA namesake.crt -CAkey namesake.key", Some("not self-signed")),
     ] {
         println!("{key}: {options}");
         let pki = Pki::new();
         // Selects T61String and BMPString.
         pki.write("legacy.cnf", "[req]\nstring_mask = default\ndistinguished_name = req\n");
+        pki.create("namesake", P256, PLAIN).await;
         pki.create("ca", key, options).await;
         let phase = "init phase certs apiserver-kubelet-client --cert-dir $PWD --kubernetes-version";
         pki.shell(&format!("{0} {phase} $({0} version -o short)", worker_tool("kubeadm").display()))
@@ -185,7 +197,7 @@ async fn files_that_kubeadm_accepts_sign_valid_certificates_or_get_a_remedy() {
         let files = [("ca.crt", "ca.crt"), ("ca.key", "ca.key"), ("sa.key", "ca.key")];
         let files = BTreeMap::from(files.map(|(name, file)| (name.to_owned(), pki.read(file))));
         let now = OffsetDateTime::now_utc();
-        let imported = ImportedKeys::from_files(&files, true, &ServedNames::default(), None, now);
+        let imported = ImportedKeys::from_files(&files, true, &ServedNames::default(), &[], None, now);
         if let Some(remedy) = rejection {
             assert!(imported.unwrap_err().to_string().contains(remedy));
             continue;

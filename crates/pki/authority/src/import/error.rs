@@ -26,7 +26,7 @@ pub enum ImportError {
         /// The emulated version, or else that of the binaries.
         effective: String,
     },
-    /// The values do not fit the settings record in the backup.
+    /// The values do not fit the settings record in the backup, or lack the consent for a CA.
     #[error("{message}; {remedy}")]
     Values {
         /// All differences.

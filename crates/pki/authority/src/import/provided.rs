@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base_names::files::{LEAF_CERTIFICATE, LEAF_KEY};
 use base_names::timings::REQUEST_TIMEOUT;
+use pki_certificates::provided::check_cluster_ca;
 use pki_certificates::{Authority, SharedKeySet, SharedKeys, TokenAlgorithm};
 use rcgen::PKCS_ED25519;
 use time::OffsetDateTime;
@@ -40,6 +41,7 @@ pub(super) fn key_sets(
     files: &Files,
     with_snapshot: bool,
     names: &ServedNames,
+    accepted_changes: &[String],
     tokens: Option<TokenAlgorithm>,
     now: OffsetDateTime,
     warnings: &mut Vec<String>,
@@ -49,7 +51,12 @@ pub(super) fn key_sets(
     for id in *KeySetId::ALL {
         let keys = match id {
             KeySetId::Authority(Authority::Cluster) => {
-                authority(files, Authority::Cluster, names, now, warnings)?
+                let keys = authority(files, Authority::Cluster, names, now, warnings)?;
+                check_cluster_ca(&keys.bundle(), accepted_changes).map_err(|defect| ImportError::Values {
+                    message: format!("the CA in {} {defect}", cluster_pair(files).0),
+                    remedy: "then try again".to_owned(),
+                })?;
+                keys
             }
             KeySetId::Authority(Authority::FrontProxy) if has_front_proxy => {
                 authority(files, Authority::FrontProxy, names, now, warnings)?

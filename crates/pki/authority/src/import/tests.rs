@@ -271,10 +271,14 @@ fn naming() -> NamingSettings {
 }
 
 fn import(files: &[(&str, &str)]) -> Result<ImportedKeys, ImportError> {
+    import_accepting(files, &[])
+}
+
+fn import_accepting(files: &[(&str, &str)], accepted: &[String]) -> Result<ImportedKeys, ImportError> {
     let files = files.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
     let mut names = ServedNames::default();
     names.add(base_names::Component::KubeApiserver, REQUESTER, &naming());
-    ImportedKeys::from_files(&files, false, &names, Some(TokenAlgorithm::Es256), NOW)
+    ImportedKeys::from_files(&files, false, &names, accepted, Some(TokenAlgorithm::Es256), NOW)
 }
 
 #[test]
@@ -283,6 +287,9 @@ fn only_the_intermediate_of_a_tls_secret_is_trusted() {
     let root = parameters("root").self_signed(&root_key).unwrap().pem();
     let own = parameters("own").signed_by(&key, &Issuer::new(parameters("root"), root_key)).unwrap().pem();
     let files = [("tls.crt", &*format!("{own}{root}")), ("tls.key", &key.serialize_pem()), ("ca.crt", &root)];
+    let rejection = import(&files).unwrap_err().to_string();
+    let consent = [rejection.split(' ').find(|it| it.starts_with("intermediate-ca/")).unwrap().to_owned()];
+    let import = |files: &[(&str, &str)]| import_accepting(files, &consent);
     let (first, second) = (import(&files).unwrap(), import(&files).unwrap());
     assert_eq!(first.manifest.0, second.manifest.0, "replicas must agree on the manifest");
     let keys = read_back(&first);
@@ -316,7 +323,7 @@ fn only_the_intermediate_of_a_tls_secret_is_trusted() {
 fn keys_that_were_imported_for_a_snapshot_keep_etcd_from_starting_empty() {
     let (certificate, key) = self_signed(|_| {});
     let mut files = BTreeMap::from([("ca.crt".to_owned(), certificate), ("ca.key".to_owned(), key)]);
-    let import = |files: &_| ImportedKeys::from_files(files, true, &ServedNames::default(), None, NOW);
+    let import = |files: &_| ImportedKeys::from_files(files, true, &ServedNames::default(), &[], None, NOW);
     assert!(import(&files).unwrap_err().to_string().contains("sa.key: it is missing"));
     files.insert("sa.key".to_owned(), self_signed(|_| {}).1);
     let imported = import(&files).unwrap();

@@ -55,6 +55,8 @@ pub enum KeySource {
         secret: String,
         /// Whether a snapshot of the cluster that these keys belong to is imported too.
         with_snapshot: bool,
+        /// The entries of `acceptedChanges`.
+        accepted_changes: Vec<String>,
     },
 }
 
@@ -149,12 +151,13 @@ impl SecretStore {
         let awaited = SecretStoreError::Awaited;
         let missing = |name: &str| awaited(format!("Secret {name} does not exist; create it"));
         let (request, identity_secret) = match source {
-            KeySource::Provided { secret, with_snapshot } => {
+            KeySource::Provided { secret, with_snapshot, accepted_changes } => {
                 let files = self.files(secret).await?.ok_or_else(|| missing(secret))?;
                 return Ok(ImportedKeys::from_files(
                     &files,
                     *with_snapshot,
                     names,
+                    accepted_changes,
                     self.token_algorithm,
                     now,
                 )?);

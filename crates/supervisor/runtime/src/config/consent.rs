@@ -19,6 +19,8 @@ pub enum Loss {
     NewestKeys,
     /// An import changes a setting of the old cluster. The ID is the setting's name.
     ImportedSetting,
+    /// A tenant gets certificates under the cluster CA's parents. The ID is a hash of the CA's public key.
+    IntermediateCa,
     /// The nodes that a restore has removed are no longer awaited. The ID is the epoch in the settings record.
     Nodes,
     /// A restore ignores a setting in the backup's record. The ID is an address, or the setting's name and a hash.
@@ -26,12 +28,13 @@ pub enum Loss {
 }
 
 impl Loss {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Access,
         Self::Backup,
         Self::Timeline,
         Self::NewestKeys,
         Self::ImportedSetting,
+        Self::IntermediateCa,
         Self::Nodes,
         Self::RecordedSetting,
     ];
@@ -45,6 +48,7 @@ impl Loss {
             Self::Timeline => "drop-timeline",
             Self::NewestKeys => "use-older-keys",
             Self::ImportedSetting => "import",
+            Self::IntermediateCa => pki_certificates::provided::INTERMEDIATE_CA,
             Self::Nodes => "forget-nodes",
             Self::RecordedSetting => "ignore-recorded",
         };

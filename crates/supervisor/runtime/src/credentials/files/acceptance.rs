@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use pki_certificates::provided::{
-    Defect, check_version, public_keys, token_public_key, trust_anchor, validity,
+    Defect, check_cluster_ca, check_version, public_keys, token_public_key, trust_anchor, validity,
 };
 use pki_certificates::{Authority, Changed, SharedKeySet, Usage, pem_blocks};
 use supervisor_flags::{EncryptionKeyError, encryption_keys};
@@ -93,6 +93,7 @@ pub(super) fn accept(
         }
         Changed::Keys(SharedKeySet::ClusterSigning) => {
             check_pair()?;
+            check_cluster_ca(&texts[0], &input.accepted_changes).map_err(|it| reject(0, it.into()))?;
             // kube-controller-manager rejects a chain.
             Ok(vec![certificates.into_iter().take(1).collect(), texts[1].clone()])
         }

@@ -26,6 +26,8 @@ pub struct FileInput {
     pub requirements: Requirements,
     /// Whether the trust bundle of the certificate's profile must verify the certificate.
     pub must_be_trusted: bool,
+    /// The entries of `acceptedChanges`.
+    pub accepted_changes: Vec<String>,
 }
 
 impl FileInput {
@@ -35,7 +37,14 @@ impl FileInput {
         let usages = if let Changed::Certificate(profile) = item { profile.row().usages } else { &[] };
         let is_ca = item == Changed::Keys(SharedKeySet::ClusterSigning);
         let requirements = Requirements { usages, is_ca, ..Requirements::default() };
-        Self { item, paths, optional: None, requirements, must_be_trusted: false }
+        Self {
+            item,
+            paths,
+            optional: None,
+            requirements,
+            must_be_trusted: false,
+            accepted_changes: Vec::new(),
+        }
     }
 }
 
@@ -95,6 +104,7 @@ pub(crate) fn from_config(
             Changed::Certificate(_) => &[LEAF_CERTIFICATE, LEAF_KEY],
         };
         let mut input = FileInput::new(item, files.iter().map(|file| directory.join(file)).collect());
+        input.accepted_changes.clone_from(&config.accepted_changes.0);
         input.optional = (item == Changed::Keys(SharedKeySet::ServiceAccount))
             .then(|| directory.join(SharedKeySet::VERIFY));
         if let Changed::Certificate(profile) = item {
