@@ -167,7 +167,7 @@ async fn request<T>(
 ) -> Result<T, JoinError> {
     let reason = match timeout_at(Instant::now() + TIMEOUT, request).await {
         Ok(Ok(response)) => return Ok(response),
-        Ok(Err(kube::Error::Api(status))) => status.message,
+        Ok(Err(kube::Error::Api(status))) => base_telemetry::quoted(&status.message),
         Ok(Err(kube::Error::Service(cause))) => base_telemetry::error_chain(cause.as_ref()),
         Ok(Err(other)) => other.to_string(),
         Err(_elapsed) => format!("no response within {TIMEOUT:?}"),

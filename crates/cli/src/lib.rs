@@ -22,5 +22,6 @@ pub mod local;
 mod restore;
 mod status;
 mod stored_object;
+mod terminal;
 
 pub use command_line::main;

@@ -133,7 +133,7 @@ pub(crate) async fn unfence(target: &Target) -> Result<String, RestoreError> {
 
 /// Describes a switch that has taken place.
 fn describe(switch: &Switch, target: &Target, identity: &str) -> String {
-    let restored = format!("Restored {}.", switch.target.escape_debug());
+    let restored = format!("Restored {}.", switch.target);
     let Some(StoredState { timeline, revision }) = &switch.previous else {
         return restored + " This cannot be undone, because the backup may lack the last writes before it.";
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base_names::labels;
-use base_telemetry::error_chain;
+use base_telemetry::{error_chain, printable};
 use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use net::health::HealthClient;
@@ -53,7 +53,7 @@ fn judge(observation: Observation) -> TestOutcome {
     let status = observation.status(now);
     let verdict = Verdict::of(&status, now);
     let passed = verdict.is_healthy() && verdict.outstanding(false).next().is_none();
-    TestOutcome { passed, output: table(&status, &verdict, now) }
+    TestOutcome { passed, output: printable(&table(&status, &verdict, now)) }
 }
 
 async fn observe(

@@ -80,7 +80,7 @@ fn headline(verdict: &Verdict, width: usize) -> String {
         (None, Health::Asleep) => "Asleep: the next connection to the API wakes the control plane".to_owned(),
         (None, health) => format!("{health}: the control plane is available and up to date"),
     };
-    cut(&line, width) + "\n"
+    cut(&one_line(&line), width) + "\n"
 }
 
 fn rows(instances: &[InstanceStatus], now: OffsetDateTime, columns: Option<usize>) -> String {
@@ -103,7 +103,7 @@ fn aligned(rows: &[[String; 9]], omitted: &[&str]) -> String {
     let mut writer = TabWriter::new(Vec::new());
     for row in std::iter::once(&HEADINGS.map(str::to_owned)).chain(rows) {
         let shown = row.iter().zip(HEADINGS).filter(|(_, heading)| !omitted.contains(heading));
-        let shown: Vec<String> = shown.map(|(cell, _)| printable(cell)).collect();
+        let shown: Vec<String> = shown.map(|(cell, _)| one_line(cell)).collect();
         // Writing to a Vec cannot fail.
         let _ = writeln!(writer, "{}", shown.join("\t"));
     }
@@ -129,10 +129,9 @@ fn notes(status: &ControlPlaneStatus, width: usize) -> String {
     notes.iter().map(|note| wrapped(note, "", width)).collect()
 }
 
-/// Replaces control characters with spaces. The text comes from the network and could hold terminal
-/// escape sequences.
-fn printable(text: &str) -> String {
-    text.replace(char::is_control, " ")
+/// Replaces tabs and line breaks, which would break the layout.
+fn one_line(text: &str) -> String {
+    text.replace(char::is_whitespace, " ")
 }
 
 fn cut(line: &str, width: usize) -> String {
@@ -144,10 +143,11 @@ fn cut(line: &str, width: usize) -> String {
 fn wrapped(text: &str, indent: &str, width: usize) -> String {
     let options = textwrap::Options::new(width)
         .initial_indent(indent)
-        .subsequent_indent("  ")
+        // A wrapped line of a tenant's text must not look like the start of a remedy.
+        .subsequent_indent("    ")
         .word_splitter(textwrap::WordSplitter::NoHyphenation)
         .break_words(false);
-    textwrap::fill(&printable(text), options) + "\n"
+    textwrap::fill(&one_line(text), options) + "\n"
 }
 
 fn cells(status: &InstanceStatus, now: OffsetDateTime) -> [String; 9] {

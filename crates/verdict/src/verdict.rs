@@ -174,10 +174,7 @@ impl fmt::Display for Finding {
 }
 
 /// Adds a problem, unless another instance has the same one.
-fn merge(findings: &mut Vec<Finding>, mut problem: Problem, instance: Option<&String>) {
-    // The text comes from the network and could hold terminal escape sequences.
-    problem.message = problem.message.replace(char::is_control, " ");
-    problem.remedy = problem.remedy.replace(char::is_control, " ");
+fn merge(findings: &mut Vec<Finding>, problem: Problem, instance: Option<&String>) {
     let is_same = |known: &Problem| {
         known.reason == problem.reason && known.effect == problem.effect && known.message == problem.message
     };

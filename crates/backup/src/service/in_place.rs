@@ -47,7 +47,7 @@ pub enum Request {
 
 /// Why the backup does not have etcd's current revision.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
-#[error("{}", .0.replace(char::is_control, " "))]
+#[error("{0}")]
 pub struct NotStored(String);
 
 /// The response to [`Request::Read`].

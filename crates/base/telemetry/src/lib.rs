@@ -3,9 +3,11 @@
 
 mod logs;
 mod standard_error;
+mod terminal;
 mod unquoted;
 
 pub use logs::{LogFormat, Logging, TelemetryError, error_chain, print_stderr, root_cause};
+pub use terminal::{printable, quoted};
 pub use unquoted::Unquoted;
 
 /// The version of all binaries in the workspace, which are released together.

@@ -127,11 +127,11 @@ fn explain(line: String) -> String {
     )
 }
 
-/// Writes a line to standard error. For interactive commands, and before logging is set up.
+/// Writes a printable line to standard error. For interactive commands, and before logging is set up.
 pub fn print_stderr(line: &str) {
     use std::io::Write as _;
     // Unlike `eprintln!`, do not panic if standard error is closed.
-    let _closed = writeln!(std::io::stderr().lock(), "{line}");
+    let _closed = writeln!(std::io::stderr().lock(), "{}", crate::terminal::printable(line));
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ pub(crate) enum AccessError {
     Key(#[from] rcgen::Error),
     /// The request was approved, but not signed.
     #[error(
-        "CertificateSigningRequest {name} was not signed: {reason}; check kube-controller-manager with \
+        "CertificateSigningRequest {name:?} was not signed: {reason}; check kube-controller-manager with \
          `pilothouse status`"
     )]
     NotSigned {
@@ -81,6 +81,10 @@ pub(crate) async fn request<T>(
 ) -> Result<T, AccessError> {
     let cause = match timeout(limit, response).await {
         Ok(Ok(value)) => return Ok(value),
+        // A tenant's webhook or policy can choose the message.
+        Ok(Err(kube::Error::Api(status))) => {
+            format!("{} {}", status.code, base_telemetry::quoted(&status.message))
+        }
         Ok(Err(error)) => describe_kube_error(&error),
         Err(_elapsed) => format!("no response within {limit:?}"),
     };

@@ -48,7 +48,7 @@ impl Administrator {
         let condition = json!({ "type": "Approved", "status": "True", "reason": "PilothouseKubeconfig" });
         let approval = Patch::Merge(json!({ "status": { "conditions": [condition] } }));
         let (action, parameters) =
-            (format!("approve CertificateSigningRequest {name}"), PatchParams::default());
+            (format!("approve CertificateSigningRequest {name:?}"), PatchParams::default());
         request(&action, self.timeout, requests.patch_approval(&name, &parameters, &approval)).await?;
 
         let certificate = self.until_signed(&requests, &name).await?;
@@ -76,7 +76,7 @@ impl Administrator {
         name: &str,
     ) -> Result<Vec<u8>, AccessError> {
         let (action, deadline) =
-            (format!("read CertificateSigningRequest {name}"), Instant::now() + SIGNING_TIMEOUT);
+            (format!("read CertificateSigningRequest {name:?}"), Instant::now() + SIGNING_TIMEOUT);
         let not_signed = |reason| AccessError::NotSigned { name: name.to_owned(), reason };
         while Instant::now() < deadline {
             let status = request(&action, self.timeout, requests.get(name)).await?.status.unwrap_or_default();
@@ -84,7 +84,7 @@ impl Administrator {
                 return Ok(certificate.0);
             }
             if let Some(failed) = status.conditions.into_iter().flatten().find(|it| it.type_ == "Failed") {
-                return Err(not_signed(failed.message.unwrap_or_default()));
+                return Err(not_signed(base_telemetry::quoted(&failed.message.unwrap_or_default())));
             }
             sleep(POLL_INTERVAL).await;
         }

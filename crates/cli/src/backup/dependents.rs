@@ -39,8 +39,7 @@ pub(crate) async fn check_dependents(access: &Access, report: fn(&str)) -> Resul
     let release = ReleaseObjects::of(access.release.as_str());
     let (values, cluster) = Box::pin(observe(access, &release)).await?;
     for warning in warnings(&release, &values, &cluster)? {
-        // The text comes from the network and could hold terminal escape sequences.
-        report(&format!("Warning: {}", warning.replace(char::is_control, " ")));
+        report(&format!("Warning: {warning}"));
     }
     Ok(())
 }

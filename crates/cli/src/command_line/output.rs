@@ -1,6 +1,6 @@
 //! Prints results to stdout and errors to stderr.
 
-use std::io::{ErrorKind, Write as _};
+use std::io::{ErrorKind, IsTerminal as _, Write as _};
 
 use anyhow::{Context as _, Result};
 
@@ -8,11 +8,20 @@ use super::exit_code::{FAILURE, SUCCESS};
 
 /// Writes to stdout. Returns false if the reader has closed the pipe, as `| head` does.
 pub(super) fn print(text: &[u8]) -> Result<bool> {
-    let mut stdout = std::io::stdout();
+    let mut stdout = crate::terminal::stdout();
     match stdout.write_all(text).and_then(|()| stdout.flush()) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(error).context("cannot write to stdout"),
+    }
+}
+
+/// Moves the cursor to the top left and clears the screen, if stdout is a terminal.
+pub(super) fn clear_screen() {
+    let mut stdout = std::io::stdout();
+    if stdout.is_terminal() {
+        // The next `print` flushes this, and reports an error.
+        let _ = stdout.write_all(b"\x1b[H\x1b[J");
     }
 }
 

@@ -1,7 +1,5 @@
 //! Runs `pilothouse status` and `list`, and words the result of `wait`.
 
-use std::io::IsTerminal as _;
-
 use anyhow::Result;
 use base_process::Signals;
 use time::OffsetDateTime;
@@ -9,7 +7,7 @@ use verdict::{ControlPlaneStatus, Health, Report, Verdict, problem_list, table_f
 
 use super::args::{ListArguments, Output, StatusArguments};
 use super::exit_code::{FAILURE, NOT_READY, SUCCESS};
-use super::output::{print, print_error};
+use super::output::{clear_screen, print, print_error};
 use crate::commands::{self, Summary};
 use crate::status::HostedError;
 
@@ -30,7 +28,10 @@ pub(super) async fn status(
             Ok(status) => {
                 let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
                 let code = if verdict.is_healthy() { SUCCESS } else { NOT_READY };
-                if !print(render_status(output, watch, &status, &verdict)?.as_bytes())? || !watch {
+                if watch {
+                    clear_screen();
+                }
+                if !print(render_status(output, &status, &verdict)?.as_bytes())? || !watch {
                     return Ok(code);
                 }
                 code
@@ -50,13 +51,8 @@ pub(super) async fn status(
     }
 }
 
-fn render_status(
-    output: Output,
-    watch: bool,
-    status: &ControlPlaneStatus,
-    verdict: &Verdict,
-) -> Result<String> {
-    let mut text = match output {
+fn render_status(output: Output, status: &ControlPlaneStatus, verdict: &Verdict) -> Result<String> {
+    Ok(match output {
         Output::Table => {
             let size = terminal_size::terminal_size_of(std::io::stdout());
             table_for_terminal(
@@ -69,12 +65,7 @@ fn render_status(
         Output::Json => {
             serde_json::to_string_pretty(&Report { verdict, instances: &status.instances })? + "\n"
         }
-    };
-    if watch && std::io::stdout().is_terminal() {
-        // Move the cursor to the top left and clear the screen.
-        text.insert_str(0, "\x1b[H\x1b[J");
-    }
-    Ok(text)
+    })
 }
 
 pub(super) async fn list(ListArguments { all_namespaces, output, management }: ListArguments) -> Result<u8> {

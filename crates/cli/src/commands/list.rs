@@ -140,8 +140,8 @@ pub(crate) fn list_table(summaries: &[Summary]) -> String {
             it.backup,
             &it.reason,
         ];
-        // The text comes from other people's Pods, so it could be huge or hold escape sequences.
-        let cells = cells.map(|cell| format!("{cell:.200}").replace(char::is_control, " "));
+        // The text comes from other people's Pods, so it could be huge or have several lines.
+        let cells = cells.map(|cell| format!("{cell:.200}").replace(char::is_whitespace, " "));
         let _ = writeln!(writer, "{}", cells.join("\t"));
     }
     String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()

@@ -15,6 +15,7 @@ use crate::commands::error::CommandError;
 use crate::commands::target::Target;
 use crate::local::{LogError, LogRequest, Plan, print_logs};
 use crate::status::HostedControlPlane;
+use crate::terminal::stdout;
 
 /// A longer line is split.
 const MAX_LINE_BYTES: u64 = 1 << 20;
@@ -25,9 +26,7 @@ impl Target {
         let access = match self {
             Self::Hosted(access) => access,
             Self::Local(paths, name) => {
-                return Ok(
-                    print_logs(&Plan::load(paths, name)?, paths, wanted, &mut std::io::stdout()).await?
-                );
+                return Ok(print_logs(&Plan::load(paths, name)?, paths, wanted, &mut stdout()).await?);
             }
         };
         let hosted = HostedControlPlane::open(access).await?;
@@ -55,7 +54,7 @@ impl Target {
                     return Ok(());
                 }
                 line.extend((!line.ends_with(b"\n")).then_some(b'\n'));
-                std::io::stdout().write_all(&line).map_err(LogError::Output)?;
+                stdout().write_all(&line).map_err(LogError::Output)?;
             }
         };
         let mut results = stream::iter(&pods)

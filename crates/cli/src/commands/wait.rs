@@ -48,9 +48,8 @@ impl Target {
                         }
                         lines
                     }
-                    // The text comes from the network and could hold terminal escape sequences.
                     Err(error) if is_temporary(&error, has_worked) => {
-                        vec![error_chain(&error).replace(char::is_control, " ")]
+                        vec![error_chain(&error)]
                     }
                     Err(error) => return Err(error),
                 };

@@ -16,6 +16,7 @@ use verdict::InstanceStatus;
 
 use crate::local::plan::Instance;
 use crate::local::views::{Process, View};
+use crate::terminal::Printable;
 
 /// An instance that takes longer than this to start or stop is reported in detail. A healthy start
 /// takes 5 to 10 seconds. Without a terminal, this is also the shortest time between two reports.
@@ -109,8 +110,8 @@ fn describe(state: &str, reason: &str, observation: Option<&str>, crash: Option<
         None => format!("{state}: {reason}"),
     };
     let text = crash.map_or(text.clone(), |crash| format!("{text}; last crash: {crash}"));
-    // The text comes from other programs and can hold line breaks and terminal escape sequences.
-    text.replace(char::is_control, " ")
+    // The text comes from other programs and can hold line breaks.
+    text.replace(char::is_whitespace, " ")
 }
 
 enum Event {
@@ -152,7 +153,7 @@ impl Display {
         let (running, exited) = sync_channel(0);
         let spawned = std::thread::Builder::new().name("display".to_owned()).spawn(move || {
             let _running = running;
-            Renderer::new(output, is_terminal).run(&received);
+            Renderer::new(Printable(output), is_terminal).run(&received);
         });
         Self { thread: spawned.ok().map(|_| (events, exited)), queued: Vec::new() }
     }
@@ -308,7 +309,8 @@ impl<W: Write> Renderer<W> {
                         format!("{} {:24} {{wide_msg}}", mark(line.state, "{spinner}"), component.name());
                     let style = ProgressStyle::with_template(&template);
                     bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
-                    bar.set_message(line.text.clone());
+                    // The bar writes to the terminal itself.
+                    bar.set_message(base_telemetry::printable(&line.text));
                     bar.tick();
                 }
             } else {
@@ -429,8 +431,8 @@ mod tests {
     }
 
     #[test]
-    fn details_hold_no_control_characters() {
-        assert_eq!(describe("Waiting", "a\nb", Some("\x1b[31m"), None), "Waiting: a b (last seen:  [31m)");
+    fn details_have_one_line() {
+        assert_eq!(describe("Waiting", "a\nb", Some("c\td"), None), "Waiting: a b (last seen: c d)");
     }
 
     #[test]

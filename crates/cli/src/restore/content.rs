@@ -176,7 +176,7 @@ impl Content {
 impl Report {
     fn add(&mut self, resource: String, key: &[u8], effect: Effect) {
         if NAMED.contains(&resource.as_str()) && effect != Effect::Reverted {
-            // A tenant chooses the names, and could put terminal escape sequences into some.
+            // A tenant chooses the names, and could put line breaks into some.
             let name = key.rsplit(|byte| *byte == b'/').next().unwrap_or_default().escape_ascii().to_string();
             self.names.entry((effect, resource.clone())).or_default().push(name);
         }

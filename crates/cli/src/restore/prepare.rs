@@ -274,7 +274,7 @@ fn changed_settings(config: Option<&Config>, record: &RecordedSettings, report: 
 
 fn summary(target: &str, report: &Report, differences: &[String], serves: bool) -> String {
     let mut lines = vec![
-        format!("Target: {}", target.replace(char::is_control, " ")),
+        format!("Target: {target}"),
         format!(
             "The copy works. Objects: {}. Encrypted objects checked: {}.",
             report.objects, report.decrypted

@@ -15,7 +15,7 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 use kube::Client;
 use kube::core::Status;
-use net::tls::{TlsError, TlsFiles, kube_cause, kubernetes_client, watching_client};
+use net::tls::{Rejection, TlsError, TlsFiles, kube_cause, kubernetes_client, watching_client};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -118,7 +118,7 @@ pub(crate) enum ReconcileError {
 impl ReconcileError {
     /// Returns whether the API server responded, in which case it may accept other objects.
     pub(crate) fn is_rejection(&self) -> bool {
-        matches!(self, Self::Request { source, .. } if source.is::<Status>())
+        matches!(self, Self::Request { source, .. } if source.is::<Rejection>())
     }
 }
 

@@ -150,12 +150,17 @@ pub fn client_with_keepalive(
     Ok(kube::Client::new(service, configuration.default_namespace.clone()))
 }
 
+/// A hosted cluster has rejected a request. The message is quoted, because a tenant can choose it.
+#[derive(Debug, thiserror::Error)]
+#[error("the hosted cluster responded {} {}", .0.code, base_telemetry::quoted(&.0.message))]
+pub struct Rejection(pub Box<kube::core::Status>);
+
 /// Unwraps a kube error, whose own message repeats that of its cause.
 #[must_use]
 pub fn kube_cause(error: kube::Error) -> Box<dyn std::error::Error + Send + Sync> {
     match error {
         kube::Error::Service(cause) => cause,
-        kube::Error::Api(status) => status,
+        kube::Error::Api(status) => Box::new(Rejection(status)),
         other => Box::new(other),
     }
 }

@@ -88,7 +88,7 @@ impl Channel {
         let (json, data) = (self.read_part().await?, self.read_part().await?);
         match serde_json::from_slice(&json).map_err(|_| ChannelError::Unexpected)? {
             Envelope::Message(message) => Ok((message, data)),
-            Envelope::Failed(text) => Err(ChannelError::Failed(text.replace(char::is_control, " "))),
+            Envelope::Failed(text) => Err(ChannelError::Failed(text)),
             Envelope::Busy => Err(ChannelError::Busy),
         }
     }

@@ -137,7 +137,7 @@ fn what_prevents_sleep_is_shown_only_while_the_api_server_runs() {
 
 proptest::proptest! {
     #[test]
-    fn any_text_fits_and_has_no_control_characters(text in "([a-zä\x07\x1b\t\n]{1,30} ){0,60}") {
+    fn any_text_fits_the_layout(text in "([a-zä\r\t\n]{1,30} ){0,60}") {
         let state = RowState::Reported(State::Waiting);
         let mut row = InstanceStatus::new("etcd-0", Component::Etcd, state, &text);
         row.last_observation = Some(format!("also {text}"));

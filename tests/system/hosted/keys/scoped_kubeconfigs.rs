@@ -24,7 +24,7 @@ async fn a_kubeconfig_has_only_its_roles_and_is_renewed_and_revoked() {
         until_access(cluster, &leaked, VIEW, true).await;
         eventually("the missing namespace is reported", WORKER_TIMEOUT, async || {
             let verdict = Status::of(&cluster.release(), cluster.tenant.kubeconfig()).await.verdict;
-            let text = r#"namespaces "shop" not found"#;
+            let text = "namespaces 'shop' not found";
             verdict.find(Reason::KubeconfigNotBound, text).map(drop).ok_or_else(|| format!("{verdict:?}"))
         })
         .await;

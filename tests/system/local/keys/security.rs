@@ -44,6 +44,10 @@ async fn kubeconfigs_can_be_revoked_and_diagnose_leaks_nothing() {
     until_only_the_current_kubeconfig_works(&plane, [&leaked, &short]).await;
 
     diagnose_leaks_nothing(&plane, directory.path()).await;
+
+    append(&plane.state_directory().join("instances/etcd-0/log"), "\x1b[1mbold\n");
+    let log = plane.command(&["logs", "etcd-0"]).await.1;
+    assert!(log.contains(r"\u001b[1mbold") && !log.contains('\x1b'), "{log:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,6 @@
 //! Reports the add-ons whose Pods are not ready, and why.
 
+use base_telemetry::quoted;
 use kube::Client;
 use kube::api::ListParams;
 use net::health::Signals;
@@ -53,8 +54,9 @@ pub(super) async fn check(
                 Some(message) => Some(message),
                 None => first_cause(client, desired).await.map_err(failed)?,
             };
+            let cause = cause.map(|it| quoted(&format!("{it:.200}")));
             let cause = cause.unwrap_or_else(|| format!("see the Events of {}", desired.describe()));
-            let message = format!("{} has {ready} of {wanted} Pods ready ({cause:.200})", desired.name);
+            let message = format!("{} has {ready} of {wanted} Pods ready ({cause})", desired.name);
             // A new node explains one Pod of a DaemonSet. Otherwise, an autoscaler would hide every failure.
             let is_on_new_nodes =
                 desired.resource == Resource::DaemonSet && wanted - ready <= signals.new_nodes as u64;

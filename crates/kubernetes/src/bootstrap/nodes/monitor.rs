@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base_names::labels::NODE_AUTHORITY;
-use base_telemetry::error_chain;
+use base_telemetry::{error_chain, quoted};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::Client;
@@ -142,13 +142,13 @@ impl<'a> NodeMonitor<'a> {
         let mut problems = Vec::new();
         let mut events = self.check_versions(&nodes);
         for (object, request) in &pending {
-            let name = one_line(object.text("/metadata/name"));
+            let name = quoted(&format!("{:.63}", object.text("/metadata/name")));
             let request = request.as_ref().map_err(|invalid| NotApproved::Invalid(*invalid));
             match request.and_then(|it| self.check(it, &nodes)) {
                 Ok(()) => problems.extend(approve(&client, object).await.err().map(|it| it.to_string())),
                 Err(reason) => {
                     let reason = one_line(&reason.to_string());
-                    problems.push(format!("CertificateSigningRequest {name:.63} is not approved: {reason}"));
+                    problems.push(format!("CertificateSigningRequest {name} is not approved: {reason}"));
                     events.push(not_approved(object, &reason));
                 }
             }
@@ -198,7 +198,9 @@ impl<'a> NodeMonitor<'a> {
             let message = std::mem::take(&mut node.message);
             if !node.ready {
                 let first = if node.is_new(now) { &mut first_joining } else { &mut first_unready };
-                first.get_or_insert_with(|| format!("Node {} is not ready: {message:.200}", node.name));
+                first.get_or_insert_with(|| {
+                    format!("Node {} is not ready: {}", node.name, quoted(&format!("{message:.200}")))
+                });
             }
             nodes.push(node);
         };
