@@ -8,6 +8,7 @@ mod api_server;
 mod component;
 mod configuration;
 mod delegation;
+mod denial;
 mod health;
 mod kind;
 mod leadership;

@@ -2,6 +2,7 @@
 
 mod clock;
 mod commands;
+mod denials;
 mod false_alarms;
 mod full_disk;
 mod idle;

@@ -190,6 +190,8 @@ pub(crate) fn one_line(text: &str) -> String {
 #[derive(Debug, thiserror::Error)]
 pub(crate) struct RequestError {
     action: String,
+    /// The result of [`is_denial`].
+    pub(crate) is_denial: bool,
     cause: Box<dyn std::error::Error + Send + Sync>,
 }
 
@@ -202,7 +204,14 @@ impl fmt::Display for RequestError {
 
 /// Returns the error of a failed request. `action` completes the phrase "cannot".
 pub(crate) fn failed(action: &str, error: Error) -> RequestError {
-    RequestError { action: action.to_owned(), cause: kube_cause(error) }
+    RequestError { action: action.to_owned(), is_denial: is_denial(&error), cause: kube_cause(error) }
+}
+
+/// Returns whether admission has rejected a write, as opposed to the validation of the object. Webhooks
+/// and policies choose their status code, so only the API server's wording identifies them.
+pub(crate) fn is_denial(error: &Error) -> bool {
+    const WORDING: [&str; 3] = ["admission webhook", "failed calling webhook", "denied request"];
+    matches!(error, Error::Api(status) if status.code == 403 || WORDING.iter().any(|it| status.message.contains(it)))
 }
 
 pub(crate) fn service_error(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {

@@ -12,6 +12,7 @@ pub(crate) struct Check {
     is_retried: bool,
 }
 
+pub(crate) const OBJECTS: Check = Check::retried("objects", Reason::RequestsDenied, CHECK_ADMISSION);
 pub(crate) const NODE_OBJECTS: Check = Check::retried(
     "nodeObjects",
     Reason::NodeObjectsFailed,
@@ -22,6 +23,9 @@ pub(crate) const MANIFESTS: Check = Check::retried(
     Reason::ManifestFailed,
     "correct the manifest, or remove its source from `manifests`",
 );
+/// Replaces the problem of [`MANIFESTS`] if admission has caused all failures.
+pub(crate) const DENIED_MANIFESTS: Check =
+    Check::retried(MANIFESTS.name, Reason::RequestsDenied, CHECK_ADMISSION);
 pub(crate) const ADDONS: Check = Check::retried(
     "addons",
     Reason::AddonNotReady,
@@ -88,6 +92,7 @@ pub(crate) const RETIRED_AUTHORITY: Check = Check::retried(
     "remove the admission webhook, policy or finalizer in the hosted cluster that blocks the change",
 );
 
+const CHECK_ADMISSION: &str = "check the admission webhooks, policies and quotas in the hosted cluster";
 const CHECK_API: &str = "check the API servers, and the hosted cluster's admission webhooks and flow control";
 
 impl Check {

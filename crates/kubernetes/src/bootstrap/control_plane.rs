@@ -15,10 +15,11 @@ use tokio::time::{Instant, sleep};
 
 use self::objects::HostedObjects;
 use crate::bootstrap::bounded::one_line;
+use crate::bootstrap::checks;
 use crate::bootstrap::endpoints::source::EndpointSource;
 use crate::bootstrap::rbac::components;
 use crate::bootstrap::reconcile::drift::Drift;
-use crate::bootstrap::reconcile::{Outcome, ReconcileError, Reconciler};
+use crate::bootstrap::reconcile::{Outcome, Reconciler};
 
 /// The shortest pause after a successful round, and the interval at which the inputs are compared.
 /// Drift is repaired within this time.
@@ -33,8 +34,11 @@ const BACKOFF_GROWTH: f32 = 1.05;
 /// starting API server rejects objects briefly, until its namespaces exist. Longer rejections and
 /// missing addresses can last for days.
 const FAST_RETRY_ROUNDS: u32 = 20;
-/// The service is ready if the objects were known to be correct at most this long ago.
+/// The service is ready if the objects were known to be correct or denied at most this long ago.
 const READY_FOR: Duration = Duration::from_secs(30);
+/// How long a ready API server must deny the objects before an unready service becomes ready. One
+/// failed write must not end a first start before administrators have their permissions.
+const DENIAL_PATIENCE: Duration = Duration::from_secs(10);
 /// How often readiness is reported. The status registry treats readiness as stale after 2 s.
 const READINESS_INTERVAL: Duration = Duration::from_secs(1);
 const NOT_BOUND: &str = "cannot confirm the update of ClusterRoleBinding pilothouse:cluster-admins; check \
@@ -45,7 +49,11 @@ const NOT_BOUND: &str = "cannot confirm the update of ClusterRoleBinding pilotho
 pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &EndpointSource, context: &Context) {
     let Context { config, published, registry, authority, .. } = context;
     let generations_file = published.join(files::GENERATIONS);
-    let last = RefCell::new(Last { good: None, error: "the first round has not finished".to_owned() });
+    let last = RefCell::new(Last {
+        good: None,
+        denied_since: None,
+        error: "the first round has not finished".to_owned(),
+    });
     let cloud = &config.cloud_controller_manager;
     let inputs = async || {
         let addresses = source.addresses().await;
@@ -71,22 +79,20 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
             let outcomes = reconciler.round(&objects).await;
             // The stored kubeconfig follows this report, so only the binding itself counts. A round
             // can fail for another object, or succeed although a webhook has undone the change.
-            let connected = outcomes
-                .as_ref()
-                .err()
-                .is_none_or(|error| error.is_rejection() || matches!(error, ReconcileError::Timeout { .. }));
             if let Some(number) = admin_kubeconfig.filter(|_| bound != admin_kubeconfig)
-                && (connected || bound.is_some())
+                && (reconciler.has_read() || bound.is_some())
                 && reconciler.is_applied(&components::administrators(number)).await
             {
                 registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, number);
                 bound = admin_kubeconfig;
             }
+            let lacks_number = admin_kubeconfig.is_none() && authority.is_some();
+            let has_inputs = addresses.is_ok() && !lacks_number;
             let (failure, responded) = match (outcomes, addresses) {
                 (Ok(_), _) if bound < admin_kubeconfig => (NOT_BOUND.to_owned(), true),
                 // The authority can issue certificates before it publishes the number. Without the
                 // number, the binding is neither created nor repaired, so administrators may get 403.
-                (Ok(_), _) if admin_kubeconfig.is_none() && authority.is_some() => {
+                (Ok(_), _) if lacks_number => {
                     let failure = format!(
                         "found no admin kubeconfig number in {}; check the logs of cluster-bootstrap and the \
                          certificate authority",
@@ -115,6 +121,12 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
                 (Ok(_), Err(lacking)) => (error_chain(&lacking), true),
                 (Err(error), _) => (one_line(&error_chain(&error)), error.is_rejection()),
             };
+            // A webhook can respond with any status or with none, so the error does not show its origin.
+            let is_denied = has_inputs && reconciler.has_read() && reconciler.is_server_ready().await;
+            checks::OBJECTS.report(registry, if is_denied { &failure } else { "" });
+            if last.borrow_mut().tolerate(is_denied) {
+                registry.enter(State::Running, &failure);
+            }
             let changed = last.borrow().error != failure;
             if changed {
                 tracing::info!(failure, "reconciliation failed; retrying");
@@ -153,10 +165,23 @@ impl RetryDelays {
 
 struct Last {
     good: Option<Instant>,
+    denied_since: Option<Instant>,
     error: String,
 }
 
 impl Last {
+    /// Records a failed round. Returns whether it counts as a success for readiness
+    /// (`docs/design/supervisors.md#denials`).
+    fn tolerate(&mut self, is_denied: bool) -> bool {
+        self.denied_since = is_denied.then(|| self.denied_since.unwrap_or_else(Instant::now));
+        let is_ready = self.readiness().passed();
+        let is_tolerated = self.denied_since.is_some_and(|at| is_ready || at.elapsed() >= DENIAL_PATIENCE);
+        if is_tolerated {
+            self.good = Some(Instant::now());
+        }
+        is_tolerated
+    }
+
     fn readiness(&self) -> ProbeOutcome {
         match self.good {
             Some(good) if good.elapsed() <= READY_FOR => ProbeOutcome::Passed,
@@ -168,7 +193,9 @@ impl Last {
 fn succeeded(last: &RefCell<Last>, registry: &StatusRegistry, outcomes: &[Outcome]) {
     let mut last = last.borrow_mut();
     last.good = Some(Instant::now());
+    last.denied_since = None;
     last.error.clear();
+    checks::OBJECTS.report(registry, "");
     registry.enter(State::Running, &format!("all {} objects are reconciled", outcomes.len()));
     registry.readiness(ProbeOutcome::Passed);
 }
@@ -203,12 +230,24 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_successful_round_keeps_the_service_ready_for_thirty_seconds() {
-        let mut last = Last { good: None, error: "not yet".to_owned() };
+        let mut last = Last { good: None, denied_since: None, error: "not yet".to_owned() };
         assert_eq!(last.readiness(), ProbeOutcome::Failed("not yet".to_owned()));
         last.good = Some(Instant::now());
         tokio::time::advance(Duration::from_secs(30)).await;
         assert_eq!(last.readiness(), ProbeOutcome::Passed);
         tokio::time::advance(Duration::from_secs(1)).await;
         assert!(!last.readiness().passed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_lasting_denial_makes_a_failing_service_ready() {
+        let mut last = Last { good: None, denied_since: None, error: String::new() };
+        let rounds =
+            [(false, false), (true, false), (false, false), (true, false), (true, true), (false, false)];
+        for (is_denied, is_ready) in rounds {
+            last.tolerate(is_denied);
+            assert_eq!(last.readiness().passed(), is_ready);
+            tokio::time::advance(2 * READY_FOR).await;
+        }
     }
 }

@@ -8,7 +8,7 @@ pub(crate) mod drift;
 pub(crate) mod edits;
 mod subset;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -42,6 +42,8 @@ pub(crate) struct Reconciler {
     files: TlsFiles,
     /// What earlier rounds have reached, by the path of the object.
     reached: RefCell<BTreeMap<String, Reached>>,
+    /// Whether the last round has read an object.
+    has_read: Cell<bool>,
 }
 
 /// The last desired state that an object has reached.
@@ -126,14 +128,28 @@ impl Reconciler {
     /// Returns a reconciler for the API server at `server`, with the identity in `files`.
     #[must_use]
     pub(crate) fn new(server: String, files: TlsFiles) -> Self {
-        Self { server, files, reached: RefCell::default() }
+        Self { server, files, reached: RefCell::default(), has_read: Cell::new(false) }
     }
 
     /// Reconciles all objects in order. Each round has a new client, because the certificate may
     /// have been renewed.
     pub(crate) async fn round(&self, list: &[Desired]) -> Result<Vec<Outcome>, ReconcileError> {
+        self.has_read.set(false);
         let client = self.client().map_err(ReconcileError::Client)?;
         self.round_with(&client, list).await
+    }
+
+    /// Returns whether the last round has read an object, which shows that the address and the
+    /// certificate work. A tenant cannot deny a read to `system:masters`.
+    pub(crate) fn has_read(&self) -> bool {
+        self.has_read.get()
+    }
+
+    /// Returns whether the API server passes /readyz.
+    pub(crate) async fn is_server_ready(&self) -> bool {
+        let probe = request(Method::GET, "/readyz", "text/plain", String::new());
+        let (Ok(client), Ok(probe)) = (self.client(), probe) else { return false };
+        bounded::write(&client, probe).await.is_ok()
     }
 
     /// Reads an object back, and returns whether it is as desired.
@@ -196,6 +212,7 @@ impl Reconciler {
 
     async fn reconcile(&self, client: &Client, desired: &Desired) -> kube::Result<Outcome> {
         let live = bounded::get(client, &desired.path(), &fields(desired)).await?;
+        self.has_read.set(true);
         if desired.exists {
             self.ensure_present(client, desired, live.as_ref()).await
         } else {

@@ -7,6 +7,7 @@ use base_fs::{FileError, write_private};
 use base_names::Component;
 use base_names::environment::NO_PROXY;
 use base_wait::{CheckResult, Condition as _, Pace, Progress, Silent, wait_for};
+use net::health::ProbeOutcome;
 use net::proxy::Proxy;
 use net::tls::TlsFiles;
 use pki_certificates::Authority;
@@ -24,6 +25,7 @@ use supervisor_runtime::{
 
 use crate::controllers::api_server::{NewEnoughApiServers, ReadyApiServer, any_remains};
 use crate::controllers::configuration::KUBECONFIG;
+use crate::controllers::denial::DeniedList;
 use crate::controllers::health::{PROBE_WAIT, Probes};
 use crate::controllers::kind::LEASE_NAMESPACE;
 use crate::controllers::leadership::Leadership;
@@ -53,6 +55,7 @@ pub struct Controller {
     api_server: ApiServer,
     supervisors: ApiServerSupervisors,
     probes: Probes,
+    denied_list: DeniedList,
     leadership: Rc<Leadership>,
     _observation: tokio_util::task::AbortOnDropHandle<()>,
     proxy: Option<Proxy>,
@@ -113,6 +116,7 @@ impl Controller {
             settings: SettingsCheck::new(&context)?,
             binary: UpstreamBinary::new(context.child.program.clone()),
             probes: Probes::new(kind, &base, &bundle),
+            denied_list: DeniedList::default(),
             _observation: Rc::clone(&leadership).observe(standby),
             leadership,
             identity,
@@ -216,6 +220,7 @@ fn proxy(
 impl Supervised for Controller {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         self.probes.reset();
+        self.denied_list.reset(&self.context.registry);
         if let Some(settings) = &self.settings {
             let Context { config, child, .. } = &self.context;
             settings
@@ -236,6 +241,7 @@ impl Supervised for Controller {
         let ((arguments, version), ()) = tokio::try_join!(self.validated(), ready)?;
         if let Some(version) = version {
             let own = version.effective();
+            self.denied_list.minor.set(own.minor());
             self.context.registry.signal(|it| {
                 it.kubernetes_version = Some(own.to_string());
                 it.binary_version = version.emulated().map(|_| version.to_string());
@@ -263,7 +269,18 @@ impl Supervised for Controller {
         if self.leadership.restore.get() == RestoreDetector::Restored {
             self.context.restart_requester.request("etcd was restored, so the child's caches are stale");
         }
-        tokio::join!(self.probes.poll(), self.restart_if_locked_out()).0
+        let Context { config, registry, .. } = &self.context;
+        let search = self.denied_list.search(&self.api_server, &self.identity, registry);
+        let mut health = tokio::join!(self.probes.poll(), self.restart_if_locked_out(), search).0;
+        // The operator's own certificate can name a user without permissions, which must stop a rollout.
+        let has_default_user =
+            !config.credentials.files.contains_key(self.configuration.kind.client().name());
+        if health.ready.passed() {
+            self.denied_list.reset(registry);
+        } else if self.probes.is_unsynced.get() && has_default_user && self.denied_list.explains_unsynced() {
+            health.ready = ProbeOutcome::Passed;
+        }
+        health
     }
 
     fn leader_restart_delay(&self) -> Duration {

@@ -28,6 +28,8 @@ pub(crate) struct Probes {
     readiness: Option<HealthProbe>,
     /// When the last request was sent, if it passed.
     passed: Cell<Option<Instant>>,
+    /// Whether the last probe failed only because the scheduler has not filled its caches.
+    pub(crate) is_unsynced: Cell<bool>,
 }
 
 impl Probes {
@@ -38,6 +40,7 @@ impl Probes {
             liveness: probe(kind.liveness_path()),
             readiness: (kind.readiness_path() != kind.liveness_path()).then(|| probe(kind.readiness_path())),
             passed: Cell::new(None),
+            is_unsynced: Cell::new(false),
         }
     }
 
@@ -75,6 +78,9 @@ impl Probes {
         let liveness = async { self.liveness.poll(PROBE_WAIT).await.unwrap_or_else(slow) };
         let readiness = async { Some(self.readiness.as_ref()?.poll(PROBE_WAIT).await.unwrap_or_else(slow)) };
         let (alive, ready) = tokio::join!(liveness, readiness);
+        self.is_unsynced.set(
+            matches!(&ready, Some(HealthResponse::Failing(checks)) if checks == &["sched-handler-sync"]),
+        );
         Health { alive: is_alive(&alive), ready: ready.as_ref().unwrap_or(&alive).outcome() }
     }
 }

@@ -11,8 +11,9 @@ use k8s_openapi::api::coordination::v1::Lease;
 use net::health::{Problem, Reason, State, StatusRegistry};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::controllers::denial::denied;
 use crate::controllers::lease::{
-    LeaderLease, ReleaseOutcome, holder_of, is_held_by_host, own_hostname, version_of,
+    LeaderLease, LeaseError, ReleaseOutcome, holder_of, is_held_by_host, own_hostname, version_of,
 };
 use crate::controllers::restore::RestoreDetector;
 use crate::controllers::standby::Standby;
@@ -84,7 +85,12 @@ impl Leadership {
     }
 
     async fn poll(&self) -> Option<Lease> {
-        match self.lease.read().await {
+        let read = self.lease.read().await;
+        // Such a child passes its probes as a standby. Before it starts, the RBAC roles may not exist yet.
+        let is_denied = read.as_ref().is_err_and(LeaseError::is_forbidden) && self.registry.document().ready;
+        self.registry
+            .failure("leaseAccess", is_denied.then(|| denied(&self.registry, "read its leader Lease")));
+        match read {
             Ok(lease) => {
                 if let Some(version) = lease.as_ref().and_then(version_of) {
                     self.restore.set(self.restore.get().observe(version));

@@ -15,7 +15,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, PostParams};
-use net::tls::{TlsError, TlsFiles, kube_cause, kubernetes_client};
+use net::tls::{Rejection, TlsError, TlsFiles, kube_cause, kubernetes_client};
 
 use self::holder::released;
 
@@ -53,6 +53,13 @@ pub(crate) enum LeaseError {
     Client { lease: String, source: TlsError },
     #[error("request to the API server at {server} failed for the Lease {lease}")]
     Request { server: String, lease: String, source: Box<dyn std::error::Error + Send + Sync> },
+}
+
+impl LeaseError {
+    pub(crate) fn is_forbidden(&self) -> bool {
+        let Self::Request { source, .. } = self else { return false };
+        source.downcast_ref::<Rejection>().is_some_and(|it| it.0.code == 403)
+    }
 }
 
 impl LeaderLease {

@@ -89,6 +89,8 @@ pub enum Reason {
     PodsEvicted,
     /// A replica is missing or not ready, or a new Pod does not start.
     InstanceNotReady,
+    /// The hosted cluster denies requests of the control plane, for example by RBAC or an admission webhook.
+    RequestsDenied,
     /// No replica of a controller manager or the scheduler leads.
     NoLeader,
     /// An API server still uses its previous authenticators or encryption keys.
@@ -200,7 +202,8 @@ impl Reason {
             | Self::HostNameTaken
             | Self::ManifestFailed
             | Self::Unknown => (Effect::Degraded, OnWait::Wait),
-            Self::NoLeader
+            Self::RequestsDenied
+            | Self::NoLeader
             | Self::OutOfMemory
             | Self::EtcdDowngradeEnabled
             | Self::DefragmentationFailed

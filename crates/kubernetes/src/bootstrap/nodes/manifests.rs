@@ -26,7 +26,7 @@ use self::document::{Definition, DocumentError};
 use self::files::{Catalog, Listing};
 use super::support::{NodeSupport, Shared, first_of};
 use crate::bootstrap::bounded::{
-    self, APPLY, Projection, RequestError, failed, object_path, one_line, request,
+    self, APPLY, Projection, RequestError, failed, is_denial, object_path, one_line, request,
 };
 use crate::bootstrap::checks;
 use crate::bootstrap::reconcile::desired::{Desired, short_hash};
@@ -78,7 +78,16 @@ enum ApplyError {
     Immutable { action: String, field: String },
     /// The API server's message is dropped, because it can quote a secret.
     #[error("cannot {action}: status {code}; see why with `kubectl apply --server-side --dry-run=server`")]
-    Redacted { action: String, code: u16 },
+    Redacted { action: String, code: u16, is_denial: bool },
+}
+
+impl ApplyError {
+    fn is_denial(&self) -> bool {
+        matches!(
+            self,
+            Self::Request(RequestError { is_denial: true, .. }) | Self::Redacted { is_denial: true, .. }
+        )
+    }
 }
 
 /// The files that the last round has read. They outlast a sleep, unlike [`run`].
@@ -127,12 +136,13 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
         let others = managed.iter().map(Desired::path).filter(|it| is_complete && !defined.contains(it));
         shared.without_manifest.replace(others.collect());
         last_read.catalog.replace(catalog);
-        let problems = result.unwrap_or_else(|error| vec![error_chain(&error)]);
+        let (problems, denials) = result.unwrap_or_else(|error| (vec![error_chain(&error)], 0));
         let message = match problems.split_at_checked(MAX_REPORTED) {
             Some((first, others)) => first_of(&[first.join(" | ")], others.len() + 1),
             None => problems.join(" | "),
         };
-        checks::MANIFESTS.report(&support.registry, &message);
+        let check = if denials == problems.len() { checks::DENIED_MANIFESTS } else { checks::MANIFESTS };
+        check.report(&support.registry, &message);
         let until = Instant::now() + if problems.is_empty() { RESYNC_INTERVAL } else { backoff.next_delay() };
         while Instant::now() < until && inputs() == current {
             if shared.object_rounds.get() != object_rounds
@@ -151,14 +161,15 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
     }
 }
 
-/// Returns the problems. `unrecorded` holds a record that could not be written.
+/// Returns the problems, and how many of them are denials by admission. `unrecorded` holds a record
+/// that could not be written.
 async fn round(
     support: &NodeSupport,
     inputs: &(Listing, Option<HostPort>),
     managed: &[Desired],
     catalog: &mut Catalog,
     unrecorded: &mut Option<Record>,
-) -> Result<Vec<String>, RoundError> {
+) -> Result<(Vec<String>, usize), RoundError> {
     let client = &support.watching_client()?;
     let stored =
         read_record(client).await.map_err(|error| failed("read the record of applied manifests", error))?;
@@ -173,12 +184,16 @@ async fn round(
         *catalog = load.await.map_err(RoundError::Load)?;
     }
 
-    let mut problems = catalog.problems.clone();
+    let (mut problems, mut denials) = (catalog.problems.clone(), 0);
     let (first, others): (Vec<_>, Vec<_>) =
         due(catalog, &record, managed).into_iter().partition(|it| it.is_prerequisite());
     let mut applier = Applier { client, catalog, managed, record: &mut record, visited: BTreeSet::new() };
+    // Objects in a denied Namespace, or of a denied CRD, fail with other errors.
+    let mut lacks_prerequisite = false;
     for definition in first.into_iter().chain(others) {
         if let Err(why) = applier.apply(definition).await {
+            lacks_prerequisite |= why.is_denial() && definition.is_prerequisite();
+            denials += usize::from(why.is_denial() || lacks_prerequisite);
             problems.push(format!("manifest {}, line {}: {why}", definition.origin.file, definition.line));
         }
     }
@@ -197,11 +212,12 @@ async fn round(
             "data": { "applied": STANDARD.encode(json!(record).to_string()) },
         });
         if let Err(error) = send(client, &record_path(), secret.to_string()).await {
+            denials += usize::from(is_denial(&error));
             problems.push(failed("write the record of applied manifests", error).to_string());
             *unrecorded = Some(record);
         }
     }
-    Ok(problems)
+    Ok((problems, denials))
 }
 
 fn hashes(catalog: &Catalog) -> BTreeSet<&String> {
@@ -320,9 +336,10 @@ impl Applier<'_> {
 fn rejected(action: &str, error: kube::Error, is_secret: bool) -> ApplyError {
     let kube::Error::Api(status) = &error else { return failed(action, error).into() };
     let mut causes = status.details.iter().flat_map(|details| &details.causes);
-    match causes.find(|cause| cause.message.contains("is immutable")) {
+    let is_denial = is_denial(&error);
+    match causes.find(|cause| !is_denial && cause.message.contains("is immutable")) {
         Some(cause) => ApplyError::Immutable { action: action.to_owned(), field: one_line(&cause.field) },
-        None if is_secret => ApplyError::Redacted { action: action.to_owned(), code: status.code },
+        None if is_secret => ApplyError::Redacted { action: action.to_owned(), code: status.code, is_denial },
         None => failed(action, error).into(),
     }
 }

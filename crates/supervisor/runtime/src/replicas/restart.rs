@@ -14,6 +14,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_names::Component;
 use base_wait::Progress;
 use net::health::{HealthClient, RESTART_DETAIL, State, StatusDocument, StatusRegistry};
 use pki_certificates::{Change, acquire_restart_lock};
@@ -33,6 +34,9 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 /// Longest time a leader waits for the others to restart. Four of five etcd members take one to two
 /// minutes.
 const MAX_LEADER_WAIT: Duration = Duration::from_secs(300);
+/// Longest time that a controller waits for another replica to be ready. A tenant can break those
+/// replicas, and the restart only pauses the controller for some seconds.
+const MAX_CONTROLLER_WAIT: Duration = Duration::from_secs(120);
 
 /// The local state that decides whether a restart may proceed.
 #[derive(Debug, Clone)]
@@ -47,7 +51,7 @@ struct LocalState {
     in_leader_delay: bool,
 }
 
-/// Returns whether a pending restart may proceed, or the reason to wait. There is no deadline,
+/// Returns whether a pending restart may proceed, or the reason to wait. Waiting is safe,
 /// because an old CA or key is retired only when no instance uses it.
 fn may_restart(own: LocalState, others: PeerState) -> Result<(), String> {
     if let RestartCheck::Wait(why) = own.can_restart {
@@ -271,7 +275,16 @@ impl<S: Supervised> Restarter<'_, S> {
         // Only a waiting leader needs to know which peers are outdated. An empty `expected` saves
         // the requests for their status.
         let expected = if defers_to_peers { pending.trusted(&self.paths) } else { Trusted::new() };
-        let others = monitor.poll(&expected).await;
+        let is_controller = matches!(
+            document.component,
+            Component::KubeControllerManager | Component::KubeScheduler | Component::CloudControllerManager
+        );
+        let others = match monitor.poll(&expected).await {
+            PeerState::NoneReady if is_controller && pending.since.elapsed() >= MAX_CONTROLLER_WAIT => {
+                PeerState::None
+            }
+            others => others,
+        };
         let in_leader_delay =
             defers_to_peers && pending.since.elapsed() < self.component.leader_restart_delay();
         let can_restart = self.component.can_restart().await;
@@ -385,7 +398,7 @@ mod tests {
 
     #[test]
     fn a_postponed_restart_differs_from_one_that_has_not_started() {
-        let registry = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
+        let registry = StatusRegistry::new("etcd-0", Component::Etcd, "1");
         let is = |state, pid, ready: bool| {
             registry.enter(state, "test");
             registry.child(pid);
@@ -420,7 +433,7 @@ mod tests {
     async fn a_leader_without_known_replicas_waits_for_a_fixed_delay() {
         net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
-        let registry = StatusRegistry::new("scheduler-0", base_names::Component::KubeScheduler, "1");
+        let registry = StatusRegistry::new("scheduler-0", Component::KubeScheduler, "1");
         let restarter = restarter(directory.path(), directory.path().join("lock"), &registry);
         let mut monitor = PeerMonitor::new(Replicas::Listed(Vec::new()), restarter.health.clone());
         let pending = PendingRestart::by(&BUNDLE).unwrap();
@@ -437,12 +450,30 @@ mod tests {
         }
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn only_a_controller_stops_waiting_for_a_ready_replica() {
+        net::tls::install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        for (component, has_deadline) in [(Component::KubeScheduler, true), (Component::KubeApiserver, false)]
+        {
+            let registry = StatusRegistry::new("replica-0", component, "1");
+            let restarter = restarter(directory.path(), directory.path().join("lock"), &registry);
+            let mut monitor = PeerMonitor::new(restarter.replicas.clone(), restarter.health.clone());
+            let pending = PendingRestart::by(&BUNDLE).unwrap();
+            for may in [false, has_deadline] {
+                registry.readiness(ProbeOutcome::Passed);
+                assert_eq!(restarter.allowed(&pending, &mut monitor).await.is_ok(), may, "{component}");
+                tokio::time::advance(MAX_CONTROLLER_WAIT).await;
+            }
+        }
+    }
+
     #[tokio::test]
     async fn the_status_shows_why_a_restart_is_pending() {
         net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let lock_file = directory.path().join("lock");
-        let registry = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
+        let registry = StatusRegistry::new("etcd-0", Component::Etcd, "1");
         registry.child(Some(1));
         let restarter = restarter(directory.path(), lock_file.clone(), &registry);
         let (sender, changed) = mpsc::channel(1);
@@ -487,7 +518,7 @@ mod tests {
     async fn a_restart_is_pending_until_every_change_is_loaded() {
         net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
-        let registry = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
+        let registry = StatusRegistry::new("etcd-0", Component::Etcd, "1");
         let mut restarter = restarter(directory.path(), directory.path().join("lock"), &registry);
         restarter.replicas = Replicas::Listed(Vec::new());
         let (sender, changed) = mpsc::channel(2);
@@ -526,7 +557,7 @@ mod tests {
         net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let lock_file = directory.path().join("lock");
-        let registry = StatusRegistry::new("scheduler-0", base_names::Component::KubeScheduler, "1");
+        let registry = StatusRegistry::new("scheduler-0", Component::KubeScheduler, "1");
         registry.child(Some(1));
         let mut restarter = restarter(directory.path(), lock_file.clone(), &registry);
         let component = Restartable { check_duration: 4 * POLL_INTERVAL };
@@ -554,7 +585,7 @@ mod tests {
         net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let lock_file = directory.path().join("lock");
-        let registry = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
+        let registry = StatusRegistry::new("etcd-0", Component::Etcd, "1");
         let restarter = restarter(directory.path(), lock_file.clone(), &registry);
         let (sender, changed) = mpsc::channel(1);
         let (restarts, mut requests) = mpsc::channel(1);

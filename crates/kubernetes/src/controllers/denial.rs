@@ -1,0 +1,94 @@
+//! Finds and reports the requests of a controller that the hosted cluster denies
+//! (`docs/design/supervisors.md#denials`).
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use net::health::{Problem, Reason, StatusRegistry};
+use net::tls::TlsFiles;
+use supervisor_runtime::probes::api_servers::ApiServer;
+use tokio::time::Instant;
+
+use crate::controllers::health::PROBE_WAIT;
+
+const CHECK: &str = "schedulerLists";
+/// How long a scheduler may fill its caches before its permissions are checked.
+const USUAL_SYNC_TIME: Duration = Duration::from_secs(10);
+/// What kube-scheduler lists with its default feature gates, and from which minor version on. The source
+/// is `plugin/pkg/auth/authorizer/rbac/bootstrappolicy/testdata/cluster-roles.yaml` in Kubernetes.
+const LISTS: [(&str, u32); 19] = [
+    ("api/v1/nodes", 0),
+    ("api/v1/pods", 0),
+    ("api/v1/namespaces", 0),
+    ("api/v1/services", 0),
+    ("api/v1/replicationcontrollers", 0),
+    ("api/v1/persistentvolumes", 0),
+    ("api/v1/persistentvolumeclaims", 0),
+    ("apis/apps/v1/replicasets", 0),
+    ("apis/apps/v1/statefulsets", 0),
+    ("apis/policy/v1/poddisruptionbudgets", 0),
+    ("apis/storage.k8s.io/v1/storageclasses", 0),
+    ("apis/storage.k8s.io/v1/csinodes", 0),
+    ("apis/storage.k8s.io/v1/csidrivers", 0),
+    ("apis/storage.k8s.io/v1/csistoragecapacities", 0),
+    ("apis/storage.k8s.io/v1/volumeattachments", 0),
+    ("apis/resource.k8s.io/v1/deviceclasses", 0),
+    ("apis/resource.k8s.io/v1/resourceclaims", 0),
+    ("apis/resource.k8s.io/v1/resourceslices", 0),
+    ("apis/resource.k8s.io/v1/devicetaintrules", 37),
+];
+
+/// Returns the problem of a component that may not do `action`, such as `read its leader Lease`.
+pub(crate) fn denied(registry: &StatusRegistry, action: &str) -> Problem {
+    let component = registry.document().component;
+    Problem::new(
+        Reason::RequestsDenied,
+        format!("{component} does not work, because the hosted cluster does not let it {action}"),
+        "restore its RBAC roles and bindings in the hosted cluster, and check the flow control there",
+    )
+}
+
+/// The search for a denied list, which keeps a scheduler from filling its caches.
+#[derive(Default)]
+pub(crate) struct DeniedList {
+    /// The minor version that the child runs or emulates.
+    pub(crate) minor: Cell<u32>,
+    unsynced_since: Cell<Option<Instant>>,
+    next: Cell<usize>,
+    /// Stays set until the caches are filled, because the child needs up to a minute to retry a list.
+    is_found: Cell<bool>,
+}
+
+impl DeniedList {
+    /// Forgets the result. Call this when the caches are filled, and before a new child starts.
+    pub(crate) fn reset(&self, registry: &StatusRegistry) {
+        self.unsynced_since.take();
+        if self.is_found.take() {
+            registry.problem(CHECK, None);
+        }
+    }
+
+    /// Records that the caches are not filled. Returns whether a denial explains that.
+    pub(crate) fn explains_unsynced(&self) -> bool {
+        self.unsynced_since.update(|since| since.or_else(|| Some(Instant::now())));
+        self.is_found.get()
+    }
+
+    /// Tries the next list with the child's certificate, if the caches are overdue.
+    pub(crate) async fn search(&self, server: &ApiServer, identity: &TlsFiles, registry: &StatusRegistry) {
+        if self.is_found.get() || self.unsynced_since.get().is_none_or(|at| at.elapsed() < USUAL_SYNC_TIME) {
+            return;
+        }
+        let (path, first_minor) = LISTS[self.next.replace((self.next.get() + 1) % LISTS.len())];
+        if self.minor.get() < first_minor {
+            return;
+        }
+        let Ok(client) = server.client(identity, PROBE_WAIT) else { return };
+        // Flow control rejects a request that has been queued for a quarter of its timeout.
+        let response = client.get(format!("{}/{path}?limit=1&timeout=2s", server.url())).send().await;
+        if let Ok(code @ (403 | 429)) = response.map(|it| it.status().as_u16()) {
+            self.is_found.set(true);
+            registry.problem(CHECK, Some(denied(registry, &format!("list /{path} (HTTP {code})"))));
+        }
+    }
+}
