@@ -64,6 +64,55 @@ fn every_pod_is_restricted() -> Result<()> {
     Ok(())
 }
 
+/// Checks the Secret volumes and tokens of all containers, including those of Jobs.
+#[test]
+fn a_container_mounts_only_the_secrets_that_it_uses() -> Result<()> {
+    let stores = [BACKUP, r#"backup.credentialsSecret="second""#, "etcd.replicas=1"];
+    let restoring = Rendered::of(CHART, &["tests/scenarios/restore.yaml"], &stores)?;
+    assert!(restoring.objects().any(|it| it["kind"] == "Job"));
+    let external = r#"etcd.external={"endpoints":["https://etcd.example:2379"],"secretName":"etcd-client"}"#;
+    for rendered in [
+        restoring,
+        Rendered::of(CHART, &[EVERYTHING], &[NAMED])?,
+        Rendered::of(CHART, &[], &[external, r#"manifests=[{"secret":"manifests"}]"#])?,
+        Rendered::of(CHART, &[], &["paused=true"])?,
+    ] {
+        let jobs =
+            rendered.objects().filter(|it| it["kind"] == "Job").map(|it| ("job", &it["spec"]["template"]));
+        for (name, pod) in rendered.pods().chain(jobs) {
+            for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
+                let token = volume["name"].as_str().filter(|_| volume["projected"].is_object());
+                let Some(secret) = volume["secret"]["secretName"].as_str().or(token) else { continue };
+                let mounts = |it: &&Value| {
+                    it["volumeMounts"].as_array().into_iter().flatten().any(|it| it["name"] == volume["name"])
+                };
+                let users: Vec<_> =
+                    containers(pod).filter(mounts).filter_map(|it| it["name"].as_str()).collect();
+                assert!(token.is_some() || !users.is_empty(), "{name} does not mount {secret}");
+                for user in users {
+                    assert!(used_secrets(name, user).contains(&secret), "{name}: {user} mounts {secret}");
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the names of the Secrets and token volumes that a container needs.
+fn used_secrets(pod: &str, container: &str) -> &'static [&'static str] {
+    match (pod, container) {
+        ("job", _) | (_, "install") => &[],
+        (_, "certificate-authority" | "check-conditions") => &["management"],
+        ("demo-test", _) => &["demo-kubeconfig"],
+        (_, "restore") => &["management", "restore-identity", "store", "second"],
+        (_, "etcd-backup") => &["management", "caller", "second"],
+        (_, "kube-apiserver") => &["management", "caller", "etcd-client"],
+        (_, "cluster-bootstrap") => &["management", "caller", "manifests"],
+        (_, "cloud-controller-manager") => &["management", "caller", "cloud"],
+        _ => &["management", "caller"],
+    }
+}
+
 #[test]
 fn no_volume_keeps_cluster_autoscaler_from_removing_a_node() -> Result<()> {
     for chart in [CHART, EXAMPLE, "charts/examples/standalone-etcd"] {

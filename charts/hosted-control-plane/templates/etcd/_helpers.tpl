@@ -20,9 +20,10 @@
 {{- end }}
 
 {{/* The Pod template of that Job, as YAML. It is the member's template with an empty data volume, and no
-     Service or budget selects it. Argument: context. */}}
+     Service or budget selects it. It restores nothing and mounts no token. Argument: context. */}}
 {{- define "pilothouse.preflightPod" }}
-  {{- $pod := include "pilothouse.etcdPod" . | fromYaml }}
+  {{- $values := set (omit .Values "restore") "restore" (dict "url" "") }}
+  {{- $pod := include "pilothouse.etcdPod" (set (omit . "Values") "Values" $values) | fromYaml }}
   {{- $_ := set $pod.metadata.labels "app.kubernetes.io/component" "etcd-preflight" }}
   {{- /* The Job would never finish with a sidecar that keeps running. */}}
   {{- $noMesh := dict "metadata" (dict "labels" dict) "pod" (dict "excludeFromServiceMesh" true) }}
@@ -32,6 +33,13 @@
   {{- $data := dict "name" "data" "emptyDir" (dict "sizeLimit" "256Mi") }}
   {{- $_ := set $pod.spec "volumes" (append $pod.spec.volumes $data) }}
   {{- $container := omit (first $pod.spec.containers) "ports" }}
+  {{- $mounts := list }}
+  {{- range $mount := $container.volumeMounts }}
+    {{- if not (has $mount.name (list "caller" "management")) }}
+      {{- $mounts = append $mounts $mount }}
+    {{- end }}
+  {{- end }}
+  {{- $_ := set $container "volumeMounts" $mounts }}
   {{- /* Admission policies often require probes. The command ends before this delay. */}}
   {{- $probe := dict "tcpSocket" (dict "port" 8686) "initialDelaySeconds" 300 }}
   {{- $_ := set $container "livenessProbe" $probe }}

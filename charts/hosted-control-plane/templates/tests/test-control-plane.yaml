@@ -112,9 +112,11 @@ spec:
         - {name: management, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
   volumes:
     {{- include "pilothouse.managementVolume" . | nindent 4 }}
+    {{- if not .Values.paused }}
     {{- /* The kubelet does not start the Pod until this Secret exists. */}}
     - name: kubeconfig
       secret: {secretName: {{ $release }}-kubeconfig, defaultMode: 0440}
+    {{- end }}
     - name: objects
       configMap: {name: {{ $name }}}
     - name: cache
