@@ -601,7 +601,8 @@ apiServer:
   resources:
     requests: {cpu: 250m, memory: 768Mi}
     limits: {memory: 2Gi}
-  # -- Additional arguments for kube-apiserver, each written as `--flag=value`.
+  # -- Additional arguments for kube-apiserver, each written as `--flag=value`. Tenants can read them
+  # at `/flagz`, so do not include credentials.
   # @schema {like: etcd.extraArgs}
   # @change conditional. `--etcd-prefix` is fixed, and so are the resources in
   #   `--etcd-servers-overrides`, except Events. `--api-audiences` must keep one audience. Other

@@ -109,6 +109,40 @@ async fn namespace_admin_can_install_upgrade_and_uninstall() {
     assert!(String::from_utf8_lossy(&switch.stderr).contains("has its own etcd"), "{switch:?}");
     management.helm(HELM, "install custom", Some(&example()), &[]);
     management.pods("custom", 4).await;
+    the_policy_of_the_guide_rejects_only_token_secrets(&management).await;
+}
+
+async fn the_policy_of_the_guide_rejects_only_token_secrets(management: &Management) {
+    let policy = chart().join("../../docs/how-to/secret-type-policy.yaml");
+    management.run(Command::new(component("kubectl")).args(["apply", "-f"]).arg(policy));
+    let create = |kind: &str| {
+        let metadata = serde_json::json!({"name": "small-kubeconfig", "annotations": {"kubernetes.io/service-account.name": "none"}});
+        let secret =
+            serde_json::json!({"apiVersion": "v1", "kind": "Secret", "type": kind, "metadata": metadata});
+        let mut file = tempfile::NamedTempFile::new().expect("a file");
+        write!(file, "{secret}").expect("it is written");
+        Command::new(component("kubectl"))
+            .arg("--as=system:serviceaccount:tenants:small-certificate-authority")
+            .args([
+                "apply",
+                "--server-side",
+                "--dry-run=server",
+                "--validate=false",
+                "--namespace=tenants",
+                "-f",
+            ])
+            .arg(file.path())
+            .env("KUBECONFIG", management.plane.kubeconfig())
+            .output()
+            .expect("it starts")
+    };
+    eventually("the policy rejects a token Secret", Duration::from_secs(30), async || {
+        let output = create("kubernetes.io/service-account-token");
+        if String::from_utf8_lossy(&output.stderr).contains("must not create") { Ok(()) } else { Err(output) }
+    })
+    .await;
+    let allowed = create("Opaque");
+    assert!(allowed.status.success(), "{allowed:?}");
 }
 
 async fn install_upgrade_uninstall(management: &Management, helm: &str, release: &str) {
