@@ -1342,6 +1342,11 @@ podMonitor:
   # @schema {items: {type: object}}
   # @change safe
   metricRelabelings: []
+  # -- Most samples that Prometheus accepts from one port of a Pod, or 0 for no limit. A larger scrape
+  # fails. An API server has about 21,000, and a tenant adds about 320 with each CRD in use.
+  # @schema {minimum: 0}
+  # @change safe
+  sampleLimit: 200000
 
 prometheusRule:
   # -- Create a Prometheus Operator PrometheusRule with alerts for this control plane. Requires

@@ -110,6 +110,7 @@ tests:
     template: monitoring/podmonitor.yaml
     set: {podMonitor: {enabled: true, interval: 15s, labels: {release: prometheus, app.kubernetes.io/name: other}}}
     asserts:
+      - equal: {path: spec.sampleLimit, value: 200000}
       - equal: {path: metadata.labels.release, value: prometheus}
       - equal: {path: 'metadata.labels["app.kubernetes.io/name"]', value: hosted-control-plane}
       - equal:

@@ -47,6 +47,7 @@ const UNCHANGED: &[(&str, &str)] = &[
     ("podMonitor.labels", "the test cluster has no PodMonitors"),
     ("podMonitor.interval", "the test cluster has no PodMonitors"),
     ("podMonitor.metricRelabelings", "the test cluster has no PodMonitors"),
+    ("podMonitor.sampleLimit", "the test cluster has no PodMonitors"),
     ("prometheusRule.enabled", "the test cluster has no PrometheusRules"),
     ("prometheusRule.labels", "the test cluster has no PrometheusRules"),
     ("prometheusRule.alertLabels", "the test cluster has no PrometheusRules"),

@@ -36,6 +36,7 @@ metadata:
   labels:
     {{- include "pilothouse.labels" (dict "root" $ "name" "monitoring" "custom" $monitor) | nindent 4 }}
 spec:
+  sampleLimit: {{ int $monitor.sampleLimit }}
   selector:
     matchLabels:
       app.kubernetes.io/name: hosted-control-plane

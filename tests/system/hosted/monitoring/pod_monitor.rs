@@ -14,6 +14,7 @@ use test_harness::hosted::Tenant;
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Specification {
+    sample_limit: u64,
     selector: Selector,
     pod_metrics_endpoints: Vec<Endpoint>,
 }
@@ -79,6 +80,7 @@ pub(super) async fn scrape_configurations(tenant: &Tenant, monitor: &Value, dire
         let relabel = |rule: &Relabeling| json!({"source_labels": rule.source_labels, "regex": rule.regex, "action": rule.action});
         let mut configuration = json!({
             "job_name": endpoint.port,
+            "sample_limit": monitor.sample_limit,
             "metrics_path": endpoint.path,
             "scrape_interval": endpoint.interval,
             "scheme": endpoint.scheme.as_deref().unwrap_or("http"),

@@ -49,7 +49,7 @@ const KEY_SCOPES: &[(Scope, &[&str])] = &[
         "addons.apiServerProxy.externalAddress", "addons.apiServerProxy.nodeAddress",
         "backup.egress",
         "clusterAPI.bootstrapServiceAccount",
-        "podMonitor.labels", "podMonitor.interval", "podMonitor.metricRelabelings",
+        "podMonitor.labels", "podMonitor.interval", "podMonitor.metricRelabelings", "podMonitor.sampleLimit",
     ]),
 
     (Scope::Derived, &[
