@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use aws_lc_rs::hmac;
 use base_fs::FileError;
 use base_names::objects::{SETTINGS_RECORD_KEY, VERSION_RECORD_KEY};
 use base_telemetry::error_chain;
@@ -12,13 +11,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::ConfigMap;
 use net::management_api::{ManagementApi, ManagementError, find};
-use pki_age::{AgeError, Identity, KeyBundle, Recipient};
-use pki_certificates::{BackupKeys, PublishedGenerations, SharedKeySet, sha256_hex};
+use pki_age::{AgeError, KeyBundle, Recipient};
+use pki_certificates::{BackupKeys, PublishedGenerations, sha256_hex};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::AuthorityKeys;
-use crate::generate::{FORMAT_VERSION, json, lineage};
+use crate::generate::{FORMAT_VERSION, json};
 use crate::key_set_id::KeySetId;
 use crate::rotation::StoredKeys;
 
@@ -38,24 +37,11 @@ pub(crate) struct BundledKeys {
     pub(crate) kubernetes_version: Option<String>,
     /// The content of the settings record, if the control plane has one.
     pub(crate) settings_record: Option<String>,
-    /// See [`Self::lineage`]. Only a restored control plane writes it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) lineage: Option<String>,
+    /// Equal in all timelines that restores made of one cluster.
+    pub(crate) data_identity: String,
 }
 
 impl BundledKeys {
-    /// Returns what all timelines that restores made of one cluster have in common: a hash of the first
-    /// encryption keys of its first installation.
-    ///
-    /// Those keys are secret, so someone who can write to the store cannot claim a lineage. They are also
-    /// never imported, so an empty reinstallation with the operator's own CA has another one.
-    pub(crate) fn lineage(&self) -> String {
-        self.lineage.clone().unwrap_or_else(|| {
-            let set = self.key_sets.get(KeySetId::Shared(SharedKeySet::Encryption).name());
-            set.map(|set| lineage(&set.keys)).unwrap_or_default()
-        })
-    }
-
     /// Takes the key sets `ids` from `later`, unless the first of them is rotated further here. Returns
     /// whether that is a newer generation.
     pub(crate) fn take_rotated(&mut self, later: &mut Self, ids: &[KeySetId]) -> bool {
@@ -143,7 +129,7 @@ impl Bundler {
             admin_kubeconfig: keys.admin_kubeconfig(),
             kubernetes_version: records.version,
             settings_record: None,
-            lineage: keys.lineage().map(str::to_owned),
+            data_identity: keys.data_identity().to_owned(),
         };
         let recipients: Vec<String> = self.recipients.iter().map(ToString::to_string).collect();
         let record: Value = records.settings.as_ref().and_then(|text| text.parse().ok()).unwrap_or_default();
@@ -151,7 +137,7 @@ impl Bundler {
         let record_id = records.settings.as_ref().map(|text| sha256_hex(text.as_bytes()));
 
         let plaintext = json(&BundledKeys { settings_record: records.settings, ..without_record });
-        let identity = data_identity(keys);
+        let identity = keys.data_identity().to_owned();
         let generations = stored().map(|(id, stored)| (id.published_name(), stored.keys.generation));
         let admin_kubeconfig = (PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), keys.admin_kubeconfig());
         Ok(BackupKeys {
@@ -172,13 +158,4 @@ fn portable(mut stored: StoredKeys) -> StoredKeys {
         rotation.checkpoint = None;
     }
     stored
-}
-
-/// Derives the identity that encrypts etcd's data from the manifest. The manifest holds hashes of
-/// private keys and is stored with them, so it is secret. Unlike any key, it survives rotations.
-fn data_identity(keys: &AuthorityKeys) -> String {
-    let key = hmac::Key::new(hmac::HMAC_SHA256, keys.manifest_hash().as_bytes());
-    let mut seed = [0; 32];
-    seed.copy_from_slice(hmac::sign(&key, b"pilothouse backup data identity").as_ref());
-    Identity::text_from_seed(&seed)
 }

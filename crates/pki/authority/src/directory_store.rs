@@ -15,8 +15,8 @@ use rcgen::KeyPair;
 use time::OffsetDateTime;
 
 use crate::generate::{
-    FORMAT_VERSION, MANIFEST, Manifest, certificate_file, generate_files, json, key_file, other_format,
-    stored_file,
+    FORMAT_VERSION, MANIFEST, Manifest, certificate_file, generate_files, json, key_file, manifest_hash,
+    other_format, stored_file,
 };
 use crate::key_set_id::KeySetId;
 use crate::keys::PairError;
@@ -154,7 +154,7 @@ fn read_manifest(directory: &Path) -> Result<(Manifest, String), StateError> {
     }
     let manifest = serde_json::from_slice(&content)
         .map_err(|error| StateError::Damaged { path, reason: error.to_string() })?;
-    Ok((manifest, sha256_hex(&content)))
+    Ok((manifest, manifest_hash(&content)))
 }
 
 /// Reads a CA. The initial CA is verified by the manifest, and a rotated CA by its own checksum.

@@ -6,6 +6,7 @@
 /// Lists the cluster CA both as a Secret and as files.
 pub(crate) const MANIFEST_1: &str = r#"{
   "formatVersion": 1,
+  "dataIdentity": "fake identity",
   "created": "2026-12-01T12:00:00Z",
   "sha256": {
     "cluster": "58e7b0d8bb0c68ccc6e7be343e50bc8fefcaf46bb4be08b0bd357b5b67cd3b6c",

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use pki_age::Identity;
 use pki_certificates::{Authority, SharedKeySet, SharedKeys, TokenAlgorithm, sha256_hex};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyPair, KeyUsagePurpose};
 use serde::{Deserialize, Serialize};
@@ -37,10 +38,13 @@ pub(crate) const MANIFEST: &str = "manifest.json";
 const ENCRYPTION_KEY_LENGTH: usize = 32;
 
 /// Checksums of the initial keys. Used to detect missing, damaged or swapped keys.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Manifest {
     pub(crate) format_version: u32,
+    /// The random age identity that encrypts and authenticates the backup. A restore passes it on, so it
+    /// also identifies the cluster.
+    pub(crate) data_identity: String,
     #[serde(with = "time::serde::rfc3339")]
     pub(crate) created: OffsetDateTime,
     /// SHA-256 of each file.
@@ -51,9 +55,15 @@ pub(crate) struct Manifest {
     /// The admin kubeconfig number of a restored control plane.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) admin_kubeconfig: Option<u64>,
-    /// The lineage of the backup that the keys were restored from.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) lineage: Option<String>,
+}
+
+/// Returns the SHA-256 of a manifest without the line of its data identity, which has its own checksum.
+///
+/// Replicas that import the same keys must agree on this hash before one of them has stored its manifest.
+pub(crate) fn manifest_hash(manifest: &[u8]) -> String {
+    let lines = manifest.split_inclusive(|byte| *byte == b'\n');
+    let others: Vec<_> = lines.filter(|line| !line.starts_with(br#"  "dataIdentity":"#)).collect();
+    sha256_hex(&others.concat())
 }
 
 /// Returns the version of a manifest or key bundle, unless it is [`FORMAT_VERSION`] or unreadable.
@@ -71,17 +81,6 @@ pub(crate) struct EncryptionKey {
     /// When a rotation found that etcd no longer needs this key, in seconds since the Unix epoch.
     #[serde(rename = "retiredAt", default, skip_serializing_if = "Option::is_none")]
     pub(crate) retired_at: Option<i64>,
-    /// The [`lineage`] of the keys that this one succeeds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) lineage: Option<String>,
-}
-
-/// Returns a hash of an installation's first encryption keys. Each rotation passes it on.
-pub(crate) fn lineage(encryption: &SharedKeys) -> String {
-    let file = encryption.files.get(SharedKeySet::ENCRYPTION).map_or("", String::as_str);
-    let keys: Vec<EncryptionKey> = serde_json::from_str(file).unwrap_or_default();
-    let inherited = keys.into_iter().find_map(|key| key.lineage);
-    inherited.unwrap_or_else(|| sha256_hex(&json(&("lineage", &encryption.files))))
 }
 
 pub(crate) fn certificate_file(authority: Authority) -> String {
@@ -117,11 +116,11 @@ pub(crate) fn generate_files(
     }
     let manifest = Manifest {
         format_version: FORMAT_VERSION,
+        data_identity: Identity::generate_text(),
         created: now,
         sha256: files.iter().map(|(name, content)| (name.clone(), sha256_hex(content))).collect(),
         origin: None,
         admin_kubeconfig: None,
-        lineage: None,
     };
     files.push((MANIFEST.to_owned(), json(&manifest)));
     Ok(files)
@@ -191,7 +190,7 @@ pub(crate) fn new_encryption_secret() -> Result<String, GenerateError> {
 
 /// Generates the first generation of the encryption set, with one key.
 pub(crate) fn new_encryption_keys(name: String) -> Result<SharedKeys, GenerateError> {
-    let keys = [EncryptionKey { name, secret: new_encryption_secret()?, retired_at: None, lineage: None }];
+    let keys = [EncryptionKey { name, secret: new_encryption_secret()?, retired_at: None }];
     let content = String::from_utf8_lossy(&json(&keys)).into_owned();
     Ok(SharedKeys { generation: 1, files: BTreeMap::from([(SharedKeySet::ENCRYPTION.to_owned(), content)]) })
 }

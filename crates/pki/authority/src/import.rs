@@ -22,7 +22,7 @@ pub use self::provided::PROVIDED_FILES;
 pub(crate) use self::provided::has_cluster_key;
 pub use self::provided_ca::ServedNames;
 use crate::backup::BundledKeys;
-use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json, other_format, stored_file};
+use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json, manifest_hash, other_format, stored_file};
 use crate::key_set_id::KeySetId;
 use crate::keys::{IMPORTED, SigningAuthority};
 use crate::rotation::{Rotation, Stage, StoredKeys};
@@ -101,7 +101,7 @@ impl DataKeys {
         let file = keys.key_sets.get(id.name()).and_then(|set| set.keys.files.get(SharedKeySet::ENCRYPTION));
         Ok(Self {
             encryption_keys: file.ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?.clone(),
-            lineage: keys.lineage(),
+            lineage: keys.data_identity,
             kubernetes_version: keys.kubernetes_version,
         })
     }
@@ -110,7 +110,7 @@ impl DataKeys {
 /// What the manifest of restored keys takes from the backup.
 struct Restored {
     admin_kubeconfig: u64,
-    lineage: String,
+    data_identity: String,
 }
 
 impl ImportedKeys {
@@ -125,7 +125,7 @@ impl ImportedKeys {
         let warnings = keep_later_rotations(&mut newest, bundles.later, identity);
         let restored = Restored {
             admin_kubeconfig: newest.admin_kubeconfig.max(bundles.admin_kubeconfig),
-            lineage: newest.lineage(),
+            data_identity: newest.data_identity.clone(),
         };
         let mut stored = BTreeMap::new();
         for id in *KeySetId::ALL {
@@ -160,7 +160,7 @@ impl ImportedKeys {
         Ok(Self { warnings, ..Self::with_manifest(stored, origin, None)? })
     }
 
-    /// The manifest depends only on the arguments, so that concurrent replicas write the same one.
+    /// The manifest's hash depends only on the arguments, so that the Secrets of concurrent replicas fit.
     fn with_manifest(
         mut stored: BTreeMap<KeySetId, StoredKeys>,
         origin: &str,
@@ -177,9 +177,9 @@ impl ImportedKeys {
             sha256: BTreeMap::from([("origin".to_owned(), sha256_hex(&json(&cluster.keys)))]),
             origin: Some(origin.to_owned()),
             admin_kubeconfig: restored.as_ref().map(|restored| restored.admin_kubeconfig),
-            lineage: restored.map(|restored| restored.lineage),
+            data_identity: restored.map_or_else(Identity::generate_text, |restored| restored.data_identity),
         });
-        let hash = sha256_hex(&manifest);
+        let hash = manifest_hash(&manifest);
         for (id, set) in &mut stored {
             let mut keys = set.keys.clone();
             if matches!(id, KeySetId::Authority(_)) {
@@ -253,13 +253,13 @@ impl ImportedKeys {
 /// back no retired key. Also takes their settings record, which describes the nodes as they are now.
 /// Returns what the operator has to know.
 fn keep_later_rotations(keys: &mut BundledKeys, later: &[Vec<u8>], identity: &Identity) -> Vec<String> {
-    let lineage = keys.lineage();
     let authorities = Authority::ALL.map(KeySetId::Authority);
     let signing_key = [KeySetId::Shared(SharedKeySet::ServiceAccount)];
     let mut warnings = BTreeSet::new();
     for bundle in later {
         // An unusable or unrelated timeline must not prevent the restore of an intact one.
-        let Some(mut later) = open(bundle, identity).ok().filter(|later| later.lineage() == lineage) else {
+        let Some(mut later) = open(bundle, identity).ok().filter(|it| it.data_identity == keys.data_identity)
+        else {
             warnings.insert(
                 "the keys of a later timeline are not used, because they are unreadable or not known to \
                  come from this cluster; if you rotated this cluster's keys in it, rotate them again",

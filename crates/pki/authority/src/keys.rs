@@ -38,8 +38,8 @@ pub struct AuthorityKeys {
     authorities: RefCell<BTreeMap<Authority, Rc<SigningAuthority>>>,
     /// SHA-256 of the manifest, which identifies the control plane.
     manifest_hash: String,
-    /// The lineage of restored keys.
-    lineage: Option<String>,
+    /// The age identity of the backup, from the manifest.
+    data_identity: String,
     /// When the keys become stale unless they are read again. `None` if there is no other writer.
     fresh_until: Cell<Option<Instant>>,
     /// Asks the store to read the keys again.
@@ -90,7 +90,7 @@ impl AuthorityKeys {
         Ok(Self {
             stored: RefCell::new(stored),
             authorities: RefCell::new(authorities),
-            lineage: None,
+            data_identity: String::new(),
             manifest_hash,
             fresh_until: Cell::new(None),
             refresh_due: Notify::new(),
@@ -100,15 +100,15 @@ impl AuthorityKeys {
         })
     }
 
-    /// Applies what the manifest records about a restore.
+    /// Applies what the manifest records about the backup and a restore.
     pub(crate) fn apply_manifest(&mut self, manifest: &Manifest) {
         self.raise_admin_kubeconfig(manifest.admin_kubeconfig.unwrap_or_default());
         self.restored = manifest.origin.as_deref().is_some_and(|origin| origin != IMPORTED);
-        self.lineage.clone_from(&manifest.lineage);
+        self.data_identity.clone_from(&manifest.data_identity);
     }
 
-    pub(crate) fn lineage(&self) -> Option<&str> {
-        self.lineage.as_deref()
+    pub(crate) fn data_identity(&self) -> &str {
+        &self.data_identity
     }
 
     pub(crate) fn are_restored(&self) -> bool {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use base_process::{Spawn, capture};
 use k8s_openapi::api::core::v1::ConfigMap;
 use test_harness::{
-    Credentials, KubeadmControlPlane, LocalPlane, SMALLEST, binary, client, create_secret, create_token,
-    eventually, has_secret, older_components, stored_objects,
+    Backups, Credentials, KubeadmControlPlane, LocalPlane, SMALLEST, binary, client, create_secret,
+    create_token, eventually, has_secret, older_components, stored_objects,
 };
 
 /// kubeadm's defaults.
@@ -50,9 +50,19 @@ async fn a_kubeadm_cluster_keeps_its_credentials_and_its_secrets_get_encrypted()
     assert_waits(older, "the snapshot is from etcd 3.7, which etcd 3.6").await;
 
     println!("the import");
-    let mut plane = importing(&old, &snapshot, &[SUBNET]);
+    let backups = Backups::in_directory();
+    let backup = format!("--set=backup.url={},backup.recipients={{{}}}", backups.url, backups.recipient());
+    let mut rehearsal = importing(&old, &snapshot, &[SUBNET, &backup]);
+    rehearsal.start();
+    rehearsal.until_ready(TIMEOUT).await;
+    drop(rehearsal);
+    let mut plane = importing(&old, &snapshot, &[SUBNET, &backup]);
     plane.start();
     plane.until_ready(TIMEOUT).await;
+    let timelines = backups.catalog().await.timelines;
+    let (first, second) =
+        (backups.data_identity(&timelines[0]).await, backups.data_identity(&timelines[1]).await);
+    assert_ne!(first.recipient(), second.recipient(), "the backup's key follows from the imported files");
     let url = format!("https://127.0.0.1:{}", plane.port());
     let super_admin = Credentials::read(&old.file("super-admin.conf")).await;
     assert!(has_secret(&super_admin.client(&url), "shop", "password").await);

@@ -135,6 +135,7 @@ proptest! {
         let imported = restore(&newest, &at_target, 1).unwrap();
         prop_assert_eq!(imported.kubernetes_version.as_deref(), Some("1.36.1"));
         let restored = read_back(&imported);
+        prop_assert_eq!(restored.data_identity(), &newest.identity);
         prop_assert_eq!(restored.admin_kubeconfig(), 3);
         prop_assert!(restored.are_restored() && !keys.are_restored());
         for id in *KeySetId::ALL {
@@ -162,7 +163,6 @@ fn a_restore_of_an_earlier_timeline_brings_back_no_retired_ca_or_signing_key() {
     let imported = restore_before(&first, &[stored_keys(&second), before_the_rotation]);
     assert_eq!(imported.warnings.len(), 2, "{:?}", imported.warnings);
     let restored = read_back(&imported);
-    assert!(restored.lineage().is_some() && restored.lineage() == second.lineage());
     for id in *KeySetId::ALL {
         let (found, later) = (restored.stored(id).unwrap(), second.stored(id).unwrap());
         let is_later = later.keys.files.iter().all(|(name, text)| found.keys.files[name] == *text);
@@ -291,8 +291,13 @@ fn only_the_intermediate_of_a_tls_secret_is_trusted() {
     let consent = [rejection.split(' ').find(|it| it.starts_with("intermediate-ca/")).unwrap().to_owned()];
     let import = |files: &[(&str, &str)]| import_accepting(files, &consent);
     let (first, second) = (import(&files).unwrap(), import(&files).unwrap());
-    assert_eq!(first.manifest.0, second.manifest.0, "replicas must agree on the manifest");
+    assert_eq!(manifest_hash(&first.manifest.0), manifest_hash(&second.manifest.0), "replicas must agree");
     let keys = read_back(&first);
+    assert_ne!(
+        bundle(&keys, "").identity,
+        bundle(&read_back(&second), "").identity,
+        "it follows from the CA"
+    );
     assert!(first.warnings.is_empty());
     assert!(import(&[("ca.crt", &own), ("ca.key", files[1].1)]).unwrap().warnings[0].contains("CN=root"));
     assert_eq!(pem_blocks(&keys.bundle(Authority::Cluster), "CERTIFICATE"), [own.as_str()]);
@@ -415,7 +420,7 @@ fn format_1_of_a_bundle_is_stable_and_a_newer_format_is_rejected() {
     };
     let sample = json!({
         "formatVersion": 1, "keySets": {"etcd": ROTATED_1.parse::<Value>().unwrap()}, "adminKubeconfig": 3,
-        "kubernetesVersion": "1.37.2", "settingsRecord": "{}",
+        "kubernetesVersion": "1.37.2", "settingsRecord": "{}", "dataIdentity": "fake identity",
     });
     assert_eq!(read(&sample.to_string()).unwrap(), sample);
     assert!(read(NEWER).unwrap_err().to_string().contains("format version 2"));

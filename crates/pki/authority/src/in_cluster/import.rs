@@ -13,14 +13,14 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::ObjectMeta;
 use net::management_api::{create_only, find, replace};
-use pki_certificates::{Authority, sha256_hex};
+use pki_certificates::Authority;
 use time::OffsetDateTime;
 
 use super::secret_contents::stored_data;
 use super::secret_error::SecretStoreError;
 use super::secret_plan::ORDER;
 use super::secret_store::SecretStore;
-use crate::generate::MANIFEST;
+use crate::generate::{MANIFEST, manifest_hash};
 use crate::import::{
     BundledSettings, ImportError, ImportedKeys, RestoreBundles, ServedNames, has_cluster_key, is_same_origin,
 };
@@ -92,7 +92,7 @@ impl SecretStore {
             };
         }
         let keys = self.load(source, names, now).await?;
-        let hash = sha256_hex(&keys.manifest.0);
+        let hash = manifest_hash(&keys.manifest.0);
         for (id, secret) in &secrets {
             let data = secret.data.clone().unwrap_or_default();
             let stored = self.contents(&secrets, |contents| contents.stored_keys(*id, &data));

@@ -11,7 +11,7 @@ use time::OffsetDateTime;
 use super::secret_error::SecretStoreError;
 use super::secret_plan::ORDER;
 use crate::AuthorityKeys;
-use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json, other_format};
+use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json, manifest_hash, other_format};
 use crate::key_set_id::KeySetId;
 use crate::keys::{PairError, SigningAuthority};
 use crate::rotation::StoredKeys;
@@ -52,7 +52,7 @@ impl Contents<'_> {
                 .collect(),
             origin: None,
             admin_kubeconfig: None,
-            lineage: None,
+            data_identity: pki_age::Identity::generate_text(),
         };
         let mut first = self.secrets.get(&ORDER[0]).cloned();
         if let Some(first) = &mut first {
@@ -96,7 +96,7 @@ impl Contents<'_> {
     /// SHA-256 of the manifest, or an empty string if there is no manifest yet.
     fn manifest_hash(&self) -> String {
         let first = self.secrets.get(&ORDER[0]);
-        first.and_then(|first| data(first).get(MANIFEST)).map_or_else(String::new, |it| sha256_hex(&it.0))
+        first.and_then(|first| data(first).get(MANIFEST)).map_or_else(String::new, |it| manifest_hash(&it.0))
     }
 
     /// Decodes one Secret. The caller must verify the checksum.

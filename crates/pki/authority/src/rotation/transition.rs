@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 
 use super::planner::Stage;
 use super::stored::{Rotation, StoredKeys};
-use crate::generate::{EncryptionKey, encryption_name, json, lineage, new_encryption_secret, next_authority};
+use crate::generate::{EncryptionKey, encryption_name, json, new_encryption_secret, next_authority};
 use crate::key_set_id::KeySetId;
 use crate::{GenerateError, token_key};
 
@@ -164,7 +164,6 @@ fn encryption(
                 name: encryption_name(old + 1),
                 secret: new_encryption_secret()?,
                 retired_at: None,
-                lineage: Some(lineage(keys)),
             });
         }
         // The first key in the list encrypts.
@@ -279,15 +278,6 @@ mod tests {
         )
         .unwrap();
         assert_eq!(names(&again), "key2 key3");
-    }
-
-    #[test]
-    fn every_stage_keeps_the_lineage_of_its_installation() {
-        let lineages: Vec<_> =
-            rotated(SharedKeySet::Encryption).iter().map(|stored| lineage(&stored.keys)).collect();
-        assert!(lineages.iter().all(|later| *later == lineages[0]), "{lineages:?}");
-        let other = crate::generate::new_encryption_keys(encryption_name(1)).unwrap();
-        assert_ne!(lineage(&other), lineages[0]);
     }
 
     proptest! {
