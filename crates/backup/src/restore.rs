@@ -191,6 +191,7 @@ impl Restore {
 
     /// Like [`Self::plan`], with the store and the identity of `source` already opened.
     pub async fn plan_in(store: Store, identity: Identity, source: &Source) -> Result<Self, RestoreError> {
+        let store = Box::pin(store.unlock(&identity)).await?;
         let catalog = store.catalog().await?;
         let plan = catalog.plan(source.cluster.as_deref(), source.target)?;
         Box::pin(Self::with_plan(store, identity, source, catalog, plan)).await
@@ -214,7 +215,7 @@ impl Restore {
         // A fallback during the download must restore the same state.
         let plan = plan.timeline.plan(Target::Revision(state.point.revision))?;
         Ok(Self {
-            highest_revision: catalog.highest_revision(),
+            highest_revision: catalog.highest_revision(&plan.timeline),
             admin_kubeconfig: plan.timeline.admin_kubeconfig(),
             source: source.clone(),
             store,
@@ -250,7 +251,11 @@ impl Restore {
         }
         let (mut other_store, mut other) = (None, Catalog::default());
         if let Some(backup) = backup.filter(|it| it.url != self.source.store.url) {
-            let store = other_store.insert(Store::open(backup).map_err(RestoreError::BackupStore)?);
+            let mut store = Store::open(backup).map_err(RestoreError::BackupStore)?;
+            // A key must have the same index in both catalogs.
+            store.keys.clone_from(&self.store.keys);
+            let unlocked = Box::pin(store.unlock(&self.identity)).await;
+            let store = other_store.insert(unlocked.map_err(RestoreError::BackupStore)?);
             other = store.catalog().await.map_err(RestoreError::BackupStore)?;
         }
         let (selected, source) = (&self.plan.timeline, &self.source);
@@ -263,10 +268,11 @@ impl Restore {
                 |it: &&Timeline| it.info.cluster == name || it.info.cluster == selected.info.cluster;
             related.extend(catalog.timelines.iter().filter(is_related).filter_map(|it| Some((store?, it))));
         }
+        related.retain(|(_, it)| it.key_index == selected.key_index);
         for (_, timeline) in &related {
             self.admin_kubeconfig = self.admin_kubeconfig.max(timeline.admin_kubeconfig());
         }
-        self.highest_revision = self.highest_revision.max(other.highest_revision());
+        self.highest_revision = self.highest_revision.max(other.highest_revision(selected));
 
         related.retain(|(_, it)| it.info.created >= selected.info.created);
         related.sort_by_key(|(_, it)| it.info.created);

@@ -3,12 +3,13 @@
 //! A backup of one etcd cluster is a [`Timeline`]: snapshots (bases), a log of all changes in
 //! segments, and key bundles. `docs/reference/backup-format.md` describes the objects.
 //!
-//! To restore, read the [`Catalog`], turn a [`Target`] into a [`Plan`], stream its base with
-//! [`Store::read_base`], and apply the changes from [`Store::fold`].
+//! To restore, call [`Store::unlock`], read the [`Catalog`], turn a [`Target`] into a [`Plan`], stream
+//! its base with [`Store::read_base`], and apply the changes from [`Store::fold`].
 
 mod base;
 mod catalog;
 mod connect;
+mod data_key;
 mod error;
 mod fold;
 #[cfg(test)]
@@ -27,10 +28,12 @@ mod server_certificate;
 mod store_url;
 #[cfg(test)]
 mod tests;
+mod unlock;
 
 pub use base::BaseReader;
 pub use catalog::{Base, BaseContext, BaseManifest, Catalog, Gap, Point, Range, Segment, Timeline};
 pub use connect::StoreConfig;
+pub(crate) use data_key::{DataKey, Subject};
 pub use error::StoreError;
 pub use fold::Fold;
 pub(crate) use layout::{ANCESTOR_PREFIX, whole_milliseconds};

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 pub(crate) use backup::service::control::{Request, Response, send as ask_local};
-use backup::store::{Listing, PlanError, Store, StoreConfig, StoreError, Timeline};
+use backup::store::{PlanError, Store, StoreConfig, StoreError, Timeline};
 pub(crate) use dependents::{DependentsError, check_cluster_is_paused, check_dependents};
 pub(crate) use fence::{fence, unfence};
 pub(crate) use in_pod::{ask_hosted, is_running};
@@ -77,10 +77,21 @@ pub(crate) enum BackupError {
     UnfinishedFence(#[source] Box<Self>),
 }
 
-/// Describes all timelines in a store.
-pub(crate) async fn list(store: &StoreConfig, json: bool) -> Result<Response, BackupError> {
-    let catalog = Store::open(store)?.catalog().await?;
-    Ok(Response { success: true, text: Listing::from(&catalog).render(json) })
+/// Reads the operator's identity, and opens the store with it.
+async fn unlock(store: &StoreConfig, identity_file: &Path) -> Result<(Store, Identity), BackupError> {
+    let text = base_fs::read_mounted_secret(identity_file, MAX_IDENTITY_SIZE)?;
+    let identity: Identity = String::from_utf8_lossy(&text).parse()?;
+    Ok((Box::pin(Store::open(store)?.unlock(&identity)).await?, identity))
+}
+
+/// Describes the timelines in a store that the operator's identity authenticates.
+pub(crate) async fn list(
+    store: &StoreConfig,
+    identity_file: &Path,
+    json: bool,
+) -> Result<Response, BackupError> {
+    let (store, _) = unlock(store, identity_file).await?;
+    Ok(Response { success: true, text: store.describe(json).await? })
 }
 
 /// Reads every object of the selected cluster with the operator's identity. Changes nothing.
@@ -89,9 +100,7 @@ pub(crate) async fn verify(
     identity_file: &Path,
     cluster: Option<&str>,
 ) -> Result<Response, BackupError> {
-    let text = base_fs::read_mounted_secret(identity_file, MAX_IDENTITY_SIZE)?;
-    let identity: Identity = String::from_utf8_lossy(&text).parse()?;
-    let store = Store::open(store)?;
+    let (store, identity) = unlock(store, identity_file).await?;
     let catalog = store.catalog().await?;
     let mut response = Response { success: true, text: String::new() };
     for timeline in catalog.select(cluster)? {

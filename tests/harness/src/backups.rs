@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use backup::store::{Catalog, Store, StoreConfig, Target, Timeline};
+use backup::store::{Catalog, Store, StoreConfig, StoreError, Target, Timeline};
 use net::health::BackupStatus;
 use pki_age::{Identity, KeyBundle};
 use tempfile::TempDir;
@@ -125,29 +125,49 @@ impl Backups {
     /// Runs `pilothouse backup COMMAND --store-url STORE`. Returns the exit code and all output.
     pub async fn command(&self, command: &str) -> (i32, String) {
         let (credentials, identity) = (text(&self.credentials()), text(&self.identity_file()));
-        let mut line = vec!["backup", command, "--store-url", &self.url, "--credentials", &credentials];
-        if command == "verify" {
-            line.extend(["--identity", &identity]);
-        }
+        let line = [
+            "backup",
+            command,
+            "--store-url",
+            &self.url,
+            "--credentials",
+            &credentials,
+            "--identity",
+            &identity,
+        ];
         let (code, output, error) = crate::pilothouse(&line, self.directory.path()).await;
         (code, output + &error)
     }
 
-    /// A client of the store.
-    #[must_use]
-    pub fn store(&self) -> Store {
+    /// A client of the store, with the data keys that the store has now. The future can run in another
+    /// network namespace.
+    pub fn store(&self) -> impl Future<Output = Store> + use<> {
         let (url, credentials) = (self.url.parse().expect("a store URL"), Some(self.credentials()));
-        Store::open(&StoreConfig { url, credentials, ca_file: None }).expect("the store opens")
+        let store = Store::open(&StoreConfig { url, credentials, ca_file: None }).expect("the store opens");
+        let identity = self.identity();
+        Box::pin(async move {
+            match store.clone().unlock(&identity).await {
+                // The first key bundle is not stored yet.
+                Err(StoreError::NoKey { .. }) => store,
+                unlocked => unlocked.expect("the store can be read"),
+            }
+        })
+    }
+
+    /// The file of an object in a store that is a directory.
+    pub async fn file(&self, timeline: &Timeline, path: &str) -> PathBuf {
+        Path::new(&self.url).join(self.store().await.location(&timeline.id, path).expect("a key").as_ref())
     }
 
     /// The current content of the store.
     pub async fn catalog(&self) -> Catalog {
-        self.store().catalog().await.expect("the store can be listed")
+        self.store().await.catalog().await.expect("the store can be listed")
     }
 
     /// The identity that decrypts the bases and segments of `timeline`.
     pub async fn data_identity(&self, timeline: &Timeline) -> Identity {
-        let bundle = self.store().read_bundle(&timeline.id, &timeline.bundles[0]).await.expect("a bundle");
+        let bundle =
+            self.store().await.read_bundle(&timeline.id, &timeline.bundles[0]).await.expect("a bundle");
         let bundle = KeyBundle::open(&bundle, &self.identity()).expect("the bundle opens");
         bundle.data_identity.parse().expect("an identity")
     }
@@ -156,7 +176,8 @@ impl Backups {
     pub async fn admin_kubeconfig(&self) -> u64 {
         let timeline = self.catalog().await.timelines.pop().expect("a timeline");
         let name = timeline.newest_bundle().expect("a bundle");
-        let bundle = self.store().read_bundle(&timeline.id, name).await.expect("the bundle can be read");
+        let bundle =
+            self.store().await.read_bundle(&timeline.id, name).await.expect("the bundle can be read");
         let bundle = KeyBundle::open(&bundle, &self.identity()).expect("the bundle opens");
         let keys = self.identity().decrypt(&bundle.keys).expect("the keys can be decrypted");
         let keys: serde_json::Value = serde_json::from_slice(&keys).expect("JSON");

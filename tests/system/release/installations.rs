@@ -102,7 +102,7 @@ pub(super) async fn with_workers(
 /// Lists the store of [`with_workers`]. This also works while no Pod runs.
 pub(super) async fn catalog(workers: &Workers<'_>, backups: &Backups) -> Catalog {
     let (store, network) = (backups.store(), NetworkNamespace::outside(workers.plane.cluster));
-    network.run(async move { store.catalog().await }).await.unwrap()
+    network.run(async move { store.await.catalog().await }).await.unwrap()
 }
 
 /// Removes the previous release with its workers and tools, without a graceful shutdown.

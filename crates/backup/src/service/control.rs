@@ -18,7 +18,6 @@ use crate::service::in_place::{self, SessionError};
 use crate::service::session::Session;
 use crate::service::state::Service;
 use crate::service::{bases, newer_timeline, verify};
-use crate::store::Listing;
 
 /// How long a client of the control socket may be idle. A restore is idle here while etcd loads the
 /// data, which may take as long as a member's start.
@@ -38,7 +37,7 @@ pub enum Purpose {
 /// A command for the service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Describe all timelines in the store.
+    /// Describe the cluster's timelines in the store.
     List {
         /// Whether to respond with JSON.
         json: bool,
@@ -130,7 +129,7 @@ async fn flush(service: &Service) -> Result<(String, bool), Error> {
 }
 
 async fn list(service: &Service, json: bool) -> Result<(String, bool), Error> {
-    Ok((Listing::from(&service.store()?.catalog().await?).render(json), true))
+    Ok((service.store()?.describe(json).await?, true))
 }
 
 async fn create(service: &Service, session: &Session) -> Result<(String, bool), Error> {

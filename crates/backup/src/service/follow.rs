@@ -100,7 +100,7 @@ impl Follower<'_> {
             }
             None => {}
         }
-        self.session.change_log(|log| log.restart_at(to, &self.service.identity))?;
+        self.session.change_log(|log| log.restart_at(to, &self.service.key.identity))?;
         // Wakes the tasks that depend on what can be restored.
         self.session.change_timeline(|_| ());
         Ok(to)
@@ -191,7 +191,7 @@ impl Follower<'_> {
         if Some(number) > log.received() {
             let (now, not_before) = (self.service.time(), self.service.earliest_time_at(log.complete_at()));
             let revision = Revision { number, time: now.time, not_before, not_after: now.latest, changes };
-            log.push(&revision, is_urgent, self.service.now(), &self.service.identity)?;
+            log.push(&revision, is_urgent, self.service.now(), &self.service.key.identity)?;
         } else if !log.witness().matches(number, &changes) {
             return Err(Error::Diverged);
         } else if Some(number) == log.received() {

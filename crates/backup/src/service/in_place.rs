@@ -164,7 +164,7 @@ fn planned(service: &Service, restore: &Restore) -> Planned {
         transfer: restore.transfer(),
         description: restore.to_string(),
         target_keys: restore.target_keys.clone(),
-        foreign_keys: (!restore.is_encrypted_to(&service.identity)).then(|| restore.newest_keys.clone()),
+        foreign_keys: (!restore.is_encrypted_to(&service.key.identity)).then(|| restore.newest_keys.clone()),
     }
 }
 

@@ -122,7 +122,7 @@ async fn store_bundle(
         service.environment.reconnect_authority();
         return Err(Error::InvalidKeys("keys that are older than the published ones"));
     }
-    if keys.identity.parse::<pki_age::Identity>()?.recipient() != service.identity.recipient() {
+    if keys.identity.parse::<pki_age::Identity>()?.recipient() != service.key.identity.recipient() {
         return Err(Error::InvalidKeys("another data identity; delete this Pod to begin a new timeline"));
     }
     // A daily copy keeps the bundle as young as the newest base, so that no expiry rule takes it first.

@@ -157,7 +157,7 @@ async fn merge(service: &Service, session: &Session, merged: &mut i64) -> Result
     let (mut builder, mut parts) = (SegmentBuilder::default(), 0);
     while let Some(name) = segments.next().filter(|_| !verifier.is_exhausted()) {
         let last = builder.name().map(|name| name.last);
-        let read = verifier.store.read_segment(&session.id, name, &service.identity).await;
+        let read = verifier.store.read_segment(&session.id, name, &service.key.identity).await;
         for revision in read.iter().flatten().filter(|revision| Some(revision.number) > last) {
             builder.push(revision);
         }
@@ -174,7 +174,7 @@ async fn merge(service: &Service, session: &Session, merged: &mut i64) -> Result
         let is_marked = session.timeline.borrow().damaged.iter().any(|it| Some(&it.0) == path.as_ref());
         if parts > 1
             && !is_marked
-            && let Some(sealed) = builder.seal(&service.identity)?
+            && let Some(sealed) = builder.seal(&service.key.identity)?
         {
             let segment = verifier.store.write_segment(&session.id, &sealed).await?;
             service.uploaded();

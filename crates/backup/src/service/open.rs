@@ -27,7 +27,9 @@ pub(crate) async fn open(service: &Service, diverged: Option<&str>) -> Result<Se
         let now = whole_milliseconds(service.time().time);
         let created = timelines.last().map_or(now, |it| now.max(it.created + time::Duration::MILLISECOND));
         let cluster = service.settings.cluster.clone();
-        Timeline::new(TimelineInfo { cluster, created, etcd_cluster_id, owner: service.owner })
+        let info =
+            TimelineInfo { cluster, created, etcd_cluster_id, owner: service.owner, tag: String::new() };
+        Timeline::new(service.key.tag_timeline(info))
     };
     service
         .clock
@@ -61,7 +63,7 @@ async fn stored_log(service: &Service, timeline: &Timeline) -> Result<Log, Error
             timeline.segments.iter().rfind(|it| (it.name.first..=it.name.last).contains(&wanted))
     {
         let revisions =
-            match service.store()?.read_segment(&timeline.id, segment.name, &service.identity).await {
+            match service.store()?.read_segment(&timeline.id, segment.name, &service.key.identity).await {
                 // A verification reports it.
                 Err(StoreError::Damaged { .. }) => break,
                 read => read?,

@@ -15,7 +15,6 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use net::health::ReloadBehavior::OwnClient;
 use net::health::State;
 use net::management_api::{ManagementApi, merge_patch};
-use pki_age::Identity;
 use pki_certificates::{
     Authority, AuthorityClient, BackupKeys, Profile, PublishedGenerations, RuntimeDirectory,
 };
@@ -33,7 +32,7 @@ use crate::service::error::Error;
 use crate::service::etcd::Connection;
 use crate::service::state::{Service, Settings};
 use crate::service::{control, settings_record, tasks};
-use crate::store::{Store, StoreConfig, StoreError};
+use crate::store::{DataKey, Store, StoreConfig, StoreError};
 
 /// The file in the runtime directory that holds the owner and the data identity.
 const SOURCE_FILE: &str = "backup-source.json";
@@ -92,7 +91,7 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
     let (pace, waiting) =
         (Pace { probe_timeout: Duration::from_secs(15), ..Pace::EAGER }, Waiting(&context, State::Waiting));
     let source = wait_for(&mut source, pace, &waiting);
-    let Some((identity, owner)) = stop.run_until_cancelled(source).await else { return Ok(()) };
+    let Some((key, owner)) = stop.run_until_cancelled(source).await else { return Ok(()) };
     let registry = context.registry.clone();
     let record = SettingsCheck::new(&context)?.map(|check| check.record);
     let recording = Box::pin(settings_record::maintain(record, registry.clone(), &stop));
@@ -103,7 +102,7 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
         endpoint: Cell::default(),
         stop: stop.clone(),
     };
-    let service = Service::new(settings, Box::new(process), registry, identity, owner);
+    let service = Service::new(settings, Box::new(process), registry, key, owner);
     tokio::select! {
         () = Box::pin(tasks::run(&service, &stop)) => Ok(()),
         never = recording => match never {},
@@ -229,7 +228,7 @@ impl Source<'_> {
 
     /// Falls back to the last result, so that a container can restart during an outage of the
     /// certificate-authority or the management API.
-    async fn load(&self) -> Result<(Identity, u64), Error> {
+    async fn load(&self) -> Result<(DataKey, u64), Error> {
         let path = self.context.paths.runtime_directory().join(SOURCE_FILE);
         let (identity, owner) = match self.fetch().await {
             Ok(fetched) => {
@@ -241,15 +240,15 @@ impl Source<'_> {
                 cached.and_then(|json| serde_json::from_slice(&json).ok()).ok_or(error)?
             }
         };
-        let identity: Identity = identity.parse()?;
+        let key: DataKey = identity.parse()?;
         // Objects for another identity cannot be read, so they must be in another timeline.
-        let hash = Sha256::digest(format!("{owner}\n{}", identity.recipient()));
-        Ok((identity, hash.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))))
+        let hash = Sha256::digest(format!("{owner}\n{}", key.identity.recipient()));
+        Ok((key, hash.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))))
     }
 }
 
 impl Condition for Source<'_> {
-    type Output = (Identity, u64);
+    type Output = (DataKey, u64);
 
     fn awaits(&self) -> String {
         "the key that encrypts backups".to_owned()

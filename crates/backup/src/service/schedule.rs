@@ -61,7 +61,13 @@ mod tests {
             });
             due(&timeline, 0, 0)
         };
-        let info = TimelineInfo { cluster: "demo".into(), created: time, etcd_cluster_id: 1, owner: 1 };
+        let info = TimelineInfo {
+            cluster: "demo".into(),
+            created: time,
+            etcd_cluster_id: 1,
+            owner: 1,
+            tag: String::new(),
+        };
         let mut timeline = Timeline::new(info);
         assert_eq!(due(&timeline, 0, 0), Some("the timeline has no base"));
         let (point, (etcd_version, sha256)) = (Point { revision: 10, time }, Default::default());

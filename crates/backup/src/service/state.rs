@@ -8,7 +8,6 @@ use std::time::Duration;
 use base_telemetry::error_chain;
 use base_wait::Backoff;
 use net::health::StatusRegistry;
-use pki_age::Identity;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -18,7 +17,7 @@ use crate::service::environment::Environment;
 use crate::service::error::Error;
 use crate::service::revocation::Revocation;
 use crate::service::session::Session;
-use crate::store::{Store, StoreConfig, StoreError};
+use crate::store::{DataKey, Store, StoreConfig, StoreError};
 
 /// The longest pause between attempts, before jitter. With jitter, the store is tried again at most
 /// 4 s after it has returned.
@@ -66,7 +65,7 @@ pub(crate) struct Service {
     pub(crate) settings: Settings,
     pub(crate) environment: Box<dyn Environment>,
     pub(crate) registry: StatusRegistry,
-    pub(crate) identity: Identity,
+    pub(crate) key: DataKey,
     pub(crate) owner: u64,
     pub(crate) session: RefCell<Option<Rc<Session>>>,
     pub(crate) uploads: Cell<u64>,
@@ -85,14 +84,14 @@ impl Service {
         settings: Settings,
         environment: Box<dyn Environment>,
         registry: StatusRegistry,
-        identity: Identity,
+        key: DataKey,
         owner: u64,
     ) -> Self {
         Self {
             settings,
             environment,
             registry,
-            identity,
+            key,
             owner,
             session: RefCell::default(),
             uploads: Cell::default(),
@@ -129,7 +128,7 @@ impl Service {
         let mut cached = self.store.borrow_mut();
         match &*cached {
             Some(store) => Ok(store.clone()),
-            None => Ok(cached.insert(self.environment.open_store()?).clone()),
+            None => Ok(cached.insert(self.environment.open_store()?.with_key(&self.key)).clone()),
         }
     }
 

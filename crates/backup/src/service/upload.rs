@@ -37,7 +37,9 @@ pub(crate) async fn upload(service: &Service, session: &Session) -> Infallible {
 }
 
 async fn upload_next(service: &Service, session: &Session) -> Result<(), Error> {
-    let Some(sealed) = session.change_log(|log| log.next_segment(&service.identity))? else { return Ok(()) };
+    let Some(sealed) = session.change_log(|log| log.next_segment(&service.key.identity))? else {
+        return Ok(());
+    };
     let segment = service.store()?.write_segment(&session.id, &sealed).await?;
     service.uploaded();
     session.change_timeline(|timeline| timeline.add_segment(segment));

@@ -23,7 +23,7 @@ pub(crate) async fn verify_all(service: &Service, session: &Session) -> Result<(
     let mut report = verifier.found.clone();
     let _exclusive = session.deletions.lock().await;
     let timeline = session.timeline.borrow().clone();
-    let verification = verifier.store.verify(&timeline, &service.identity).await?;
+    let verification = verifier.store.verify(&timeline, &service.key.identity).await?;
     for (path, error) in &verification.failures {
         verifier.is_intact(path, Err(error.clone())).await?;
     }
@@ -144,12 +144,12 @@ impl<'a> Verifier<'a> {
     }
 
     pub(crate) async fn base_is_intact(&mut self, base: &Base) -> Result<bool, Error> {
-        let read = self.store.verify_base(&self.session.id, base, &self.service.identity).await;
+        let read = self.store.verify_base(&self.session.id, base, &self.service.key.identity).await;
         self.is_intact(&base.name.data_path(), read).await
     }
 
     pub(crate) async fn segment_is_intact(&mut self, segment: &Segment) -> Result<bool, Error> {
-        let read = self.store.read_segment(&self.session.id, segment.name, &self.service.identity).await;
+        let read = self.store.read_segment(&self.session.id, segment.name, &self.service.key.identity).await;
         self.is_intact(&segment.name.path(), read.map(drop)).await
     }
 

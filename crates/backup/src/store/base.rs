@@ -113,7 +113,9 @@ impl BaseWriter {
         let (format, etcd_version) = (BaseManifest::FORMAT, etcd_version.to_owned());
         let manifest =
             BaseManifest { format, point, etcd_version, size, stored_size: parts.size, sha256, context };
-        let json = manifest.to_json().map_err(|it| cannot_encode(&parts.object, &it))?;
+        let json = manifest
+            .to_json(store.key(&timeline)?, &timeline, name)
+            .map_err(|it| cannot_encode(&parts.object, &it))?;
         let base = Base { name, manifest };
         if let Err(error) = store.verify_base(&timeline, &base, &identity).await {
             // After a denial, the snapshot stays to show when reads work again.

@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
+use crate::store::data_key::{DataKey, Subject};
 use crate::store::layout::{
     BaseName, BundleName, Checkpoint, ObjectName, SegmentName, TimelineInfo, rfc3339,
 };
 
-/// All timelines under the prefix of a store.
+/// The authenticated timelines under the prefix of a store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalog {
     /// The timelines, oldest first.
@@ -24,6 +25,8 @@ pub struct Timeline {
     pub id: String,
     /// What that name says.
     pub info: TimelineInfo,
+    /// Which of the client's data keys authenticates the timeline. Restores keep a cluster's key.
+    pub key_index: usize,
     /// The complete bases, oldest first.
     pub bases: Vec<Base>,
     /// The segments, ordered by name. They may overlap.
@@ -88,17 +91,30 @@ impl BaseManifest {
     /// The format that this version reads and writes.
     pub(crate) const FORMAT: u32 = 1;
 
-    /// The content of the object, with a checksum. Unlike other objects, a manifest is not encrypted.
-    pub(crate) fn to_json(&self) -> serde_json::Result<Vec<u8>> {
+    /// The content of the object, with a tag. Unlike other objects, a manifest is not encrypted.
+    pub(crate) fn to_json(
+        &self,
+        key: &DataKey,
+        timeline: &str,
+        name: BaseName,
+    ) -> serde_json::Result<Vec<u8>> {
         let mut fields = serde_json::to_value(self)?;
-        fields[CHECKSUM] = checksum(&mut fields).into();
+        fields[TAG] =
+            key.tag(Subject::Content(timeline, &name.manifest_path(), &canonical(&mut fields))).into();
         serde_json::to_vec_pretty(&fields)
     }
 
     /// Returns `None` if the manifest is damaged. The error is the number of a newer format.
-    pub(crate) fn parse(json: &[u8], name: BaseName) -> Result<Option<Self>, u64> {
-        // The checksum comes first, because a flipped bit can raise the number.
-        let Some(fields) = intact_fields(json) else { return Ok(None) };
+    pub(crate) fn parse(
+        json: &[u8],
+        key: &DataKey,
+        timeline: &str,
+        name: BaseName,
+    ) -> Result<Option<Self>, u64> {
+        // The tag comes first, because a flipped bit can raise the number.
+        let Some(fields) = authentic_fields(json, key, timeline, &name.manifest_path()) else {
+            return Ok(None);
+        };
         if let Some(newer) = fields["format"].as_u64().filter(|it| *it > Self::FORMAT.into()) {
             return Err(newer);
         }
@@ -107,18 +123,19 @@ impl BaseManifest {
     }
 }
 
-const CHECKSUM: &str = "checksum";
+const TAG: &str = "tag";
 
-fn intact_fields(json: &[u8]) -> Option<serde_json::Value> {
+fn authentic_fields(json: &[u8], key: &DataKey, timeline: &str, path: &str) -> Option<serde_json::Value> {
     let mut fields: serde_json::Value = serde_json::from_slice(json).ok()?;
-    let stored = fields.as_object_mut()?.remove(CHECKSUM)?;
-    (stored == checksum(&mut fields)).then_some(fields)
+    let tag = fields.as_object_mut()?.remove(TAG)?;
+    let content = canonical(&mut fields);
+    key.verifies(Subject::Content(timeline, path, &content), tag.as_str()?.as_bytes()).then_some(fields)
 }
 
-/// The SHA-256 of the fields as compact JSON with sorted keys.
-fn checksum(fields: &mut serde_json::Value) -> String {
+/// The fields as compact JSON with sorted keys.
+fn canonical(fields: &mut serde_json::Value) -> Vec<u8> {
     fields.sort_all_objects();
-    BundleName::checksum(fields.to_string().as_bytes())
+    fields.to_string().into_bytes()
 }
 
 /// A stored part of the log.
@@ -165,10 +182,11 @@ pub struct Gap {
 }
 
 impl Catalog {
-    /// The highest revision that any timeline mentions, or 0.
+    /// The highest revision that any timeline with the data key of `own` mentions, or 0.
     #[must_use]
-    pub fn highest_revision(&self) -> i64 {
-        self.timelines.iter().map(Timeline::highest_revision).max().unwrap_or_default()
+    pub fn highest_revision(&self, own: &Timeline) -> i64 {
+        let related = self.timelines.iter().filter(|it| it.key_index == own.key_index);
+        related.map(Timeline::highest_revision).max().unwrap_or_default()
     }
 }
 
@@ -179,6 +197,7 @@ impl Timeline {
         Self {
             id: info.to_string(),
             info,
+            key_index: 0,
             bases: Vec::new(),
             segments: Vec::new(),
             bundles: Vec::new(),

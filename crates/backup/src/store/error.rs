@@ -10,6 +10,12 @@ pub enum StoreError {
     /// A request failed. It may succeed later.
     #[error("cannot {action} {object}: {remedy}: {reason}")]
     Request { action: &'static str, object: String, remedy: &'static str, reason: String },
+    /// No known data key authenticates a timeline.
+    #[error(
+        "the backup is not encrypted to this age identity, or all its key bundles are lost; use an identity \
+         whose public key was a backup recipient (timeline {object})"
+    )]
+    NoKey { object: String },
     /// An object that was listed no longer exists.
     #[error("{object} is missing; run `pilothouse backup list` to see what can be restored")]
     Missing { object: String },

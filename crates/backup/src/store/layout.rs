@@ -3,6 +3,8 @@
 //! A listing is enough to plan a restore, because names carry revisions and times. No name is
 //! written with two different contents, so nothing depends on conditional writes. No name is the
 //! folder of another, which some S3 servers cannot store.
+//!
+//! The paths here lack the tag that ends each name in the store.
 
 use std::fmt::{self, Write as _};
 
@@ -16,6 +18,8 @@ const MANIFEST: &str = ".json";
 const BUNDLE: &str = ".age";
 /// The prefix of the second copy of a key bundle.
 const SPARE: &str = "spare-";
+/// The folders of both copies.
+pub(crate) const BUNDLE_FOLDERS: [&str; 2] = ["keys", "spare-keys"];
 /// Appended to an object's name, it names the marker that excludes the object from restores.
 pub(crate) const DAMAGED: &str = ".damaged";
 
@@ -54,25 +58,33 @@ pub struct TimelineInfo {
     pub etcd_cluster_id: u64,
     /// Tells apart control planes that run on copies of the same volumes.
     pub owner: u64,
+    /// Authenticates the other fields, and binds the timeline to one data identity.
+    pub tag: String,
 }
 
 impl TimelineInfo {
     pub(crate) fn parse(folder: &str) -> Option<Self> {
-        let [cluster, created, etcd_cluster_id, owner] = fields(folder, '_')?;
+        let [cluster, created, etcd_cluster_id, owner, tag] = fields(folder, '_')?;
         let info = Self {
             cluster: cluster.to_owned(),
             created: from_milliseconds(created.parse().ok()?)?,
             etcd_cluster_id: u64::from_str_radix(etcd_cluster_id, 16).ok()?,
             owner: u64::from_str_radix(owner, 16).ok()?,
+            tag: tag.to_owned(),
         };
-        (info.to_string() == folder).then_some(info)
+        // Messages name folders that anybody may have created.
+        (info.to_string() == folder && folder.bytes().all(|byte| byte.is_ascii_graphic())).then_some(info)
+    }
+
+    pub(crate) fn without_tag(&self) -> String {
+        let Self { cluster, created, etcd_cluster_id, owner, .. } = self;
+        format!("{cluster}_{:013}_{etcd_cluster_id:016x}_{owner:016x}", milliseconds(*created))
     }
 }
 
 impl fmt::Display for TimelineInfo {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cluster, created, etcd_cluster_id, owner } = self;
-        write!(formatter, "{cluster}_{:013}_{etcd_cluster_id:016x}_{owner:016x}", milliseconds(*created))
+        write!(formatter, "{}_{}", self.without_tag(), self.tag)
     }
 }
 

@@ -13,20 +13,22 @@ use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt as _};
 use pki_age::Identity;
 use time::OffsetDateTime;
 
+use crate::store::data_key::TAG_LENGTH;
 use crate::store::layout::DAMAGED;
 use crate::store::{
-    BundleName, Catalog, Checkpoint, Listing, Revision, SealedSegment, Segment, SegmentName, StoreConfig,
-    StoreError, StoreUrl, Target, Timeline,
+    BundleName, Catalog, Checkpoint, DataKey, Listing, Revision, SealedSegment, Segment, SegmentName,
+    StoreConfig, StoreError, StoreUrl, Subject, Target, Timeline,
 };
 
 /// The folder next to the timelines in which [`Store::clock`] writes.
 const CLOCK_FOLDER: &str = "clock";
 
-/// A client of a store. Cheap to clone.
+/// A client of a store. It sees only what its data keys authenticate. Cheap to clone.
 #[derive(Clone)]
 pub struct Store {
     pub(crate) url: StoreUrl,
     pub(crate) objects: Arc<dyn ObjectStore>,
+    pub(crate) keys: Vec<Arc<DataKey>>,
 }
 
 impl fmt::Debug for Store {
@@ -71,14 +73,14 @@ impl fmt::Display for Verification {
 }
 
 impl Store {
-    /// Reads the credentials and creates a client. Sends no request.
+    /// Reads the credentials and creates a client without keys. Sends no request.
     ///
     /// The process must have installed its TLS provider. Open the store again to load new
     /// credentials.
     pub fn open(config: &StoreConfig) -> Result<Self, StoreError> {
         let url = config.url.clone();
         match crate::store::connect::connect(config) {
-            Ok(objects) => Ok(Self { url, objects }),
+            Ok(objects) => Ok(Self { url, objects, keys: Vec::new() }),
             Err(error) => {
                 Err(StoreError::Open { url: url.to_string(), reason: base_telemetry::error_chain(&error) })
             }
@@ -88,12 +90,36 @@ impl Store {
     /// Uses an existing client. `url` names the store in messages.
     #[cfg(test)]
     pub(crate) fn with_client(url: StoreUrl, objects: Arc<dyn ObjectStore>) -> Self {
-        Self { url, objects }
+        Self { url, objects, keys: Vec::new() }
     }
 
     #[cfg(test)]
-    pub(crate) fn in_memory() -> Self {
-        Self { url: "memory".parse().unwrap(), objects: Arc::new(object_store::memory::InMemory::new()) }
+    pub(crate) fn in_memory(key: &DataKey) -> Self {
+        Self::with_client("memory".parse().unwrap(), Arc::new(object_store::memory::InMemory::new()))
+            .with_key(key)
+    }
+
+    /// Returns a client for the timelines of one cluster.
+    pub(crate) fn with_key(self, key: &DataKey) -> Self {
+        Self { keys: vec![Arc::new(key.clone())], ..self }
+    }
+
+    pub(crate) fn key_index(&self, timeline: &str) -> Result<usize, StoreError> {
+        let found = self.keys.iter().position(|key| key.owns(timeline));
+        found.ok_or_else(|| StoreError::NoKey { object: self.url.object(timeline) })
+    }
+
+    pub(crate) fn key(&self, timeline: &str) -> Result<&DataKey, StoreError> {
+        Ok(&self.keys[self.key_index(timeline)?])
+    }
+
+    /// The full name of an object below the store's prefix, including its tag.
+    pub fn location(&self, timeline: &str, path: &str) -> Result<Path, StoreError> {
+        if timeline == CLOCK_FOLDER {
+            return Ok(Path::from(format!("{timeline}/{path}")));
+        }
+        let tag = self.key(timeline)?.tag(Subject::Name(timeline, path));
+        Ok(Path::from(format!("{timeline}/{path}.{tag}")))
     }
 
     /// Returns the time by the store's clock, which may be rounded down to a second.
@@ -102,7 +128,7 @@ impl Store {
     pub async fn clock(&self, unique: u64) -> Result<OffsetDateTime, StoreError> {
         let name = format!("{unique:016x}");
         self.put(CLOCK_FOLDER, &name, Bytes::new()).await?;
-        let found = self.objects.head(&location(CLOCK_FOLDER, &name)).await;
+        let found = self.objects.head(&self.location(CLOCK_FOLDER, &name)?).await;
         let found = found.map_err(|error| self.failed("read", CLOCK_FOLDER, &name, &error));
         // Retention reports a store that denies deletes.
         drop(self.delete(CLOCK_FOLDER, &[name]).await);
@@ -195,8 +221,14 @@ impl Store {
         name: SegmentName,
         identity: &Identity,
     ) -> Result<Vec<Revision>, StoreError> {
-        let content = self.read(timeline, &name.path()).await?;
-        crate::store::segment::open(name, &content, identity, &self.object(timeline, &name.path()))
+        let path = name.path();
+        let (stored, object) = (self.read(timeline, &path).await?, self.object(timeline, &path));
+        let (content, tag) = stored.split_at(stored.len().saturating_sub(TAG_LENGTH));
+        if !self.key(timeline)?.verifies(Subject::Content(timeline, &path, content), tag) {
+            let reason = "it is truncated or altered, or belongs to another name".to_owned();
+            return Err(StoreError::Damaged { object, reason });
+        }
+        crate::store::segment::open(name, content, identity, &object)
     }
 
     /// Stores a segment.
@@ -205,8 +237,10 @@ impl Store {
         timeline: &str,
         segment: &SealedSegment,
     ) -> Result<Segment, StoreError> {
-        self.put(timeline, &segment.name.path(), segment.content.clone()).await?;
-        Ok(Segment { name: segment.name, size: segment.content.len() as u64 })
+        let path = segment.name.path();
+        let tag = self.key(timeline)?.tag(Subject::Content(timeline, &path, &segment.content));
+        self.put(timeline, &path, [&segment.content[..], tag.as_bytes()].concat().into()).await?;
+        Ok(Segment { name: segment.name, size: (segment.content.len() + TAG_LENGTH) as u64 })
     }
 
     /// Excludes the object at `path` from all later catalogs. The object itself is kept.
@@ -222,7 +256,7 @@ impl Store {
     /// Deletes objects one after the other, and stops at the first failure.
     pub async fn delete(&self, timeline: &str, paths: &[String]) -> Result<(), StoreError> {
         for path in paths {
-            match self.objects.delete(&location(timeline, path)).await {
+            match self.objects.delete(&self.location(timeline, path)?).await {
                 Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
                 Err(error) => return Err(self.failed("delete", timeline, path, &error)),
             }
@@ -262,7 +296,7 @@ impl Store {
     }
 
     pub(crate) async fn put(&self, timeline: &str, path: &str, content: Bytes) -> Result<(), StoreError> {
-        let written = self.objects.put(&location(timeline, path), content.clone().into()).await;
+        let written = self.objects.put(&self.location(timeline, path)?, content.clone().into()).await;
         match written.map_err(|error| self.failed("write", timeline, path, &error)) {
             // After a lost response, a store that denies overwrites would reject every retry.
             Err(error)
@@ -279,7 +313,7 @@ impl Store {
         timeline: &str,
         path: &str,
     ) -> Result<Box<dyn MultipartUpload>, StoreError> {
-        let started = self.objects.put_multipart(&location(timeline, path)).await;
+        let started = self.objects.put_multipart(&self.location(timeline, path)?).await;
         started.map_err(|error| self.failed("write", timeline, path, &error))
     }
 
@@ -290,7 +324,7 @@ impl Store {
     ) -> Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError> {
         let object = self.object(timeline, path);
         let failed = move |error| StoreError::request("read", object.clone(), &error);
-        let response = self.objects.get(&location(timeline, path)).await.map_err(&failed)?;
+        let response = self.objects.get(&self.location(timeline, path)?).await.map_err(&failed)?;
         Ok(response.into_stream().map_err(failed).boxed())
     }
 
@@ -312,8 +346,4 @@ impl Store {
     ) -> StoreError {
         StoreError::request(action, self.object(timeline, path), error)
     }
-}
-
-fn location(timeline: &str, path: &str) -> Path {
-    Path::from(format!("{timeline}/{path}"))
 }

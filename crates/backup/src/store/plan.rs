@@ -248,9 +248,13 @@ impl Timeline {
     ///
     /// A revision is ambiguous if both timelines hold it. Other targets are ambiguous unless
     /// `newer` looks like a restore of this timeline, which begins after its source has ended, and
-    /// at a higher revision. A drill under the same name fails the first condition. An empty
-    /// reinstallation begins at revision 1, and fails the second.
+    /// at a higher revision. A drill under the same name fails the first condition.
+    ///
+    /// A timeline with another data key is no restore of this one, whatever its names claim.
     fn competes_with(&self, newer: &Self, target: Target) -> bool {
+        if self.key_index != newer.key_index {
+            return true;
+        }
         if matches!(target, Target::Revision(_)) {
             return self.plan(target).is_ok();
         }

@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 
 use crate::store::layout::{DAMAGED, ObjectName};
 use crate::store::{
-    Base, BaseManifest, BaseName, Catalog, Segment, Store, StoreError, Timeline, TimelineInfo,
+    Base, BaseManifest, BaseName, Catalog, Listing, Segment, Store, StoreError, Timeline, TimelineInfo,
 };
 
 /// The most replaced segments or checkpoints that a timeline holds. A store that denies deletes
@@ -17,7 +17,7 @@ use crate::store::{
 pub(crate) const MAX_REPLACED: usize = 10_000;
 
 impl Store {
-    /// Lists all timelines with their objects. Needs no key.
+    /// Lists the authenticated timelines with their authenticated objects.
     ///
     /// A manifest to which access is denied counts as damaged, unless no manifest can be read. One
     /// archived timeline therefore does not block the others. A newer format does, because it may
@@ -34,8 +34,25 @@ impl Store {
             .map_or(Ok(Catalog { timelines }), Err)
     }
 
-    /// Lists the timelines, oldest first. Other folders and objects are ignored.
+    /// Returns the output of `pilothouse backup list`. The text also names the folders that do not count.
+    pub async fn describe(&self, json: bool) -> Result<String, StoreError> {
+        let mut parts = vec![Listing::from(&self.catalog().await?).render(json)];
+        if !json {
+            let ignored = self.folders().await?.into_iter().filter(|it| self.key(&it.to_string()).is_err());
+            parts.extend(
+                ignored.map(|it| format!("Ignored:    {it} (another cluster's key, or not authentic)\n")),
+            );
+        }
+        Ok(parts.join("\n"))
+    }
+
+    /// Lists the authenticated timelines, oldest first. Other folders and objects are ignored.
     pub async fn timelines(&self) -> Result<Vec<TimelineInfo>, StoreError> {
+        Ok(self.folders().await?.into_iter().filter(|it| self.key(&it.to_string()).is_ok()).collect())
+    }
+
+    /// Lists the folders that are named like a timeline, oldest first. Anybody may have created them.
+    pub(super) async fn folders(&self) -> Result<Vec<TimelineInfo>, StoreError> {
         let listed = self.objects.list_with_delimiter(None).await;
         let folders = listed.map_err(|error| StoreError::request("list", self.url.object(""), &error))?;
         let mut timelines: Vec<_> = folders
@@ -88,7 +105,8 @@ impl Store {
             };
             let newer =
                 |found| StoreError::Newer { object: self.object(&timeline.id, &name.manifest_path()), found };
-            match (BaseManifest::parse(&json, name).map_err(newer)?, snapshots.remove(&name)) {
+            let manifest = BaseManifest::parse(&json, self.key(&timeline.id)?, &timeline.id, name);
+            match (manifest.map_err(newer)?, snapshots.remove(&name)) {
                 (None, _) => drop(damaged.insert(name.manifest_path())),
                 (Some(manifest), size) if size == Some(manifest.stored_size) => {
                     timeline.add_base(Base { name, manifest });
@@ -111,7 +129,8 @@ impl Store {
         visit: &mut impl FnMut(&str, OffsetDateTime),
     ) -> Result<Names, StoreError> {
         let (id, folder) = (info.to_string(), format!("{info}/"));
-        let timeline = Timeline::new(info.clone());
+        let key_index = self.key_index(&id)?;
+        let timeline = Timeline { key_index, ..Timeline::new(info.clone()) };
         let mut names = Names {
             timeline,
             snapshots: BTreeMap::new(),
@@ -123,6 +142,7 @@ impl Store {
         let (mut listing, mut count) = (self.objects.list(Some(&Path::from(id.as_str()))), 0);
         while let Some(object) = listing.try_next().await.map_err(|it| self.failed("list", &id, "", &it))? {
             let path = object.location.as_ref().strip_prefix(&folder).unwrap_or_default();
+            let Some(path) = self.keys[key_index].authentic_path(&id, path) else { continue };
             visit(path, SystemTime::from(object.last_modified).into());
             names.add(path, object.size);
             count += 1;

@@ -13,7 +13,7 @@ use time::{Duration, OffsetDateTime};
 use crate::store::layout::ObjectName;
 use crate::store::*;
 
-static IDENTITY: LazyLock<Identity> = LazyLock::new(|| Identity::generate_text().parse().unwrap());
+static KEY: LazyLock<DataKey> = LazyLock::new(|| Identity::generate_text().parse().unwrap());
 
 /// The histories of these tests have one revision per second.
 fn at(revision: i64) -> OffsetDateTime {
@@ -25,7 +25,14 @@ fn point(revision: i64) -> Point {
 }
 
 fn info(cluster: &str, created: i64) -> TimelineInfo {
-    TimelineInfo { cluster: cluster.into(), created: at(created), etcd_cluster_id: 7, owner: u64::MAX }
+    let (cluster, created) = (cluster.into(), at(created));
+    KEY.tag_timeline(TimelineInfo {
+        cluster,
+        created,
+        etcd_cluster_id: 7,
+        owner: u64::MAX,
+        tag: String::new(),
+    })
 }
 
 /// A key bundle whose content is `id`.
@@ -131,7 +138,7 @@ async fn write_segment(store: &Store, name: SegmentName, history: &[Vec<Change>]
             changes: history[number as usize].clone(),
         });
     }
-    let sealed = builder.seal(&IDENTITY).unwrap().unwrap();
+    let sealed = builder.seal(&KEY.identity).unwrap().unwrap();
     assert_eq!(sealed.name, name);
     store.write_segment(&info("demo", 0).to_string(), &sealed).await.unwrap();
 }
@@ -208,7 +215,7 @@ proptest! {
         prop_assume!(!targets.is_empty());
         let state_at = |revision: i64| apply(State::new(), history[..=revision as usize].iter().flatten());
         run(async {
-            let store = Store::in_memory();
+            let store = Store::in_memory(&KEY);
             for segment in &timeline.segments {
                 write_segment(&store, segment.name, &history).await;
             }
@@ -216,8 +223,8 @@ proptest! {
                 let revision = *pick.get(&targets);
                 let target = [Target::Revision(revision), Target::Time(at(revision))][index % 2];
                 let plan = timeline.plan(target).unwrap();
-                assert_eq!(store.resolve(&plan, &IDENTITY).await.unwrap().point, point(revision));
-                let (mut fold, mut changes) = (store.fold(&plan, &IDENTITY), Vec::new());
+                assert_eq!(store.resolve(&plan, &KEY.identity).await.unwrap().point, point(revision));
+                let (mut fold, mut changes) = (store.fold(&plan, &KEY.identity), Vec::new());
                 while let Some(batch) = fold.next().await.unwrap() {
                     changes.extend(batch);
                 }
@@ -300,7 +307,7 @@ fn only_an_ancestor_that_has_ended_can_be_deleted() {
 
 #[tokio::test]
 async fn a_listing_holds_few_replaced_objects_and_all_needed_ones() {
-    let (store, id) = (Store::in_memory(), info("demo", 0).to_string());
+    let (store, id) = (Store::in_memory(&KEY), info("demo", 0).to_string());
     let path = |first, last| SegmentName { first, last, from: at(first), until: at(last) }.path();
     let joined = (0..15).map(|it| path(it * 1000 + 1, it * 1000 + 1000));
     let small =
@@ -389,7 +396,7 @@ fn a_target_selects_among_the_timelines_of_one_cluster() {
     with_clone.timelines.push(named("clone", 3, 70));
     assert!(matches!(with_clone.plan(None, Target::Latest), Err(PlanError::Ambiguous { .. })));
     assert_eq!(with_clone.plan(Some("demo"), Target::Latest).unwrap().base.name.start, 40);
-    assert_eq!(with_clone.highest_revision(), 79);
+    assert_eq!(with_clone.highest_revision(&catalog.timelines[0]), 79);
     catalog.timelines[1].bases.clear();
     assert!(matches!(catalog.plan(None, Target::Latest), Err(PlanError::NoBase { .. })));
     assert_eq!(Catalog::default().plan(None, Target::Latest), Err(PlanError::Empty));
@@ -397,7 +404,7 @@ fn a_target_selects_among_the_timelines_of_one_cluster() {
 
 async fn write_base(store: &Store, start: i64, snapshot: &[u8]) -> Result<Base, StoreError> {
     let name = BaseName { start, began: at(start) };
-    let mut writer = store.write_base(&info("demo", 0).to_string(), name, &IDENTITY).await?;
+    let mut writer = store.write_base(&info("demo", 0).to_string(), name, &KEY.identity).await?;
     for chunk in snapshot.chunks(20_001) {
         writer.write(chunk).await?;
     }
@@ -409,7 +416,7 @@ async fn write_base(store: &Store, start: i64, snapshot: &[u8]) -> Result<Base, 
 async fn damaged_objects_are_found_and_named() {
     let directory = tempfile::tempdir().unwrap();
     let url = directory.path().to_str().unwrap().parse().unwrap();
-    let store = Store::open(&StoreConfig { url, credentials: None, ca_file: None }).unwrap();
+    let store = Store::open(&StoreConfig { url, credentials: None, ca_file: None }).unwrap().with_key(&KEY);
     let mut snapshot: Vec<u8> = (0..10_000u32).flat_map(|seed| Sha256::digest(seed.to_be_bytes())).collect();
     assert!(matches!(write_base(&store, 1, &snapshot).await, Err(StoreError::Encode { .. })), "no hash");
     snapshot.extend(Sha256::digest(&snapshot));
@@ -425,7 +432,7 @@ async fn damaged_objects_are_found_and_named() {
     store.write_bundle(&id, &keys, "0a".into()).await.unwrap();
     let intact = store.catalog().await.unwrap().timelines.remove(0);
     assert_eq!(intact.ranges(), [Range { from: point(2), to: point(6) }]);
-    let (mut reader, mut read) = (store.read_base(&intact.id, &base, &IDENTITY), Vec::new());
+    let (mut reader, mut read) = (store.read_base(&intact.id, &base, &KEY.identity), Vec::new());
     while let Some(chunk) = reader.next().await.unwrap() {
         read.extend(chunk);
     }
@@ -445,7 +452,7 @@ async fn damaged_objects_are_found_and_named() {
                 Some(content) => store.put(&intact.id, &path, content.into()).await.unwrap(),
                 None => store.delete(&intact.id, std::slice::from_ref(&path)).await.unwrap(),
             }
-            let verification = store.verify(&intact, &IDENTITY).await.unwrap();
+            let verification = store.verify(&intact, &KEY.identity).await.unwrap();
             assert!(matches!(&verification.failures[..], [(_, it)] if it.to_string().contains(&path)));
             assert!(verification.timeline.plan(Target::Latest).is_err());
         }
@@ -454,7 +461,10 @@ async fn damaged_objects_are_found_and_named() {
     }
     let mut merging = intact.clone();
     merging.add_segment(timeline(&[], &[(3, 3)]).segments[0]);
-    assert!(store.verify(&merging, &IDENTITY).await.unwrap().is_intact(), "a merged segment may disappear");
+    assert!(
+        store.verify(&merging, &KEY.identity).await.unwrap().is_intact(),
+        "a merged segment may disappear"
+    );
     let stranger = Identity::generate_text().parse().unwrap();
     let (path, error) = store.verify(&intact, &stranger).await.unwrap().failures.pop().unwrap();
     assert!(error.to_string().contains("not encrypted to this age identity"), "{error}");

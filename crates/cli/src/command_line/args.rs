@@ -342,10 +342,14 @@ impl Keys {
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
     /// Show the restorable periods and their gaps
+    #[command(mut_arg("store_url", |url| url.requires("identity")))]
     List {
         /// Output format
         #[arg(short, long, value_name = "FORMAT", value_enum, default_value_t)]
         output: Output,
+        /// File with the age identity that decrypts the backup
+        #[arg(long, value_name = "FILE", requires = "store_url", value_parser = Unquoted(pki_age::identity_path))]
+        identity: Option<PathBuf>,
         #[command(flatten)]
         store: DirectStore,
         #[command(flatten)]

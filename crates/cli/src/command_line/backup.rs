@@ -12,8 +12,10 @@ use crate::backup::{self, Request, Response};
 
 pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<u8> {
     match command {
-        BackupCommand::List { output, store, plane } => match store.config() {
-            Some(store) => respond(signals, backup::list(&store, output == Output::Json)).await,
+        BackupCommand::List { output, identity, store, plane } => match store.config().zip(identity) {
+            Some((store, identity)) => {
+                respond(signals, backup::list(&store, &identity, output == Output::Json)).await
+            }
             None => {
                 respond(signals, plane.target()?.ask_backup(Request::List { json: output == Output::Json }))
                     .await

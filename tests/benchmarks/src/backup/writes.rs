@@ -94,13 +94,15 @@ async fn load(plane: &LocalPlane, duration: Duration) -> Result<Vec<Write>> {
 async fn delays(writes: &[Write], backups: &Backups, minio: &Minio, prefix: &str) -> Result<Sample> {
     backups.until_stored(writes.iter().map(|write| write.revision).max().context("no writes")?).await;
     let timeline = backups.catalog().await.timelines.pop().context("no timeline")?;
-    let mut delays = Sample::default();
+    let (mut delays, store) = (Sample::default(), backups.store().await);
     for write in writes {
         let mut names = timeline.segments.iter().map(|segment| segment.name);
         let name =
             names.find(|it| (it.first..=it.last).contains(&write.revision)).context("a write is missing")?;
         // MinIO completes an upload by renaming a file into the object's directory.
-        let object = std::fs::metadata(minio.files(prefix).join(&timeline.id).join(name.path()))?;
+        let object = std::fs::metadata(
+            minio.files(prefix).join(store.location(&timeline.id, &name.path())?.as_ref()),
+        )?;
         let stored =
             SystemTime::UNIX_EPOCH + Duration::new(object.ctime() as u64, object.ctime_nsec() as u32);
         delays.0.push(stored.duration_since(write.acknowledged).unwrap_or_default().as_secs_f64());

@@ -158,7 +158,8 @@ async fn a_lost_management_cluster_costs_at_most_five_seconds() {
         workers.until(&["--namespace=kube-system", "rollout", "restart", "deployment/coredns"]).await;
         workers.until_add_ons_ready().await;
         assert_eq!(workers.sample_containers().await, containers);
-        Box::pin(go_back_in_time(&new.cluster, &release, &tenant, workers, minio.url("restored"))).await;
+        Box::pin(go_back_in_time(&new.cluster, &release, &tenant, workers, minio.url("restored"), &identity))
+            .await;
     };
     Box::pin(with_workers_of(&old.cluster, &tenant, &release, test)).await;
 }
@@ -170,14 +171,17 @@ async fn go_back_in_time(
     tenant: &Tenant,
     workers: &Workers<'_>,
     url: String,
+    identity: &str,
 ) {
     let admin = client(&workers.kubeconfig()).await;
     let target = create_secret(&admin, "default", "kept").await;
     let mistake = create_secret(&admin, "default", "mistake").await;
     let (backups, network) = (Backups::at(url.clone()), NetworkNamespace::outside(cluster));
+    base_fs::write_private(&backups.identity_file(), identity.as_bytes()).unwrap();
     eventually("the mistake is stored", WORKER_TIMEOUT, async || {
         let store = backups.store();
-        let highest = network.run(async move { store.catalog().await }).await.unwrap().highest_revision();
+        let mut catalog = network.run(async move { store.await.catalog().await }).await.unwrap();
+        let highest = catalog.timelines.pop().map_or(0, |it| it.highest_revision());
         if highest >= mistake { Ok(()) } else { Err(highest) }
     })
     .await;

@@ -24,7 +24,6 @@ async fn bad_stores_and_damaged_objects_are_reported_and_the_backup_recovers() {
     assert_rejected(&Backups::at(server.url("a").replace("backups", "absent")), "the bucket does not exist")
         .await;
     let (backups, (name, secret)) = (Backups::at(server.url("bad")), server.secret());
-    let store = backups.store();
     backups.set_credential(name, StoreServer::WRONG_SECRET);
     assert_rejected(&backups, "access was denied").await;
     backups.set_credential(name, secret);
@@ -56,6 +55,7 @@ async fn bad_stores_and_damaged_objects_are_reported_and_the_backup_recovers() {
     ));
     assert!(matches!(catalog.plan(None, Target::Time(now + Duration::DAY)), Err(PlanError::AfterEnd { .. })));
 
+    let store = backups.store().await;
     for (round, is_deleted) in [(1, false), (2, true)] {
         let mut revisions = [0; 2];
         for revision in &mut revisions {

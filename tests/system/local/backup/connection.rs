@@ -14,7 +14,7 @@ async fn assert_list(url: &str, expected: &str, configure: impl Fn(Spawn) -> Spa
     let backups = Backups::at(url.to_owned());
     let spawn = Spawn::new(binary("pilothouse"))
         .arguments(["backup", "list", "--store-url", url, "--credentials"])
-        .arguments([backups.credentials()]);
+        .arguments([backups.credentials(), "--identity".into(), backups.identity_file()]);
     let (_code, output) = output_of(configure(spawn), TIMEOUT).await;
     assert!(output.contains(expected), "{url}: {output}");
 }

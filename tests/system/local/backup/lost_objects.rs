@@ -25,7 +25,7 @@ async fn a_damaged_base_and_lost_keys_are_reported_and_block_no_restore() {
     let (folder, base) = (Path::new(&backups.url).join(&timeline.id), timeline.bases[1].name.data_path());
     std::fs::File::options()
         .write(true)
-        .open(folder.join(&base))
+        .open(backups.file(&timeline, &base).await)
         .unwrap()
         .write_all_at(b"oops", 3000)
         .unwrap();
@@ -37,6 +37,8 @@ async fn a_damaged_base_and_lost_keys_are_reported_and_block_no_restore() {
     drop((restored, frozen));
 
     plane.until_backup("the damage", |it| it.verification_failure.is_some() && it.damaged_objects == 1).await;
-    assert!(timeline.bundles.iter().all(|name| folder.join(name.path()).exists()));
+    for name in &timeline.bundles {
+        assert!(backups.file(&timeline, &name.path()).await.exists());
+    }
     assert_eq!(backups.catalog().await.timelines[0].ranges()[0].from, timeline.ranges()[0].from);
 }

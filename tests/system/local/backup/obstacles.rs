@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::Read as _;
-use std::path::Path;
 
 use net::health::Reason;
 use supervisor_runtime::config::Loss;
@@ -89,8 +88,7 @@ fn a_read_only_store_is_read_once_and_costs_only_the_undo() {
         add_large_base(&plane).await;
         let target = two_states(&plane, &backups).await;
         let timeline = backups.catalog().await.timelines.remove(0);
-        let base =
-            Path::new(&backups.url).join(&timeline.id).join(timeline.bases.last().unwrap().name.data_path());
+        let base = backups.file(&timeline, &timeline.bases.last().unwrap().name.data_path()).await;
 
         // The damage is at the end, so the member has received most of this base when it shows.
         let intact = std::fs::read(&base).unwrap();

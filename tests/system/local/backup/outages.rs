@@ -196,7 +196,7 @@ async fn volumes_that_were_set_back_begin_a_new_timeline() {
     plane.start();
     plane.until_ready(TIMEOUT).await;
     let mut etcd = plane.etcd().await;
-    while put(&mut etcd, 0, 10).await <= before.highest_revision() {}
+    while put(&mut etcd, 0, 10).await <= before.timelines[0].highest_revision() {}
     plane.stop().await;
     backups.back_up(&mut plane, &[]);
     plane.start();

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use backup::store::{Target, rfc3339};
+use backup::store::{BundleName, Target, rfc3339};
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Namespace, ObjectReference};
 use kube::Client;
 use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams, VersionMatch};
@@ -35,8 +35,29 @@ fn restoring(backups: &Backups, keys: &Backups, more: &[&str]) -> Vec<String> {
 /// The file of the base, and that of the log segment with `revision`.
 async fn objects_for(backups: &Backups, revision: i64) -> [PathBuf; 2] {
     let plan = backups.catalog().await.plan(None, Target::Revision(revision)).unwrap();
-    let timeline = Path::new(&backups.url).join(&plan.timeline.id);
-    [plan.base.name.data_path(), plan.segments.last().unwrap().name.path()].map(|it| timeline.join(it))
+    let (base, segment) = (plan.base.name.data_path(), plan.segments.last().unwrap().name.path());
+    [backups.file(&plan.timeline, &base).await, backups.file(&plan.timeline, &segment).await]
+}
+
+/// Adds a copy of the oldest key bundle under the newest name, and an empty bundle with the largest admin
+/// kubeconfig number. Each is stored without a tag, and with the tag of the original.
+async fn plant_bundles(backups: &Backups) {
+    let timeline = backups.catalog().await.timelines.remove(0);
+    let (oldest, revision) = (&timeline.bundles[0], timeline.highest_revision() + 1);
+    let original = backups.file(&timeline, &oldest.path()).await;
+    let copy = BundleName { revision, ..oldest.clone() };
+    let empty = BundleName {
+        revision: 0,
+        sha256: BundleName::checksum(b""),
+        admin_kubeconfig: u64::MAX,
+        ..oldest.clone()
+    };
+    for (name, content) in [(copy, std::fs::read(&original).unwrap()), (empty, Vec::new())] {
+        for tag in [String::new(), format!(".{}", original.extension().unwrap().display())] {
+            let file = Path::new(&backups.url).join(&timeline.id).join(name.path() + &tag);
+            base_fs::write_private(&file, &content).unwrap();
+        }
+    }
 }
 
 fn set(plane: &mut LocalPlane, arguments: &[String]) {
@@ -218,6 +239,8 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
         |plane: &LocalPlane| std::fs::read(plane.state_directory().join("trust/cluster.crt")).unwrap();
     let both_authorities = authorities(&source);
     drop(source);
+    // If they counted, the rotations would be undone, and the old kubeconfig would lose its access.
+    plant_bundles(&backups).await;
 
     for (target, encryption_key) in [(None, 2), (Some(format!("--set=restore.revision={under_key_1}")), 1)] {
         let more: Vec<&str> = target.iter().map(String::as_str).chain(["--etcd=1"]).collect();
@@ -240,6 +263,15 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
             .await;
             let stored = stored_objects(&plane, "secrets").await.unwrap();
             assert!(stored.values().all(|it| it.starts_with("k8s:enc:secretbox:v1:key2:")), "{stored:?}");
+            let (code, _, errors) = plane.command(&["rotate", "admin-kubeconfig"]).await;
+            assert_eq!(code, 0, "{errors}");
+            eventually("the old kubeconfig is revoked", TIMEOUT, async || {
+                match events(&admin).get_opt("any").await {
+                    Err(kube::Error::Api(status)) if status.code == 403 => Ok(()),
+                    other => Err(other.map(drop)),
+                }
+            })
+            .await;
         }
     }
 }
@@ -282,7 +314,7 @@ async fn until_bundled(backups: &Backups, version: &str) {
     let identity: Identity = std::fs::read_to_string(backups.identity_file()).unwrap().parse().unwrap();
     eventually("the version is in a key bundle", TIMEOUT, async || {
         let timeline = backups.catalog().await.timelines.pop().ok_or(Value::Null)?;
-        let newest = backups.store().read_bundle(&timeline.id, timeline.newest_bundle().unwrap()).await;
+        let newest = backups.store().await.read_bundle(&timeline.id, timeline.newest_bundle().unwrap()).await;
         let keys = identity.decrypt(&KeyBundle::open(&newest.unwrap(), &identity).unwrap().keys).unwrap();
         let found = serde_json::from_slice::<Value>(&keys).unwrap()["kubernetesVersion"].take();
         if found == version { Ok(()) } else { Err(found) }

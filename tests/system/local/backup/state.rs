@@ -41,7 +41,8 @@ impl<'a> Checker<'a> {
     /// Checks the test's keys and all objects of Kubernetes. Returns the restored revision.
     pub(crate) async fn check(&mut self, source: &Client, target: Target) -> i64 {
         let plan = self.backups.catalog().await.plan(None, target).unwrap();
-        let (store, identity) = (self.backups.store(), self.backups.data_identity(&plan.timeline).await);
+        let (store, identity) =
+            (self.backups.store().await, self.backups.data_identity(&plan.timeline).await);
         let revision = store.resolve(&plan, &identity).await.unwrap().point.revision;
         let (mut state, mut fold) = (self.base(&plan).await, store.fold(&plan, &identity));
         while let Some(changes) = fold.next().await.unwrap() {
@@ -68,7 +69,7 @@ impl<'a> Checker<'a> {
     async fn base(&mut self, plan: &Plan) -> State {
         if !self.bases.contains_key(&plan.base.name) {
             let identity = self.backups.data_identity(&plan.timeline).await;
-            let mut reader = self.backups.store().read_base(&plan.timeline.id, &plan.base, &identity);
+            let mut reader = self.backups.store().await.read_base(&plan.timeline.id, &plan.base, &identity);
             let mut snapshot = Vec::new();
             while let Some(chunk) = reader.next().await.unwrap() {
                 snapshot.extend_from_slice(&chunk);

@@ -19,7 +19,7 @@ use crate::store::{Store, Target, Timeline};
 /// The documented precision of a restore by time and of the RPO.
 const PRECISION: Duration = Duration::seconds(5);
 
-static OPERATOR: LazyLock<Identity> =
+pub(super) static OPERATOR: LazyLock<Identity> =
     LazyLock::new(|| RECIPIENTS.map(identity_text).join("\n").parse().unwrap());
 
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    fn require(&mut self, holds: bool, kind: &'static str, example: impl std::fmt::Debug) {
+    pub(super) fn require(&mut self, holds: bool, kind: &'static str, example: impl std::fmt::Debug) {
         if !holds {
             self.violations.entry(kind).or_insert_with(|| format!("{example:?}"));
         }
@@ -68,7 +68,8 @@ async fn download(
     source: &Source,
     accepted: Option<&AcceptedChanges>,
 ) -> Result<Restored, RestoreError> {
-    let mut restore = Restore::plan_in(store.clone(), OPERATOR.clone(), source).await?;
+    let store = Store { keys: Vec::new(), ..store.clone() };
+    let mut restore = Restore::plan_in(store, OPERATOR.clone(), source).await?;
     if let Some(accepted) = accepted {
         restore.check_destination(CLUSTER, None, accepted).await?;
     }
@@ -120,6 +121,8 @@ async fn restore(
     let periods = periods(world, &restored);
     let example =
         (world.now(), source.target, &restored.timeline, restored.revision, restored.keys, &periods);
+    let is_issued = restored.keys.admin_kubeconfig < u64::MAX;
+    findings.require(is_issued, "the admin kubeconfig number is planted", example);
     findings.require(!periods.is_empty(), "etcd never had the restored state", example);
     if !periods.is_empty() {
         let is_target = match source.target {
@@ -156,7 +159,7 @@ pub(super) async fn backup(world: &mut World, findings: &mut Findings) {
 async fn ranges(world: &mut World, findings: &mut Findings, store: &Store, timeline: &Timeline) {
     let mut claimed = timeline.ranges();
     if world.is_harmed {
-        let identity = identity_text(timeline.info.owner as u8).parse().unwrap();
+        let identity = world.cluster.store.key().identity;
         claimed = store.verify(timeline, &identity).await.unwrap().timeline.ranges();
     }
     for range in timeline.ranges() {
@@ -216,7 +219,7 @@ pub(super) async fn is_complete(world: &World, findings: &mut Findings) {
     findings.require(holds, "the backup does not recover", example);
     let timelines = store.catalog().await.unwrap().timelines;
     for timeline in timelines.iter().filter(|it| Some(&it.id) == status.timeline.as_ref()) {
-        let identity = identity_text(world.state().id).parse().unwrap();
+        let identity = world.cluster.store.key().identity;
         let failures = store.verify(timeline, &identity).await.unwrap().failures;
         findings.require(failures.is_empty(), "damage stays unnoticed", failures);
     }

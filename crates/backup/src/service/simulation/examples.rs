@@ -3,14 +3,17 @@
 use net::health::BackupStatus;
 use supervisor_runtime::config::{AcceptedChanges, Loss};
 
-use super::check::source;
+use super::check::{OPERATOR, source};
 use super::fake_cluster::identity_text;
 use super::fake_store::Fault;
+use super::hostile::OTHER_CLUSTER;
 use super::steps::EIGHT_DAYS;
-use super::steps::Step::{self, Check, Crash, Disaster, Idle, Lose, RollBack, Skew, Start, Store, Work};
+use super::steps::Step::{
+    self, Check, Crash, Disaster, Idle, Lose, Plant, RollBack, Skew, Start, Store, Work,
+};
 use super::world::{CLUSTER, RECIPIENTS};
 use crate::restore::{Restore, RestoreError};
-use crate::store::{Target, Timeline};
+use crate::store::{PlanError, Target, Timeline};
 
 /// Returns the status and the timelines after `steps`.
 fn after(steps: &[Step]) -> (BackupStatus, Vec<Timeline>) {
@@ -128,9 +131,12 @@ fn a_timeline_in_a_newer_format_is_reported_and_left_untouched() {
         // The new process has not run yet.
         let store = &world.cluster.store;
         let before = store.paths().await;
-        let manifest = before.iter().find(|path| path.extension() == Some("json")).unwrap();
-        let newer = r#"{"format": 2, "checksum": "0b0a51ca69f81b9b374767da7a28f0721a61251140339f82e3f9da3c55bb871b"}"#;
-        store.replace(manifest, newer).await;
+        let mut timeline = store.copy().catalog().await.unwrap().timelines.remove(0);
+        let mut base = timeline.bases.remove(0);
+        base.manifest.format = 2;
+        let newer = base.manifest.to_json(&store.key(), &timeline.id, base.name).unwrap();
+        let path = store.client().location(&timeline.id, &base.name.manifest_path()).unwrap();
+        store.put_directly(&path, newer.into()).await;
         tokio::time::sleep(std::time::Duration::from_secs(2000)).await;
         assert_eq!(store.paths().await, before);
         let status = format!("{:?}", world.writers[0].registry.document());
@@ -179,5 +185,35 @@ fn the_states_before_a_wrong_recipient_restore_once_older_keys_are_accepted() {
         let accepted = AcceptedChanges(vec![Loss::NewestKeys.entry(&timeline)]);
         restore.check_destination(CLUSTER, None, &accepted).await.unwrap();
         assert_eq!(restore.admin_kubeconfig, 2);
+    });
+}
+
+#[test]
+fn planted_objects_neither_move_the_writer_nor_change_what_expires() {
+    let steps = [Plant(1), Plant(2), Crash, Start, Work(9), RollBack(3, 0), Work(9), Check, Idle(400)];
+    let (status, timelines) = after(&[&steps[..], &[Plant(3), Check]].concat());
+    assert_eq!((timelines.len(), status.gaps, status.verification_failure), (2, 0, None));
+    assert!(timelines[1].info.created - timelines[0].info.created < time::Duration::MINUTE);
+    assert_eq!(after(&[&steps[..], &[Plant(3), Idle(400), Check]].concat()).1.len(), 1);
+}
+
+#[test]
+fn the_backup_of_another_cluster_is_not_restored_unasked_and_sets_no_number() {
+    super::simulate(0, &[Work(10), Idle(10), Crash, Work(5)], async |world| {
+        // It has the same name and recipient, and its times and revisions are those of a successor.
+        world.change(|state| (state.data_identity, state.keys.admin_kubeconfig) = (OTHER_CLUSTER, u64::MAX));
+        world.start_writer();
+        tokio::time::sleep(std::time::Duration::from_secs(20)).await;
+        let store = world.cluster.store.copy().unlock(&OPERATOR).await.unwrap();
+        let [own, other] = &store.catalog().await.unwrap().timelines[..] else { panic!("two timelines") };
+        let plan = async |name: &str| {
+            Box::pin(Restore::plan_in(store.clone(), OPERATOR.clone(), &source(Some(name), Target::Latest)))
+                .await
+        };
+        assert!(matches!(plan(CLUSTER).await, Err(RestoreError::Plan(PlanError::AmbiguousTimeline { .. }))));
+        let mut restore = plan(&own.id).await.unwrap();
+        let accepted = AcceptedChanges(vec![Loss::Timeline.entry(&other.id)]);
+        restore.check_destination(CLUSTER, None, &accepted).await.unwrap();
+        assert_eq!((restore.admin_kubeconfig, restore.later_keys.len()), (1, 0));
     });
 }

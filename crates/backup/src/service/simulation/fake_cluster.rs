@@ -49,8 +49,10 @@ pub(super) struct Keys {
 
 #[derive(Debug)]
 pub(super) struct State {
-    /// Changes with every restore, together with the data identity.
+    /// Changes with every restore.
     pub(super) id: u8,
+    /// The number of the data identity.
+    pub(super) data_identity: u8,
     pub(super) history: Vec<Entry>,
     /// The histories that a rollback or a disaster ended, and when.
     pub(super) ended: Vec<(Vec<Entry>, OffsetDateTime)>,
@@ -121,7 +123,7 @@ impl Environment for FakeCluster {
     }
 
     async fn backup_keys(&self) -> Result<BackupKeys, Error> {
-        let (keys, identity) = (self.state.borrow().keys, identity_text(self.state.borrow().id));
+        let (keys, identity) = (self.state.borrow().keys, identity_text(self.state.borrow().data_identity));
         let (operator, json) =
             (identity_text(keys.recipient).parse::<Identity>()?, serde_json::to_vec(&keys).unwrap());
         let bundle = KeyBundle::encrypt(std::slice::from_ref(operator.recipient()), &identity, &json)?;

@@ -17,7 +17,7 @@ use object_store::{
 use time::{Duration, OffsetDateTime};
 use tokio::time::Instant;
 
-use crate::store::Store;
+use crate::store::{DataKey, Store};
 
 /// The correct time.
 #[derive(Debug, Clone, Copy)]
@@ -58,44 +58,70 @@ pub(super) struct State {
 #[derive(Debug, Clone)]
 pub(super) struct FakeStore {
     clock: TrueClock,
+    /// The data identity of the clients.
+    identity: String,
     objects: Arc<InMemory>,
     state: Arc<Mutex<State>>,
 }
 
 impl FakeStore {
-    pub(super) fn new(clock: TrueClock) -> Self {
-        Self { clock, objects: Arc::default(), state: Arc::default() }
+    pub(super) fn new(clock: TrueClock, identity: String) -> Self {
+        Self { clock, identity, objects: Arc::default(), state: Arc::default() }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap()
     }
 
+    pub(super) fn key(&self) -> DataKey {
+        self.identity.parse().unwrap()
+    }
+
     pub(super) fn client(&self) -> Store {
-        Store::with_client("/fake".parse().unwrap(), Arc::new(self.clone()))
+        Store::with_client("/fake".parse().unwrap(), Arc::new(self.clone())).with_key(&self.key())
     }
 
     /// A working copy of the current content.
     pub(super) fn copy(&self) -> Store {
+        self.fork().client()
+    }
+
+    pub(super) fn fork(&self) -> Self {
         let state = Arc::new(Mutex::new(State { fault: None, ..self.state().clone() }));
-        Self { clock: self.clock, objects: Arc::new(self.objects.fork()), state }.client()
+        Self { objects: Arc::new(self.objects.fork()), state, ..self.clone() }
     }
 
     pub(super) async fn paths(&self) -> Vec<Path> {
         self.objects.list(None).map(|object| object.unwrap().location).collect().await
     }
 
+    /// The paths that the service has written in its timelines.
+    pub(super) async fn authentic_paths(&self) -> Vec<Path> {
+        let (mut paths, key) = (self.paths().await, self.key());
+        paths.retain(|path| {
+            let (timeline, name) = path.as_ref().split_once('/').unwrap();
+            key.authentic_path(timeline, name).is_some()
+        });
+        paths
+    }
+
     pub(super) async fn lose(&self, path: &Path) {
         self.objects.delete(path).await.unwrap();
     }
 
-    pub(super) async fn replace(&self, path: &Path, content: &'static str) {
+    pub(super) async fn content(&self, path: &Path) -> Bytes {
+        self.objects.get(path).await.unwrap().bytes().await.unwrap()
+    }
+
+    /// Writes without latency and faults.
+    pub(super) async fn put_directly(&self, path: &Path, content: Bytes) {
+        self.touch(path);
         self.objects.put(path, content.into()).await.unwrap();
     }
 
     /// Flips a bit. The size and the modification time stay the same.
     pub(super) async fn damage(&self, path: &Path, place: usize) {
-        let mut content = self.objects.get(path).await.unwrap().bytes().await.unwrap().to_vec();
+        let mut content = self.content(path).await.to_vec();
         if let Some(place) = place.checked_rem(content.len()) {
             content[place] ^= 1;
         }

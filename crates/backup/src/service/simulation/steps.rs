@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::check::{self, Findings};
 use super::fake_store::Fault;
+use super::hostile;
 use super::world::{RECIPIENTS, VERIFY_INTERVAL, World, first_entry};
 use crate::store::Target;
 
@@ -40,6 +41,12 @@ pub(super) enum Step {
     Lose(&'static str),
     /// Damages a random object whose path contains the text.
     Damage(&'static str),
+    /// Moves a random object to a name with one other digit.
+    Rename,
+    /// Replaces the content of a random object with that of the next one.
+    Overwrite,
+    /// Lets a hostile writer with this seed add objects.
+    Plant(u64),
     /// Makes every read of the newest snapshot fail.
     BadDisk,
     RotateKey,
@@ -87,6 +94,10 @@ impl Step {
                 _ => vec![Self::Recover],
             });
         }
+        let harm = [Self::Rename, Self::Overwrite].into_iter().filter(|_| seed.is_multiple_of(3));
+        for step in random.random::<[u64; 3]>().map(Self::Plant).into_iter().chain(harm) {
+            steps.insert(random.random_range(0..=steps.len()), step);
+        }
         steps
     }
 
@@ -131,16 +142,9 @@ impl Step {
                 world.change(|state| state.skew = time::Duration::seconds(node));
                 store.state().skew = time::Duration::seconds(other);
             }
-            Self::Lose(part) | Self::Damage(part) => {
-                let mut paths = store.paths().await;
-                paths.retain(|path| path.as_ref().contains(part));
-                let Some(path) = paths.choose(&mut world.random) else { return };
-                (world.is_harmed, world.has_hidden_harm) = (true, true);
-                match self {
-                    Self::Lose(_) => store.lose(path).await,
-                    _ => store.damage(path, world.random.random_range(0..100_000)).await,
-                }
-            }
+            Self::Lose(part) | Self::Damage(part) => harm(world, self, part).await,
+            Self::Rename | Self::Overwrite => harm(world, self, "/").await,
+            Self::Plant(seed) => hostile::plant(world, findings, seed).await,
             Self::BadDisk => {
                 let newest = store.paths().await.into_iter().rfind(|path| path.as_ref().contains(".db."));
                 store.state().unreadable = newest;
@@ -153,6 +157,27 @@ impl Step {
             Self::Check => check::backup(world, findings).await,
         }
         assert!(world.writers.iter().all(|it| !it.task.is_finished()), "a writer has panicked");
+    }
+}
+
+/// Applies `step` to a random object of the service whose path contains `part`.
+async fn harm(world: &mut World, step: Step, part: &str) {
+    let store = &world.cluster.store;
+    let mut paths = store.authentic_paths().await;
+    paths.retain(|path| path.as_ref().contains(part));
+    let Some(path) = paths.choose(&mut world.random) else { return };
+    (world.is_harmed, world.has_hidden_harm) = (true, true);
+    match step {
+        Step::Lose(_) => store.lose(path).await,
+        Step::Rename => {
+            store.put_directly(&path.as_ref().replace("/0", "/1").into(), store.content(path).await).await;
+            store.lose(path).await;
+        }
+        Step::Overwrite => {
+            let next = paths.iter().find(|it| *it > path).unwrap_or(&paths[0]);
+            store.put_directly(path, store.content(next).await).await;
+        }
+        _ => store.damage(path, world.random.random_range(0..100_000)).await,
     }
 }
 

@@ -60,6 +60,7 @@ impl World {
         let clock = TrueClock(Instant::now());
         let state = State {
             id: 1,
+            data_identity: 1,
             history: vec![first_entry(1, clock.now(), Data::new(), 1)],
             ended: Vec::new(),
             compacted: 1,
@@ -73,8 +74,9 @@ impl World {
             keys: Keys { generation: 1, admin_kubeconfig: 1, recipient: RECIPIENTS[0] },
             record_id: None,
         };
+        let store = FakeStore::new(clock, identity_text(state.data_identity));
         let mut world = Self {
-            cluster: FakeCluster { clock, store: FakeStore::new(clock), state: watch::Sender::new(state) },
+            cluster: FakeCluster { clock, store, state: watch::Sender::new(state) },
             random: XorShiftRng::seed_from_u64(seed),
             writers: Vec::new(),
             is_harmed: false,
@@ -112,9 +114,9 @@ impl World {
             max_upload_delay: Duration::from_secs(2),
         };
         let (registry, id) = (StatusRegistry::new("etcd-backup", Component::EtcdBackup, ""), self.state().id);
-        let identity = identity_text(id).parse().unwrap();
+        let key = identity_text(self.state().data_identity).parse().unwrap();
         let service =
-            Service::new(settings, Box::new(self.cluster.clone()), registry.clone(), identity, id.into());
+            Service::new(settings, Box::new(self.cluster.clone()), registry.clone(), key, id.into());
         let stop = CancellationToken::new();
         let stopped = stop.clone();
         let task = tokio::task::spawn_local(async move {

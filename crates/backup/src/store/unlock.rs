@@ -1,0 +1,76 @@
+//! Finds the data keys of a store with the operator's identity. Only this module reads objects whose
+//! names are not authenticated.
+
+use futures_util::TryStreamExt as _;
+use object_store::ObjectStoreExt as _;
+use object_store::path::Path;
+use pki_age::{Identity, KeyBundle};
+
+use crate::store::data_key::DataKey;
+use crate::store::layout::BUNDLE_FOLDERS;
+use crate::store::{Store, StoreError};
+
+/// The most that is read of a supposed key bundle. A real one has about 20 kB of keys, and two records of
+/// at most 256 KiB.
+const MAX_BUNDLE_BYTES: u64 = 2 << 20;
+
+impl Store {
+    /// Adds the data key of each cluster with a key bundle that `operator` opens.
+    ///
+    /// Fails if there are timelines and no key, or if an outage may hide a key.
+    pub async fn unlock(mut self, operator: &Identity) -> Result<Self, StoreError> {
+        let mut unopened = Vec::new();
+        for info in self.folders().await? {
+            let id = info.to_string();
+            if self.key(&id).is_err() {
+                match self.find_key(&id, operator).await {
+                    Ok(Some(key)) => self.keys.push(key.into()),
+                    other => unopened.push((id, other.err())),
+                }
+            }
+        }
+        // The bundles of a later timeline may have had the key.
+        unopened.retain(|(id, _)| self.key(id).is_err());
+        let Some((example, _)) = unopened.last() else { return Ok(self) };
+        // One archived timeline must not block the others.
+        let mut errors = unopened.iter().filter_map(|(_, error)| error.as_ref());
+        if let Some(error) = errors.find(|it| self.keys.is_empty() || !it.is_denied()) {
+            return Err(error.clone());
+        }
+        if self.keys.is_empty() {
+            return Err(StoreError::NoKey { object: self.url.object(example) });
+        }
+        tracing::warn!(
+            count = unopened.len(),
+            example,
+            "ignoring timelines that the identity does not authenticate"
+        );
+        Ok(self)
+    }
+
+    /// A key counts only if it fits the tag in the timeline's name, so it does not matter who stored it.
+    async fn find_key(&self, timeline: &str, operator: &Identity) -> Result<Option<DataKey>, StoreError> {
+        let mut result = Ok(None);
+        for folder in BUNDLE_FOLDERS {
+            let mut listing = self.objects.list(Some(&Path::from(format!("{timeline}/{folder}"))));
+            while let Some(object) =
+                listing.try_next().await.map_err(|it| self.failed("list", timeline, folder, &it))?
+            {
+                match self.read_key(&object.location, operator).await {
+                    Ok(Some(key)) if key.owns(timeline) => return Ok(Some(key)),
+                    Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+                    Err(error) => result = Err(self.failed("read", timeline, folder, &error)),
+                }
+            }
+        }
+        result
+    }
+
+    async fn read_key(&self, path: &Path, operator: &Identity) -> object_store::Result<Option<DataKey>> {
+        let response = self.objects.get(path).await?;
+        if response.meta.size > MAX_BUNDLE_BYTES {
+            return Ok(None);
+        }
+        Ok(KeyBundle::open(&response.bytes().await?, operator).and_then(|it| it.data_identity.parse()).ok())
+    }
+}
