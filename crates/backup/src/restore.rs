@@ -133,17 +133,63 @@ pub enum RestoreError {
     },
 }
 
-/// A planned restore. `Display` describes the state that it restores.
-pub struct Restore {
+/// The objects that hold one state of etcd. Reading them needs only the data key. `Display` describes the
+/// state.
+pub(crate) struct Download {
     store: Store,
-    source: Source,
-    catalog: Catalog,
     plan: Plan,
     /// The paths of the objects that turned out to be unreadable.
     lost: Vec<String>,
     state: Resolved,
     highest_revision: i64,
     data_identity: Identity,
+}
+
+impl Download {
+    /// Finds the state of `plan`, and calls `read_keys` with its timeline and revision. Both are repeated
+    /// with other objects if one is unreadable.
+    pub(crate) async fn new<T>(
+        store: &Store,
+        catalog: &Catalog,
+        mut plan: Plan,
+        read_keys: impl AsyncFn(&Timeline, i64) -> Result<T, RestoreError>,
+    ) -> Result<(Self, T), RestoreError> {
+        let (data_identity, mut lost) = (store.key(&plan.timeline.id)?.identity.clone(), Vec::new());
+        let (state, keys) = loop {
+            let attempt = async {
+                let state = store.resolve(&plan, &data_identity).await?;
+                state.check(plan.target)?;
+                Ok((state, read_keys(&plan.timeline, state.point.revision).await?))
+            };
+            match attempt.await {
+                Ok(found) => break found,
+                Err(error) => plan = without_lost(store, &plan, &mut lost, error).await?,
+            }
+        };
+        // A fallback during the download must restore the same state.
+        let plan = plan.timeline.plan(Target::Revision(state.point.revision))?;
+        let highest_revision = catalog.highest_revision(&plan.timeline);
+        Ok((Self { store: store.clone(), plan, lost, state, highest_revision, data_identity }, keys))
+    }
+
+    /// Plans the same state without the object that `error` names. Returns `error` if that is impossible.
+    pub(crate) async fn fall_back(&mut self, error: RestoreError) -> Result<(), RestoreError> {
+        self.plan = without_lost(&self.store, &self.plan, &mut self.lost, error).await?;
+        Ok(())
+    }
+
+    /// The etcd key that lets the new cluster's retention delete the restored timeline.
+    fn ancestor(&self) -> Change {
+        let key = format!("{ANCESTOR_PREFIX}{}", self.plan.timeline.id).into();
+        Change { key, value: Some(self.state.point.to_string().into()), lease: None }
+    }
+}
+
+/// A planned restore of the data and the keys. `Display` describes the state that it restores.
+pub struct Restore {
+    data: Download,
+    source: Source,
+    catalog: Catalog,
     /// The operator's identity.
     pub identity: Identity,
     /// The time from which the timeline's bundles are encrypted to another identity.
@@ -164,19 +210,19 @@ impl Restore {
     /// The restored state.
     #[must_use]
     pub fn point(&self) -> Point {
-        self.state.point
+        self.data.state.point
     }
 
     /// Whether an object was unreadable, so that others had to replace it.
     #[must_use]
     pub fn has_fallen_back(&self) -> bool {
-        !self.lost.is_empty()
+        !self.data.lost.is_empty()
     }
 
     /// The ID of the timeline that holds the restored state.
     #[must_use]
     pub fn timeline(&self) -> &str {
-        &self.plan.timeline.id
+        &self.data.plan.timeline.id
     }
 
     /// Finds the target in the store and opens its key bundles. Writes nothing.
@@ -194,36 +240,15 @@ impl Restore {
         let store = Box::pin(store.unlock(&identity)).await?;
         let catalog = store.catalog().await?;
         let plan = catalog.plan(source.cluster.as_deref(), source.target)?;
-        Box::pin(Self::with_plan(store, identity, source, catalog, plan)).await
-    }
-
-    /// Like [`Self::plan_in`], with a `plan` that the caller has selected from the store's `catalog`.
-    pub(crate) async fn with_plan(
-        store: Store,
-        identity: Identity,
-        source: &Source,
-        catalog: Catalog,
-        mut plan: Plan,
-    ) -> Result<Self, RestoreError> {
-        let mut lost = Vec::new();
-        let (state, newest, target_keys) = loop {
-            match open(&store, &plan, &identity).await {
-                Ok(opened) => break opened,
-                Err(error) => plan = without_lost(&store, &plan, &mut lost, error).await?,
-            }
-        };
-        // A fallback during the download must restore the same state.
-        let plan = plan.timeline.plan(Target::Revision(state.point.revision))?;
+        let read_keys =
+            async |timeline: &Timeline, revision| open(&store, timeline, revision, &identity).await;
+        let (data, (newest, target_keys)) =
+            Box::pin(Download::new(&store, &catalog, plan, read_keys)).await?;
         Ok(Self {
-            highest_revision: catalog.highest_revision(&plan.timeline),
-            admin_kubeconfig: plan.timeline.admin_kubeconfig(),
+            admin_kubeconfig: data.plan.timeline.admin_kubeconfig(),
             source: source.clone(),
-            store,
+            data,
             catalog,
-            plan,
-            lost,
-            state,
-            data_identity: newest.data_identity,
             identity,
             unopened_since: newest.next.map(|name| name.time),
             newest_keys: newest.keys,
@@ -253,17 +278,17 @@ impl Restore {
         if let Some(backup) = backup.filter(|it| it.url != self.source.store.url) {
             let mut store = Store::open(backup).map_err(RestoreError::BackupStore)?;
             // A key must have the same index in both catalogs.
-            store.keys.clone_from(&self.store.keys);
+            store.keys.clone_from(&self.data.store.keys);
             let unlocked = Box::pin(store.unlock(&self.identity)).await;
             let store = other_store.insert(unlocked.map_err(RestoreError::BackupStore)?);
             other = store.catalog().await.map_err(RestoreError::BackupStore)?;
         }
-        let (selected, source) = (&self.plan.timeline, &self.source);
+        let (selected, source) = (&self.data.plan.timeline, &self.source);
         let current =
             [self.catalog.newest(&selected.info.cluster), self.catalog.newest(name), other.newest(name)];
         selected.check_replaces(current.into_iter().flatten(), source.cluster.as_deref(), accepted)?;
         let mut related = Vec::new();
-        for (store, catalog) in [(Some(&self.store), &self.catalog), (other_store.as_ref(), &other)] {
+        for (store, catalog) in [(Some(&self.data.store), &self.catalog), (other_store.as_ref(), &other)] {
             let is_related =
                 |it: &&Timeline| it.info.cluster == name || it.info.cluster == selected.info.cluster;
             related.extend(catalog.timelines.iter().filter(is_related).filter_map(|it| Some((store?, it))));
@@ -272,7 +297,7 @@ impl Restore {
         for (_, timeline) in &related {
             self.admin_kubeconfig = self.admin_kubeconfig.max(timeline.admin_kubeconfig());
         }
-        self.highest_revision = self.highest_revision.max(other.highest_revision(selected));
+        self.data.highest_revision = self.data.highest_revision.max(other.highest_revision(selected));
 
         related.retain(|(_, it)| it.info.created >= selected.info.created);
         related.sort_by_key(|(_, it)| it.info.created);
@@ -297,53 +322,33 @@ impl Restore {
     ///
     /// If an object is unreadable, other objects restore the same state where they can.
     pub async fn download(&mut self, volume: &Path) -> Result<(), RestoreError> {
-        while let Err(error) = self.stage(volume).await {
-            self.fall_back(error).await?;
+        while let Err(error) = self.data.stage(volume).await {
+            self.data.fall_back(error).await?;
         }
         Ok(())
-    }
-
-    /// Plans the same state without the object that `error` names. Returns `error` if that is impossible.
-    pub(crate) async fn fall_back(&mut self, error: RestoreError) -> Result<(), RestoreError> {
-        self.plan = without_lost(&self.store, &self.plan, &mut self.lost, error).await?;
-        Ok(())
-    }
-
-    /// Whether the data is encrypted to this data identity.
-    pub(crate) fn is_encrypted_to(&self, identity: &Identity) -> bool {
-        self.data_identity.recipient() == identity.recipient()
-    }
-
-    /// The etcd key that lets the new cluster's retention delete the restored timeline.
-    fn ancestor(&self) -> Change {
-        let key = format!("{ANCESTOR_PREFIX}{}", self.timeline()).into();
-        Change { key, value: Some(self.point().to_string().into()), lease: None }
     }
 }
 
 /// The newest of several bundles that an identity opens.
 struct Opened {
-    data_identity: Identity,
     keys: Vec<u8>,
     /// The bundle after it, which is encrypted to another identity.
     next: Option<BundleName>,
 }
 
-/// Returns the state of `plan`, the newest keys and the keys at that state.
+/// Returns the newest keys and the keys at `revision`.
 async fn open(
     store: &Store,
-    plan: &Plan,
+    timeline: &Timeline,
+    revision: i64,
     identity: &Identity,
-) -> Result<(Resolved, Opened, Vec<u8>), RestoreError> {
-    let timeline = &plan.timeline;
+) -> Result<(Opened, Vec<u8>), RestoreError> {
     let newest = open_newest(store, timeline, timeline.bundles.last(), identity).await?;
-    let state = store.resolve(plan, &newest.data_identity).await?;
-    state.check(plan.target)?;
-    let target = open_newest(store, timeline, timeline.bundle_at(state.point.revision), identity).await?;
+    let target = open_newest(store, timeline, timeline.bundle_at(revision), identity).await?;
     match target.next {
         // An earlier bundle may lack the keys that encrypt the data.
         Some(next) => Err(RestoreError::RecipientChanged { last_revision: next.revision - 1 }),
-        None => Ok((state, newest, target.keys)),
+        None => Ok((newest, target.keys)),
     }
 }
 
@@ -358,7 +363,7 @@ async fn open_newest(
     let end = timeline.bundles.partition_point(|it| Some(it) <= last);
     for name in timeline.bundles[..end].iter().rev() {
         match open_bundle(store, timeline, name, identity).await {
-            Ok((data_identity, keys)) => return Ok(Opened { data_identity, keys, next }),
+            Ok(keys) => return Ok(Opened { keys, next }),
             Err(error @ RestoreError::WrongIdentity { .. }) => rejection = rejection.or(Some(error)),
             Err(error) => return Err(error),
         }
@@ -367,13 +372,13 @@ async fn open_newest(
     Err(rejection.unwrap_or_else(|| RestoreError::NoBundle(timeline.id.clone())))
 }
 
-/// Returns the data identity and the encrypted keys of a bundle.
+/// Returns the encrypted keys of a bundle.
 async fn open_bundle(
     store: &Store,
     timeline: &Timeline,
     name: &BundleName,
     identity: &Identity,
-) -> Result<(Identity, Vec<u8>), RestoreError> {
+) -> Result<Vec<u8>, RestoreError> {
     let failed = |source| {
         let object = format!("{}/{}", timeline.id, name.path());
         match source {
@@ -382,7 +387,7 @@ async fn open_bundle(
         }
     };
     let bundle = KeyBundle::open(&store.read_bundle(&timeline.id, name).await?, identity).map_err(failed)?;
-    Ok((bundle.data_identity.parse().map_err(failed)?, bundle.keys))
+    Ok(bundle.keys)
 }
 
 /// Returns the newest keys of a later timeline, or `None` if they are damaged or all encrypted to another
@@ -421,14 +426,28 @@ async fn without_lost(
     Ok(plan)
 }
 
-impl fmt::Display for Restore {
+impl fmt::Display for Download {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} of timeline {}", self.point(), self.timeline())?;
+        write!(formatter, "{} of timeline {}", self.state.point, self.plan.timeline.id)?;
         if self.state.is_late() {
             let since = rfc3339(self.state.current_at);
             write!(formatter, " (the backup was behind, so changes after {since} may be missing)")?;
         }
-        if self.plan.timeline.newest_bundle().is_none() {
+        if !self.lost.is_empty() {
+            write!(
+                formatter,
+                " (nothing is lost, but other objects had to replace the unreadable {})",
+                self.lost.join(", ")
+            )?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Restore {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.data.fmt(formatter)?;
+        if self.data.plan.timeline.newest_bundle().is_none() {
             formatter.write_str(" (the newest key bundle is damaged, so the CAs may be outdated)")?;
         }
         if let Some(since) = self.unopened_since {
@@ -445,13 +464,6 @@ impl fmt::Display for Restore {
                 " (the newest keys of the later timeline {} are not used, because they are unreadable or it ran \
                  at the same time as an earlier one; repeat the rotations that you made in it)",
                 self.without_keys.join(" and ")
-            )?;
-        }
-        if self.has_fallen_back() {
-            write!(
-                formatter,
-                " (nothing is lost, but other objects had to replace the unreadable {})",
-                self.lost.join(", ")
             )?;
         }
         Ok(())

@@ -10,13 +10,13 @@ use etcd_api::staging::{Change, Staging, Summary, timed};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::restore::{Restore, RestoreError};
+use crate::restore::{Download, RestoreError};
 use crate::store::StoreError;
 
 /// Chunks that may wait for the disk.
 const QUEUE: usize = 8;
 
-impl Restore {
+impl Download {
     fn summary(&self) -> Summary {
         Summary {
             revision: self.plan.base.name.start,

@@ -1,21 +1,19 @@
 //! etcd-backup's part of `pilothouse restore`: reads the backup with the service's access to the store,
 //! and stores the last write before the switch (`docs/design/backup.md#restore-in-place`).
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use base_telemetry::error_chain;
 use bytes::Bytes;
 use etcd_api::in_place::Transfer;
-use pki_age::Identity;
 use serde::{Deserialize, Serialize};
 use supervisor_runtime::channel::{Channel, ChannelError};
 
-use crate::restore::{Restore, RestoreError, Source};
+use crate::restore::{Download, RestoreError};
 use crate::service::error::Error;
 use crate::service::flush::store_last_write;
 use crate::service::state::Service;
-use crate::store::{StoreError, Target};
+use crate::store::{StoreError, Target, Timeline};
 
 /// How much data is collected before a chunk is sent. Each chunk costs two round trips to the
 /// management cluster.
@@ -33,8 +31,8 @@ pub enum Request {
         /// How long to wait for a backup that is catching up. The response can take 60 s longer.
         max_wait: Duration,
     },
-    /// Select a state, and respond with [`Planned`]. The data is the operator's identity. The
-    /// snapshot and then the changes must be read next.
+    /// Select a state, and respond with [`Planned`]. The response's data is the key bundle of that
+    /// state, which only the caller can open. The snapshot and then the changes must be read next.
     Plan {
         /// The ID of a timeline. The default is a timeline that this control plane has written.
         timeline: Option<String>,
@@ -79,10 +77,6 @@ pub struct Planned {
     pub description: String,
     /// What the reads return.
     pub transfer: Transfer,
-    /// The encrypted keys at that state.
-    pub target_keys: Vec<u8>,
-    /// The newest encrypted keys of the timeline, unless this installation has written it.
-    pub foreign_keys: Option<Vec<u8>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -95,8 +89,6 @@ pub(crate) enum SessionError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Restore(#[from] RestoreError),
-    #[error(transparent)]
-    Identity(#[from] pki_age::AgeError),
 }
 
 /// Serves one restore until its connection ends.
@@ -112,10 +104,10 @@ pub(crate) async fn respond(service: &Service, channel: &mut Channel) -> Result<
                 let stored = Box::pin(store_last_write(service, max_wait)).await;
                 channel.send(stored.map_err(|error| NotStored(error_chain(&error))), &[]).await?;
             }
-            (Request::Plan { timeline, target }, identity) => {
-                let identity = String::from_utf8_lossy(&identity).parse()?;
-                let restore = Box::pin(plan(service, identity, timeline, target)).await?;
-                Box::pin(send_state(service, restore, channel)).await?;
+            (Request::Plan { timeline, target }, _) => {
+                let (download, bundle) = Box::pin(plan(service, timeline, target)).await?;
+                channel.send(planned(&download), &bundle).await?;
+                Box::pin(send_state(download, channel)).await?;
             }
             (Request::Read, _) => return Err(ChannelError::Unexpected.into()),
         }
@@ -125,47 +117,38 @@ pub(crate) async fn respond(service: &Service, channel: &mut Channel) -> Result<
 /// Only reads the store and needs no session, so it also works while the backup fails.
 async fn plan(
     service: &Service,
-    identity: Identity,
     timeline: Option<String>,
     target: Target,
-) -> Result<Restore, RestoreError> {
+) -> Result<(Download, Vec<u8>), RestoreError> {
     let (store, settings) = (service.store()?, &service.settings);
     let catalog = store.catalog().await?;
     let plan = match &timeline {
         Some(name) if *name != settings.cluster => catalog.plan(Some(name), target)?,
         _ => catalog.plan_own(&settings.cluster, service.owner, target)?,
     };
-    let source =
-        Source { store: settings.store.clone(), identity_file: PathBuf::new(), cluster: timeline, target };
-    Box::pin(Restore::with_plan(store, identity, &source, catalog, plan)).await
+    let read_bundle = async |timeline: &Timeline, revision| {
+        let name = timeline.bundle_at(revision).ok_or_else(|| RestoreError::NoBundle(timeline.id.clone()))?;
+        Ok(store.read_bundle(&timeline.id, name).await?)
+    };
+    Box::pin(Download::new(&store, &catalog, plan, read_bundle)).await
 }
 
-async fn send_state(
-    service: &Service,
-    mut restore: Restore,
-    channel: &mut Channel,
-) -> Result<(), SessionError> {
-    channel.send(planned(service, &restore), &[]).await?;
+async fn send_state(mut download: Download, channel: &mut Channel) -> Result<(), SessionError> {
     loop {
-        let mut sent = send_chunks(channel, restore.snapshot()).await;
+        let mut sent = send_chunks(channel, download.snapshot()).await;
         if sent.is_ok() {
-            sent = send_chunks(channel, restore.changes()).await;
+            sent = send_chunks(channel, download.changes()).await;
         }
         match sent {
-            Err(SessionError::Store(error)) => restore.fall_back(error.into()).await?,
+            Err(SessionError::Store(error)) => download.fall_back(error.into()).await?,
             result => return result,
         }
-        channel.send(Chunk::StartAgain(Box::new(planned(service, &restore))), &[]).await?;
+        channel.send(Chunk::StartAgain(Box::new(planned(&download))), &[]).await?;
     }
 }
 
-fn planned(service: &Service, restore: &Restore) -> Planned {
-    Planned {
-        transfer: restore.transfer(),
-        description: restore.to_string(),
-        target_keys: restore.target_keys.clone(),
-        foreign_keys: (!restore.is_encrypted_to(&service.key.identity)).then(|| restore.newest_keys.clone()),
-    }
+fn planned(download: &Download) -> Planned {
+    Planned { transfer: download.transfer(), description: download.to_string() }
 }
 
 /// Responds to each read request with a chunk. An empty chunk marks the end. After an error of the

@@ -35,6 +35,11 @@ pub(crate) enum RestoreError {
     EncryptionKeys(#[from] supervisor_flags::EncryptionKeyError),
     #[error("cannot open the current keys; pass an identity whose public key is in backup.recipients")]
     Identity(#[from] pki_age::AgeError),
+    #[error(
+        "cannot open the keys of that state; add an identity whose public key was in backup.recipients at that \
+         time to the identity file, or choose another state"
+    )]
+    TargetKeys(#[source] pki_age::AgeError),
     #[error("{instance}")]
     Instance { instance: String, source: ChannelError },
     #[error("cannot connect to {0}, or the connection was closed; check `pilothouse status`, and try again")]

@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use super::content::{Content, Report};
 use super::error::RestoreError;
 use super::instances::{Connection, Instances, retry};
-use super::rules::{self, Rejection};
+use super::rules;
 use super::steps::Undo;
 use crate::backup::MAX_IDENTITY_SIZE;
 
@@ -127,14 +127,10 @@ pub(super) async fn prepare(
 
     let undo = if serves { check_undo(&mut backup, request).await? } else { Undo::Impossible };
     print_stderr("Reading the backup.");
-    let (mut planned, _) =
-        backup.transfer::<Planned>(service::Request::Plan { timeline, target }, &identity_text).await?;
-    if let Some(keys) = &planned.foreign_keys
-        && DataKeys::open(keys, &identity)?.lineage != now.lineage
-    {
-        return Err(Rejection::OtherCluster.into());
-    }
-    let then = DataKeys::open(&planned.target_keys, &identity)?;
+    let (mut planned, bundle) =
+        backup.transfer::<Planned>(service::Request::Plan { timeline, target }, &[]).await?;
+    let bundle = KeyBundle::open(&bundle, &identity).map_err(RestoreError::TargetKeys)?;
+    let then = DataKeys::open(&bundle.keys, &identity)?;
     let version =
         rules::check_version(then.kubernetes_version.as_deref(), now.kubernetes_version.as_deref())?;
 

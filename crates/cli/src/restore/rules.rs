@@ -38,10 +38,6 @@ pub(crate) enum Rejection {
     )]
     NewerData,
     #[error(
-        "that state is from a control plane with other keys; restore it into a new control plane instead"
-    )]
-    OtherCluster,
-    #[error(
         "that state is from Kubernetes {then}, which Kubernetes {now} may not read; choose another time, or \
          restore it into a new control plane with its own version"
     )]

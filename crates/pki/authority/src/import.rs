@@ -89,8 +89,6 @@ pub struct DataKeys {
     pub encryption_keys: String,
     /// The version record, such as `1.37.2`.
     pub kubernetes_version: Option<String>,
-    /// Equal for the newest bundles of all installations that restores made of one cluster.
-    pub lineage: String,
 }
 
 impl DataKeys {
@@ -101,7 +99,6 @@ impl DataKeys {
         let file = keys.key_sets.get(id.name()).and_then(|set| set.keys.files.get(SharedKeySet::ENCRYPTION));
         Ok(Self {
             encryption_keys: file.ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?.clone(),
-            lineage: keys.data_identity,
             kubernetes_version: keys.kubernetes_version,
         })
     }
