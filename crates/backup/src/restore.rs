@@ -239,7 +239,9 @@ impl Restore {
     pub async fn plan_in(store: Store, identity: Identity, source: &Source) -> Result<Self, RestoreError> {
         let store = Box::pin(store.unlock(&identity)).await?;
         let catalog = store.catalog().await?;
-        let plan = catalog.plan(source.cluster.as_deref(), source.target)?;
+        let cluster = source.cluster.as_deref();
+        store.check_newest(&catalog.select(cluster)?, cluster).await?;
+        let plan = catalog.plan(cluster, source.target)?;
         let read_keys =
             async |timeline: &Timeline, revision| open(&store, timeline, revision, &identity).await;
         let (data, (newest, target_keys)) =

@@ -103,7 +103,9 @@ pub(crate) async fn verify(
     let (store, identity) = unlock(store, identity_file).await?;
     let catalog = store.catalog().await?;
     let mut response = Response { success: true, text: String::new() };
-    for timeline in catalog.select(cluster)? {
+    let selected = catalog.select(cluster)?;
+    store.check_newest(&selected, cluster).await?;
+    for timeline in selected {
         if let Some(data_identity) = open_bundles(&store, timeline, &identity, &mut response).await? {
             let verification = store.verify(timeline, &data_identity).await?;
             response.success &= verification.is_intact();

@@ -16,6 +16,12 @@ pub enum StoreError {
          whose public key was a backup recipient (timeline {object})"
     )]
     NoKey { object: String },
+    /// A timeline that cannot be authenticated may hold the latest state.
+    #[error(
+        "timeline {other} may be newer, but this age identity opens none of its key bundles; add its identity \
+         to the identity file, or ignore it by giving {timeline} as the cluster"
+    )]
+    NewerWithoutKey { timeline: String, other: String },
     /// An object that was listed no longer exists.
     #[error("{object} is missing; run `pilothouse backup list` to see what can be restored")]
     Missing { object: String },
@@ -31,6 +37,7 @@ pub enum StoreError {
 }
 
 const DENIED: &str = "access was denied; check the credentials and their permissions";
+const INVALID_NAME: &str = "an object that is no part of the backup has an invalid name; delete it";
 
 impl StoreError {
     /// The path in its timeline of the object that is missing or damaged.
@@ -57,12 +64,18 @@ impl StoreError {
         matches!(self, Self::Request { remedy: DENIED, .. })
     }
 
+    pub(crate) fn is_invalid_name(&self) -> bool {
+        matches!(self, Self::Request { remedy: INVALID_NAME, .. })
+    }
+
     pub(crate) fn request(action: &'static str, object: String, error: &object_store::Error) -> Self {
         // Error responses are XML or JSON documents with line breaks.
         let reason = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
         // object_store reports the status of a failed listing only in the text.
         let mentions = |words: &[&str]| words.iter().any(|word| reason.contains(word));
-        let remedy = if mentions(&["NoSuchBucket", "ContainerNotFound", "bucket does not exist"]) {
+        let remedy = if matches!(error, object_store::Error::InvalidPath { .. }) {
+            INVALID_NAME
+        } else if mentions(&["NoSuchBucket", "ContainerNotFound", "bucket does not exist"]) {
             "the bucket does not exist; create it or correct the URL"
         } else if matches!(error, object_store::Error::NotFound { .. }) && action == "read" {
             return Self::Missing { object };

@@ -169,9 +169,11 @@ impl Catalog {
         let mut error = PlanError::Empty;
         let mut had_begun = false;
         let mut older = self.select(source)?;
+        // A timeline with another data key is another cluster's, whatever times its names claim.
+        let has_several_keys = older.windows(2).any(|pair| pair[0].key_index != pair[1].key_index);
         while let Some(timeline) = older.pop() {
             match timeline.plan(target) {
-                Ok(_) if older.iter().any(|it| it.competes_with(timeline, target)) => {
+                Ok(_) if has_several_keys || older.iter().any(|it| it.competes_with(timeline, target)) => {
                     let known: Vec<_> = self.select(source)?.into_iter().map(Timeline::describe).collect();
                     return Err(PlanError::AmbiguousTimeline { known: known.join("; ") });
                 }
@@ -249,12 +251,7 @@ impl Timeline {
     /// A revision is ambiguous if both timelines hold it. Other targets are ambiguous unless
     /// `newer` looks like a restore of this timeline, which begins after its source has ended, and
     /// at a higher revision. A drill under the same name fails the first condition.
-    ///
-    /// A timeline with another data key is no restore of this one, whatever its names claim.
     fn competes_with(&self, newer: &Self, target: Target) -> bool {
-        if self.key_index != newer.key_index {
-            return true;
-        }
         if matches!(target, Target::Revision(_)) {
             return self.plan(target).is_ok();
         }

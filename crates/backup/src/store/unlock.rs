@@ -8,7 +8,7 @@ use pki_age::{Identity, KeyBundle};
 
 use crate::store::data_key::DataKey;
 use crate::store::layout::BUNDLE_FOLDERS;
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, Timeline};
 
 /// The most that is read of a supposed key bundle. A real one has about 20 kB of keys, and two records of
 /// at most 256 KiB.
@@ -32,20 +32,29 @@ impl Store {
         // The bundles of a later timeline may have had the key.
         unopened.retain(|(id, _)| self.key(id).is_err());
         let Some((example, _)) = unopened.last() else { return Ok(self) };
-        // One archived timeline must not block the others.
+        // One archived or planted timeline must not block the others.
         let mut errors = unopened.iter().filter_map(|(_, error)| error.as_ref());
-        if let Some(error) = errors.find(|it| self.keys.is_empty() || !it.is_denied()) {
+        if let Some(error) =
+            errors.find(|it| self.keys.is_empty() || !(it.is_denied() || it.is_invalid_name()))
+        {
             return Err(error.clone());
         }
         if self.keys.is_empty() {
             return Err(StoreError::NoKey { object: self.url.object(example) });
         }
-        tracing::warn!(
-            count = unopened.len(),
-            example,
-            "ignoring timelines that the identity does not authenticate"
-        );
         Ok(self)
+    }
+
+    /// Fails if a folder without a known key claims to be newer than the `selected` timelines, unless
+    /// `source` is a timeline's ID. A reinstallation for another recipient looks like a planted folder.
+    pub async fn check_newest(&self, selected: &[&Timeline], source: Option<&str>) -> Result<(), StoreError> {
+        let Some(newest) = selected.last().filter(|it| source != Some(&it.id)) else { return Ok(()) };
+        let mut newer = self.folders().await?;
+        newer.retain(|it| it.cluster == newest.info.cluster && it.created > newest.info.created);
+        match newer.iter().map(ToString::to_string).find(|id| self.key(id).is_err()) {
+            Some(other) => Err(StoreError::NewerWithoutKey { timeline: newest.id.clone(), other }),
+            None => Ok(()),
+        }
     }
 
     /// A key counts only if it fits the tag in the timeline's name, so it does not matter who stored it.

@@ -14,7 +14,7 @@ use super::fake_cluster::{Data, Entry, Keys, identity_text};
 use super::fake_store::TrueClock;
 use super::world::{CLUSTER, RECIPIENTS, RETENTION, World, store_config};
 use crate::restore::{Restore, RestoreError, Source};
-use crate::store::{Store, Target, Timeline};
+use crate::store::{Store, StoreError, Target, Timeline};
 
 /// The documented precision of a restore by time and of the RPO.
 const PRECISION: Duration = Duration::seconds(5);
@@ -69,7 +69,17 @@ async fn download(
     accepted: Option<&AcceptedChanges>,
 ) -> Result<Restored, RestoreError> {
     let store = Store { keys: Vec::new(), ..store.clone() };
-    let mut restore = Restore::plan_in(store, OPERATOR.clone(), source).await?;
+    let plan =
+        async |source: &Source| Box::pin(Restore::plan_in(store.clone(), OPERATOR.clone(), source)).await;
+    let mut restore = match plan(source).await {
+        // After a planted folder, the operator must name the timeline.
+        Err(RestoreError::Store(StoreError::NewerWithoutKey { .. })) => {
+            let catalog = store.clone().unlock(&OPERATOR).await?.catalog().await?;
+            let timeline = catalog.plan(source.cluster.as_deref(), source.target)?.timeline.id;
+            plan(&Source { cluster: Some(timeline), ..source.clone() }).await?
+        }
+        planned => planned?,
+    };
     if let Some(accepted) = accepted {
         restore.check_destination(CLUSTER, None, accepted).await?;
     }

@@ -13,7 +13,7 @@ use super::steps::Step::{
 };
 use super::world::{CLUSTER, RECIPIENTS};
 use crate::restore::{Restore, RestoreError};
-use crate::store::{PlanError, Target, Timeline};
+use crate::store::{PlanError, StoreError, Target, Timeline};
 
 /// Returns the status and the timelines after `steps`.
 fn after(steps: &[Step]) -> (BackupStatus, Vec<Timeline>) {
@@ -215,5 +215,21 @@ fn the_backup_of_another_cluster_is_not_restored_unasked_and_sets_no_number() {
         let accepted = AcceptedChanges(vec![Loss::Timeline.entry(&other.id)]);
         restore.check_destination(CLUSTER, None, &accepted).await.unwrap();
         assert_eq!((restore.admin_kubeconfig, restore.later_keys.len()), (1, 0));
+
+        // The older timeline could be the planted one.
+        let early = Target::Revision(own.ranges()[0].from.revision);
+        let planned = store.catalog().await.unwrap().plan(None, early);
+        assert!(matches!(planned, Err(PlanError::AmbiguousTimeline { .. })));
+
+        // Without its key bundles, the newer timeline still keeps the older one from being the latest.
+        let fake = world.cluster.store.fork();
+        for path in fake.paths().await {
+            if path.as_ref().starts_with(&other.id) && path.as_ref().contains("keys/") {
+                fake.lose(&path).await;
+            }
+        }
+        let planned =
+            Box::pin(Restore::plan_in(fake.client(), OPERATOR.clone(), &source(None, Target::Latest))).await;
+        assert!(matches!(planned, Err(RestoreError::Store(StoreError::NewerWithoutKey { .. }))));
     });
 }
