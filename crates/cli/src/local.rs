@@ -56,7 +56,7 @@ pub use plan::{Instance, Plan};
 pub use ports::{PortBlock, PortUse};
 pub(crate) use prepare::{PrepareError, UpRequest, dry_run, prepare, validate_and_download};
 pub(crate) use revoke::{RevokeError, revoke_admin_kubeconfigs};
-pub(crate) use rotate::{RotateError, rotate};
+pub(crate) use rotate::{RotateError, next_number, rotate};
 pub(crate) use shell::{shell_exports, shell_quote};
 pub use state_directory::{StateDirectory, StateError};
 pub(crate) use state_directory::{read_manifest, state_root};

@@ -6,7 +6,7 @@ use pki_certificates::{PublishedGenerations, RotationTarget};
 
 use crate::commands::error::CommandError;
 use crate::commands::target::Target;
-use crate::local::{RotateError, revoke_admin_kubeconfigs, rotate};
+use crate::local::{RotateError, next_number, revoke_admin_kubeconfigs, rotate};
 use crate::status::{Access, HostedControlPlane};
 
 impl Target {
@@ -50,6 +50,7 @@ impl Target {
         }
         let current =
             current.ok_or_else(|| CommandError::NoSequenceNumber { status: self.command("status") })?;
+        let next = next_number(current)?;
         let key = match keys {
             Some(RotationTarget::ServiceAccount) => "serviceAccountKey",
             Some(RotationTarget::Encryption) => "encryptionKey",
@@ -63,6 +64,6 @@ impl Target {
              Afterward, run `{}`.",
             self.command("wait")
         ));
-        Ok(format!("certificateAuthority:\n  rotation:\n    {key}: {}", current.saturating_add(1)))
+        Ok(format!("certificateAuthority:\n  rotation:\n    {key}: {next}"))
     }
 }

@@ -13,7 +13,7 @@ use crate::local::admin_kubeconfig::stored_number;
 use crate::local::cluster_name::ClusterName;
 use crate::local::paths::StatePaths;
 use crate::local::plan::Plan;
-use crate::local::rotate::update_desired_keys;
+use crate::local::rotate::{RotateError, next_number, update_desired_keys};
 use crate::local::state_directory::StateError;
 use crate::local::status::collect_status;
 
@@ -33,6 +33,9 @@ pub(crate) enum RevokeError {
     /// The published or the desired number cannot be read or written.
     #[error(transparent)]
     File(#[from] FileError),
+    /// The number cannot be raised.
+    #[error(transparent)]
+    Number(#[from] RotateError),
     /// The instances cannot be asked for their status.
     #[error(transparent)]
     Status(#[from] HealthClientError),
@@ -66,7 +69,7 @@ pub(crate) async fn revoke_admin_kubeconfigs(
 ) -> Result<u64, RevokeError> {
     let plan = Plan::load(paths, name)?;
     let published = read_limited(&paths.trust().join(files::GENERATIONS), MAX_BYTES)?;
-    let number = PublishedGenerations::parse(&published).admin_kubeconfig.unwrap_or(1).saturating_add(1);
+    let number = next_number(PublishedGenerations::parse(&published).admin_kubeconfig.unwrap_or(1))?;
     let requested = DesiredKeys { admin_kubeconfig: number, ..DesiredKeys::default() };
     update_desired_keys(&paths.desired_keys(), |desired| desired.or(requested)).await?;
     let deadline = Instant::now() + TIMEOUT;

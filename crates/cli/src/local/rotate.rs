@@ -59,9 +59,19 @@ pub(crate) enum RotateError {
         /// The condition that the stage waits for.
         waiting_for: Option<String>,
     },
+    /// No higher number exists.
+    #[error(
+        "the sequence number {0} cannot be raised, so nothing was changed; restore a backup with a lower one"
+    )]
+    Exhausted(u64),
     /// The file of desired keys cannot be read or written.
     #[error(transparent)]
     File(#[from] FileError),
+}
+
+/// Returns the sequence number that starts the next rotation or revocation.
+pub(crate) fn next_number(current: u64) -> Result<u64, RotateError> {
+    current.checked_add(1).ok_or(RotateError::Exhausted(current))
 }
 
 /// Starts a rotation and returns the number of the new key or CAs.
@@ -86,7 +96,7 @@ pub(crate) async fn rotate(
     if rotation.in_progress {
         return Err(RotateError::InProgress { stage: rotation.stage, waiting_for: rotation.waiting_for });
     }
-    let number = rotation.key + 1;
+    let number = next_number(rotation.key)?;
     request_key(&paths.desired_keys(), target, number).await?;
     Ok(number)
 }

@@ -50,6 +50,8 @@ pub(super) enum BuildError {
     Rejected(#[from] Objections),
     #[error("the staged backup was replaced")]
     StagingReplaced,
+    #[error("revision {0} cannot be raised that far; lower --bump-revision, or use another snapshot")]
+    RevisionTooHigh(i64),
     #[error(
         "the data is above etcd.quota, and its defragmentation needs {} MiB of free space; expand the \
          volume, or raise etcd.quota",
@@ -112,8 +114,9 @@ impl<'a> Builder<'a> {
     ) -> Result<Self, BuildError> {
         let Input { source, database, directory, token, revision, highest_revision, bump_revision } = input;
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let first =
-            (bump_revision > 0).then(|| first_revision(revision.max(highest_revision), bump_revision, now));
+        let known = revision.max(highest_revision);
+        let bumped = || first_revision(known, bump_revision, now).ok_or(BuildError::RevisionTooHigh(known));
+        let first = (bump_revision > 0).then(bumped).transpose()?;
         let cluster = NewCluster {
             name: &member.name,
             peer_url: &member.desired.me().peer_url,

@@ -20,6 +20,8 @@ pub(crate) enum TransitionError {
     /// The stored keys lack something that their stage requires.
     #[error("cannot find {target} in the stored {id}; restore them from a backup")]
     Incomplete { id: KeySetId, target: &'static str },
+    #[error("the numbers of the stored {0} cannot be raised; restore them from a backup")]
+    Exhausted(KeySetId),
 }
 
 /// The operator's choices for new and old keys.
@@ -54,6 +56,9 @@ pub(crate) fn next_stage_with(
     policy: KeyPolicy,
 ) -> Result<StoredKeys, TransitionError> {
     let position = before.position();
+    if position.key.max(position.generation) == u64::MAX {
+        return Err(TransitionError::Exhausted(id));
+    }
     let next_signing_key = before.rotation.as_ref().and_then(|rotation| rotation.next_signing_key.clone());
     let mut keys = before.keys.clone();
     let mut rotation =
