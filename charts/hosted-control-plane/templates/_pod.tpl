@@ -79,6 +79,12 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
     {{- $seconds := include "pilothouse.seconds" $.root.Values.nodeFailureToleration | int64 }}
     {{- $tolerations = append $tolerations (set $toleration "tolerationSeconds" $seconds) }}
   {{- end }}
+{{- end }}
+{{- $spread := dict "kubernetes.io/hostname" $pod.spreadOverNodes }}
+{{- if eq $pod.spreadOverZones "ScheduleAnyway" }}
+  {{- $_ := set $pod "affinity" (include "pilothouse.affinityWithZones" . | fromYaml) }}
+{{- else }}
+  {{- $_ := set $spread "topology.kubernetes.io/zone" $pod.spreadOverZones }}
 {{- end -}}
 serviceAccountName: {{ include "pilothouse.release" .root }}-{{ .name }}
 {{- /* Tokens are mounted explicitly, each with its own audience. */}}
@@ -93,7 +99,6 @@ dnsConfig:
      "root" .root "pod" $pod "uid" .uid "volumeGroup" .volumeGroup "tolerations" $tolerations) }}
 {{- /* Each revision is counted separately, so old Pods do not affect where surge Pods go. Tainted
        nodes are not counted. */}}
-{{- $spread := dict "kubernetes.io/hostname" $pod.spreadOverNodes "topology.kubernetes.io/zone" $pod.spreadOverZones }}
 {{- if without (values $spread) "None" }}
 topologySpreadConstraints:
   {{- range $key, $strictness := $spread }}
@@ -117,6 +122,22 @@ topologySpreadConstraints:
   {{- end }}
   {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* The user's affinity plus a preference for different zones, as YAML. A topology spread constraint
+     would turn off the spreading over nodes that have no zone label
+     (docs/design/management-cluster.md#spreading). */}}
+{{- define "pilothouse.affinityWithZones" }}
+  {{- $affinity := (include "pilothouse.podValues" . | fromYaml).affinity | default dict }}
+  {{- $selector := dict "matchLabels" (include "pilothouse.selector" . | fromYaml) }}
+  {{- $term := dict "topologyKey" "topology.kubernetes.io/zone" "labelSelector" $selector }}
+  {{- if not .stateful }}
+    {{- $_ := set $term "matchLabelKeys" (list "pod-template-hash") }}
+  {{- end }}
+  {{- $antiAffinity := $affinity.podAntiAffinity | default dict }}
+  {{- $field := "preferredDuringSchedulingIgnoredDuringExecution" }}
+  {{- $terms := append (get $antiAffinity $field | default list) (dict "weight" 100 "podAffinityTerm" $term) }}
+  {{- set $affinity "podAntiAffinity" (set $antiAffinity $field $terms) | toYaml }}
 {{- end }}
 
 {{/* The fields of a Pod spec that the test Pod has too: security context, pull Secrets and scheduling.

@@ -56,6 +56,27 @@ tests:
       - equal: {path: spec.template.spec.nodeSelector, value: {a: all}}
       - lengthEqual: {path: spec.template.spec.tolerations, count: 3}
       - lengthEqual: {path: spec.template.spec.topologySpreadConstraints, count: 1}
+  - it: prefers different zones without a constraint, and keeps the user's terms
+    template: scheduler/deployment.yaml
+    set:
+      pods.affinity.podAntiAffinity.preferredDuringSchedulingIgnoredDuringExecution:
+        - &own {weight: 1, podAffinityTerm: {topologyKey: rack}}
+    asserts:
+      - lengthEqual: {path: spec.template.spec.topologySpreadConstraints, count: 1}
+      - equal: {path: "spec.template.spec.topologySpreadConstraints[0].topologyKey", value: kubernetes.io/hostname}
+      - equal:
+          path: spec.template.spec.affinity.podAntiAffinity.preferredDuringSchedulingIgnoredDuringExecution
+          value:
+            - *own
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                matchLabelKeys: [pod-template-hash]
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: hosted-control-plane
+                    app.kubernetes.io/instance: demo
+                    app.kubernetes.io/component: kube-scheduler
   - it: ignores empty overrides
     template: scheduler/deployment.yaml
     set:

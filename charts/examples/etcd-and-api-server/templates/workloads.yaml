@@ -39,6 +39,12 @@ spec:
       enableServiceLinks: false
       dnsConfig: {options: [{name: ndots, value: "4"}]}
       terminationGracePeriodSeconds: {{ .gracePeriod | default 30 }}
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {{ $labels }}}
+          matchLabelKeys: [pod-template-hash]
       securityContext:
         runAsNonRoot: true
         runAsUser: {{ .uid }}

@@ -175,8 +175,6 @@ impl Node {
                     format!("--kubeconfig={}", credential(cli::local::node_files::KUBELET_KUBECONFIG)),
                     format!("--hostname-override={}", self.machine.name),
                     format!("--node-ip={}", family.address(self.number.address())),
-                    // One zone per node, for topology spread constraints.
-                    format!("--node-labels=topology.kubernetes.io/zone=zone-{}", self.number.0),
                 ],
             ),
             service(KUBE_PROXY, vec![format!("--config={}", file("kube-proxy.json"))]),
