@@ -51,7 +51,7 @@ async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals
         served = Box::pin(check_and_serve(settings, &config, &registry, &stop)) => served?,
         () = async { health.await; std::future::pending().await } => {}
         never = evict_unreachable_pods(&config, registry.clone()) => match never? {},
-        never = replace_stranded_etcd_pods(&config) => match never? {},
+        never = replace_stranded_etcd_pods(&config, registry.clone()) => match never? {},
         () = stopping => {}
     }
     registry.enter(State::Stopped, "all requests have completed");
@@ -93,11 +93,11 @@ async fn evict_unreachable_pods(config: &Config, registry: StatusRegistry) -> an
 
 /// This process does not depend on etcd, and a rollback repairs its Deployment
 /// (`docs/design/etcd.md#rollback`).
-async fn replace_stranded_etcd_pods(config: &Config) -> anyhow::Result<Infallible> {
+async fn replace_stranded_etcd_pods(config: &Config, registry: StatusRegistry) -> anyhow::Result<Infallible> {
     match (&config.management.release, config.peer(Component::Etcd).stateful_set) {
         (Some(release), Some(stateful_set)) => {
             let api = management_access(config).connect()?;
-            Ok(StrandedPods::new(api, ReleaseObjects::of(release), stateful_set)?.run().await)
+            Ok(StrandedPods::new(api, ReleaseObjects::of(release), stateful_set, registry)?.run().await)
         }
         _ => std::future::pending().await,
     }

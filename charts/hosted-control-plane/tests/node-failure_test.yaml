@@ -30,7 +30,7 @@ tests:
     documentSelector: {path: kind, value: Role}
     set: {etcd.lostVolumeTimeout: 0s}
     asserts:
-      - notContains: {path: rules, any: true, content: {resources: [persistentvolumeclaims]}}
+      - equal: {path: 'rules[?(@.resources[0] == "persistentvolumeclaims")].verbs', value: [get]}
   - it: gives kubelets time to leave a dead API server
     template: controller-manager/deployment.yaml
     set: {apiServer.replicas: 2}

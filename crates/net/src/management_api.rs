@@ -15,7 +15,7 @@ mod pod;
 mod service;
 
 pub use access::{ManagementAccess, ManagementApi};
-pub use delete::{delete_claim, delete_pod};
+pub use delete::{delete_claim, delete_pod, is_claim_terminating};
 pub use error::{ManagementError, RecentFailure};
 pub use event::{PodReference, create_warning_event};
 pub use evict::{Evicted, evict};

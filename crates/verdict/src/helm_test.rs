@@ -7,7 +7,7 @@ use base_names::labels;
 use base_telemetry::{error_chain, printable};
 use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
-use net::health::HealthClient;
+use net::health::{Effect, HealthClient, Reason};
 use net::management_api::{ManagementApi, ManagementError, list};
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
@@ -50,7 +50,13 @@ pub async fn check_release(
 
 fn judge(observation: Observation) -> TestOutcome {
     let now = OffsetDateTime::now_utc();
-    let status = observation.status(now);
+    let mut status = observation.status(now);
+    // A GitOps tool undoes a change whose test fails. That ends no such risk, and could undo its repair.
+    for problem in status.instances.iter_mut().flat_map(|it| &mut it.problems) {
+        if matches!(problem.reason, Reason::EtcdClaimDeleted) {
+            problem.effect = Effect::Notice;
+        }
+    }
     let verdict = Verdict::of(&status, now);
     let passed = verdict.is_healthy() && verdict.outstanding(false).next().is_none();
     TestOutcome { passed, output: printable(&table(&status, &verdict, now)) }

@@ -100,15 +100,16 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
     // Both replace outdated etcd Pods.
     if matches!(component, Component::Etcd | Component::CertificateAuthority) {
         permissions.push(Permission::new("", "pods", members.clone(), &["delete"]));
+        let claims = members.iter().map(|member| format!("data-{member}")).collect();
+        let verbs: &[&str] = if component == Component::Etcd { &["get", "delete"] } else { &["get"] };
+        permissions.push(Permission::new("", "persistentvolumeclaims", claims, verbs));
     }
     if component == Component::Etcd {
-        let claims = members.iter().map(|member| format!("data-{member}")).collect();
         permissions.extend([
             Permission::config_maps(vec![objects.cluster_record()], MANAGE),
             Permission::new("apps", "statefulsets", vec![objects.component(component)], &["get", "watch"]),
             Permission::new("", "pods", members.clone(), &["get", "watch"]),
             Permission::new("batch", "jobs", Vec::new(), &["get"]),
-            Permission::new("", "persistentvolumeclaims", claims, &["delete"]),
             Permission::new("", "pods/eviction", members, &["create"]),
         ]);
     }

@@ -8,6 +8,10 @@ etcd:
   - {resource: statefulsets, group: apps, names: [etcd], verbs: [get, watch]}
   - {resource: pods, names: [etcd-0, etcd-1, etcd-2, etcd-3, etcd-4], verbs: [get, watch]}
   - {resource: pods/eviction, names: [etcd-0, etcd-1, etcd-2, etcd-3, etcd-4], verbs: [create]}
+  - resource: persistentvolumeclaims
+    prefix: data-
+    names: [etcd-0, etcd-1, etcd-2, etcd-3, etcd-4]
+    verbs: [get]
 kube-apiserver:
   - {resource: configmaps, names: [trust], verbs: [get, watch]}
   - {resource: leases, group: coordination.k8s.io, names: [restart-kube-apiserver], verbs: [get, create, patch, update]}
@@ -51,8 +55,9 @@ rules:
   - apiGroups: [{{ .group | default "" | quote }}]
     resources: [{{ .resource }}]
     verbs: {{ toJson .verbs }}
+    {{- $prefix := print (.prefix | default "") $.Release.Name }}
     {{- with .names }}
-    resourceNames: [{{ range . }}{{ $.Release.Name }}-{{ . }}, {{ end }}]
+    resourceNames: [{{ range . }}{{ $prefix }}-{{ . }}, {{ end }}]
     {{- end }}
   {{- end }}
 ---

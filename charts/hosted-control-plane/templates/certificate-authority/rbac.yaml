@@ -69,6 +69,14 @@ rules:
       - {{ $release }}-etcd-{{ $ordinal }}
       {{- end }}
     verbs: [delete]
+  # A Pod stays if its claim is being deleted.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames:
+      {{- range $ordinal := until 5 }}
+      - data-{{ $release }}-etcd-{{ $ordinal }}
+      {{- end }}
+    verbs: [get]
   {{- end }}
   {{- $konnectivityReplicas := .Values.konnectivity.enabled | ternary .Values.konnectivity.replicas 0 }}
   {{- $hasReplicas := or (include "pilothouse.hasSeveralApiServers" .) (gt (int $konnectivityReplicas) 1) }}

@@ -47,15 +47,13 @@ rules:
     resources: [jobs]
     verbs: [get]
   {{- $replacesLostVolumes := include "pilothouse.seconds" .Values.etcd.lostVolumeTimeout | int }}
-  {{- if $replacesLostVolumes }}
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     resourceNames:
       {{- range $pod := $pods }}
       - data-{{ $pod }}
       {{- end }}
-    verbs: [delete]
-  {{- end }}
+    verbs: [get{{ if $replacesLostVolumes }}, delete{{ end }}]
   - apiGroups: [""]
     resources: [pods/eviction]
     resourceNames:

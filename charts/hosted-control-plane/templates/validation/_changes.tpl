@@ -127,6 +127,22 @@
             "reason" (printf "the remaining members have no quorum (not ready: %s)" (join ", " $unready))) }}
     {{- end }}
   {{- end }}
+
+  {{- /* A claim that is being deleted lasts only as long as its Pod. */}}
+  {{- if and $recordObject $current (or .Values.paused (lt $replicas $current)) }}
+    {{- $deleted := list }}
+    {{- range $ordinal := until $replicas }}
+      {{- $claim := printf "data-%s-%d" $name $ordinal }}
+      {{- if lookup "v1" "PersistentVolumeClaim" $namespace $claim | dig "metadata" "deletionTimestamp" "" }}
+        {{- $deleted = append $deleted $claim }}
+      {{- end }}
+    {{- end }}
+    {{- if gt (len $deleted) (div $replicas 2) }}
+      - etcd needs volume claims that are being deleted ({{ join ", " $deleted }}).
+        Set {{ if .Values.paused }}paused to false{{ else }}etcd.replicas to {{ $current }}{{ end }}.
+        `pilothouse status` shows how to save the data.
+    {{- end }}
+  {{- end }}
 {{- end }}
 
 {{/* Errors for default versions that would start a minor upgrade, which cannot be undone, and for a

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `supervisor` | The `Supervised` implementation. Starts the background tasks for each etcd process. |
 //! | `rollout`, `lost_volume` | On the leader: evict outdated Pods, and replace the volumes of deleted nodes. |
+//! | `risks` | On the leader: reports what a single event would destroy. |
 //! | `membership` | Bootstraps, joins and leaves the cluster. Promotes and removes members. |
 //! | `recovery`, `defrag`, `health` | Disaster recovery, defragmentation, and probes. |
 //! | `member`, `child` | State that lasts as long as the supervisor, and state of one etcd process. |
@@ -25,6 +26,7 @@ mod membership;
 mod preflight;
 pub mod record;
 mod recovery;
+mod risks;
 mod rollout;
 mod snapshot;
 mod status_line;

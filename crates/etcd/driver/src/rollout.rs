@@ -20,10 +20,13 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use net::health::{Problem, Reason};
-use net::management_api::{Evicted, PodExt as _, delete_pod, evict, find, follow, list};
+use net::management_api::{
+    Evicted, Followed, ManagementError, PodExt as _, delete_pod, evict, find, follow, is_claim_terminating,
+    list,
+};
 use supervisor_flags::Release;
 use supervisor_flags::skew::{self, SkewCheck};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::child::Child;
@@ -32,6 +35,7 @@ use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, StatefulSetMembers, c
 use crate::member::Member;
 use crate::membership::remove_surplus;
 use crate::membership::version::cluster_version;
+use crate::risks;
 use crate::status_line::{ProblemGuard, StatusLine};
 use crate::volume::VolumeFiles;
 
@@ -73,8 +77,12 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
             child.observed.notified().await;
         }
         let (changed, wake) = (Cell::new(false), Notify::new());
+        let (latest_set, sets) = watch::channel(Box::default());
         // Events only start a round, which reads the StatefulSet itself.
-        let watching = follow::<StatefulSet>(&set.api, &set.name, |_event| {
+        let watching = follow::<StatefulSet>(&set.api, &set.name, |event| {
+            if let Followed::Present(object) = event {
+                latest_set.send_replace(object);
+            }
             changed.set(true);
             wake.notify_one();
         });
@@ -93,6 +101,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         };
         tokio::select! {
             never = Box::pin(watching) => match never {},
+            never = Box::pin(risks::report(&member, set, sets)) => match never {},
             () = leading => {}
         }
         rollout.reset();
@@ -250,6 +259,10 @@ impl Rollout<'_> {
                 Err(error) => return Update::Running(format!("paused: {}", error.summary())),
             }
         };
+        let is_volume_deleted = match self.is_only_volume_deleted(&pods).await {
+            Ok(is_deleted) => is_deleted,
+            Err(error) => return Update::Running(format!("paused: {}", error.summary())),
+        };
         let others = if pods.is_empty() { Vec::new() } else { member.desired.others() };
         let mut serving = member.peers.serving_among(others).await;
         serving.insert(member.name.clone());
@@ -258,7 +271,8 @@ impl Rollout<'_> {
             pod: pods.get(&known.name).map_or(PodState::Missing, pod_state),
             votes: listed.iter().any(|listed| known.is(listed) && listed.started && !listed.learner),
             serves: serving.contains(&known.name),
-            ephemeral: pods.get(&known.name).is_some_and(|pod| is_ephemeral(pod, &member.volume.data())),
+            ephemeral: is_volume_deleted
+                || pods.get(&known.name).is_some_and(|pod| is_ephemeral(pod, &member.volume.data())),
         };
         let view = RolloutView {
             me: member.name.clone(),
@@ -281,6 +295,17 @@ impl Rollout<'_> {
             Some(obstacle) => format!("{status}; {obstacle}"),
             None => status,
         })
+    }
+
+    /// Returns whether this member is the only one, and its claim or data directory was deleted. With
+    /// more members, every eviction leaves a quorum that has the data.
+    async fn is_only_volume_deleted(&self, pods: &BTreeMap<String, Pod>) -> Result<bool, ManagementError> {
+        let member = self.member;
+        if pods.is_empty() || !member.desired.others().is_empty() {
+            return Ok(false);
+        }
+        Ok(member.peer_status.current().data_deleted
+            || is_claim_terminating(&self.set.api, &member.name).await?)
     }
 
     /// Returns why the only member must keep its Pod, if the StatefulSet names a preflight Job.
@@ -340,9 +365,7 @@ impl Rollout<'_> {
 fn update_blocked(pod: &str) -> Problem {
     Problem::new(
         Reason::UpdateBlocked,
-        format!(
-            "Pod {pod} is not updated, because it has the only copy of the data and no persistent volume"
-        ),
+        format!("Pod {pod} is not updated, because the only copy of the data would be deleted with it"),
         "undo the change, or set etcd.replicas=3 until the update is complete; do not delete the Pod",
     )
 }

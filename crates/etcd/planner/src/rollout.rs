@@ -34,7 +34,7 @@ pub struct RolloutMember {
     pub votes: bool,
     /// Whether the member answers a linearizable read.
     pub serves: bool,
-    /// Whether the member's data is deleted with its Pod, as in an emptyDir.
+    /// Whether the member's data is deleted with its Pod, as with an emptyDir or a deleted claim.
     pub ephemeral: bool,
 }
 

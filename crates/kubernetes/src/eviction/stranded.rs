@@ -11,8 +11,10 @@ use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, PodSpec, PodStatus};
 use kube::ResourceExt as _;
-use net::health::{HealthClient, HealthClientError, Reason, SLOW_INTERVAL, State, StatusDocument};
-use net::management_api::{ManagementApi, ManagementError, delete_pod, find, list};
+use net::health::{
+    HealthClient, HealthClientError, Problem, Reason, SLOW_INTERVAL, State, StatusDocument, StatusRegistry,
+};
+use net::management_api::{ManagementApi, ManagementError, delete_pod, find, is_claim_terminating, list};
 
 use crate::eviction::observe::health_url;
 
@@ -21,6 +23,7 @@ const IDLE_INTERVAL: Duration = SLOW_INTERVAL.saturating_mul(3);
 /// The pause between the planner's observations.
 const OBSERVATION_INTERVAL: Duration = Duration::from_secs(5);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+const CLAIM_CHECK: &str = "deletedClaim";
 
 /// Monitors the etcd Pods of one release.
 #[derive(Debug)]
@@ -29,6 +32,7 @@ pub struct StrandedPods {
     objects: ReleaseObjects,
     stateful_set: String,
     client: HealthClient,
+    registry: StatusRegistry,
 }
 
 impl StrandedPods {
@@ -37,8 +41,9 @@ impl StrandedPods {
         api: ManagementApi,
         objects: ReleaseObjects,
         stateful_set: String,
+        registry: StatusRegistry,
     ) -> Result<Self, HealthClientError> {
-        Ok(Self { api, objects, stateful_set, client: HealthClient::new(STATUS_TIMEOUT)? })
+        Ok(Self { api, objects, stateful_set, client: HealthClient::new(STATUS_TIMEOUT)?, registry })
     }
 
     /// Runs until it is dropped.
@@ -65,6 +70,7 @@ impl StrandedPods {
             }
             tokio::time::sleep(OBSERVATION_INTERVAL).await;
         }
+        self.registry.problem(CLAIM_CHECK, None);
         Ok(())
     }
 
@@ -78,8 +84,16 @@ impl StrandedPods {
         let Some(revision) = pending_revision(&set) else { return Ok(None) };
         let pods = list::<Pod>(&self.api, &labels::selector(&self.objects, &[Component::Etcd])).await?;
         let ends_restore = removes_restore(&set, &pods);
-        let pods =
+        let mut pods =
             join_all(pods.iter().map(async |pod| member_pod(pod, self.status(pod).await.as_ref()))).await;
+        let mut problem = None;
+        for pod in &mut pods {
+            if is_claim_terminating(&self.api, &pod.name).await? {
+                pod.ephemeral = true;
+                problem = Some(deleted_claim(&pod.name));
+            }
+        }
+        self.registry.problem(CLAIM_CHECK, problem);
         // Read last, so that it is at least as recent as the state of the Pods.
         let is_bootstrapped = find::<ConfigMap>(&self.api, &self.objects.cluster_record()).await?.is_some();
         if ends_restore && !is_bootstrapped {
@@ -99,6 +113,15 @@ impl StrandedPods {
         let address = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
         self.client.status(&health_url(address)).await.ok().filter(|it| it.name == pod.name_any())
     }
+}
+
+fn deleted_claim(pod: &str) -> Problem {
+    Problem::new(
+        Reason::EtcdClaimDeleted,
+        format!("Pod {pod} is not replaced, because its volume claim is being deleted and no member serves"),
+        "keep the Pod until its PersistentVolume has the reclaim policy Retain; follow \"A volume claim is being \
+         deleted\" in the troubleshooting guide",
+    )
 }
 
 /// Returns the update revision if it is current, a Pod lacks it, and no Pod is Ready.

@@ -69,6 +69,8 @@ pub enum Reason {
     UpdateBlocked,
     /// The data directory of a running etcd member was deleted.
     EtcdDataDeleted,
+    /// The volume claim of an etcd member is being deleted. The volume lasts only as long as the Pod.
+    EtcdClaimDeleted,
     /// An etcd member cannot reach its volume.
     EtcdVolumeLost,
     /// All etcd members have lost their data, or an external etcd no longer has this control plane's.
@@ -205,6 +207,7 @@ impl Reason {
             Self::RequestsDenied
             | Self::NoLeader
             | Self::OutOfMemory
+            | Self::EtcdClaimDeleted
             | Self::EtcdDowngradeEnabled
             | Self::DefragmentationFailed
             | Self::CertificateNotRenewed

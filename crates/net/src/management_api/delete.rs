@@ -3,12 +3,19 @@
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, Preconditions};
 
-use crate::management_api::object::with_timeout;
+use crate::management_api::object::{find, with_timeout};
 use crate::management_api::{ManagementApi, ManagementError, Object};
 
 /// Deletes the claim `name`. Kubernetes keeps it for as long as a scheduled Pod uses it.
 pub async fn delete_claim(api: &ManagementApi, name: &str) -> Result<(), ManagementError> {
     delete::<PersistentVolumeClaim>(api, name, &DeleteParams::default()).await
+}
+
+/// Returns whether the claim `data-POD` of an etcd Pod is being deleted. Kubernetes completes the
+/// deletion as soon as the Pod is gone.
+pub async fn is_claim_terminating(api: &ManagementApi, pod: &str) -> Result<bool, ManagementError> {
+    let claim = find::<PersistentVolumeClaim>(api, &format!("data-{pod}")).await?;
+    Ok(claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some()))
 }
 
 /// Deletes the Pod `name` with its grace period, regardless of disruption budgets. Succeeds without a

@@ -5,11 +5,11 @@ use std::time::Duration;
 use base_names::Component::Etcd;
 use net::health::Reason;
 use test_harness::chart::ChartCopies;
-use test_harness::eventually;
 use test_harness::hosted::{
     Helm, HostedApi, HostedPlane, Release, Tenant, TestNodes, create_secrets, helm_binary, read_secrets,
     with_release_on,
 };
+use test_harness::{Status, eventually, with_slow_polling};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 const PODS: usize = 7;
@@ -55,6 +55,55 @@ async fn an_empty_dir_in_a_custom_chart_blocks_the_update_until_there_are_more_m
     let scaled = HostedPlane { pods: PODS + 2, ..plane };
     assert_data_outlives_the_pod(&scaled, &[DEBUG, "--set=etcd.replicas=3"]).await;
     nodes.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_claim_is_reported_and_keeps_its_pod_until_the_data_is_copied() {
+    let small = Release::values_file("values-small.yaml");
+    let values = [small.as_str(), "--set=keepStateOnUninstall=true,etcd.preflight=false"];
+    let test = with_release_on(TestNodes::shared(1).await, &values, PODS, async |plane, tenant| {
+        let release = plane.release;
+        let remedy_of = async |reason| {
+            eventually(&format!("the status reports {reason}"), TIMEOUT, async || {
+                let verdict = Status::of(release, tenant.kubeconfig()).await.verdict;
+                let problem =
+                    verdict.find(reason, "demo-etcd-0").filter(|_| verdict.is_degraded_by(reason, ""));
+                problem.map(|it| it.remedy.clone()).ok_or(verdict)
+            })
+            .await
+        };
+        create_secrets(plane.hosted).await;
+        let before = plane.uids_of(Etcd).await;
+        tenant.kubectl(&["delete", "pvc/data-demo-etcd-0", "--wait=false"]).await.unwrap();
+        let remedy = remedy_of(Reason::EtcdClaimDeleted).await;
+        assert!(remedy.contains("etcd.replicas=3") && remedy.contains("delete pod/demo-etcd-0"), "{remedy}");
+
+        let pause = release.upgrade_rejected(&["--set=paused=true"]).await;
+        assert!(pause.contains("being deleted (data-demo-etcd-0). Set paused to false"), "{pause}");
+        release.change(&["--set=etcd.resources.requests.cpu=90m"]).await;
+        remedy_of(Reason::UpdateBlocked).await;
+        release.roll_back().await;
+
+        release.change(&["--set=etcd.replicas=3"]).await;
+        let scaled = HostedPlane { pods: PODS + 2, ..*plane };
+        scaled.until_healthy(TIMEOUT).await;
+        assert!(plane.uids_of(Etcd).await.is_superset(&before));
+        let scale_down = release.upgrade_rejected(&[]).await;
+        assert!(
+            scale_down.contains("being deleted (data-demo-etcd-0). Set etcd.replicas to 3"),
+            "{scale_down}"
+        );
+
+        tenant.kubectl(&["delete", "pod/demo-etcd-0"]).await.unwrap();
+        scaled.until_healthy(TIMEOUT).await;
+        eventually("the control plane is healthy", TIMEOUT, async || {
+            let status = Status::of(release, tenant.kubeconfig()).await;
+            if status.code == 0 { Ok(()) } else { Err(status.verdict) }
+        })
+        .await;
+        read_secrets(plane.hosted).await;
+    });
+    with_slow_polling(Box::pin(test)).await;
 }
 
 async fn assert_data_outlives_the_pod(plane: &HostedPlane<'_>, change: &[&str]) {

@@ -1,0 +1,66 @@
+//! The leader's reports about a cluster that works, but would not survive a single event.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use net::health::{Problem, Reason};
+use net::management_api::{ManagementError, is_claim_terminating};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::StatefulSetMembers;
+use crate::member::Member;
+use crate::status_line::ProblemGuard;
+
+/// The pause between two checks, for each member. The request rate is thus the same for every size
+/// (`docs/explanation/management-api-load.md`).
+const INTERVAL_PER_MEMBER: Duration = Duration::from_secs(30);
+/// Combines a burst of changes, and lets the leader read the new list of members first.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+
+/// Runs until it is dropped. `sets` has the StatefulSet, whose status changes when a Pod is replaced.
+pub(crate) async fn report(
+    member: &Member,
+    set: &StatefulSetMembers,
+    mut sets: watch::Receiver<Box<StatefulSet>>,
+) -> Infallible {
+    let claims = ProblemGuard::new(&member.status, "deletedClaim");
+    loop {
+        let members = u32::try_from(member.desired.known().len()).unwrap_or(1).max(1);
+        let _changed = timeout(INTERVAL_PER_MEMBER * members, sets.changed()).await;
+        sleep(SETTLE_TIME).await;
+        sets.mark_unchanged();
+        match deleted_claim(member, set).await {
+            Ok(problem) => claims.set(problem),
+            Err(error) => tracing::warn!(error = error.summary(), "cannot check the members' volume claims"),
+        }
+    }
+}
+
+/// The remedy names only one Pod, because deleting several at once could lose the quorum.
+async fn deleted_claim(
+    member: &Member,
+    set: &StatefulSetMembers,
+) -> Result<Option<Problem>, ManagementError> {
+    let (members, mut pods) = (member.desired.known(), Vec::new());
+    for known in members.iter() {
+        if is_claim_terminating(&set.api, &known.name).await? {
+            pods.push(known.name.as_str());
+        }
+    }
+    let Some(first) = pods.first() else { return Ok(None) };
+    let message = format!(
+        "the volume claim of {} is being deleted, so the data is lost when the Pod is deleted or evicted",
+        pods.join(" and of ")
+    );
+    let copy =
+        if members.len() == 1 { "keep the Pod, and set etcd.replicas=3 to copy the data; " } else { "" };
+    let remedy = format!(
+        "{copy}when all {} members are ready, run `kubectl -n {} delete pod/{first}`, which gives that member a \
+         new volume",
+        members.len().max(3),
+        set.api.namespace()
+    );
+    Ok(Some(Problem::new(Reason::EtcdClaimDeleted, message, remedy)))
+}
