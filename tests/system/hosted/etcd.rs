@@ -5,6 +5,7 @@ mod full;
 mod last_member;
 mod network;
 mod only_copy;
+mod placement;
 mod pod_tracker;
 mod rollback;
 mod special_updates;

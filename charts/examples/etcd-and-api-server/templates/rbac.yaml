@@ -7,6 +7,7 @@ etcd:
   - {resource: leases, group: coordination.k8s.io, names: [restart-etcd], verbs: [get, create, patch, update]}
   - {resource: statefulsets, group: apps, names: [etcd], verbs: [get, watch]}
   - {resource: pods, names: [etcd-0, etcd-1, etcd-2, etcd-3, etcd-4], verbs: [get, watch]}
+  - {resource: pods, verbs: [list]}
   - {resource: pods/eviction, names: [etcd-0, etcd-1, etcd-2, etcd-3, etcd-4], verbs: [create]}
   - resource: persistentvolumeclaims
     prefix: data-

@@ -38,7 +38,8 @@ rules:
     resourceNames:
       {{- toYaml $pods | nindent 6 }}
     verbs: [get, watch]
-  {{- /* In a pause, the members wait until the API servers and the backup have stopped. */}}
+  {{- /* In a pause, the members wait until the API servers and the backup have stopped. The leader
+         also checks whether members share a node. */}}
   - apiGroups: [""]
     resources: [pods]
     verbs: [list]

@@ -1,11 +1,15 @@
 //! The leader's reports about a cluster that works, but would not survive a single event.
 
+mod placement;
+
 use std::convert::Infallible;
 use std::time::Duration;
 
+use base_names::labels;
 use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::ResourceExt as _;
 use net::health::{Problem, Reason};
-use net::management_api::{ManagementError, is_claim_terminating};
+use net::management_api::{ManagementError, is_claim_terminating, list};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -26,16 +30,35 @@ pub(crate) async fn report(
     mut sets: watch::Receiver<Box<StatefulSet>>,
 ) -> Infallible {
     let claims = ProblemGuard::new(&member.status, "deletedClaim");
+    let nodes = ProblemGuard::new(&member.status, "sharedNode");
     loop {
         let members = u32::try_from(member.desired.known().len()).unwrap_or(1).max(1);
         let _changed = timeout(INTERVAL_PER_MEMBER * members, sets.changed()).await;
         sleep(SETTLE_TIME).await;
-        sets.mark_unchanged();
+        let object = sets.borrow_and_update().clone();
+        // The remedy deletes a volume, so an outdated report must not stay.
+        nodes.set(shared_node(member, set, &object).await.unwrap_or_else(|error| {
+            tracing::warn!(error = error.summary(), "cannot check whether members share a node");
+            None
+        }));
         match deleted_claim(member, set).await {
             Ok(problem) => claims.set(problem),
             Err(error) => tracing::warn!(error = error.summary(), "cannot check the members' volume claims"),
         }
     }
+}
+
+async fn shared_node(
+    member: &Member,
+    set: &StatefulSetMembers,
+    object: &StatefulSet,
+) -> Result<Option<Problem>, ManagementError> {
+    let members: Vec<_> = member.desired.known().iter().map(|known| known.name.clone()).collect();
+    let Some(release) = object.labels().get(labels::INSTANCE).filter(|_| members.len() > 1) else {
+        return Ok(None);
+    };
+    let pods = list(&set.api, &format!("{}={release}", labels::INSTANCE)).await?;
+    Ok(placement::check(&members, &member.name, &pods))
 }
 
 /// The remedy names only one Pod, because deleting several at once could lose the quorum.
@@ -51,7 +74,7 @@ async fn deleted_claim(
     }
     let Some(first) = pods.first() else { return Ok(None) };
     let message = format!(
-        "the volume claim of {} is being deleted, so the data is lost when the Pod is deleted or evicted",
+        "the volume claim of {} is being deleted, so the data is lost when the Pod is deleted, evicted or paused",
         pods.join(" and of ")
     );
     let copy =

@@ -79,6 +79,9 @@ pub enum Reason {
     EtcdJoinBlocked,
     /// A downgrade of etcd is enabled. Until it ends, a member that loses its data cannot rejoin.
     EtcdDowngradeEnabled,
+    /// The failure of one node would cost etcd its quorum. This is only a notice if all Pods of the
+    /// control plane are on that node, or if `spreadOverNodes` is `None` for etcd.
+    EtcdMembersShareNode,
     /// An etcd member needs a defragmentation that has failed or cannot finish.
     DefragmentationFailed,
     /// A Pod does not respond, and cannot be evicted.
@@ -208,6 +211,7 @@ impl Reason {
             | Self::NoLeader
             | Self::OutOfMemory
             | Self::EtcdClaimDeleted
+            | Self::EtcdMembersShareNode
             | Self::EtcdDowngradeEnabled
             | Self::DefragmentationFailed
             | Self::CertificateNotRenewed

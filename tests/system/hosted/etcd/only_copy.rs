@@ -96,9 +96,10 @@ async fn a_deleted_claim_is_reported_and_keeps_its_pod_until_the_data_is_copied(
 
         tenant.kubectl(&["delete", "pod/demo-etcd-0"]).await.unwrap();
         scaled.until_healthy(TIMEOUT).await;
-        eventually("the control plane is healthy", TIMEOUT, async || {
+        eventually("three members on the only node are healthy, with a notice", TIMEOUT, async || {
             let status = Status::of(release, tenant.kubeconfig()).await;
-            if status.code == 0 { Ok(()) } else { Err(status.verdict) }
+            let has_notice = status.verdict.find(Reason::EtcdMembersShareNode, "3 of 3").is_some();
+            if status.code == 0 && has_notice { Ok(()) } else { Err(status.verdict) }
         })
         .await;
         read_secrets(plane.hosted).await;
