@@ -17,6 +17,7 @@ mod egress;
 mod etcd_access;
 mod etcd_proxy;
 mod etcd_read;
+mod etcd_space;
 mod external_etcd;
 mod first_start;
 mod flags;

@@ -56,6 +56,7 @@ cluster-bootstrap:
   resources: {requests: {cpu: 10m, memory: 16Mi}, limits: {memory: 64Mi}}
   args:
     - --set=peers.kube-apiserver.url=https://{{ $name }}-kube-apiserver.{{ $domain }}:6443
+    - --set=peers.kube-apiserver.service={{ $name }}-kube-apiserver-peers.{{ $domain }}
     - --set=advertise.endpoints.service={{ $name }}-kube-apiserver
     - {{ $network }}
 {{- end }}

@@ -34,8 +34,10 @@
 {{- /* Clients of the supervisors. Every component that sleeps asks whether the API servers are idle. */}}
 {{- $readers := include "pilothouse.componentNames" "leaderElected" | fromYamlArray }}
 {{- if $hibernates }}
-  {{- $readers = concat $readers (list "konnectivity" "cluster-bootstrap") }}
+  {{- $readers = append $readers "konnectivity" }}
 {{- end }}
+{{- /* cluster-bootstrap also asks for the room in etcd. */}}
+{{- $readers = append $readers "cluster-bootstrap" }}
 {{- $health := dict "root" $ "components" $readers "ports" (list 8686) }}
 {{- $ingress = append $ingress (include "pilothouse.ingressRule" $health | fromYaml) }}
 {{ include "pilothouse.networkPolicy" (dict

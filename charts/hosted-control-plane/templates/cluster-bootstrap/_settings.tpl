@@ -37,6 +37,10 @@ advertise:
 peers:
   kube-apiserver:
     {{- include "pilothouse.internalApiServer" . | nindent 4 }}
+    {{- if not (.Values.hibernation).after }}
+    {{- /* A re-encryption asks the supervisors for the room in etcd. Hibernation sets this key too. */}}
+    service: {{ $release }}-kube-apiserver-addresses.{{ .Release.Namespace }}.svc
+    {{- end }}
 state:
   versionRecord: {object: {{ $release }}-version-record}
   settingsRecord: {object: {{ $release }}-settings-record}

@@ -132,6 +132,23 @@ impl DecryptionKeys<'_> {
     }
 }
 
+/// Returns how many objects a re-encryption may write before it checks the size of etcd's file again
+/// (`docs/design/keys.md#room-for-re-encryption`).
+#[must_use]
+pub fn rewritable_objects(file_bytes: u64, quota_bytes: u64) -> u32 {
+    /// etcd's default limit of 1.5 MiB, plus room for the pages of its index.
+    const OBJECT_BYTES: u64 = 2 << 20;
+    /// Above the share at which the leader defragments, so that a pause can end automatically.
+    const PAUSE_PERCENT: u64 = 85;
+    /// The rest of the quota stays free for other clients.
+    const LIMIT_PERCENT: u64 = 95;
+    let percent = quota_bytes / 100;
+    if file_bytes >= percent * PAUSE_PERCENT {
+        return 0;
+    }
+    u32::try_from((percent * LIMIT_PERCENT - file_bytes) / OBJECT_BYTES).unwrap_or(u32::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -140,6 +157,17 @@ mod tests {
 
     proptest! {
         #![proptest_config(crate::proptest_config::config(2000))]
+
+        #[test]
+        fn a_batch_fits_the_quota_and_is_empty_only_where_the_leader_defragments(
+            quota in (100_u64 << 20)..(8 << 30), percent in 0..110_u64,
+        ) {
+            let file = quota * percent / 100;
+            match u64::from(rewritable_objects(file, quota)) {
+                0 => prop_assert!(percent > crate::defragmentation::NEAR_QUOTA_PERCENT),
+                objects => prop_assert!(file + objects * (1536 << 10) < quota),
+            }
+        }
 
         #[test]
         fn a_rotation_waits_for_exactly_the_values_that_would_become_unreadable(

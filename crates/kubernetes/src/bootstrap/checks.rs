@@ -84,7 +84,7 @@ pub(crate) const CLUSTER_API: Check = Check::retried(
 pub(crate) const REENCRYPTION: Check = Check::retried(
     "reencryption",
     Reason::ReencryptionFailed,
-    "correct the cause in the hosted cluster, such as a broken webhook; the old key stays in use until this succeeds",
+    "correct the cause in the message, such as a broken webhook; the old key stays in use until this succeeds",
 );
 pub(crate) const RETIRED_AUTHORITY: Check = Check::retried(
     "retiredAuthority",

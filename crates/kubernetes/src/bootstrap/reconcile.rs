@@ -104,6 +104,18 @@ pub(crate) enum ReconcileError {
         /// The name of the namespace.
         namespace: String,
     },
+    /// More writes could make etcd reject all writes.
+    #[error(
+        "re-encryption is paused, because etcd's database is near its quota; it continues after a compaction \
+         and a defragmentation; if this lasts for 15 minutes, raise the quota, or delete objects and defragment etcd"
+    )]
+    EtcdAlmostFull,
+    /// The room in etcd cannot be checked.
+    #[error(
+        "re-encryption is paused, because no API server's supervisor reports the size of etcd; check that etcd \
+         is ready, and that cluster-bootstrap can reach the API servers' health port"
+    )]
+    EtcdSizeUnknown,
     /// The round timed out.
     #[error(
         "the round timed out after {limit:?} while waiting for the API server at {server} to respond about {object}",

@@ -2,6 +2,7 @@
 //! encryption key. Each object gets an empty patch, which makes the API server encrypt it
 //! with the current key or KMS plugin.
 
+mod quota;
 mod resources;
 
 use std::collections::VecDeque;
@@ -18,6 +19,8 @@ use net::health::StatusRegistry;
 use net::tls::{TlsFiles, kube_cause, kubernetes_client};
 use pki_certificates::PublishedGenerations;
 
+use self::quota::Batch;
+pub(crate) use self::quota::Quota;
 use crate::bootstrap::bounded::{
     self, MERGE, Projected, Projection, Query, api_path, object_path, one_line, request,
 };
@@ -49,6 +52,7 @@ pub(crate) struct Reencryptor {
     registry: StatusRegistry,
     /// The encrypted resources other than Secrets.
     resources: Vec<ResourceName>,
+    quota: Option<Quota>,
 }
 
 /// One pass over all Secrets. It resumes after a failure.
@@ -78,13 +82,19 @@ impl Reencryptor {
         published: PathBuf,
         registry: StatusRegistry,
     ) -> Self {
-        Self { server, identity, published, registry, resources: Vec::new() }
+        Self { server, identity, published, registry, resources: Vec::new(), quota: None }
     }
 
     /// Also re-encrypts the objects of these resources.
     #[must_use]
     pub(crate) fn with_resources(self, resources: Vec<ResourceName>) -> Self {
         Self { resources, ..self }
+    }
+
+    /// Pauses while etcd is near its quota.
+    #[must_use]
+    pub(crate) fn with_quota(self, quota: Option<Quota>) -> Self {
+        Self { quota, ..self }
     }
 
     /// Runs forever. The future can be dropped at any time, and the next process starts a new pass.
@@ -173,7 +183,11 @@ impl Reencryptor {
     async fn reencrypt_with(&self, client: &kube::Client, pass: &mut Pass) -> Result<(), ReconcileError> {
         self.registry.detail(DETAIL, &pass.summary());
         self.list_more(client, pass).await?;
+        let mut batch = Batch::default();
         while let Some((index, namespace, name)) = pass.left.front() {
+            if let Some(quota) = &self.quota {
+                Box::pin(quota.reserve(&mut batch)).await?;
+            }
             let written = self.reencrypt_one(client, &pass.resources[*index], namespace, name).await;
             // Move it to the back, so that a rejected Secret does not block the others.
             pass.left.rotate_left(1);

@@ -24,7 +24,7 @@ use crate::bootstrap::nodes;
 use crate::bootstrap::nodes::manifests::ReadFiles;
 use crate::bootstrap::nodes::support::NodeSupport;
 use crate::bootstrap::reconcile::Reconciler;
-use crate::bootstrap::reencryption::Reencryptor;
+use crate::bootstrap::reencryption::{Quota, Reencryptor};
 use crate::bootstrap::retired_authority;
 
 /// The settings of cluster-bootstrap that need checks beyond those of [`Config`].
@@ -91,6 +91,7 @@ impl Service for ClusterBootstrap {
         let reconciler = Reconciler::new(self.api_server.clone(), identity.clone());
         let reencryptor =
             Reencryptor::new(self.api_server, identity, context.published.clone(), context.registry.clone())
+                .with_quota(Quota::new(config)?)
                 .with_resources(
                     config.api_server.encryption.resources.iter().map(|it| it.0.clone()).collect(),
                 );

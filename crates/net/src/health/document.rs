@@ -312,6 +312,10 @@ pub struct Signals {
     /// encryption key. Omitted if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub scans_for_old_key: bool,
+    /// How many objects of the largest size etcd's quota has room for. An API server reports it only
+    /// while a rotation re-encrypts objects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rewritable_objects: Option<u32>,
     /// Whether hibernation is on and nothing keeps this API server awake.
     pub idle: bool,
     /// Whether the child is frozen. The state is `Asleep`, and `pid` is set.

@@ -142,12 +142,14 @@ fn needed(from: &PodView, to: &PodView, port: u16) -> bool {
         // for the keys in use.
         (Component::KubeApiserver | Component::Etcd, ports::HEALTH) if from == component(to) => true,
         // Controllers ask the API servers' supervisors if RBAC blocks their own probes.
+        // cluster-bootstrap asks them for the room in etcd.
         (Component::KubeApiserver, ports::HEALTH) => matches!(
             from,
             Component::KubeControllerManager
                 | Component::KubeScheduler
                 | Component::CloudControllerManager
                 | Component::CertificateAuthority
+                | Component::ClusterBootstrap
         ),
         (Component::Konnectivity, ports::HEALTH) => {
             matches!(

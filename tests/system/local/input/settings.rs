@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use base_process::{Child, Signal, Spawn};
 use base64::Engine as _;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{Api, PostParams};
 use net::health::Reason;
 use pki_certificates::RotationTarget::{Encryption, ServiceAccount};
 use serde_json::{Value, json};
@@ -125,10 +127,9 @@ async fn authorizers_variables_ranges_and_issuers_are_applied_as_given() {
         let name = if address.contains(':') { "six" } else { "four" };
         kubectl(&plane, &format!("create service clusterip {name} --tcp=80 --clusterip={address}")).await;
     }
-    let nodes =
-        kube::Api::<k8s_openapi::api::core::v1::Node>::all(test_harness::client(&plane.kubeconfig()).await);
+    let nodes = Api::<k8s_openapi::api::core::v1::Node>::all(test_harness::client(&plane.kubeconfig()).await);
     let node = serde_json::from_value(json!({"metadata": {"name": "node"}})).unwrap();
-    nodes.create(&kube::api::PostParams::default(), &node).await.unwrap();
+    nodes.create(&PostParams::default(), &node).await.unwrap();
     kubectl(&plane, "wait node/node --for=jsonpath={.spec.podCIDR}=10.128.0.0/24").await;
 
     let discovery =
@@ -316,6 +317,29 @@ async fn a_failed_kms_plugin_is_named_and_restarts_nothing() {
         .await;
     let _replacement = kms_plugin(&directory);
     plane.until_ready_without_restarts(&before, TIMEOUT).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reencryption_pauses_before_it_fills_etcd() {
+    // Without compaction, the Secrets fit into the quota once, but not twice.
+    let values = ["--set=etcd.quota=100Mi", "--set=apiServer.extraArgs={--etcd-compaction-interval=0s}"];
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &values].concat()).await;
+    let secrets = Api::<Secret>::namespaced(test_harness::client(&plane.kubeconfig()).await, "kube-system");
+    for number in 0..120 {
+        let secret =
+            json!({"metadata": {"name": format!("s{number}")}, "stringData": {"a": "x".repeat(500_000)}});
+        secrets.create(&PostParams::default(), &serde_json::from_value(secret).unwrap()).await.unwrap();
+    }
+    assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
+    let is_paused = |it: &Verdict| {
+        assert!(it.find(Reason::EtcdRejectsWrites, "").is_none(), "{it:?}");
+        it.find(Reason::ReencryptionFailed, "near its quota").is_some()
+    };
+    plane.until_verdict("the re-encryption pauses", ROTATION_TIMEOUT, is_paused).await;
+    try_kubectl(&plane, "create configmap writable").unwrap();
+
+    restart(&mut plane, &["--set=etcd.quota=256Mi"]).await;
+    plane.until_rotation(Encryption, ROTATION_TIMEOUT, at_phase(Phase::Settled, 2)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

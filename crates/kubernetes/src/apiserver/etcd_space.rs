@@ -1,0 +1,45 @@
+//! Reports the room in etcd to cluster-bootstrap, which re-encrypts objects and has no access to etcd
+//! (`docs/design/keys.md#room-for-re-encryption`).
+
+use std::time::Duration;
+
+use base_names::files;
+use etcd_planner::encryption::rewritable_objects;
+use pki_certificates::PublishedGenerations;
+use supervisor_runtime::Context;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::apiserver::etcd_read::{EtcdError, EtcdQuorum};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Measures while the certificate authority requests re-encryption. Must be called in a `LocalSet`.
+pub(crate) fn start(etcd: EtcdQuorum, context: Context) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(tokio::task::spawn_local(async move {
+        let registry = &context.registry;
+        let is_requested = || {
+            let published = std::fs::read(context.published.join(files::GENERATIONS)).unwrap_or_default();
+            PublishedGenerations::parse(&published).rewrite_stored.is_some()
+        };
+        // An external etcd can deny the request.
+        let fallback = context.config.etcd.external.is_enabled().then_some(u32::MAX);
+        loop {
+            registry.next_check(INTERVAL).await;
+            registry.until_awake().await;
+            while is_requested() {
+                let objects = Box::pin(measure(&etcd)).await.ok().or(fallback);
+                registry.signal(|it| it.rewritable_objects = objects);
+                tokio::time::sleep(INTERVAL).await;
+                // The result expires, because the next request can be slow.
+                registry.signal(|it| it.rewritable_objects = None);
+            }
+        }
+    }))
+}
+
+async fn measure(etcd: &EtcdQuorum) -> Result<u32, EtcdError> {
+    let status = etcd.client().await?.status().await?;
+    // kine and etcd 3.5 report no quota.
+    let quota = u64::try_from(status.db_size_quota()).ok().filter(|quota| *quota > 0);
+    Ok(quota.map_or(u32::MAX, |quota| rewritable_objects(status.db_size().unsigned_abs(), quota)))
+}
