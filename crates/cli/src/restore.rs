@@ -62,7 +62,8 @@ pub(crate) async fn restore(
             }
         }
     }
-    let mut prepared = Box::pin(prepare(&instances, request)).await.map_err(RestoreError::unchanged)?;
+    let mut prepared =
+        Box::pin(prepare(&instances, target, request)).await.map_err(RestoreError::unchanged)?;
     print(&prepared.summary);
     check_before_outage(&instances, target, &mut prepared, request.confirmed)
         .await

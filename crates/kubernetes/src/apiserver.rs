@@ -24,6 +24,7 @@ mod flags;
 mod health;
 mod hibernation;
 mod key_scan;
+mod kms;
 mod liveness;
 mod metrics;
 mod missing_keys;

@@ -412,7 +412,7 @@ pub(crate) struct RestoreArguments {
     /// Restore even if the current state cannot be backed up. You then cannot undo the restore
     #[arg(long)]
     discard_data: bool,
-    /// Confirm that the KMS still has a key that the running cluster does not use. Can be repeated
+    /// Confirm that the KMS still has a key other than its current one. Can be repeated
     #[arg(long = "kms-key-id", value_name = "ID")]
     kms_key_ids: Vec<String>,
     /// Switch to the restored data instead of only showing what would change

@@ -7,6 +7,7 @@ use std::fmt;
 use etcd_api::staging::Change;
 use etcd_planner::encryption::KmsPlugin;
 use etcd_planner::stored::{Expected, Inventory, KeySpace, StoredValue, check, is_encrypted_resource};
+use pki_certificates::sha256_hex;
 use sha2::{Digest as _, Sha256};
 use supervisor_flags::EncryptionKey;
 use supervisor_runtime::config::Config;
@@ -21,7 +22,7 @@ const TRANSIENT: [&str; 4] = ["events", "leases", "masterleases", "peerserverlea
 const NAMED: [&str; 3] = ["namespaces", "nodes", "persistentvolumes"];
 const MAX_NAMES: usize = 10;
 /// The fence stores these IDs of up to 1 KiB each in an annotation. An undo asks for any further ones.
-const MAX_LEAVING_KMS_KEYS: usize = 32;
+const MAX_UNDO_KMS_KEYS: usize = 32;
 const KUBEADM_CONFIG: &str = "configmaps/kube-system/kubeadm-config";
 
 /// What a restore does to an object.
@@ -42,6 +43,8 @@ pub(super) struct Content {
     encrypted_resources: Vec<String>,
     /// The KMS keys that the operator has confirmed with `--kms-key-id`.
     confirmed_kms_keys: BTreeSet<String>,
+    /// The SHA-256 of the ID of the plugin's current key, if it is known.
+    pub(super) current_kms_key: Option<String>,
     /// Stays empty if etcd does not serve.
     running: Inventory,
     restored: Inventory,
@@ -60,10 +63,10 @@ pub(super) struct Report {
     pub(super) kubeadm_config: Option<Vec<u8>>,
     /// The number of objects with less protection than `apiServer.encryption` asks for.
     needing_rotation: usize,
-    /// The KMS keys that only the restored data uses.
+    /// The KMS keys of the restored data, other than the plugin's current key.
     returning_kms_keys: Vec<String>,
-    /// The KMS keys that only the running cluster uses.
-    pub(super) leaving_kms_keys: Vec<String>,
+    /// The KMS keys that the running cluster uses, and that the KMS is known to have.
+    pub(super) undo_kms_keys: Vec<String>,
     counts: BTreeMap<String, [usize; 3]>,
     names: BTreeMap<(Effect, String), Vec<String>>,
 }
@@ -85,6 +88,7 @@ impl Content {
             api: api.cloned(),
             encrypted_resources: listed.map(|resource| resource.0.to_string()).collect(),
             confirmed_kms_keys: confirmed_kms_keys.iter().cloned().collect(),
+            current_kms_key: None,
             running: Inventory::new(keys.clone()),
             restored: Inventory::new(keys),
             current: BTreeMap::new(),
@@ -149,11 +153,21 @@ impl Content {
                 self.report.add(resource.name, key, Effect::Deleted);
             }
         }
-        let (running, restored) = (self.running.kms_key_ids(), self.restored.kms_key_ids());
-        self.report.returning_kms_keys = restored.difference(running).cloned().collect();
-        self.report.leaving_kms_keys =
-            running.difference(restored).take(MAX_LEAVING_KMS_KEYS).cloned().collect();
+        self.report.returning_kms_keys =
+            self.restored.kms_key_ids().iter().filter(|id| !self.is_current_kms_key(id)).cloned().collect();
+        self.report.undo_kms_keys = self.known_kms_keys(&self.running).take(MAX_UNDO_KMS_KEYS).collect();
         Ok(self.report)
+    }
+
+    fn is_current_kms_key(&self, id: &str) -> bool {
+        self.current_kms_key == Some(sha256_hex(id.as_bytes()))
+    }
+
+    /// Returns the keys of `data` that the KMS is known to have. An object in the running cluster proves
+    /// nothing, because the API servers may not read it, or may have cached its data key.
+    fn known_kms_keys(&self, data: &Inventory) -> impl Iterator<Item = String> {
+        let is_known = |id: &&String| self.is_current_kms_key(id) || self.confirmed_kms_keys.contains(*id);
+        data.kms_key_ids().iter().filter(is_known).cloned()
     }
 
     fn expected<'a>(&'a self, secretbox: &'a [String]) -> Expected<'a> {
@@ -165,7 +179,7 @@ impl Content {
             kms: kms.map_or(KmsPlugin::Absent, |kms| KmsPlugin::Named(&kms.name)),
             kms_resources: kms.map(|kms| kms.resources.iter().cloned().collect()),
             // If etcd does not serve, the API is down already, and a retired key cannot make that worse.
-            kms_key_ids: serves.then(|| self.running.kms_key_ids() | &self.confirmed_kms_keys),
+            kms_key_ids: serves.then(|| self.known_kms_keys(&self.restored).collect()),
             // The data is this cluster's own, so another default ServiceCIDR is only a tenant's edit.
             service_subnet: None,
             quota: None,
@@ -289,15 +303,16 @@ mod tests {
     }
 
     #[test]
-    fn a_kms_key_that_the_running_cluster_does_not_use_needs_consent() {
+    fn a_kms_key_other_than_the_current_one_needs_consent() {
         let mut api = ApiServerSettings::of(&Config::new(&Document::default()).unwrap(), &[]);
         api.kms = Some(KmsSettings { name: "vault".into(), resources: BTreeSet::new(), encrypts: true });
         let secret =
             |id: &str| object("secrets/a/b", format!("k8s:enc:kms:v2:vault:\x12\x03{id}").as_bytes());
-        let restore = |running: Option<&str>, confirmed: &[String]| {
+        let restore = |current: Option<&str>, confirmed: &[String]| {
             let mut content = Content::new(&[], &[], Some(&api), None, confirmed);
-            if let Some(id) = running {
-                content.add_current(&secret(id));
+            if let Some(id) = current {
+                content.current_kms_key = Some(sha256_hex(id.as_bytes()));
+                content.add_current(&secret("old"));
             }
             for restored in [object("namespaces/a", b"{}"), secret("old"), object("secrets/a/c", b"{}")] {
                 content.add_restored(&restored, NONCE);

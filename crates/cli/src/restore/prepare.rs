@@ -12,6 +12,7 @@ use etcd_api::in_place::{self as member, MemberState};
 use etcd_api::staging::Change;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use net::health::State;
 use pki_age::{Identity, KeyBundle};
 use pki_authority::DataKeys;
 use serde_json::json;
@@ -27,6 +28,7 @@ use super::instances::{Connection, Instances, retry};
 use super::rules;
 use super::steps::Undo;
 use crate::backup::MAX_IDENTITY_SIZE;
+use crate::commands::Target;
 
 /// How long the last members get once enough have responded. A busy member says so after 3 s.
 const MINORITY_TIMEOUT: Duration = Duration::from_secs(6);
@@ -111,6 +113,7 @@ pub(super) async fn connect_backup(instances: &Instances<'_>) -> Result<Connecti
 
 pub(super) async fn prepare(
     instances: &Instances<'_>,
+    control_plane: &Target,
     request: &RestoreRequest,
 ) -> Result<Prepared, RestoreError> {
     let identity_text = base_fs::read_mounted_secret(&request.identity_file, MAX_IDENTITY_SIZE)?;
@@ -138,13 +141,16 @@ pub(super) async fn prepare(
 
     let settings = instances.settings_record().await?;
     let config = Box::pin(instances.bootstrap_config()).await?;
-    let content = Content::new(
+    let mut content = Content::new(
         &encryption_keys(now.encryption_keys.as_bytes())?,
         &encryption_keys(then.encryption_keys.as_bytes())?,
         settings.api_server.as_ref(),
         config.as_ref(),
         &request.kms_key_ids,
     );
+    if settings.api_server.as_ref().is_some_and(|api| api.kms.is_some()) {
+        content.current_kms_key = Box::pin(current_kms_key(control_plane)).await;
+    }
     let report = check_objects(&mut member, content, serves).await?;
     member.transfer::<()>(member::Request::Finish, &[]).await?;
     let mut differences = changed_settings(config.as_ref(), &settings, &report);
@@ -155,10 +161,19 @@ pub(super) async fn prepare(
         member,
         serves,
         undo,
-        undo_kms_keys: report.leaving_kms_keys,
+        undo_kms_keys: report.undo_kms_keys,
         keys_id: keys.id,
         summary,
     })
+}
+
+/// Returns the hash of the KMS key on which the ready API servers agree. The report of a sleeping one can
+/// be days old.
+async fn current_kms_key(control_plane: &Target) -> Option<String> {
+    let status = control_plane.observer().await.ok()?.status().await.ok()?;
+    let serving = status.of(Component::KubeApiserver).filter(|it| it.ready && it.is_in(State::Running));
+    let mut hashes = serving.filter_map(|it| it.signals.kms_key_hash.clone());
+    hashes.next().filter(|first| hashes.all(|other| other == *first))
 }
 
 /// Tries to store etcd's current revision. That shows whether an undo is possible, and makes the last

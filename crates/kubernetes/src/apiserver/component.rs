@@ -42,7 +42,7 @@ use crate::apiserver::missing_keys::MissingKeys;
 use crate::apiserver::recorded_settings::RecordedApiServer;
 use crate::apiserver::reload::ReloadTracker;
 use crate::apiserver::upgrade::Upgrades;
-use crate::apiserver::{audit_policy, etcd_space, key_scan, node_proxy};
+use crate::apiserver::{audit_policy, etcd_space, key_scan, kms, node_proxy};
 
 /// Supervises one kube-apiserver. All fields except `child` last as long as the supervisor.
 #[derive(Debug)]
@@ -89,6 +89,7 @@ struct Monitors {
     deprecated: DeprecatedApis,
     _key_scan: AbortOnDropHandle<()>,
     _etcd_space: AbortOnDropHandle<()>,
+    _kms: Option<AbortOnDropHandle<()>>,
 }
 
 impl Apiserver {
@@ -143,6 +144,7 @@ impl Apiserver {
                 missing_keys: MissingKeys::default(),
                 deprecated: DeprecatedApis::new(&base, front_proxy.clone(), &context),
                 _etcd_space: etcd_space::start(etcd.quorum.clone(), context.clone()),
+                _kms: kms::start(&base, front_proxy.clone(), &context),
                 _key_scan: key_scan::start(
                     etcd.quorum.clone(),
                     etcd.external.clone(),

@@ -38,7 +38,8 @@ const VALUES_PER_REQUEST: usize = 16;
 const MAX_SHOWN_KEY: usize = 400;
 /// An alpha metric: when the KMS plugin last named each key ID as its current one (k8s.io/apiserver
 /// `pkg/storage/value/encrypt/envelope/metrics`).
-const KMS_KEY_METRIC: &str = "apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds{";
+pub(crate) const KMS_KEY_METRIC: &str =
+    "apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds{";
 /// kube-apiserver asks a healthy plugin for its key ID at most this often.
 const KMS_KEY_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -136,7 +137,7 @@ async fn current_kms_key(url: &str, context: &Context) -> Result<Option<String>,
     Ok(Some(hash.to_owned()))
 }
 
-fn newest_key_hash(metrics: &str) -> Option<&str> {
+pub(crate) fn newest_key_hash(metrics: &str) -> Option<&str> {
     let samples = metrics.lines().filter_map(|line| {
         let hash = line.split_once("key_id_hash=\"sha256:")?.1.split_once('"')?.0;
         Some((line.rsplit_once(' ')?.1.parse::<f64>().ok()?, hash))

@@ -316,6 +316,9 @@ pub struct Signals {
     /// while a rotation re-encrypts objects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rewritable_objects: Option<u32>,
+    /// The SHA-256 of the key ID that an API server's KMS plugin has last named as its current one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kms_key_hash: Option<String>,
     /// Whether hibernation is on and nothing keeps this API server awake.
     pub idle: bool,
     /// Whether the child is frozen. The state is `Asleep`, and `pid` is set.

@@ -63,7 +63,8 @@ pub enum Reason {
     APIServerUnavailable,
     /// A new Pod does not start because of a changed or mistyped value. The old Pods keep serving.
     ChangeRejected,
-    /// An object in etcd needs an encryption key or KMS plugin that an API server does not have.
+    /// An object in etcd needs an encryption key or KMS plugin that an API server does not have, or the
+    /// plugin fails to decrypt it.
     EncryptionKeyMissing,
     /// An update is not applied, because replacing a Pod would delete data.
     UpdateBlocked,

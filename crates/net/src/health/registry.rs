@@ -524,7 +524,7 @@ mod tests {
             "restartPending": true, "claimsRestart": true, "rejectsWrites": true, "awaitsRestore": true,
             "slow": true, "suspectsEtcd": true, "idle": true, "wakePort": 6444, "agents": 2, "draining": true,
             "frozen": true, "awaitsAdmission": true, "recovering": true, "newNodes": 1,
-            "exceedsQuota": true, "scansForOldKey": true, "rewritableObjects": 7,
+            "exceedsQuota": true, "scansForOldKey": true, "kmsKeyHash": "ab", "rewritableObjects": 7,
             "outOfMemory": {"at": "2026-01-01T00:00:00Z", "limitBytes": 512},
             "nodes": {"ready": 1, "total": 2}, "members": 3, "voters": 2,
             "nodeOutage": {"unreachable": 2, "guarded": 2, "secondsLeft": 60},

@@ -411,7 +411,7 @@ async fn a_kms_key_and_its_plugin_stay_while_an_unserved_resource_needs_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restore_in_place_names_unused_kms_keys_and_weaker_encryption() {
+async fn a_restore_in_place_names_earlier_kms_keys_and_weaker_encryption() {
     const SECRET: &str = "/registry/secrets/default/new";
     let (backups, directory) = (Backups::in_directory(), TempDir::new().unwrap());
     let mut plane = backups.source(&SMALLEST);
@@ -424,14 +424,14 @@ async fn a_restore_in_place_names_unused_kms_keys_and_weaker_encryption() {
     let (_plugin, socket) = kms_plugin(&directory);
     restart(&mut plane, &[&socket, "--set=apiServer.encryption.resources={configmaps}"]).await;
 
-    // For one revision, a Secret has the ID of an earlier KMS key.
+    // A Secret has the ID of an earlier KMS key, both in the backup and in the running cluster.
     kubectl(&plane, "create secret generic new --from-literal=key=value").await;
     let mut etcd = plane.etcd().await;
     let current = etcd.get(SECRET, None).await.unwrap().kvs()[0].value().to_vec();
     let (mut past, id) = (current.clone(), current.windows(8).position(|it| it == b"fake-key").unwrap());
     past[id..id + 8].copy_from_slice(b"past-key");
     let past_key = etcd.put(SECRET, past, None).await.unwrap().header().unwrap().revision();
-    backups.until_stored(etcd.put(SECRET, current, None).await.unwrap().header().unwrap().revision()).await;
+    backups.until_stored(past_key).await;
     let target = format!("--revision={past_key}");
     let error = backups.restore_in_place(&plane, &[&target, "--yes"]).await.unwrap_err();
     assert!(
@@ -439,6 +439,16 @@ async fn a_restore_in_place_names_unused_kms_keys_and_weaker_encryption() {
         "{error}"
     );
     backups.restore_in_place(&plane, &[&target, "--kms-key-id=past-key"]).await.unwrap();
+
+    // The fake plugin fails for a data key that it has not encrypted, as a KMS does for a retired key.
+    // That field follows the key ID and a header of two bytes.
+    let mut retired = current.clone();
+    retired[id + 10] ^= 1;
+    etcd.put(SECRET, retired, None).await.unwrap();
+    let fails = |it: &Verdict| it.find(Reason::EncryptionKeyMissing, "fails to decrypt").is_some();
+    plane.until_verdict("the failed decryption is reported", TIMEOUT, fails).await;
+    etcd.put(SECRET, current, None).await.unwrap();
+    plane.until_verdict("the report ends", TIMEOUT, |it| !fails(it)).await;
 
     let output =
         backups.restore_in_place(&plane, &[&format!("--revision={local_key}"), "--yes"]).await.unwrap();

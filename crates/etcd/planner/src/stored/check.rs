@@ -62,11 +62,11 @@ pub enum Objection {
     UnlistedResource(String),
     /// The KMS may have retired the keys with these IDs.
     #[error(
-        "the data needs KMS keys that the running cluster does not use, and the API stays down if they were \
+        "the data needs KMS keys that are not known to be current, and the API stays down if they were \
          retired; check that your KMS still decrypts with them, and add {}",
         Objection::kms_key_flags(.0)
     )]
-    UnusedKmsKeys(Vec<String>),
+    UnconfirmedKmsKeys(Vec<String>),
     /// The values of these etcd keys are damaged, or need another key with the same name.
     #[error(
         "cannot decrypt or decode {}; choose another time, or replace these objects in the source cluster",
@@ -159,8 +159,9 @@ fn check_encryption(inventory: &Inventory, expected: &Expected<'_>) -> Vec<Objec
     if let Some(known) = &expected.kms_key_ids
         && !inventory.kms_key_ids().is_subset(known)
     {
-        objections
-            .push(Objection::UnusedKmsKeys(inventory.kms_key_ids().difference(known).cloned().collect()));
+        objections.push(Objection::UnconfirmedKmsKeys(
+            inventory.kms_key_ids().difference(known).cloned().collect(),
+        ));
     }
     objections
 }

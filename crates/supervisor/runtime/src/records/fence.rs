@@ -49,7 +49,7 @@ pub struct Switch {
     pub target: String,
     /// The last state before the switch, once it is stored. Restoring it undoes the restore.
     pub previous: Option<StoredState>,
-    /// The IDs of the KMS keys that only `previous` uses. The undo must confirm them.
+    /// The IDs of the KMS keys of `previous` that the KMS is known to have. The undo confirms them.
     #[serde(default, rename = "undoKmsKeys", skip_serializing_if = "Vec::is_empty")]
     pub undo_kms_keys: Vec<String>,
 }

@@ -1,0 +1,72 @@
+//! Reports the KMS plugin's current key, and its failures to decrypt (`docs/design/backup.md#data-checks`).
+//! kube-apiserver's check `kms-providers` passes as long as the current key works.
+
+use std::time::Duration;
+
+use net::health::{Problem, Reason, StatusRegistry};
+use net::tls::TlsFiles;
+use supervisor_runtime::Context;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::apiserver::key_scan::{KMS_KEY_METRIC, newest_key_hash};
+use crate::apiserver::metrics::scrape;
+
+/// An alpha metric that counts encryptions and decryptions (k8s.io/apiserver `pkg/storage/value`).
+const OPERATIONS_METRIC: &str = "apiserver_storage_transformation_operations_total{";
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between scrapes while all is well.
+const SLOW_INTERVAL: Duration = Duration::from_mins(1);
+/// The time between other scrapes. A watch cache repeats a failed list every second.
+const FAST_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Monitors the API server at the URL `base`, if it has a plugin. Must be called in a `LocalSet`.
+pub(crate) fn start(base: &str, front_proxy: TlsFiles, context: &Context) -> Option<AbortOnDropHandle<()>> {
+    context.config.api_server.encryption.plugin()?;
+    let task = monitor(format!("{base}/metrics"), front_proxy, context.registry.clone());
+    Some(AbortOnDropHandle::new(tokio::task::spawn_local(task)))
+}
+
+async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry) {
+    let (mut due, mut was_serving, mut failures) = (Instant::now(), false, Vec::new());
+    loop {
+        registry.next_check(POLL_INTERVAL).await;
+        registry.until_awake().await;
+        let serves = registry.document().is_serving();
+        if std::mem::replace(&mut was_serving, serves) == serves && Instant::now() < due {
+            continue;
+        }
+        let metrics = scrape(&url, &front_proxy, &[KMS_KEY_METRIC, OPERATIONS_METRIC]).await.ok();
+        let key = metrics.as_deref().and_then(newest_key_hash);
+        registry.signal(|it| it.kms_key_hash = key.map(str::to_owned));
+        due = Instant::now() + FAST_INTERVAL;
+        // The last report stays while the child restarts.
+        let Some(metrics) = metrics else { continue };
+        let before = std::mem::replace(&mut failures, failed_decryptions(&metrics));
+        let is_failing = failures.iter().any(|sample| !before.contains(sample));
+        registry.problem("kmsDecryption", is_failing.then(problem));
+        if serves && !is_failing {
+            due = Instant::now() + SLOW_INTERVAL;
+        }
+    }
+}
+
+/// Returns the samples that count the plugin's failures to decrypt. Each failure changes one.
+fn failed_decryptions(metrics: &str) -> Vec<String> {
+    let is_failure = |line: &&str| {
+        line.contains(r#"transformation_type="from_storage""#)
+            && line.contains(r#"transformer_prefix="k8s:enc:kms:"#)
+            && !line.contains(r#"status="OK""#)
+            && !line.contains(r#"status="Canceled""#)
+    };
+    metrics.lines().filter(is_failure).map(str::to_owned).collect()
+}
+
+fn problem() -> Problem {
+    Problem::new(
+        Reason::EncryptionKeyMissing,
+        "the KMS plugin fails to decrypt objects in etcd",
+        "check the plugin's log; if an earlier key was retired in the KMS, enable it again and rotate the \
+         encryption key, or undo the restore that brought its objects back",
+    )
+}
