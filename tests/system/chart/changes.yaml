@@ -96,6 +96,8 @@ running:
   ready: [etcd, kube-apiserver, cluster-bootstrap, certificate-authority]
   cases:
     - set: {etcd.replicas: 1, certificateAuthority.rotation.encryptionKey: 2}
+    - set: {apiServer.extraArgs: [--authorization-mode=Node, --authorization-mode=RBAC]}
+    - {set: {apiServer.extraArgs: [--authorization-mode=RBAC]}, by: *api, says: lock all kubelets out}
     - set: {apiServer.externalAddresses: [new.example]}
       by: [chart]
       says: Nodes reach the API at api.example:6443

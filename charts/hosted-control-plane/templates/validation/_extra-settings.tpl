@@ -56,6 +56,17 @@
     etcd.metricsPort to 0.
 {{- end }}
 
+{{- /* Repeated flags add up. Only the supervisor can read the file of --authorization-config. */}}
+{{- $modes := list }}
+{{- range $api.extraArgs }}
+  {{- $value := include "pilothouse.flagValue" (dict "args" (list .) "flag" "authorization-mode") }}
+  {{- $modes = concat $modes (splitList "," $value) | compact }}
+{{- end }}
+{{- if and $modes (not (or (has "Node" $modes) (has "AlwaysAllow" $modes))) }}
+  - --authorization-mode has no Node authorizer, which would lock all kubelets out. Revert --authorization-mode
+    in apiServer.extraArgs, or add the Node authorizer.
+{{- end }}
+
 {{/* Why a flag is reserved and what to set instead, or nothing. A reserved name that ends in `*` is
      a prefix. Argument: dict with flag and reserved (a section of reserved-flags.json). */}}
 {{- define "pilothouse.reservation" }}

@@ -4,7 +4,7 @@
 use base_names::Component;
 use pki_authority::{BundledSettings, ImportError};
 use supervisor_runtime::records::{
-    RecordedSettings, RejectedChange, SettingsRecord, StoreError, cloud_cluster_name,
+    RecordedSettings, RejectedChange, SettingsRecord, StoreError, check_authorizers, cloud_cluster_name,
 };
 use time::OffsetDateTime;
 
@@ -39,6 +39,7 @@ pub(crate) fn check(recorded: &RecordedSettings, values: &Values, name: &str) ->
     let mut config = values.config.as_ref().clone();
     config.cluster_name.get_or_insert_with(|| name.to_owned());
     recorded.check_backup(&config)?;
+    check_authorizers(&config.api_server.extra_args, None)?;
     let mut running = Component::ALL.into_iter().filter(|component| values.replicas(*component) > 0);
     running.try_for_each(|component| {
         recorded.check(component, &config, &config.child_arguments(component), OffsetDateTime::now_utc())

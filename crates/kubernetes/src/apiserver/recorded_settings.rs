@@ -2,6 +2,7 @@
 //! and records them once the API server is ready (`docs/design/settings.md#changes`).
 
 use std::cell::{Cell, OnceCell};
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,7 +12,10 @@ use base_wait::Backoff;
 use etcd_planner::encryption::NeededKey;
 use etcd_planner::stored::stored_service_subnet;
 use ipnet::IpNet;
-use supervisor_runtime::records::{ApiServerSettings, RecordedSettings, Update, check_service_subnets};
+use supervisor_flags::flag_value;
+use supervisor_runtime::records::{
+    ApiServerSettings, RecordedSettings, Update, check_authorizers, check_service_subnets,
+};
 use supervisor_runtime::{Context, NotAccepted, RuntimeError, SettingsCheck};
 use time::OffsetDateTime;
 use tokio_util::task::AbortOnDropHandle;
@@ -21,6 +25,8 @@ use crate::apiserver::key_scan::Scan;
 
 /// The longest pause between attempts to write the record, before jitter.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// The size limit of a ConfigMap, from which the authorization configuration is usually mounted.
+const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 /// The check and the recording of one API server's settings.
 #[derive(Debug)]
@@ -68,6 +74,11 @@ impl RecordedApiServer {
     }
 
     async fn check(&self, mut recorded: RecordedSettings, scan: &mut Scan) -> Result<(), NotAccepted> {
+        let arguments = &self.context.child.extra_arguments;
+        // kube-apiserver reports a file that cannot be read.
+        let file = flag_value(arguments, "authorization-config")
+            .and_then(|path| base_fs::read_limited(Path::new(&path), MAX_FILE_BYTES).ok());
+        check_authorizers(arguments, file.as_deref())?;
         // The record of an imported cluster is empty, and a rebuilt record only repeats the values.
         if recorded.api_server.as_ref().is_none_or(|settings| settings.unverified)
             && let Some(stored) = self.stored_service_subnet().await.map_err(unknown)?

@@ -15,7 +15,7 @@ use base_names::Component;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use supervisor_runtime::config::{Config, Document};
-use supervisor_runtime::records::{RecordedSettings, cloud_cluster_name};
+use supervisor_runtime::records::{RecordedSettings, check_authorizers, cloud_cluster_name};
 use tempfile::NamedTempFile;
 use test_harness::chart::read_chart_file;
 use test_harness::eventually;
@@ -182,6 +182,8 @@ impl<'a> Release<'a> {
             let mut result = self.record.check(component, &config, &config.child_arguments(component), now);
             if component == Component::CertificateAuthority {
                 result = result.and(self.record.check_backup(&config));
+            } else if component == Component::KubeApiserver {
+                result = result.and(check_authorizers(&config.api_server.extra_args, None));
             }
             found.extend(result.err().map(|error| (component.to_string(), vec![error.to_string()])));
         }

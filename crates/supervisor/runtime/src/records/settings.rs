@@ -1,6 +1,7 @@
 //! The settings record: the values that a running cluster depends on, and the changes that they
 //! allow (`docs/design/settings.md#changes`).
 
+mod authorization;
 pub(crate) mod check;
 mod format;
 pub(crate) mod owner;
@@ -13,6 +14,7 @@ pub(crate) mod writer;
 use base_names::objects::SETTINGS_RECORD_KEY;
 use base_names::{Component, ReleaseObjects};
 
+pub use self::authorization::check_authorizers;
 pub use self::format::{
     ApiServerSettings, KmsSettings, NodeAddresses, NodeInventory, NodeSettings, RecordedSettings,
     cloud_cluster_name,
