@@ -109,6 +109,7 @@ fn release(config: &Config, name: &str) -> Result<ReleaseSettings, ConfigError> 
         management: management_access(config),
         pod_uid: required(config.instance.pod_uid.clone(), "instance.podUID", "the Pod's metadata.uid")?,
         keep_state: config.keep_state_on_uninstall,
+        etcd_stateful_set: config.peer(Component::Etcd).stateful_set,
         key_source: key_source(config)?,
         token_verification: if config.certificate_authority.token_review.enabled {
             TokenVerification::TokenReview

@@ -61,7 +61,7 @@ async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals
 /// A new subnet or a missing name in the API servers' certificates would disconnect their clients
 /// (`docs/design/settings.md#changes`).
 async fn check_and_serve(
-    mut settings: ServerSettings,
+    settings: ServerSettings,
     config: &Config,
     registry: &StatusRegistry,
     stop: &CancellationToken,
@@ -72,6 +72,7 @@ async fn check_and_serve(
     if stop.run_until_cancelled(record.until_accepted()).await.is_none() {
         return Ok(());
     }
+    let mut settings = args::settings(&record.enforced_config())?;
     settings.node_hosts = record.node_hosts();
     tokio::select! {
         served = serve(settings, registry.clone(), stop.clone()) => Ok(served?),

@@ -5,8 +5,9 @@ kind: ConfigMap
 metadata:
   {{- include "pilothouse.metadata" (dict "root" $ "name" "anchor") | nindent 2 }}
   annotations:
-    {{- /* It may own the keys, so it must stay as long as etcd's StatefulSet does. */}}
+    {{- /* It may own the keys and volumes, so it must stay as long as etcd's StatefulSet does. */}}
     argocd.argoproj.io/sync-options: Prune=false
+    pilothouse.io/protections: {{ include "pilothouse.protections" . | quote }}
     {{- if .Values.apiServer.tlsRoute.enabled }}
     {{- /* validation/_losses.tpl reads TLSRoutes only if the release has some. The role `admin` cannot
            read them, and a forbidden lookup would fail every upgrade. */}}

@@ -31,11 +31,11 @@ tests:
       - equal: {path: spec.persistentVolumeClaimRetentionPolicy, value: {whenScaled: Retain, whenDeleted: Retain}}
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 120}
       - notExists: {path: spec.template.spec.tolerations}
-  - it: deletes volumes on uninstall if state is not kept
+  - it: never lets Kubernetes delete the volumes without consent
     template: etcd/statefulset.yaml
     set: {keepStateOnUninstall: false}
     asserts:
-      - equal: {path: spec.persistentVolumeClaimRetentionPolicy, value: {whenScaled: Retain, whenDeleted: Delete}}
+      - equal: {path: spec.persistentVolumeClaimRetentionPolicy, value: {whenScaled: Retain, whenDeleted: Retain}}
   - it: keeps claims and selectors independent of the chart version
     template: etcd/statefulset.yaml
     chart: {version: 9.9.9, appVersion: 9.9.9}

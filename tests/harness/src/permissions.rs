@@ -101,7 +101,8 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
     if matches!(component, Component::Etcd | Component::CertificateAuthority) {
         permissions.push(Permission::new("", "pods", members.clone(), &["delete"]));
         let claims = members.iter().map(|member| format!("data-{member}")).collect();
-        let verbs: &[&str] = if component == Component::Etcd { &["get", "delete"] } else { &["get"] };
+        let verbs: &[&str] =
+            if component == Component::Etcd { &["get", "delete"] } else { &["get", "patch"] };
         permissions.push(Permission::new("", "persistentvolumeclaims", claims, verbs));
     }
     if component == Component::Etcd {
@@ -153,6 +154,8 @@ fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {
         Permission::new("", "pods", Vec::new(), &["get", "list"]),
         Permission::new("", "pods/eviction", Vec::new(), &["create"]),
         Permission::new("apps", "statefulsets", vec![objects.component(Component::Etcd)], &["get"]),
+        // etcd's claims have the same owner as the keys.
+        Permission::new("", "persistentvolumeclaims", Vec::new(), &["list"]),
         Permission::new("", "serviceaccounts", accounts, &["get"]),
         api_service(objects),
     ]

@@ -147,7 +147,9 @@ async fn the_policy_of_the_guide_rejects_only_token_secrets(management: &Managem
 
 async fn install_upgrade_uninstall(management: &Management, helm: &str, release: &str) {
     let high_availability = [chart().join("values-ha.yaml")];
-    management.helm(helm, &format!("install {release}"), Some(&chart()), &high_availability);
+    // The upgrade would need consent to turn this value off.
+    let install = format!("install {release} --set=keepStateOnUninstall=false");
+    management.helm(helm, &install, Some(&chart()), &high_availability);
     management.pods(release, 3 + 2 + 2 + 2 + 2 + 2 + 1).await;
 
     let copies = ChartCopies::new().expect("a directory");

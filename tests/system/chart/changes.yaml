@@ -4,6 +4,7 @@
 # A release has:
 #   values    Its values, by full key.
 #   record    Changes to the settings record, which otherwise follows from the values and has nodes.
+#   protected Whether the record has the protections of the values.
 #   ready     The components whose Pods are ready.
 #   kubectl   Commands to run after the install.
 #
@@ -57,8 +58,10 @@ recorded:
     - {set: {apiServer.serviceAccountIssuers: null}, by: *api, says: cannot drop new}
     - {set: {apiServer.encryption: null}, by: *api, says: the KMS plugin vault}
     - {set: {apiServer.encryption.kms: {mode: DecryptOnly, name: other}}, by: *api, says: the KMS plugin vault}
+    - {set: {apiServer.encryption.kms.mode: null}, by: *api, says: the KMS plugin vault}
+    - {set: {apiServer.encryption.kms.name: null}, by: *api, says: the KMS plugin vault}
     - {set: {apiServer.encryption.resources: [pods]}, by: *api, says: the KMS plugin vault}
-    - {set: {backup: null}, by: [chart, certificate-authority], says: add end-backup/2 to acceptedChanges}
+    - {set: {backup: null, backup.url: null}, by: [chart, certificate-authority], says: add end-backup/2 to acceptedChanges}
     - set: {backup: null, acceptedChanges: [end-backup/1]}
       by: [chart, certificate-authority]
       says: add end-backup/2 to acceptedChanges
@@ -132,8 +135,12 @@ balanced:
     - {set: {network.serviceSubnets: null}, by: *subnet-readers, says: Services have addresses in these ranges}
     - {set: {apiServer.externalAddresses: [new.example]}, by: [chart], says: "at api.example:6443", oneSide: *address}
     - {set: {apiServer: null}, by: [chart], says: "at 203.0.113.9:6443", oneSide: *address}
-    - {set: {apiServer.service: null}, by: [chart], says: (load balancer, oneSide: *objects}
+    - {set: {apiServer.service.type: null}, by: [chart], says: (load balancer, oneSide: *objects}
     - {set: {apiServer.service.port: 443}, by: [chart], says: (port 6443), oneSide: *objects}
+    - set: {apiServer.service.annotations: null}
+      by: [chart]
+      says: loses example.com/internal
+      oneSide: No process has recorded the protection yet.
     - {set: {konnectivity.service.port: 9000}, by: [chart], says: (port 8132), oneSide: *objects}
     - set: {etcd.external: &external {endpoints: ["https://etcd.example:2379"], secretName: client}}
       by: [chart]
@@ -149,6 +156,11 @@ node-port:
     - set: {apiServer.service: {type: LoadBalancer}, konnectivity.service.type: LoadBalancer}
     - {set: {apiServer.service: null}, by: [chart], says: (node port 30043), oneSide: *objects}
     - {set: {apiServer.service.nodePort: 30050}, by: [chart], says: (node port 30043), oneSide: *objects}
+    - {set: {konnectivity.service.nodePort: 30060}, by: [chart], says: (node port 30044), oneSide: *objects}
+    - set: {konnectivity.service.type: ClusterIP, konnectivity.externalAddress: tunnel.example}
+      by: [chart]
+      says: (node port 30044)
+      oneSide: *objects
     - {set: {konnectivity.enabled: false}, by: [chart], says: (node port 30044), oneSide: *objects}
     - {set: {backup: null}, by: [chart], says: end the backup, oneSide: The backup has stored nothing yet.}
 
@@ -162,9 +174,13 @@ routed:
   cases:
     - set: {apiServer.externalAddresses: ["api.example:443"]}
     - set: {apiServer.tlsRoute.parentRefs: [{name: second}, {name: shared, namespace: tenants}]}
-    - {set: {apiServer.ingress: null}, by: [chart], says: api.example at class nginx, oneSide: *objects}
+    - {set: {apiServer.ingress.enabled: null, apiServer.ingress.className: null}, by: [chart], says: api.example at class nginx, oneSide: *objects}
     - {set: {apiServer.ingress.className: null}, by: [chart], says: api.example at class nginx, oneSide: *objects}
-    - {set: {apiServer.tlsRoute: null}, by: [chart], says: at Gateway tenants/shared, oneSide: *objects}
+    - set: {apiServer.tlsRoute.enabled: null, apiServer.tlsRoute.parentRefs: null}
+      by: [chart]
+      says: at Gateway tenants/shared
+      oneSide: *objects
+    - {set: {addons.apiServerProxy.externalAddress: new.example}, by: [chart], says: pods.example at, oneSide: *objects}
     - {set: {konnectivity.externalAddress: new.example}, by: [chart], says: tunnel.example at, oneSide: *objects}
     - {set: {apiServer: null, konnectivity: null, addons: null}, by: [chart], says: pods.example at, oneSide: *objects}
 
@@ -182,7 +198,7 @@ without-nodes:
   kubectl: [delete configmap without-nodes-etcd-record]
   cases:
     - set: {apiServer.service: null, network.dnsDomain: shop.local}
-    - {set: {etcd.external: null}, by: [chart], says: in an external etcd, oneSide: *objects}
+    - {set: {etcd.external.endpoints: null, etcd.external.secretName: null}, by: [chart], says: in an external etcd, oneSide: *objects}
 
 pinned:
   values:
@@ -208,3 +224,105 @@ claims:
   kubectl: [delete statefulset claims-etcd --cascade=foreground]
   cases:
     - {set: {etcd.storage.size: 20Gi}, by: [chart], says: has only 10Gi, oneSide: *objects}
+
+deleting:
+  values: {keepStateOnUninstall: true}
+  ready: [etcd]
+  kubectl:
+    - 'patch pvc data-deleting-etcd-0 --patch={"metadata":{"finalizers":["example.com/in-use"]}}'
+    - delete pvc data-deleting-etcd-0 --wait=false
+    - 'patch configmap deleting-etcd-record --patch={"metadata":{"ownerReferences":[{"apiVersion":"example.com/v1","kind":"Anchor","name":"a","uid":"a"}]}}'
+  cases:
+    - {set: {paused: true}, by: [chart], says: being deleted (data-deleting-etcd-0), oneSide: *objects}
+    - {set: {paused: true}, by: [chart], says: only once the Pods have run, oneSide: *objects}
+
+protected:
+  protected: true
+  record: {nodes.addresses: ["join.example:443"]}
+  values:
+    apiServer.service.type: LoadBalancer
+    konnectivity.service.type: LoadBalancer
+    apiServer.certSANs: [join.example]
+    nodes.joinAddress: "join.example:443"
+    networkPolicies.egress.to: [{}]
+    backup: *backup
+    backup.egress: [{}]
+    backup.retention: 90d
+    pods.runtimeClassName: sandbox
+    apiServer.endpointAddresses: [192.0.2.1]
+    apiServer.service.additionalPorts: [{name: sidecar, port: 9443}]
+    controllerManager.extraArgs: [--cluster-signing-duration=24h]
+    nodes.kubeletConfiguration: {seccompDefault: true}
+    apiServer.service.annotations: {example.com/internal: "true"}
+    apiServer.service.loadBalancerClass: example.com/internal
+    apiServer.service.loadBalancerSourceRanges: [192.0.2.0/24]
+    konnectivity.service.annotations: {example.com/internal: "true"}
+    konnectivity.service.loadBalancerClass: example.com/internal
+    konnectivity.service.loadBalancerSourceRanges: [192.0.2.0/24]
+    apiServer.ingress.annotations: {example.com/allow: office}
+    apiServer.tlsRoute.annotations: {example.com/allow: office}
+    apiServer.directEgress: ["audit.example:443"]
+    apiServer.encryption.resources: [configmaps]
+    apiServer.jwtAuthenticators:
+      - {issuer: {url: "https://login.example", audiences: [a]}, claimMappings: {username: {claim: sub, prefix: "a:"}}}
+    apiServer.audit.enabled: true
+    apiServer.audit.rules: [{level: Request}]
+    apiServer.extraArgs: [--v=1, --authorization-config=/a]
+    certificateAuthority.rotation.serviceAccountKeyNotice: 1d
+    certificateAuthority.rotation.serviceAccountKeyOverlap: 30d
+    certificateAuthority.rotation.certificateAuthorityOverlap: 30d
+    certificateAuthority.rotation.encryptionKeyRetention: 90d
+    nodes.servingCertificates.approve: false
+    nodes.servingCertificates.allowedCIDRs: [192.0.2.0/24]
+    nodes.servingCertificates.allowedDNSSuffixes: [nodes.example]
+    kubeconfigs: {ci: [{clusterRole: view}]}
+    networkPolicies.apiServerFrom: [{podSelector: {}}]
+    networkPolicies.egress.enabled: true
+  cases:
+    # Ordinary changes need no consent.
+    - set:
+        backup.retention: 100d
+        apiServer.extraArgs: [--authorization-config=/b]
+        apiServer.audit.rules: [{level: RequestResponse}]
+        apiServer.service.annotations: {example.com/internal: "yes", example.com/pool: a}
+        apiServer.service.loadBalancerSourceRanges: [198.51.100.0/24, 192.0.2.0/24]
+    - {set: {keepStateOnUninstall: false}, by: &both [chart, certificate-authority], says: delete all data and keys}
+    - {set: {certificateAuthority.rotation.certificateAuthorityOverlap: 8d}, by: *both, says: to 8d}
+    - {set: {backup.retention: null}, by: *both, says: falls from 90d to 7d}
+    - {set: {apiServer.service.loadBalancerSourceRanges: [0.0.0.0/0]}, by: *both, says: loses 192.0.2.0/24}
+    - set: {backup.recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq]}
+      by: *both
+      says: loses age1ql3z
+    - {set: {apiServer.certSANs: null, nodes.joinAddress: null}, by: [chart], says: at join.example, oneSide: *address}
+    - by: *both
+      says: remove a protection
+      set:
+        pods.runtimeClassName: null
+        apiServer.endpointAddresses: null
+        apiServer.service.additionalPorts: null
+        controllerManager.extraArgs: null
+        nodes.kubeletConfiguration: null
+        apiServer.service.annotations: null
+        apiServer.service.loadBalancerClass: null
+        apiServer.service.loadBalancerSourceRanges: null
+        konnectivity.service.annotations: null
+        konnectivity.service.loadBalancerClass: null
+        konnectivity.service.loadBalancerSourceRanges: null
+        apiServer.ingress.annotations: null
+        apiServer.tlsRoute.annotations: null
+        apiServer.directEgress: null
+        apiServer.encryption.resources: null
+        apiServer.jwtAuthenticators: null
+        apiServer.audit.enabled: null
+        apiServer.audit.rules: null
+        apiServer.extraArgs: null
+        certificateAuthority.rotation.serviceAccountKeyNotice: null
+        certificateAuthority.rotation.serviceAccountKeyOverlap: null
+        certificateAuthority.rotation.certificateAuthorityOverlap: null
+        certificateAuthority.rotation.encryptionKeyRetention: null
+        nodes.servingCertificates.approve: null
+        nodes.servingCertificates.allowedCIDRs: null
+        nodes.servingCertificates.allowedDNSSuffixes: null
+        kubeconfigs: null
+        networkPolicies.apiServerFrom: null
+        networkPolicies.egress.enabled: null

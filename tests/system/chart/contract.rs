@@ -258,7 +258,9 @@ fn example_chart_grants_matching_permissions() -> Result<()> {
     let authority = Component::CertificateAuthority;
     let mut needed = without_names(&chart, authority)?;
     // The example does not give it the optional `peers.etcd.statefulSet`.
-    needed.retain(|(_, resource, verbs)| resource != "statefulsets" && *verbs != ["delete"]);
+    needed.retain(|(_, resource, verbs)| {
+        resource != "statefulsets" && resource != "persistentvolumeclaims" && *verbs != ["delete"]
+    });
     assert_eq!(without_names(&example, authority)?, needed);
     Ok(())
 }

@@ -118,6 +118,9 @@ fn changing_a_whole_section_rolls_only_its_component() -> Result<()> {
         "apiServer.certSANs", "apiServer.serviceAccountIssuers", "apiServer.anonymousIssuerDiscovery",
         "apiServer.encryption.resources", "konnectivity.externalAddress", "backup.recipients",
         "cloudControllerManager.serviceAccounts",
+        // The certificate authority records these protections.
+        "apiServer.audit", "apiServer.jwtAuthenticators", "apiServer.directEgress",
+        "konnectivity.service", "backup.retention",
     ];
     for key in shared {
         changes.remove(key).context(key)?;
@@ -158,9 +161,10 @@ fn a_value_rolls_exactly_the_components_that_read_it() -> Result<()> {
         (r#"apiServer.serviceAccountIssuers=["other"]"#, &[Authority, Api]),
         ("apiServer.anonymousIssuerDiscovery=true", &[Api, Bootstrap]),
         (r#"apiServer.encryption.resources=["configmaps"]"#, &[Authority, Api, Bootstrap]),
-        ("nodes.kubeletConfiguration.featureGates.One=true", &[Api, Bootstrap]),
+        ("nodes.kubeletConfiguration.featureGates.One=true", &[Authority, Api, Bootstrap]),
         ("nodes.delayCARotation=false", &[Authority]),
-        ("nodes.kubeletConfiguration.maxPods=9,addons.coreDNS.replicas=9", &[Bootstrap]),
+        ("nodes.kubeletConfiguration.maxPods=9", &[Authority, Bootstrap]),
+        ("addons.coreDNS.replicas=9", &[Bootstrap]),
     ] {
         let readers: Vec<_> = Component::ALL.into_iter().filter(|it| readers.contains(it)).collect();
         assert_eq!(rolled(&before, &render(setting)?), readers, "{setting}");

@@ -2,7 +2,9 @@
 
 use serde_json::json;
 use supervisor_runtime::config::Document;
-use test_harness::hosted::{Helm, TestNodes, WORKER_TIMEOUT, Workers, chart, helm_binary, with_workers};
+use test_harness::hosted::{
+    Helm, Release, Tenant, TestNodes, WORKER_TIMEOUT, Workers, chart, helm_binary, with_workers,
+};
 use test_harness::remedy::{chart_errors, follow, offered_consent};
 use test_harness::{Backups, eventually};
 
@@ -16,6 +18,57 @@ async fn forgotten_values_and_rollbacks_lose_nothing_silently() {
         Box::pin(a_rollback_that_ends_the_backup_is_reported(workers)).await;
     })
     .await;
+    nodes.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kept_state_becomes_deletable_only_with_consent() {
+    /// Seven Secrets with keys, three records and one claim.
+    const STATE: usize = 11;
+    const KEEP: &str = "--set=keepStateOnUninstall=true";
+    let nodes = TestNodes::shared(1).await;
+    let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
+    let helm = Helm::new(helm_binary(), tenant.kubeconfig());
+    let small = Release::values_file("values-small.yaml");
+    let release = Release::new(&tenant, &helm, "demo", &[&small]);
+    // Waits for the number of objects that hold state, and of those that an uninstall would delete.
+    let until_state = async |all: usize, owned: usize| {
+        let columns = "--output=custom-columns=:metadata.name,:metadata.ownerReferences[*].name";
+        eventually("the state has the expected owners", WORKER_TIMEOUT, async || {
+            let table = tenant.kubectl(&["get", "secrets,configmaps,pvc", columns]).await?;
+            let is_state = |row: &&str| {
+                ["demo-ca-", "demo-keys-", "-record ", "data-demo-"].iter().any(|it| row.contains(it))
+            };
+            let rows: Vec<_> = table.lines().filter(is_state).collect();
+            let found = (rows.len(), rows.iter().filter(|row| !row.contains("<none>")).count());
+            if found == (all, owned) { Ok(()) } else { Err(table) }
+        })
+        .await;
+    };
+    release.install().await;
+    until_state(STATE, STATE).await;
+    release.upgrade(&chart(), &[KEEP]).await;
+    release.wait().await.unwrap();
+    until_state(STATE, 0).await;
+
+    // A rollback runs no check of the chart.
+    release.roll_back().await;
+    let problem = release.wait().await.unwrap_err();
+    assert!(problem.contains("drop-protection/keepStateOnUninstall"), "{problem}");
+    tenant.kubectl(&["rollout", "status", "deployment/demo-certificate-authority"]).await.unwrap();
+    release.uninstall().await;
+    release.until_ready(0, WORKER_TIMEOUT).await;
+    until_state(STATE, 0).await;
+
+    let careless = Release::new(&tenant, &helm, "demo", &[&small, "--rollback-on-failure"]);
+    let rejection = careless.install_rejected().await;
+    let [entry] = offered_consent(&rejection)[..] else { panic!("{rejection}") };
+    until_state(STATE, 0).await;
+
+    release.upgrade(&chart(), &["--install", &format!("--set=acceptedChanges={{{entry}}}")]).await;
+    until_state(STATE, STATE).await;
+    release.uninstall().await;
+    until_state(0, 0).await;
     nodes.finish().await;
 }
 

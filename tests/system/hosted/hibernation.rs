@@ -107,7 +107,7 @@ async fn it_is_turned_on_used_and_turned_off_under_enforced_network_policies() {
         plane.until_asleep(TIMEOUT).await;
 
         let off = ["--set=hibernation.after=", "--set-json=networkPolicies.apiServerFrom=[]"];
-        let turn_off = async || drop(plane.release.change(&off).await);
+        let turn_off = async || plane.release.change_with_consent(&off).await;
         plane.replaced(Component::KubeApiserver, TIMEOUT, turn_off).await;
         eventually("every instance runs", TIMEOUT, async || {
             for pod in plane.release.pods().await {

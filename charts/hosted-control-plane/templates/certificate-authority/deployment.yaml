@@ -49,8 +49,8 @@ certificateAuthority:
   evictUnreachablePods: {{ and .Values.certificateAuthority.evictUnreachablePods .Values.podDisruptionBudgets }}
   tokenReview: {{ omit .Values.certificateAuthority.tokenReview "createClusterRole" | toJson }}
   {{- /* This process does not receive etcd.external, which decides the default. */}}
-  {{- if and (.Values.etcd.external).endpoints (not .Values.certificateAuthority.rotation.encryptionKeyRetention) }}
-  rotation: {encryptionKeyRetention: 30d}
+  {{- with include "pilothouse.encryptionKeyRetention" . }}
+  rotation: {encryptionKeyRetention: {{ . }}}
   {{- end }}
 management:
   release: {{ $release | quote }}
@@ -60,7 +60,8 @@ peers:
 {{- end }}
 state:
   settingsRecord: {object: {{ $release }}-settings-record}
-acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "end-backup" "intermediate-ca")) }}
+acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "end-backup" "drop-protection" "intermediate-ca")) }}
+protections: {{ include "pilothouse.protections" . }}
 keepStateOnUninstall: {{ toJson .Values.keepStateOnUninstall }}
 network: {{ pick .Values.network "serviceSubnets" "dnsDomain" | toJson }}
 nodes: {{ pick .Values.nodes "delayCARotation" | toJson }}
@@ -104,6 +105,7 @@ import: {{ pick .Values.import "secretName" "awaitSnapshot" | toJson }}
 {{- $api := .Values.apiServer }}
 {{- $cloud := .Values.cloudControllerManager }}
 acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "ignore-recorded")) }}
+protections: {{ include "pilothouse.protections" . }}
 clusterName: {{ include "pilothouse.clusterName" . | quote }}
 network:
   serviceSubnets: {{ toJson .Values.network.serviceSubnets }}

@@ -69,14 +69,17 @@ rules:
       - {{ $release }}-etcd-{{ $ordinal }}
       {{- end }}
     verbs: [delete]
-  # A Pod stays if its claim is being deleted.
+  # etcd's claims have the same owner as the keys. A Pod stays if its claim is being deleted.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [list]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     resourceNames:
       {{- range $ordinal := until 5 }}
       - data-{{ $release }}-etcd-{{ $ordinal }}
       {{- end }}
-    verbs: [get]
+    verbs: [get, patch]
   {{- end }}
   {{- $konnectivityReplicas := .Values.konnectivity.enabled | ternary .Values.konnectivity.replicas 0 }}
   {{- $hasReplicas := or (include "pilothouse.hasSeveralApiServers" .) (gt (int $konnectivityReplicas) 1) }}

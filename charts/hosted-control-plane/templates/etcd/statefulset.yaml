@@ -91,7 +91,7 @@ kind: StatefulSet
 metadata:
   {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
   annotations:
-    {{- /* Pruning this object could delete the volumes. Deleting the Application still works. */}}
+    {{- /* Pruning this object would stop etcd. Deleting the Application still works. */}}
     argocd.argoproj.io/sync-options: Prune=false
     {{- /* The leader checks the version before an eviction, and an image digest does not name it. */}}
     pilothouse.io/etcd-version: {{ include "pilothouse.etcdVersion" . | quote }}
@@ -116,7 +116,8 @@ spec:
     {{- /* Scaling to 0 pauses the cluster, so the data must survive. The data of a removed member is
            harmless: if the member returns, it quarantines the data and rejoins. */}}
     whenScaled: Retain
-    whenDeleted: {{ .Values.keepStateOnUninstall | ternary "Retain" "Delete" }}
+    {{- /* Kubernetes would apply Delete without consent. The certificate authority sets the claims' owner. */}}
+    whenDeleted: Retain
   selector:
     matchLabels:
       {{- include "pilothouse.selector" $component | nindent 6 }}

@@ -16,6 +16,7 @@
 {{- include "pilothouse.validate.accessRemoval" $cluster }}
 {{- include "pilothouse.validate.nodeChanges" $cluster }}
 {{- include "pilothouse.validate.backupEnd" $cluster }}
+{{- include "pilothouse.validate.protections" $cluster }}
 
 {{/* The error for a value that cannot change. Argument: dict with key, from, to and reason. */}}
 {{- define "pilothouse.changeError" }}
@@ -108,6 +109,17 @@
   {{- $awaitsData := or .Values.restore.url .Values.import.awaitSnapshot }}
   {{- if and $statefulSet $restoreObject (not $recordObject) (not $awaitsData) }}
     - The restore has not finished. Revert restore, or install a new release to get an empty cluster.
+  {{- end }}
+
+  {{- /* The record also lists members that have left, so the operator can overrule it. */}}
+  {{- $members := ($record | default "{}" | fromJson).members | default dict | len }}
+  {{- if and .Release.IsInstall (le (mul 2 .Values.etcd.replicas) $members) }}
+    {{- $entry := printf "ignore-recorded/members-%s" (print $record .Values.etcd.replicas | sha256sum | trunc 8) }}
+    {{- if not (has $entry (.Values.acceptedChanges | default list)) }}
+      - An earlier release with this name left a cluster whose etcd has had {{ $members }} members, so these values
+        would have no quorum. Set etcd.replicas to {{ gt $members 3 | ternary 5 3 }}, or use another name for a new
+        cluster. If you scaled etcd down before the uninstall, add {{ $entry }} to acceptedChanges.
+    {{- end }}
   {{- end }}
 
   {{- /* Kubernetes kills the surplus Pods after their grace period, even if the others have no quorum. */}}

@@ -20,7 +20,7 @@
 
 {{- $pausesEtcd := and .Values.paused (not ($etcd.external).endpoints) }}
 {{- if and $pausesEtcd (not .Values.keepStateOnUninstall) }}
-  {{- /* Kubernetes removes the owner of a claim only while its Pod exists. */}}
+  {{- /* Only a running certificate authority removes the owner of a claim. */}}
   - The volumes of a paused etcd cannot be protected from an uninstall later. Apply keepStateOnUninstall: true
     first, and then set paused.
 {{- end }}

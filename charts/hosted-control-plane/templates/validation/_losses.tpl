@@ -7,14 +7,63 @@
   {{- $root := .root }}
   {{- if not $root.Values.backup.url }}
     {{- $name := printf "%s-etcd-backup" (include "pilothouse.release" $root) }}
-    {{- with $deployment := lookup "apps/v1" "Deployment" $root.Release.Namespace $name }}
+    {{- $deployment := lookup "apps/v1" "Deployment" $root.Release.Namespace $name }}
+    {{- if or $deployment .record.backupID }}
       {{- /* A backup that has stored nothing yet is not in the record. */}}
-      {{- $entry := printf "end-backup/%s" ($.record.backupID | default (trunc 8 $deployment.metadata.uid)) }}
+      {{- $entry := printf "end-backup/%s" ($.record.backupID | default (dig "metadata" "uid" "" $deployment | trunc 8)) }}
       {{- if not (has $entry ($root.Values.acceptedChanges | default list)) }}
         - The values end the backup of this cluster, because backup.url is empty. Revert the section backup. To
           run without a backup, add {{ $entry }} to acceptedChanges.
       {{- end }}
     {{- end }}
+  {{- end }}
+{{- end }}
+
+{{/* Errors for values that protect less than before. Argument: dict with root and record. */}}
+{{- define "pilothouse.validate.protections" }}
+  {{- $root := .root }}
+  {{- $anchor := lookup "v1" "ConfigMap" $root.Release.Namespace (printf "%s-anchor" (include "pilothouse.release" $root)) }}
+  {{- $installed := include "pilothouse.installedProtections" $root | fromJson }}
+  {{- range $key, $new := include "pilothouse.protections" $root | fromJson }}
+    {{- $recorded := dig "protections" $key dict $.record }}
+    {{- $since := $recorded.since | int64 }}
+    {{- $loss := include "pilothouse.lostProtection" (dict "key" $key "old" $recorded.value "new" $new) }}
+    {{- if not $loss }}
+      {{- /* The record lacks the values of a revision whose Pods have not run yet. */}}
+      {{- $since = list ($anchor.metadata).uid $root.Release.Revision }}
+      {{- $loss = include "pilothouse.lostProtection" (dict "key" $key "old" (get $installed $key) "new" $new) }}
+    {{- end }}
+    {{- /* The certificate authority calculates the same entry. */}}
+    {{- $entry := printf "drop-protection/%s-%s" $key (list $since $new | toRawJson | sha256sum | trunc 8) }}
+    {{- if and $loss (not (has $entry ($root.Values.acceptedChanges | default list))) }}
+      - The values remove a protection of the existing cluster: {{ $key }} {{ $loss }}.
+        {{ eq $key "keepStateOnUninstall" | ternary "Set keepStateOnUninstall to true" (print "Revert " $key) }}.
+        To accept the loss instead, add {{ $entry }} to acceptedChanges.
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{/* How a value protects less than before, or nothing. Argument: dict with key, old and new. */}}
+{{- define "pilothouse.lostProtection" }}
+  {{- if kindIs "slice" .old }}
+    {{- $lost := .old }}
+    {{- range .new }}
+      {{- $lost = without $lost . }}
+    {{- end }}
+    {{- if and $lost (eq .key "keepStateOnUninstall") -}}
+      was true, and false lets an uninstall delete all data and keys
+    {{- else if has "*" $lost -}}
+      loses its custom setting
+    {{- else if $lost -}}
+      loses {{ join ", " $lost }}
+    {{- end }}
+  {{- else if gt (int64 .old) (int64 .new) }}
+    {{- $texts := list }}
+    {{- range list (int64 .old) (int64 .new) }}
+      {{- $text := mod . 86400 | empty | ternary (printf "%dd" (div . 86400)) (duration .) }}
+      {{- $texts = append $texts (empty . | ternary "the default or less" $text) }}
+    {{- end -}}
+    falls from {{ join " to " $texts }}
   {{- end }}
 {{- end }}
 

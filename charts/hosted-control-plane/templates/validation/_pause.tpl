@@ -5,8 +5,8 @@
 {{- $pauses := .Values.paused }}
 {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-record" $name) }}
 {{- if and $statefulSet $record (or $pauses $pausedReplicas) }}
-  {{- $whenDeleted := dig "spec" "persistentVolumeClaimRetentionPolicy" "whenDeleted" "" $statefulSet }}
-  {{- if and $pauses .Values.keepStateOnUninstall (eq $whenDeleted "Delete") }}
+  {{- $keepsState := (include "pilothouse.installedProtections" . | fromJson).keepStateOnUninstall }}
+  {{- if and $pauses .Values.keepStateOnUninstall (or (not $keepsState) $record.metadata.ownerReferences) }}
     - keepStateOnUninstall protects the volumes and keys only once the Pods have run with it. Set paused to
       false. Pause after `pilothouse wait` has succeeded.
   {{- end }}

@@ -1,6 +1,7 @@
 //! What the service needs from outside. The simulation replaces all of it with fakes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -28,6 +29,10 @@ pub(crate) trait Environment {
     async fn backup_keys(&self) -> Result<BackupKeys, Error>;
     /// Lets the next request reach another replica of the certificate-authority.
     fn reconnect_authority(&self);
+    /// The retention in the settings record, which only consent shortens. `None` while it cannot be read.
+    async fn recorded_retention(&self) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
     /// Returns when a shutdown may store the last changes. In a pause, the API servers stop first.
     /// The result says whether they have stopped, so that no write can follow.
     async fn delay_shutdown(&self) -> bool {

@@ -37,7 +37,9 @@ pub(crate) async fn maintain(service: &Service, session: &Session) -> Infallible
         }
         // A clock that is wrong during only one round expires nothing.
         let agreed = previous.replace(now).filter(|_| is_verified).map(|previous| now.min(previous));
-        let cutoff = agreed.map(|time| time.saturating_sub(signed(service.settings.retention)));
+        let period =
+            service.environment.recorded_retention().await.map(|it| it.max(service.settings.retention));
+        let cutoff = agreed.zip(period).map(|(time, period)| time.saturating_sub(signed(period)));
         // Not retried early: a bucket may forbid deletes, and each attempt reads a whole base.
         service.record(Task::Retention, Box::pin(prune(service, session, cutoff)).await);
         service.record(Task::Merge, merge(service, session, &mut merged).await);

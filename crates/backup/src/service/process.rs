@@ -168,6 +168,12 @@ impl Environment for Process {
         self.authority.reconnect();
     }
 
+    async fn recorded_retention(&self) -> Option<Duration> {
+        let Some(check) = SettingsCheck::new(&self.context).ok()? else { return Some(Duration::ZERO) };
+        // `settings_record::maintain` reports a record that stays unreadable.
+        Some(check.record.read().await.ok()??.backup_retention())
+    }
+
     async fn delay_shutdown(&self) -> bool {
         let Some((api, _)) = release_of(&self.context) else { return false };
         let context = &self.context;

@@ -113,6 +113,8 @@ pub enum Reason {
     RevocationBlocked,
     /// The cluster had a backup, and a change of values has ended it without consent.
     BackupEnded,
+    /// A value protects less than before, without consent. Pilothouse deletes nothing because of it.
+    ProtectionRemoved,
     /// The backup has failed its verification.
     BackupDamaged,
     /// A task of the backup keeps failing.
@@ -191,7 +193,7 @@ impl Reason {
             Self::EtcdRejectsWrites | Self::EtcdUnavailable | Self::APIServerUnavailable => {
                 (Effect::Unavailable, OnWait::Wait)
             }
-            Self::ChangeRejected | Self::UpdateBlocked | Self::BackupEnded => {
+            Self::ChangeRejected | Self::UpdateBlocked | Self::BackupEnded | Self::ProtectionRemoved => {
                 (Effect::Degraded, OnWait::Fail)
             }
             Self::EtcdDataDeleted

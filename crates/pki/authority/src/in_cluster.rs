@@ -224,6 +224,7 @@ impl Release {
             client_secrets: ClientSecret::all(&objects, settings.kubeconfigs, settings.cluster_api),
             token_algorithm,
             owner: Owner::new(api.clone(), &objects, settings.keep_state),
+            etcd_stateful_set: settings.etcd_stateful_set,
             addresses: Addresses::new(
                 settings.external_addresses,
                 settings.service_port,

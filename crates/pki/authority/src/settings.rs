@@ -25,6 +25,8 @@ pub struct ReleaseSettings {
     pub pod_uid: String,
     /// Whether the keys are kept when the release is uninstalled.
     pub keep_state: bool,
+    /// The StatefulSet whose claims have the same owner as the keys.
+    pub etcd_stateful_set: Option<String>,
     /// Where the keys of a new release come from. `None` generates them.
     pub key_source: Option<KeySource>,
     /// How the tokens of Pods are verified.

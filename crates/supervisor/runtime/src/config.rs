@@ -26,7 +26,7 @@ mod validation;
 pub mod values;
 
 pub use arguments::{ContainerArguments, ValueArguments};
-pub use consent::{AcceptedChanges, Loss};
+pub use consent::{AcceptedChanges, Loss, Protection};
 pub use document::Document;
 pub use error::{ConfigError, ensure, parse, required};
 pub use node_gates::NodeGates;

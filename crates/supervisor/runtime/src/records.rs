@@ -8,8 +8,8 @@ mod version;
 
 pub use settings::{
     ApiServerSettings, KmsSettings, NodeAddresses, NodeInventory, NodeSettings, NotSettings,
-    RecordedSettings, RejectedChange, SettingsRecord, check_authorizers, check_service_subnets,
-    cloud_cluster_name, is_configured,
+    RecordedProtection, RecordedSettings, RejectedChange, SettingsRecord, check_authorizers,
+    check_service_subnets, cloud_cluster_name, is_configured,
 };
 pub use store::{Record, Store, StoreError, Update};
 pub use version::{NotAVersion, VersionRecord};

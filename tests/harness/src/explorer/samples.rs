@@ -92,6 +92,8 @@ fn classes(values_file: &str) -> BTreeMap<String, Class> {
         if let Some(class) = text.strip_prefix("# @change ") {
             pending = Some(match class.split('.').next().unwrap_or_default() {
                 "safe" => Class::Safe,
+                // The explorer gives no consent, so it cannot go back.
+                "conditional" if class.ends_with("needs consent.") => Class::OneWay,
                 "conditional" => Class::Conditional,
                 "one-way" => Class::OneWay,
                 "fixed" => Class::Fixed,

@@ -25,7 +25,6 @@ samples:
   - set: {apiServer.replicas: 1}
   - set: {apiServer.replicas: 3}
   - set: {apiServer.anonymousIssuerDiscovery: true}
-  - set: {apiServer.audit.enabled: true, apiServer.audit.rules: [{level: Metadata, verbs: [delete]}], apiServer.audit.omitStages: []}
   - set: {apiServer.shutdown.delay: 4s, apiServer.shutdown.watchGracePeriod: 3s, apiServer.shutdown.sendRetryAfter: true}
   - set: {apiServer.minRestartDelay: 2s}
   - set: {apiServer.goawayChance: 0.01}
@@ -40,11 +39,7 @@ samples:
   - set: {scheduler.supervision: {livenessTimeout: 50s}}
   - set: {certificateAuthority.lifetimes.scheduler-client: 2h}
   - set: {certificateAuthority.serviceAccountAlgorithm: RS256}
-  - set: {certificateAuthority.rotation.serviceAccountKeyNotice: 3s}
   - set: {certificateAuthority.extraEnv: [{name: TZ, value: UTC}]}
-  - set: {nodes.kubeletConfiguration: {maxPods: 50}}
-  - set: {nodes.servingCertificates.approve: false}
-  - set: {nodes.servingCertificates.allowedCIDRs: [192.0.2.0/24], nodes.servingCertificates.allowedDNSSuffixes: [nodes.example]}
   - set: {nodes.outageGuard: 5m}
   - set: {addons.imagePullSecrets: [pull]}
   - set: {addons.coreDNS.enabled: false}
@@ -54,7 +49,6 @@ samples:
   - set: {addons.kubeProxy.configuration: {mode: nftables}, addons.kubeProxy.resources: {requests: {cpu: 60m}}}
   - set: {backup.baseInterval: 10m, backup.verifyInterval: 5m, backup.maxUploadDelay: 1s}
   - set: {backup.extraEnv: [{name: TZ, value: UTC}]}
-  - {place: hosted, set: {keepStateOnUninstall: false}}
   - {place: hosted, set: {images.pullPolicy: Never}}
   - {place: hosted, set: {commonLabels: {cost-center: a}}}
   - {place: hosted, set: {pods.labels: {team: a}}}
@@ -69,7 +63,6 @@ samples:
   - {place: hosted, set: {etcd.metricsPort: 2382}}
   - {place: hosted, set: {etcd.terminationGracePeriodSeconds: 150}}
   - {place: hosted, set: {etcd.resources: {limits: {memory: 3Gi}}}}
-  - {place: hosted, set: {apiServer.service.labels: {team: a}, apiServer.service.annotations: {note: b}}}
   - {place: hosted, set: {apiServer.terminationGracePeriodSeconds: 200}}
   - {place: hosted, set: {apiServer.resources: {limits: {memory: 1536Mi}}}}
   - {place: hosted, set: {controllerManager.resources: {limits: {memory: 1Gi}}, scheduler.resources: {limits: {memory: 400Mi}}}}
@@ -105,11 +98,21 @@ samples:
   - set: {certificateAuthority.rotation.certificateAuthorityOverlap: 8s}
   - set: {certificateAuthority.rotation.encryptionKeyRetention: 1h}
   - set: {nodes.delayCARotation: false}
-  - set: {backup.retention: 1d}
+  - set: {backup.retention: 30d}
+  - {forbidden: byHelm, set: {backup.retention: 1d}}
   - {place: hosted, set: {kubeconfigs: {ci: [{clusterRole: view}]}}}
   - {forbidden: always, set: {emulatedVersion: 1.36.3}}
   - {forbidden: byHelm, place: hosted, set: {kubernetesVersion: 1.36.3}}
   - {forbidden: byHelm, place: hosted, set: {etcd.version: 3.6.16}}
+
+  # Protections. They count as one-way, because a rollback would need consent.
+  - set: {apiServer.audit.enabled: true, apiServer.audit.rules: [{level: Metadata, verbs: [delete]}], apiServer.audit.omitStages: []}
+  - set: {certificateAuthority.rotation.serviceAccountKeyNotice: 3s}
+  - set: {nodes.kubeletConfiguration: {maxPods: 50}}
+  - set: {nodes.servingCertificates.approve: false}
+  - set: {nodes.servingCertificates.allowedCIDRs: [192.0.2.0/24], nodes.servingCertificates.allowedDNSSuffixes: [nodes.example]}
+  - {forbidden: byHelm, place: hosted, set: {keepStateOnUninstall: false}}
+  - {place: hosted, set: {apiServer.service.labels: {team: a}, apiServer.service.annotations: {note: b}}}
 
   # Fixed
   - {forbidden: always, set: {network.serviceSubnets: [10.101.0.0/16]}}

@@ -159,6 +159,17 @@ impl<'a> Release<'a> {
         format!("acceptedChanges={{{}}}", entries.join(","))
     }
 
+    /// Like [`Self::change`], for values that need consent. Asserts that the chart asks for it.
+    pub async fn change_with_consent(&self, values: &[&str]) {
+        let current = self.current_values().await;
+        let mut line = self.line_with("upgrade", current.path(), &Values::new());
+        line.extend(values.iter().map(|value| (*value).to_owned()));
+        let rejection = self.helm.run(&line, HELM_TIMEOUT).await.errors;
+        let entries = crate::remedy::offered_consent(&rejection);
+        assert!(!entries.is_empty(), "{rejection}");
+        self.change(&[values, &[&format!("--set=acceptedChanges={{{}}}", entries.join(","))]].concat()).await;
+    }
+
     /// Runs `helm rollback` to the previous revision. The error is Helm's.
     pub(crate) async fn try_roll_back(&self) -> Result<(), String> {
         let line = ["rollback", &self.name, "--namespace", self.namespace()];

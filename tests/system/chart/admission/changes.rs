@@ -6,6 +6,7 @@ use std::process::Command;
 
 use test_harness::chart::ChartCopies;
 use test_harness::component;
+use test_harness::remedy::offered_consent;
 
 use super::{HELM, HELM_3, Management, TENANT, chart};
 
@@ -54,11 +55,25 @@ async fn names_and_the_kind_of_etcd_are_fixed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unfinished_restore_keeps_its_values() {
+async fn an_unfinished_restore_and_a_kept_cluster_keep_their_values() {
     let management = Management::ready().await;
     let values = "--set=restore.url=s3://backups,restore.identitySecret=identity";
     management.helm(HELM, &format!("install lost {values}"), Some(&chart()), &[]);
     let objection = management.objection(HELM, "upgrade lost --reset-values", &chart());
     assert!(objection.contains("The restore has not finished"), "{objection}");
     assert_eq!(management.objection(HELM, &format!("upgrade lost {values}"), &chart()), "");
+
+    for record in [
+        r#"etcd-record --from-literal=record.json={"members":{"a":{},"b":{},"c":{}}}"#,
+        r#"settings-record --from-literal=settings.json={"backupID":"1","protections":{"keepStateOnUninstall":{"value":["*"],"since":1}}}"#,
+    ] {
+        management.kubectl(&format!("--namespace=tenants create configmap kept-{record}"));
+    }
+    let install = "install kept --dry-run=server --set=etcd.replicas=1,keepStateOnUninstall=false";
+    let objection = management.objection(HELM_3, install, &chart());
+    for text in ["Set etcd.replicas to 3", "delete all data and keys", "end the backup"] {
+        assert!(objection.contains(text), "{objection}");
+    }
+    let consenting = format!("{install},acceptedChanges={{{}}}", offered_consent(&objection).join(","));
+    assert_eq!(management.objection(HELM, &consenting, &chart()), "");
 }

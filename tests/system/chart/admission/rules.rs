@@ -17,12 +17,13 @@ use serde_json::{Map, Value, json};
 use supervisor_runtime::config::{Config, Document};
 use supervisor_runtime::records::{RecordedSettings, check_authorizers, cloud_cluster_name};
 use tempfile::NamedTempFile;
-use test_harness::chart::read_chart_file;
+use test_harness::chart::{Process, Rendered, read_chart_file};
 use test_harness::eventually;
 use test_harness::remedy::{chart_errors, follow, offered_consent};
 use time::OffsetDateTime;
 
 use super::{HELM, Management, TENANT, chart};
+use crate::chart::CHART;
 
 /// Values by their full key. `null` removes a key.
 type Changes = Map<String, Value>;
@@ -32,6 +33,7 @@ type Changes = Map<String, Value>;
 struct Setup {
     values: Changes,
     record: Value,
+    protected: bool,
     ready: Vec<String>,
     kubectl: Vec<String>,
     cases: Vec<Case>,
@@ -115,7 +117,10 @@ impl<'a> Release<'a> {
     async fn install(management: &'a Management, name: &'a str, setup: &Setup) -> Result<Self> {
         let kubectl = |line: &str| management.kubectl(&format!("--namespace=tenants {line}"));
         let values = changed(&Document::default(), &setup.values);
-        let record = record_of(&values, &setup.record)?;
+        let mut record = record_of(&values, &setup.record)?;
+        if setup.protected {
+            record.record_protections(&authority_config(&values)?, true, OffsetDateTime::now_utc());
+        }
         let release = Self { management, name, values, record, dry_runs: RefCell::default() };
         let output = release.helm(&["install"], &release.values)?;
         ensure!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
@@ -187,6 +192,11 @@ impl<'a> Release<'a> {
             }
             found.extend(result.err().map(|error| (component.to_string(), vec![error.to_string()])));
         }
+        if !self.record.protections.is_empty() {
+            let config = authority_config(values)?;
+            let removed = self.record.removed_protections(&config).into_values().map(|it| it.to_string());
+            found.entry(Component::CertificateAuthority.to_string()).or_default().extend(removed);
+        }
         found.retain(|_, errors| !errors.is_empty());
         Ok(found)
     }
@@ -242,6 +252,14 @@ fn config(values: &Document) -> Result<Config> {
     }
     values.set("state.settingsRecord.object", "demo-settings-record");
     Ok(Config::new(&values)?)
+}
+
+/// Returns the configuration that the chart passes to the certificate authority.
+fn authority_config(values: &Document) -> Result<Config> {
+    let file = NamedTempFile::new()?;
+    serde_json::to_writer(&file, values)?;
+    let rendered = Rendered::of(CHART, &[&file.path().to_string_lossy()], &[])?;
+    Ok(Config::new(&Process::named(&rendered, "certificate-authority")?.settings()?)?)
 }
 
 /// Returns the record of a cluster whose nodes have joined at the first external address.
@@ -310,8 +328,12 @@ fn rejections_in_the_chart() -> Result<Vec<String>> {
         }
     }
     texts.retain(|text| !static_rules.iter().any(|rule| text.contains(rule)));
-    // This rule needs a release without a cluster record, so changes.rs tests it.
-    texts.retain(|text| !text.contains("The restore has not finished"));
+    // These rules need an install or a release without a cluster record, so changes.rs tests them.
+    texts.retain(|text| {
+        !text.contains("The restore has not finished") && !text.contains("An earlier release")
+    });
     ensure!(texts.len() > 20, "the templates have another layout: {texts:?}");
+    let protections: Changes = serde_json::from_value(read_chart_file(CHART, "protections.json")?)?;
+    texts.extend(protections.keys().map(|key| format!("drop-protection/{key}-")));
     Ok(texts)
 }

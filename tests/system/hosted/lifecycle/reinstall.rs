@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use management_cluster::ManagementCluster;
 use serde_json::json;
 use test_harness::hosted::{Helm, HostedApi, Release, Tenant, chart, helm_3_binary, helm_binary};
+use test_harness::remedy::offered_consent;
 use tokio::time::Instant;
 
 use super::gitops::Platform;
@@ -42,6 +43,9 @@ pub(crate) async fn with_all_options(
     std::fs::write(file.path(), values.to_string()).unwrap();
     let mut settings: Vec<String> = settings.iter().map(|setting| (*setting).to_owned()).collect();
     settings.push(format!("--values={}", file.path().display()));
+    let without_consent: Vec<&str> = settings.iter().map(String::as_str).collect();
+    let rejection = Release::new(tenant, helm, "demo", &without_consent).install_rejected().await;
+    settings.push(format!("--set=acceptedChanges={{{}}}", offered_consent(&rejection).join(",")));
     let borrowed: Vec<&str> = settings.iter().map(String::as_str).collect();
     let helm_3 = Helm::new(helm_3_binary(), tenant.kubeconfig());
     let release = Release::new(tenant, &helm_3, "demo", &borrowed);

@@ -5,6 +5,8 @@ use std::time::Duration;
 use backup::store::{PlanError, Target};
 use etcd_client::Client;
 use rand::Rng as _;
+use supervisor_runtime::config::Protection;
+use supervisor_runtime::records::{SettingsRecord, Update};
 use test_harness::{
     BackupStatus, Backups, Frozen, LocalPlane, SMALLEST, StoreServer, eventually, kill_if_running, memory_mib,
 };
@@ -104,6 +106,22 @@ async fn an_outage_is_harmless_or_reported_as_a_gap() {
     Checker::new(&backups).check(&etcd, Target::Latest).await;
 }
 
+async fn record_retention(plane: &LocalPlane, seconds: u64) {
+    let record = SettingsRecord::file(plane.state_directory().join("settings-record.json"));
+    eventually("the retention is recorded", TIMEOUT, async || {
+        let update = record.try_update(|stored| {
+            let mut stored = stored?;
+            stored.protections.get_mut("backup.retention")?.value = Protection::Seconds(seconds);
+            Some(stored)
+        });
+        match update.await {
+            Ok(Update::Written) => Ok(()),
+            other => Err(other),
+        }
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
     let mut server = StoreServer::start().await;
@@ -114,6 +132,8 @@ async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
     let mut etcd = plane.etcd().await;
     let timeline = async || backups.catalog().await.timelines.remove(0);
     let first = timeline().await.bases.remove(0).name;
+    // As after a rollback, the record has a longer time than the values.
+    record_retention(&plane, 3600).await;
     assert_eq!(plane.command(&["backup", "create"]).await.0, 0);
     let mut last = 0;
     for key in 0..12 {
@@ -121,6 +141,17 @@ async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
         backups.until_stored(last).await;
     }
     let small: Vec<_> = timeline().await.segments;
+    let bases = eventually("two rounds have joined and deleted a segment", TIMEOUT, async || {
+        let now = timeline().await;
+        let newest = now.bases.last().unwrap().name.start;
+        if small.iter().any(|it| it.name.first > newest && !now.segments.contains(it)) {
+            Ok(now.bases)
+        } else {
+            Err(now)
+        }
+    });
+    assert_eq!(bases.await[0].name, first, "a base has expired without consent");
+    record_retention(&plane, 1).await;
     eventually("the old base is deleted, and segments are joined", TIMEOUT, async || {
         let now = timeline().await;
         let is_joined =

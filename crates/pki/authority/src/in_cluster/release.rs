@@ -30,6 +30,7 @@ pub(super) struct Release {
     pub(super) client_secrets: Vec<ClientSecret>,
     pub(super) token_algorithm: Option<pki_certificates::TokenAlgorithm>,
     pub(super) owner: Owner,
+    pub(super) etcd_stateful_set: Option<String>,
     pub(super) addresses: Addresses,
     pub(super) konnectivity_service: Option<String>,
     pub(super) settings_record: Option<String>,

@@ -2,17 +2,20 @@
 //! owner.
 //!
 //! By default the Secrets have no owner, so they survive an uninstall. With `keepStateOnUninstall=false`,
-//! the anchor owns them. The same applies to the cluster, version and settings records.
+//! the anchor owns them. The same applies to the cluster, version and settings records, and to etcd's claims.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base_names::Component;
+use base_names::labels::selector;
 use base_wait::jitter;
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::Resource;
-use net::management_api::{Object, find, replace};
+use kube::{Resource, ResourceExt as _};
+use net::management_api::{Object, find, list, merge_patch, replace};
+use serde_json::json;
 use tokio::sync::{Notify, watch};
 
 use super::reconcile::{RESYNC_INTERVAL, ReconcileError, Reconciled, Triggers, reconcile_forever};
@@ -94,6 +97,15 @@ impl Release {
                     Err(_) => self.self_check_due.notify_one(),
                 }
             }
+            // A new member's claim has no owner yet.
+            if !self.owner.keep_state
+                && self
+                    .claims()
+                    .await
+                    .is_ok_and(|claims| claims.iter().any(|it| it.owner_references().is_empty()))
+            {
+                due.notify_one();
+            }
         }
     }
 
@@ -143,6 +155,7 @@ impl Release {
             }
         }
         missing.send_replace(awaited);
+        self.own_claims(anchor.as_ref()).await?;
         if changed.is_empty() {
             return Ok(outcome);
         }
@@ -151,6 +164,29 @@ impl Release {
             changed.join(", "),
             self.objects.trust()
         )))
+    }
+
+    /// Returns etcd's claims, without copies that have the same labels.
+    async fn claims(&self) -> Result<Vec<PersistentVolumeClaim>, ReconcileError> {
+        let Some(stateful_set) = &self.etcd_stateful_set else { return Ok(Vec::new()) };
+        let mut claims =
+            list::<PersistentVolumeClaim>(&self.api, &selector(&self.objects, &[Component::Etcd])).await?;
+        let prefix = format!("data-{stateful_set}-");
+        claims
+            .retain(|it| it.name_any().strip_prefix(&prefix).is_some_and(|rest| rest.parse::<u8>().is_ok()));
+        Ok(claims)
+    }
+
+    /// Uses a patch, because an update would drop immutable fields that this version does not know.
+    async fn own_claims(&self, anchor: Option<&OwnerReference>) -> Result<(), ReconcileError> {
+        for mut claim in self.claims().await? {
+            if self.owner.apply(&mut claim.metadata, anchor) {
+                let patch =
+                    json!({"metadata": {"uid": claim.uid(), "ownerReferences": claim.owner_references()}});
+                merge_patch::<PersistentVolumeClaim>(&self.api, &claim.name_any(), None, &patch).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Sets or removes the anchor as the owner of `object`.

@@ -4,7 +4,19 @@
 //! An entry has the form `KIND/ID`. The ID names one loss, so an entry that stays in a values file
 //! allows no other loss.
 
-use serde::Deserialize;
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+/// How much a value protects (`docs/design/settings.md#protections`).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Protection {
+    /// A retention time, or a waiting time of a rotation.
+    Seconds(u64),
+    /// The entries of a list or map. Any other value has the entry `*` while it protects.
+    Entries(BTreeSet<String>),
+}
 
 /// A kind of change that needs consent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,6 +25,8 @@ pub enum Loss {
     Access,
     /// The backup ends. The ID is in the settings record.
     Backup,
+    /// A value protects less than before. The ID is its key, and a hash of the change.
+    Protection,
     /// A restore drops the work in a later timeline. The ID is that timeline's.
     Timeline,
     /// A restore undoes rotations, because it cannot open the newest keys. The ID is the restored timeline's.
@@ -28,9 +42,10 @@ pub enum Loss {
 }
 
 impl Loss {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Access,
         Self::Backup,
+        Self::Protection,
         Self::Timeline,
         Self::NewestKeys,
         Self::ImportedSetting,
@@ -45,6 +60,7 @@ impl Loss {
         let kind = match self {
             Self::Access => "remove-access",
             Self::Backup => "end-backup",
+            Self::Protection => "drop-protection",
             Self::Timeline => "drop-timeline",
             Self::NewestKeys => "use-older-keys",
             Self::ImportedSetting => "import",

@@ -44,6 +44,10 @@ credentials:
 # -- Addresses of the components, by component name, such as `etcd` or `kube-apiserver`.
 peers: {}
 
+# -- What the values protect, as seconds or a list of entries for each key. The certificate authority
+# records it, and reports a reduction that has no consent.
+protections: {}
+
 # Each location is either `{path: PATH}`, or `{object: NAME}` for an object in the Pod's namespace.
 state:
   # -- Directory or ConfigMap in which the certificate authority publishes its trust bundles.

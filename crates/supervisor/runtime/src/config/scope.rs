@@ -54,7 +54,7 @@ const KEY_SCOPES: &[(Scope, &[&str])] = &[
 
     (Scope::Derived, &[
         "listenAddress", "instance", "credentials", "peers", "state", "management", "advertise",
-        "restore.required", "restore.expect",
+        "restore.required", "restore.expect", "protections",
     ]),
 
     (Scope::Hosted, &[

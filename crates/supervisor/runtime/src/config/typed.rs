@@ -10,7 +10,7 @@ use base_telemetry::Logging;
 use serde::Deserialize;
 use supervisor_flags::KubernetesVersion;
 
-use crate::config::consent::AcceptedChanges;
+use crate::config::consent::{AcceptedChanges, Protection};
 use crate::config::document::Document;
 use crate::config::error::{ConfigError, required};
 use crate::config::nodes::{Addons, ManifestSource, Nodes};
@@ -67,6 +67,7 @@ pub struct Config {
     pub credentials: Credentials,
     #[serde(deserialize_with = "crate::config::scalars::by_name")]
     pub peers: BTreeMap<Component, Peer>,
+    pub protections: BTreeMap<String, Protection>,
     pub state: State,
     pub management: Management,
     pub advertise: Advertise,

@@ -5,6 +5,7 @@ mod authorization;
 pub(crate) mod check;
 mod format;
 pub(crate) mod owner;
+mod protections;
 mod restore;
 mod rules;
 #[cfg(test)]
@@ -16,8 +17,8 @@ use base_names::{Component, ReleaseObjects};
 
 pub use self::authorization::check_authorizers;
 pub use self::format::{
-    ApiServerSettings, KmsSettings, NodeAddresses, NodeInventory, NodeSettings, RecordedSettings,
-    cloud_cluster_name,
+    ApiServerSettings, KmsSettings, NodeAddresses, NodeInventory, NodeSettings, RecordedProtection,
+    RecordedSettings, cloud_cluster_name,
 };
 pub use self::rules::{RejectedChange, check_service_subnets, is_configured};
 use crate::records::{Record, Store};

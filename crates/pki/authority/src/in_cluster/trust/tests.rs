@@ -72,6 +72,7 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
         token_algorithm: None,
         key_source: None,
         owner: Owner::new(api.clone(), &objects, true),
+        etcd_stateful_set: None,
         addresses: Addresses::new(Vec::new(), 6443, &objects, "tenants"),
         konnectivity_service: None,
         settings_record: None,

@@ -12,7 +12,7 @@ use supervisor_flags::{flag_entries, flag_value};
 use time::OffsetDateTime;
 
 use crate::config::values::KmsMode;
-use crate::config::{AcceptedChanges, Config, Loss};
+use crate::config::{AcceptedChanges, Config, Loss, Protection};
 
 /// The resource that is left out of the recorded etcd overrides. Events expire within hours, so
 /// they can move to another etcd.
@@ -39,6 +39,21 @@ pub struct RecordedSettings {
     /// and the certificate authority removes it once the operator has agreed to end that backup.
     #[serde(rename = "backupID", skip_serializing_if = "Option::is_none")]
     pub backup_id: Option<String>,
+    /// The values that protect data, access or secrecy, by key. Written by the certificate authority.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub protections: BTreeMap<String, RecordedProtection>,
+    /// The highest `rotation.adminKubeconfig` of a release, after its first revocation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub admin_kubeconfig: Option<u64>,
+}
+
+/// A protection that only the operator's consent can reduce.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordedProtection {
+    /// What is protected.
+    pub value: Protection,
+    /// The time of the last change, in seconds since the Unix epoch. A consent is valid for only one.
+    pub since: i64,
 }
 
 /// The settings that stored objects and issued tokens depend on.

@@ -1,20 +1,23 @@
 //! The certificate authority's part in the settings record: it creates a missing record from the
-//! arguments of the Pods that are ready, and reports a backup that has ended.
+//! arguments of the Pods that are ready, records the protections, and reports a loss without consent.
 //!
 //! A new release has no ready Pods, so its record starts empty. A release whose record was deleted
 //! gets the values that it runs, and not those of an upgrade in progress.
 
+use std::cell::RefCell;
 use std::convert::Infallible;
 use std::time::Duration;
 
 use base_names::labels::{COMPONENT, selector};
 use base_names::{Component, ReleaseObjects};
 use base_telemetry::error_chain;
-use base_wait::{CheckResult, Condition, Pace, jitter, wait_for};
+use base_wait::{Backoff, CheckResult, Condition, Pace, jitter, wait_for};
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use net::health::{Problem, Reason, State, StatusRegistry};
 use net::management_api::{ManagementApi, PodExt as _, list};
 use pki_certificates::SubjectAltName;
+use time::OffsetDateTime;
 use tokio::sync::watch;
 
 use crate::config::{Config, ContainerArguments, HostPort};
@@ -23,6 +26,7 @@ use crate::context::management::{Management, management_access};
 use crate::context::pod_events::PodEvents;
 use crate::context::progress::StatusProgress;
 use crate::records::settings::check::SettingsCheck;
+use crate::records::settings::protections;
 use crate::records::settings::writer::SettingsWriter;
 use crate::records::{RecordedSettings, Update, cloud_cluster_name};
 
@@ -43,6 +47,7 @@ pub struct SettingsOwner {
     /// `None` on one machine, where `pilothouse up` creates the record.
     release: Option<(ManagementApi, ReleaseObjects)>,
     node_hosts: watch::Sender<Vec<SubjectAltName>>,
+    last_read: RefCell<RecordedSettings>,
 }
 
 impl SettingsOwner {
@@ -57,7 +62,14 @@ impl SettingsOwner {
             None => None,
         };
         let (config, registry) = (Box::new(config.clone()), registry.clone());
-        Ok(Some(Self { record, config, registry, release, node_hosts: watch::Sender::default() }))
+        Ok(Some(Self {
+            record,
+            config,
+            registry,
+            release,
+            node_hosts: watch::Sender::default(),
+            last_read: RefCell::default(),
+        }))
     }
 
     /// Returns the hosts at which nodes reach the API servers. [`Self::maintain`] keeps them current.
@@ -75,6 +87,53 @@ impl SettingsOwner {
         let events = PodEvents::disabled(component);
         let settings = SettingsCheck::stateless(self.record.clone(), registry.clone(), events);
         settings.until_accepted(component, config, &[]).await;
+    }
+
+    /// Returns the values to run with after [`Self::until_accepted`]. They delete nothing without consent.
+    #[must_use]
+    pub fn enforced_config(&self) -> Config {
+        self.last_read.borrow().enforce(&self.config)
+    }
+
+    fn report_protections(&self, recorded: &RecordedSettings) {
+        let mut removed = recorded.removed_protections(&self.config);
+        for key in protections::given(&self.config).into_keys() {
+            let problem =
+                removed.remove(key).map(|it| Problem::new(Reason::ProtectionRemoved, it.message, it.remedy));
+            self.registry.problem(key, problem);
+        }
+    }
+
+    /// Records the protections once. An old replica must not add again what a new one has removed.
+    async fn record_protections(&self) {
+        let mut backoff = Backoff::growing(Duration::from_secs(1), Duration::from_secs(20), 1.2);
+        if let Some((api, objects)) = &self.release {
+            self.write_protections(false).await;
+            let servers = selector(objects, &[Component::KubeApiserver]);
+            let mut newest = NewestTemplate::default();
+            while !list::<Pod>(api, &servers).await.is_ok_and(|pods| newest.works(&pods)) {
+                tokio::time::sleep(backoff.next_delay()).await;
+            }
+        }
+        self.write_protections(true).await;
+    }
+
+    async fn write_protections(&self, have_worked: bool) {
+        let Config { restore, import, .. } = &*self.config;
+        let may_lack_keys = !have_worked && (restore.url.is_some() || import.secret_name.is_some());
+        let update = |stored: Option<RecordedSettings>| {
+            // A restore fills only an empty record.
+            let stored = stored.filter(|it| !may_lack_keys || *it != RecordedSettings::default())?;
+            self.report_protections(&stored);
+            let mut updated = stored.clone();
+            updated.record_protections(&self.config, have_worked, OffsetDateTime::now_utc());
+            (updated != stored).then_some(updated)
+        };
+        let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+        // The writer reports a failure as a problem.
+        while let Err(_) | Ok(Update::Conflict) = self.record.try_update(update).await {
+            tokio::time::sleep(backoff.next_delay()).await;
+        }
     }
 
     fn publish_hosts(&self, recorded: &RecordedSettings) {
@@ -98,6 +157,13 @@ impl SettingsOwner {
 
     /// Follows the record, and creates it again if it is deleted.
     pub async fn maintain(&self) -> Infallible {
+        tokio::select! {
+            never = self.poll() => never,
+            never = async { Box::pin(self.record_protections()).await; std::future::pending().await } => never,
+        }
+    }
+
+    async fn poll(&self) -> Infallible {
         loop {
             tokio::time::sleep(jitter(POLL_INTERVAL)).await;
             if let Err(error) = self.read_or_create().await {
@@ -112,12 +178,18 @@ impl SettingsOwner {
             self.record.clear_problem();
             self.publish_hosts(&recorded);
             self.check_backup(&recorded).await;
+            self.report_protections(&recorded);
+            self.last_read.replace(recorded);
             return Ok(());
         }
         let Some((api, objects)) = &self.release else { return Ok(()) };
         let found = list::<Pod>(api, &selector(objects, &SOURCES)).await.map_err(|error| error.summary());
         let found = found.inspect_err(|cause| self.record.report_problem(cause))?;
-        let running = running_settings(found);
+        let RecordedSettings { protections, admin_kubeconfig, .. } = self.last_read.borrow().clone();
+        let mut running = RecordedSettings { protections, admin_kubeconfig, ..running_settings(found) };
+        if running.api_server.is_some() {
+            running.record_protections(&self.config, true, OffsetDateTime::now_utc());
+        }
         self.publish_hosts(&running);
         let created = self.record.try_update(|stored| stored.is_none().then(|| running.clone())).await;
         if created.map_err(|error| error_chain(&error))? == Update::Written {
@@ -136,6 +208,22 @@ impl Condition for &SettingsOwner {
 
     async fn check(&mut self) -> CheckResult<()> {
         self.read_or_create().await.map_or_else(CheckResult::NotYet, CheckResult::Met)
+    }
+}
+
+/// The creation time and template hash of the newest Pod that was ever seen. It outlasts that Pod, because
+/// a rollback deletes an unready API server before it replaces this process.
+#[derive(Default)]
+struct NewestTemplate(Option<(Option<Time>, Option<String>)>);
+
+impl NewestTemplate {
+    /// Returns whether a Pod with that template is ready.
+    fn works(&mut self, pods: &[Pod]) -> bool {
+        let template = |pod: &Pod| pod.metadata.labels.as_ref()?.get("pod-template-hash").cloned();
+        let seen = pods.iter().map(|pod| (pod.metadata.creation_timestamp.clone(), template(pod)));
+        self.0 = seen.chain(self.0.take()).max();
+        let Some((_, newest)) = &self.0 else { return false };
+        pods.iter().any(|pod| pod.is_ready() && template(pod) == *newest)
     }
 }
 
@@ -180,7 +268,7 @@ mod tests {
             json!(["run", network, "--set=instance.podUID=$(POD_UID)", "--", "/bin", "--etcd-prefix=/a"]);
         serde_json::from_value(json!({
             "metadata": {
-                "labels": {COMPONENT: "kube-apiserver"},
+                "labels": {COMPONENT: "kube-apiserver", "pod-template-hash": subnet},
                 "creationTimestamp": format!("2026-01-01T00:0{minute}:00Z"),
             },
             "spec": {"containers": [{"name": "sidecar", "args": ["run"]}, {"name": "own", "args": arguments}]},
@@ -199,6 +287,14 @@ mod tests {
         let recorded = running_settings(pods).api_server.unwrap();
         assert_eq!(recorded.service_subnets, ["10.2.0.0/16".parse().unwrap()]);
         assert_eq!(recorded.etcd_prefix, "/a");
+    }
+
+    #[test]
+    fn a_rollback_does_not_make_a_failed_template_work() {
+        let (old, mut newest) = (|| api_server(1, "True", "old"), NewestTemplate::default());
+        assert!(!newest.works(&[old(), api_server(2, "False", "bad")]));
+        assert!(!newest.works(&[old()]));
+        assert!(newest.works(&[old(), api_server(3, "True", "corrected")]));
     }
 
     #[test]

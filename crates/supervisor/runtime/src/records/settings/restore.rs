@@ -11,6 +11,7 @@ use supervisor_flags::flag_value;
 use time::OffsetDateTime;
 
 use super::format::{ApiServerSettings, RecordedSettings};
+use super::protections::{self, BACKUP_RETENTION, KEEP_STATE};
 use super::rules::{RejectedChange, Setting, is_configured};
 use crate::config::{Config, Document, Loss};
 
@@ -51,6 +52,7 @@ impl RecordedSettings {
             }
         }
         review.check_addresses();
+        review.check_protections();
         review.finish()
     }
 }
@@ -192,6 +194,28 @@ impl Review {
         }
     }
 
+    /// The restored data must not be served with fewer protections than it had.
+    fn check_protections(&mut self) {
+        // The new control plane has no state yet that an uninstall could delete.
+        self.record.protections.remove(KEEP_STATE);
+        let mut given = protections::given(&self.config);
+        // etcd-backup keeps the longer time, so this value need not delay the restore.
+        given.remove(BACKUP_RETENTION);
+        let (keys, losses): (Vec<_>, Vec<_>) = given
+            .iter()
+            .filter_map(|(key, new)| Some((*key, self.record.lost_protection(key, new)?)))
+            .unzip();
+        let times: Vec<_> = keys.iter().map(|key| self.record.protections[*key].since).collect();
+        let id = format!("protections-{:.8}", sha256_hex(json!([losses, times]).to_string().as_bytes()));
+        if self.config.accepted_changes.allows(Loss::RecordedSetting, &id) {
+            self.record.protections.retain(|key, _| !keys.contains(&key.as_str()));
+        } else if !keys.is_empty() {
+            self.entries.push(Loss::RecordedSetting.entry(&id));
+            self.remedies.push(format!("use the earlier settings of {}", keys.join(", ")));
+            self.differences.extend(losses);
+        }
+    }
+
     fn finish(mut self) -> Result<RecordedSettings, RejectedChange> {
         if self.differences.is_empty() {
             return Ok(self.record);
@@ -207,7 +231,7 @@ impl Review {
         Err(RejectedChange {
             message: format!("the values do not fit the backup: {}", self.differences.join("; ")),
             remedy: format!(
-                "{correction}. To drop an address or to override a wrong record, put only its entry into \
+                "{correction}. To drop an address or protections, or to override a wrong record, put only its entry into \
                  acceptedChanges: {}",
                 self.entries.join(" ")
             ),

@@ -51,7 +51,8 @@ fn format_1_is_stable_and_a_newer_format_is_rejected() {
                 "isTruncated": true, "awaitsUnnamed": false,
             },
         },
-        "cloudClusterName": "demo", "backupID": "1800000000",
+        "cloudClusterName": "demo", "backupID": "1800000000", "adminKubeconfig": 2,
+        "protections": {"a": {"value": 60, "since": 1}, "b": {"value": ["*"], "since": 2}},
     });
     for sample in [sample, json!({})] {
         let record = RecordedSettings::parse(sample.to_string().as_bytes()).unwrap();

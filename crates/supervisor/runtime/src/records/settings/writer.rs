@@ -34,7 +34,7 @@ impl SettingsWriter {
     }
 
     /// Returns the record, or `None` if it does not exist.
-    pub(crate) async fn read(&self) -> Result<Option<RecordedSettings>, StoreError> {
+    pub async fn read(&self) -> Result<Option<RecordedSettings>, StoreError> {
         let stored = self.record.read().await?;
         self.cached.replace(stored.clone());
         Ok(stored)
