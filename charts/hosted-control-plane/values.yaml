@@ -1254,7 +1254,8 @@ backup:
   # restore the cluster. Keep the identities outside the management cluster.
   # @schema {items: {is: recipient}}
   # @reset access entries
-  # @change one-way. A restore of an earlier time still needs the earlier identity.
+  # @change one-way. A restore of an earlier time still needs the earlier identity. Removing a
+  #   recipient needs consent.
   recipients: []
   # -- Secret whose keys are named like the provider's environment variables, such as
   # `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Leave it empty for workload identity.

@@ -28,8 +28,8 @@ The column *Change* says what a change, a removal or a rollback does to a runnin
 | fixed | The value cannot change once the cluster uses it. |
 
 A change that its class does not allow is [rejected](../how-to/change-values.md#if-a-change-is-rejected).
-The column also says if a return to the default would lose data, access or secrecy. Such a loss is
-prevented, or needs your [consent](../how-to/change-values.md#accept-a-loss).
+The column also says if a return to the default would lose data, access or secrecy. `helm upgrade` rejects
+such a loss, or asks for your [consent](../how-to/change-values.md#accept-a-loss). A rollback or Argo CD does not ask.
 
 | Value | Default | Description | Change |
 |---|---|---|---|
