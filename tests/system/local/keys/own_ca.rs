@@ -189,7 +189,8 @@ async fn files_that_kubeadm_accepts_sign_valid_certificates_or_get_a_remedy() {
         pki.write("legacy.cnf", "[req]\nstring_mask = default\ndistinguished_name = req\n");
         pki.create("namesake", P256, PLAIN).await;
         pki.create("ca", key, options).await;
-        let phase = "init phase certs apiserver-kubelet-client --cert-dir $PWD --kubernetes-version";
+        // Without an address, kubeadm needs a default route.
+        let phase = "init phase certs apiserver --apiserver-advertise-address 192.0.2.1 --cert-dir $PWD --kubernetes-version";
         pki.shell(&format!("{0} {phase} $({0} version -o short)", worker_tool("kubeadm").display()))
             .await
             .unwrap();
