@@ -55,7 +55,9 @@ async fn calico_and_broken_manifests_stay_within_the_memory_limit() {
     assert_eq!(get(admin, SHOP).await["metadata"]["labels"]["level"], "high");
 
     write(&bundle, &BUNDLE.replace("setup:1", "setup:2"));
-    shell(&format!("head -c 100M /dev/zero | gzip -1 > '{}'", labeled.display())).await;
+    // The file must never be empty, which would remove its label.
+    let replace = r#"new=$(mktemp) && head -c 100M /dev/zero | gzip -1 > "$new" && mv "$new""#;
+    shell(&format!("{replace} '{}'", labeled.display())).await;
     for part in ["spec.template.spec is immutable", "split it", "Namespace shop may have fields"] {
         let is_reported = |it: &test_harness::Verdict| it.find(Reason::ManifestFailed, part).is_some();
         plane.until_verdict(part, TIMEOUT, is_reported).await;
