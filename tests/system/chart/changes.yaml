@@ -226,7 +226,7 @@ claims:
     - {set: {etcd.storage.size: 20Gi}, by: [chart], says: has only 10Gi, oneSide: *objects}
 
 deleting:
-  values: {keepStateOnUninstall: true}
+  values: {keepStateOnUninstall: true, etcd.replicas: 1}
   ready: [etcd]
   kubectl:
     - 'patch pvc data-deleting-etcd-0 --patch={"metadata":{"finalizers":["example.com/in-use"]}}'
