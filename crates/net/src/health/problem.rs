@@ -57,6 +57,12 @@ pub enum Reason {
     /// etcd has raised an alarm, because it exceeded its quota or its members' data differs. Or a write
     /// to an external etcd fails.
     EtcdRejectsWrites,
+    /// A node of the management cluster that runs Pods of the control plane is not ready.
+    ManagementNodeNotReady,
+    /// The disk of an etcd member flushes slowly, or not at all.
+    EtcdDiskSlow,
+    /// An API server works, but responds too slowly because of its load or a lack of CPU time.
+    APIServerOverloaded,
     /// No etcd member is ready, or an external etcd does not respond.
     EtcdUnavailable,
     /// No API server is ready, or `pilothouse up` is not running.
@@ -91,6 +97,8 @@ pub enum Reason {
     CredentialsRejected,
     /// The kernel has killed a process for lack of memory in the last 10 minutes.
     OutOfMemory,
+    /// A process is close to its memory limit.
+    MemoryNearLimit,
     /// In the last 10 minutes, a kubelet has evicted a Pod within an hour of its creation.
     PodsEvicted,
     /// A replica is missing or not ready, or a new Pod does not start.
@@ -168,6 +176,10 @@ pub enum Reason {
     RotationInProgress,
     /// A Node is less than 5 minutes old, and it or its add-ons are not ready yet.
     NodesJoining,
+    /// An API server has recently rejected requests with 429, because clients sent too many at once.
+    ClientsThrottled,
+    /// An aggregated API does not respond, so namespaces cannot be deleted.
+    APIServiceUnavailable,
     /// A setting applies only after the next rotation. A restore can bring back objects from before it.
     RotationNeeded,
     /// The components emulate the previous Kubernetes version.
@@ -196,7 +208,8 @@ impl Reason {
             Self::ChangeRejected | Self::UpdateBlocked | Self::BackupEnded | Self::ProtectionRemoved => {
                 (Effect::Degraded, OnWait::Fail)
             }
-            Self::EtcdDataDeleted
+            Self::ManagementNodeNotReady
+            | Self::EtcdDataDeleted
             | Self::EtcdVolumeLost
             | Self::EtcdDataLost
             | Self::EtcdJoinBlocked
@@ -212,7 +225,10 @@ impl Reason {
             | Self::Unknown => (Effect::Degraded, OnWait::Wait),
             Self::RequestsDenied
             | Self::NoLeader
+            | Self::EtcdDiskSlow
+            | Self::APIServerOverloaded
             | Self::OutOfMemory
+            | Self::MemoryNearLimit
             | Self::EtcdClaimDeleted
             | Self::EtcdMembersShareNode
             | Self::EtcdDowngradeEnabled
@@ -245,7 +261,9 @@ impl Reason {
             | Self::RevocationPending
             | Self::RotationInProgress => (Effect::Progressing, OnWait::Wait),
             Self::NodesJoining => (Effect::Progressing, OnWait::Report),
-            Self::RotationNeeded
+            Self::ClientsThrottled
+            | Self::APIServiceUnavailable
+            | Self::RotationNeeded
             | Self::EmulatingVersion
             | Self::DeprecatedAPIsInUse
             | Self::WebhookCanBlockTunnel
