@@ -34,7 +34,7 @@ const OUTAGE_INTERVAL: (u32, Duration) = (16, Duration::from_millis(250));
 /// The same for a backend with an open connection. It is about to serve, and a probe without a
 /// handshake is cheap.
 const OUTAGE_INTERVAL_CONNECTED: (u32, Duration) = (32, FAST_INTERVAL);
-/// The pause while waiting for a leader.
+/// The pause while waiting for a leader, and while a failing backend is compared with the others.
 const FAST_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout for a probe, and for resolving all backends.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -302,6 +302,9 @@ impl<B: Backends> Monitor<'_, B> {
             tracing::info!(kind = self.kind, backend = %address, state = ?logged, "backend state changed");
         }
         let pause = self.pause(connection.is_some() && !timed_out);
+        // A backend that fails at once keeps its pause, because each of its probes can cost a handshake.
+        let is_compared = (timed_out || logged.serves()) && self.pool.is_comparing(self.began.elapsed());
+        let pause = if is_compared { FAST_INTERVAL } else { pause };
         self.schedule_probe(address, connection, timed_out, pause);
     }
 

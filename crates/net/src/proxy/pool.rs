@@ -1,6 +1,7 @@
 //! Computes the [`Routing`] from probe results and elapsed time. No I/O.
 //!
-//! No connection is closed unless another backend is serving, because the probes may be wrong.
+//! No connection is closed unless another backend is steadily better, because the probes may be wrong
+//! or all backends may be slow (`docs/design/supervisors.md#timeouts`).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,6 +20,15 @@ const LEADER_PROBE_WAIT: Duration = Duration::from_millis(150);
 /// The slowest of our clients is the backup, which closes its watch within 2 s.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A probe that passes within this time is prompt. It is a third of the probe's timeout, so that
+/// backends which are all near that timeout do not count as better than each other.
+const PROMPT_WITHIN: Duration = Duration::from_millis(500);
+/// How long a backend's probes must have been prompt to make it better than one that fails. That fits
+/// between the end of an election and a [`DisconnectAfter`] of 3 s.
+const PROMPT_FOR: Duration = Duration::from_secs(1);
+/// The same for a backend whose probes pass, but late.
+const SERVING_FOR: Duration = Duration::from_secs(10);
+
 /// The result of probing a backend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackendState {
@@ -33,7 +43,7 @@ pub enum BackendState {
 }
 
 impl BackendState {
-    fn serves(&self) -> bool {
+    pub(crate) fn serves(&self) -> bool {
         matches!(self, Self::Serving | Self::Leader)
     }
 }
@@ -114,6 +124,17 @@ struct LastProbe {
     state: BackendState,
     probed_at: Duration,
     since: Duration,
+    /// Since when all probes have passed promptly.
+    prompt_since: Option<Duration>,
+}
+
+impl LastProbe {
+    /// Returns whether this backend has served steadily while `failing` did not.
+    fn is_better_than(&self, failing: &Self) -> bool {
+        let overlap = |since: Duration| self.probed_at.saturating_sub(since.max(failing.since));
+        self.prompt_since.is_some_and(|since| overlap(since) >= PROMPT_FOR)
+            || (self.state.serves() && overlap(self.since) >= SERVING_FOR)
+    }
 }
 
 impl Pool {
@@ -169,7 +190,10 @@ impl Pool {
             .is_some_and(|seen| std::mem::discriminant(&seen.state) == std::mem::discriminant(&state));
         let since = entry.as_ref().filter(|_| same_kind).map_or(probed_at, |seen| seen.since);
         let serves = state.serves();
-        *entry = Some(LastProbe { state, probed_at, since });
+        let is_prompt = serves && now.saturating_sub(probed_at) <= PROMPT_WITHIN;
+        let prompt_since =
+            is_prompt.then(|| entry.as_ref().and_then(|seen| seen.prompt_since).unwrap_or(probed_at));
+        *entry = Some(LastProbe { state, probed_at, since, prompt_since });
         if self.leader().is_some() {
             self.leaderless = None;
         } else if led {
@@ -221,14 +245,25 @@ impl Pool {
         self.known.iter().find(|(_, seen)| leads(seen)).map(|(address, _)| *address)
     }
 
-    fn is_lost(&self, seen: &LastProbe, now: Duration) -> bool {
-        let limit = match &seen.state {
+    /// Returns how long a backend may stay in this state and keep its connections.
+    fn timeout(&self, seen: &LastProbe) -> Option<Duration> {
+        match &seen.state {
             BackendState::Serving | BackendState::Leader => None,
             BackendState::NotServing(_) => self.disconnect_after.not_serving,
             BackendState::Unresponsive(_) => Some(self.disconnect_after.unresponsive),
-        };
+        }
+    }
+
+    fn is_lost(&self, seen: &LastProbe, now: Duration) -> bool {
         seen.probed_at >= self.counts_from
-            && limit.is_some_and(|limit| now.saturating_sub(seen.since) >= limit)
+            && self.timeout(seen).is_some_and(|timeout| now.saturating_sub(seen.since) >= timeout)
+            && self.known.values().flatten().any(|other| other.is_better_than(seen))
+    }
+
+    /// Returns whether the next probes decide about the connections of a failing backend.
+    pub(crate) fn is_comparing(&self, now: Duration) -> bool {
+        let is_undecided = |seen| self.timeout(seen).is_some() && !self.is_lost(seen, now);
+        self.any_serving() && self.known.values().flatten().any(is_undecided)
     }
 
     pub(crate) fn any_serving(&self) -> bool {

@@ -216,6 +216,29 @@ async fn a_stall_of_all_backends_disconnects_none_although_spares_are_probed_rar
         .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_frozen_leader_is_disconnected_within_four_seconds_despite_the_election() {
+    LocalSet::new()
+        .run_until(async {
+            let [leader, follower] = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+            let disconnect = DisconnectAfter { unresponsive: Duration::from_secs(3), ..DISCONNECT };
+            for offset in 0..10 {
+                let replicas = Scripted::default();
+                replicas.says(leader, Some(BackendState::Leader));
+                replicas.says(follower, Some(BackendState::Serving));
+                let proxy = Proxy::start("test", replicas.clone(), disconnect, |_| {}).unwrap();
+                sleep(Duration::from_millis(10_050 + offset * 100)).await;
+                replicas.says(leader, None);
+                replicas.says(follower, None);
+                sleep(Duration::from_millis(1500)).await;
+                replicas.says(follower, Some(BackendState::Leader));
+                sleep(Duration::from_millis(2500) + FAST_INTERVAL).await;
+                assert_eq!(proxy.watch().lost(), [leader], "{offset}");
+            }
+        })
+        .await;
+}
+
 fn monitor<'a>(backends: &'a Scripted, reprobe: &'a Notify) -> Monitor<'a, Scripted> {
     Monitor {
         kind: "test",

@@ -38,6 +38,7 @@ fn an_unresponsive_backend_is_lost_after_three_seconds_and_a_draining_one_never(
     assert_eq!(pool.routing(seconds(0)).usable, [address(1), address(2)], "no backend was probed yet");
     assert!(pool.record_probe(address(1), BackendState::Serving, seconds(0), seconds(0)));
     assert!(pool.record_probe(address(2), unresponsive(), seconds(1), seconds(1)));
+    pool.record_probe(address(1), BackendState::Serving, seconds(3), seconds(3));
     assert_eq!(pool.routing(seconds(3)), serving(&[1]));
     assert!(!pool.record_probe(address(2), unresponsive(), seconds(3), seconds(3)), "the state is unchanged");
     assert_eq!(pool.routing(seconds(4)), Routing { lost: vec![address(2)], ..serving(&[1]) });
@@ -54,7 +55,8 @@ fn after_a_total_outage_a_backend_is_probed_again_before_it_is_lost() {
     pool.record_probe(address(2), unresponsive(), seconds(0), seconds(0));
     pool.record_probe(address(2), unresponsive(), seconds(59), seconds(59));
     pool.record_probe(address(1), BackendState::Serving, seconds(60), seconds(60));
-    assert_eq!(pool.routing(seconds(60)), serving(&[1]), "the other backend may have recovered too");
+    pool.record_probe(address(1), BackendState::Serving, seconds(61), seconds(61));
+    assert_eq!(pool.routing(seconds(61)), serving(&[1]), "the other backend may have recovered too");
     pool.record_probe(address(2), unresponsive(), seconds(60), seconds(61));
     assert_eq!(pool.routing(seconds(61)).lost, [address(2)]);
 }
@@ -65,7 +67,21 @@ fn a_backend_that_is_not_serving_is_lost_if_configured() {
     pool.found([address(1), address(2)], seconds(0));
     pool.record_probe(address(1), BackendState::Serving, seconds(0), seconds(0));
     pool.record_probe(address(2), not_serving(), seconds(0), seconds(0));
+    pool.record_probe(address(1), BackendState::Serving, seconds(2), seconds(2));
     assert_eq!(pool.routing(seconds(3)).lost, [address(2)]);
+}
+
+#[test]
+fn a_slow_backend_is_better_than_an_unresponsive_one_after_ten_seconds() {
+    let mut pool = Pool::new(DISCONNECT);
+    pool.found([address(1), address(2)], seconds(0));
+    for second in 0..=10 {
+        assert_eq!(pool.routing(seconds(second)).lost, []);
+        pool.record_probe(address(1), BackendState::Serving, seconds(second), seconds(second + 1));
+        pool.record_probe(address(2), unresponsive(), seconds(second), seconds(second + 1));
+    }
+    assert_eq!(pool.routing(seconds(11)).lost, [address(2)]);
+    assert!(!pool.is_comparing(seconds(11)));
 }
 
 #[test]
@@ -157,6 +173,22 @@ fn state() -> impl Strategy<Value = BackendState> {
 }
 
 proptest! {
+    #[test]
+    fn single_lucky_probes_close_no_connection(
+        steps in prop::collection::vec((1..4_u16, any::<bool>()), 0..100),
+    ) {
+        let mut pool = Pool::new(DISCONNECT);
+        pool.found((1..4).map(address), seconds(0));
+        let mut passed = [false; 4];
+        for (second, (port, is_lucky)) in (0..).zip(steps) {
+            let passes = &mut passed[usize::from(port)];
+            *passes = is_lucky && !*passes;
+            let state = if *passes { BackendState::Serving } else { unresponsive() };
+            pool.record_probe(address(port), state, seconds(second), seconds(second));
+            prop_assert!(pool.routing(seconds(second)).lost.is_empty());
+        }
+    }
+
     #[test]
     fn a_backend_is_lost_only_if_it_fails_while_another_serves(
         steps in prop::collection::vec((1..4_u16, state(), 0..3_u64, any::<[bool; 3]>()), 0..60),
