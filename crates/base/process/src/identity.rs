@@ -124,6 +124,8 @@ impl ProcessHandle {
 pub(crate) struct Stat {
     /// Whether the process is a zombie or being reaped.
     pub(crate) exited: bool,
+    /// Whether the thread is running or waiting for a CPU.
+    runnable: bool,
     pub(crate) parent: i32,
     /// In clock ticks since boot.
     pub(crate) start_time: u64,
@@ -138,6 +140,16 @@ pub fn cpu_time(pid: u32) -> Option<std::time::Duration> {
     Some(std::time::Duration::from_millis(stat_of(pid).ok()??.cpu_time.saturating_mul(10)))
 }
 
+/// Returns whether a thread of the process is running or waiting for a CPU at this moment. That
+/// includes a thread that its cgroup throttles. Returns `false` if `/proc` cannot be read.
+#[must_use]
+pub fn is_runnable(pid: u32) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads
+        .filter_map(|thread| parse_stat(&std::fs::read_to_string(thread.path().join("stat")).ok()?))
+        .any(|stat| stat.runnable)
+}
+
 pub(crate) fn stat_of(pid: u32) -> Result<Option<Stat>, IdentityError> {
     let path = format!("/proc/{pid}/stat");
     let Some(content) = read_proc(&path)? else { return Ok(None) };
@@ -150,6 +162,7 @@ fn parse_stat(content: &str) -> Option<Stat> {
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
     Some(Stat {
         exited: matches!(*fields.first()?, "Z" | "X" | "x"),
+        runnable: *fields.first()? == "R",
         parent: fields.get(1)?.parse().ok()?,
         start_time: fields.get(19)?.parse().ok()?,
         cpu_time: fields.get(11..13)?.iter().map(|ticks| ticks.parse::<u64>().ok()).sum::<Option<u64>>()?,
@@ -175,7 +188,7 @@ mod tests {
         let line = "42 (a) b) (c)) Z 7 42 42 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 123456 9 10 11";
         assert_eq!(
             parse_stat(line),
-            Some(Stat { exited: true, parent: 7, start_time: 123_456, cpu_time: 11 })
+            Some(Stat { exited: true, runnable: false, parent: 7, start_time: 123_456, cpu_time: 11 })
         );
     }
 

@@ -18,7 +18,7 @@ mod spawn;
 
 pub use capture::{CaptureError, Captured, capture};
 pub use child::{Child, WaitError};
-pub use identity::{IdentityError, ProcessHandle, ProcessIdentity, cpu_time};
+pub use identity::{IdentityError, ProcessHandle, ProcessIdentity, cpu_time, is_runnable};
 pub use nix::sys::signal::Signal;
 pub use orphans::kill_orphans;
 pub use pidfd::ChildExit;

@@ -301,6 +301,9 @@ pub struct Signals {
     /// Whether an etcd member is working on a recovery or a restore. Omitted if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub recovering: bool,
+    /// Whether the child misses its liveness probes while it is running or waiting for a CPU.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub busy: bool,
     /// Whether an API server has responded slowly in the last few seconds.
     pub slow: bool,
     /// Whether an API server's `/readyz` is pending or fails because of etcd. The instance can still

@@ -228,8 +228,19 @@ impl<'a, S: Supervised> Driver<'a, S> {
             {
                 self.count_kills();
             }
+            let is_busy = ready.is_some() && !self.probe_passed && self.is_too_busy_to_answer();
             actions = self.observe(observation);
+            if is_busy {
+                actions.extend(self.observe(Observation::Busy));
+            }
+            self.reporter.registry.signal(|it| it.busy = self.machine.is_busy());
         }
+    }
+
+    /// A probe that fails early has received an answer or a refusal, which no load explains.
+    fn is_too_busy_to_answer(&self) -> bool {
+        self.last_probe.elapsed() >= self.configuration.timings.probe_timeout / 3
+            && self.child.as_ref().is_some_and(|child| base_process::is_runnable(child.pid()))
     }
 
     fn observe(&mut self, observation: Observation) -> Vec<Action> {

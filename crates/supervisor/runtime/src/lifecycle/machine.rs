@@ -52,6 +52,8 @@ pub(crate) enum Observation {
     Probed(Health),
     /// A health probe timed out.
     ProbeTimedOut,
+    /// The child did not answer the last probe, and is running or waiting for a CPU.
+    Busy,
     /// The child exited and was reaped.
     ChildExited(ChildExit),
     /// The child crashed during the shutdown delay, and the component asked for another.
@@ -161,6 +163,24 @@ enum Phase {
 struct Failing {
     since: Duration,
     times: u32,
+    /// After how many of them the child was busy.
+    busy: u32,
+}
+
+impl Failing {
+    /// A deadlocked child's timers still run, so a few busy moments mean nothing.
+    fn is_busy(self) -> bool {
+        2 * self.busy >= self.times
+    }
+
+    /// Killing an overloaded child would add a cold start to its load
+    /// (`docs/design/supervisors.md#timeouts`).
+    fn is_hung(self, now: Duration, timings: &Timings) -> bool {
+        let elapsed = now.saturating_sub(self.since);
+        self.times >= timings.liveness_failures
+            && elapsed >= timings.liveness_timeout
+            && (!self.is_busy() || elapsed >= timings.busy_timeout)
+    }
 }
 
 /// What follows the cleanup.
@@ -240,6 +260,13 @@ impl Machine {
                     || ProbeOutcome::Failed(format!("no answer within {:?}", self.timings.probe_timeout));
                 self.probed(now, Health { alive: timed_out(), ready: timed_out() });
             }
+            Observation::Busy => {
+                if let Phase::Running { failing: Some(failing), .. }
+                | Phase::Delaying { failing: Some(failing), .. } = &mut self.phase
+                {
+                    failing.busy += 1;
+                }
+            }
             Observation::ChildExited(exit) => self.exited(now, exit),
             Observation::CrashedDuringDelay(exit) => {
                 self.keep_delay_deadline();
@@ -280,6 +307,15 @@ impl Machine {
             | Phase::Asleep
             | Phase::Finished => None,
         }
+    }
+
+    /// Returns whether the child misses its liveness probes because it is busy.
+    pub(crate) fn is_busy(&self) -> bool {
+        matches!(
+            self.phase,
+            Phase::Running { failing: Some(failing), .. } | Phase::Delaying { failing: Some(failing), .. }
+                if failing.is_busy()
+        )
     }
 
     /// Returns whether [`Observation::SleepRequested`] would take effect.
@@ -410,7 +446,8 @@ impl Machine {
                     *last_alive = now;
                 }
                 if health.ready.passed() {
-                    let failing = (!health.alive.passed()).then_some(Failing { since: now, times: 1 });
+                    let failing =
+                        (!health.alive.passed()).then_some(Failing { since: now, times: 1, busy: 0 });
                     self.phase = Phase::Running { spawned: *spawned, failing };
                     self.enter(State::Running, "ready");
                 }
@@ -427,10 +464,10 @@ impl Machine {
                     *failing = None;
                     return;
                 };
-                let failing = failing.get_or_insert(Failing { since: now, times: 0 });
+                let failing = failing.get_or_insert(Failing { since: now, times: 0, busy: 0 });
                 failing.times += 1;
-                let (spawned, Failing { since, times }) = (*spawned, *failing);
-                if times >= self.timings.liveness_failures && now >= since + self.timings.liveness_timeout {
+                let (spawned, Failing { since, times, .. }) = (*spawned, *failing);
+                if failing.is_hung(now, &self.timings) {
                     let why =
                         format!("{times} liveness probes failed in {:?}: {why}", now.saturating_sub(since));
                     self.hung(now, spawned, why);

@@ -28,6 +28,9 @@ pub struct Timings {
     pub liveness_failures: u32,
     /// How long liveness must also have been failing. The default is 30s.
     pub liveness_timeout: Duration,
+    /// The same for a child that is busy. The default is 5 minutes, in which kube-apiserver times out
+    /// five rounds of requests. kubeadm's liveness probe allows about 2 minutes.
+    pub busy_timeout: Duration,
     /// How long liveness may fail for a child that was never ready. The default of 240s matches
     /// kubeadm's startup probe.
     pub startup_timeout: Duration,
@@ -56,6 +59,7 @@ impl Default for Timings {
             crash_window: Duration::from_mins(1),
             liveness_failures: 3,
             liveness_timeout: Duration::from_secs(30),
+            busy_timeout: Duration::from_mins(5),
             startup_timeout: Duration::from_mins(4),
             startup_probe_interval: Duration::from_millis(100),
             probe_interval: Duration::from_millis(500),

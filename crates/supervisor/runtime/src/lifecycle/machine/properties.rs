@@ -285,6 +285,7 @@ fn observation() -> impl Strategy<Value = Observation> {
         }),
         8 => health().prop_map(Observation::Probed),
         4 => Just(Observation::ProbeTimedOut),
+        1 => Just(Observation::Busy),
         6 => exit().prop_map(Observation::ChildExited),
         3 => exit().prop_map(Observation::CrashedDuringDelay),
         3 => Just(Observation::RestartRequested("renewed".into())),

@@ -367,6 +367,22 @@ fn a_hung_child_is_killed_after_three_failures_and_thirty_seconds() {
 }
 
 #[test]
+fn a_child_that_is_mostly_busy_is_killed_after_five_minutes() {
+    let killed_at = |is_busy: fn(u32) -> bool| {
+        let mut machine = running();
+        (2..1000).find(|second| {
+            let actions = machine.observe(*second * SECOND, Observation::ProbeTimedOut);
+            if is_busy(*second) {
+                machine.observe(*second * SECOND, Observation::Busy);
+            }
+            actions.contains(&Action::SendKill)
+        })
+    };
+    assert_eq!(killed_at(|second| second % 4 != 0), Some(302));
+    assert_eq!(killed_at(|second| second % 4 == 0), Some(32));
+}
+
+#[test]
 fn a_successful_probe_resets_the_failures_and_two_are_not_enough() {
     let mut machine = running();
     machine.observe(2 * SECOND, Observation::ProbeTimedOut);
