@@ -20,7 +20,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// A request that takes longer may be waiting in a flow control queue.
 pub(crate) const QUEUED_AFTER: Duration = Duration::from_millis(1300);
 
-/// The condition that an API server is ready, over the same path that the child uses.
+/// The condition that an API server is ready, over the same path that the child uses. A slow one
+/// counts, because a controller that works slowly is better than none.
 pub(crate) struct ReadyApiServer<'a> {
     pub(crate) server: &'a ApiServer,
     pub(crate) supervisors: &'a ApiServerSupervisors,
@@ -39,7 +40,9 @@ impl Condition for ReadyApiServer<'_> {
     }
 
     async fn check(&mut self) -> CheckResult<()> {
-        if let Some(why) = self.proxy.as_mut().and_then(ProxyWatch::unavailable_reason) {
+        if let Some(why) = self.proxy.as_mut().and_then(ProxyWatch::unavailable_reason)
+            && !self.supervisors.any_is_serving().await
+        {
             return CheckResult::NotYet(why);
         }
         let mut request = pin!(async {
@@ -49,8 +52,9 @@ impl Condition for ReadyApiServer<'_> {
             }
         });
         let prompt = tokio::time::timeout(QUEUED_AFTER, &mut request).await.ok();
-        if prompt.as_ref().is_none_or(HealthResponse::is_denied) && self.supervisors.any_is_responsive().await
-        {
+        // A slow etcd fails the checks of /readyz, although requests still succeed.
+        let is_unclear = |it: &HealthResponse| it.is_denied() || matches!(it, HealthResponse::Failing(_));
+        if prompt.as_ref().is_none_or(is_unclear) && self.supervisors.any_is_serving().await {
             return CheckResult::Met(());
         }
         let response = match prompt {

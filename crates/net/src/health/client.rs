@@ -77,12 +77,17 @@ impl HealthClient {
         serde_json::from_slice(&body).map_err(|source| HealthClientError::InvalidResponse { url, source })
     }
 
-    /// Returns whether one of the instances at `endpoints` is ready and not slow. They are queried
-    /// concurrently, so that an unreachable one causes no delay.
+    /// Returns whether one of the instances at `endpoints` is ready and not slow.
     pub async fn any_is_responsive(&self, endpoints: Vec<String>) -> bool {
+        self.any(endpoints, StatusDocument::is_responsive).await
+    }
+
+    /// Returns whether the status of one of the instances at `endpoints` passes `check`. They are
+    /// queried concurrently, so that an unreachable one causes no delay.
+    pub async fn any(&self, endpoints: Vec<String>, check: fn(&StatusDocument) -> bool) -> bool {
         let query = |endpoint: String| {
             let client = self.clone();
-            async move { client.status(&endpoint).await.is_ok_and(|document| document.is_responsive()) }
+            async move { client.status(&endpoint).await.is_ok_and(|document| check(&document)) }
         };
         let mut queries: tokio::task::JoinSet<bool> = endpoints.into_iter().map(query).collect();
         while let Some(result) = queries.join_next().await {

@@ -34,13 +34,13 @@ impl ApiServerSupervisors {
         self.client.status(&self.url(server).await?).await.ok()
     }
 
-    /// Returns whether a supervisor reports that its API server is ready and not slow.
-    pub async fn any_is_responsive(&self) -> bool {
+    /// Returns whether a supervisor reports that its API server is ready, even if it is slow.
+    pub async fn any_is_serving(&self) -> bool {
         let mut urls = Vec::new();
         for server in self.servers.list().await.unwrap_or_default() {
             urls.extend(self.url(&server).await);
         }
-        self.client.any_is_responsive(urls).await
+        self.client.any(urls, StatusDocument::is_serving).await
     }
 
     async fn url(&self, server: &ApiServer) -> Option<String> {
