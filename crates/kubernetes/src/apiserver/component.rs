@@ -31,7 +31,7 @@ use crate::apiserver::configuration::ApiserverConfiguration;
 use crate::apiserver::deprecated_apis::DeprecatedApis;
 use crate::apiserver::direct_hosts::direct_hosts;
 use crate::apiserver::drain::no_quorum;
-use crate::apiserver::egress::{Egress, Peers};
+use crate::apiserver::egress::Egress;
 use crate::apiserver::etcd_access::EtcdAccess;
 use crate::apiserver::etcd_read::EtcdCluster;
 use crate::apiserver::first_start::FirstStart;
@@ -118,14 +118,11 @@ impl Apiserver {
             registry: context.registry.clone(),
             events: context.events.clone(),
         };
-        let own =
-            std::net::SocketAddr::new(configuration.advertise_address, configuration.listen_address.port());
-        let peers = Peers { name: configuration.api_server_supervisors.clone(), own };
         let hibernate =
             |after| Hibernator::start(after, configuration.listen_address, etcd.quorum.clone(), &context);
         Ok(Self {
             hibernator: context.config.hibernation.after.map(hibernate).transpose()?,
-            _egress: Egress::start(&configuration.egress, peers, paths, &context.registry)?,
+            _egress: Egress::start(&configuration.egress, paths, &context.registry)?,
             _node_proxy: node_proxy::start(configuration.listen_address, &context)?,
             binary: UpstreamBinary::new(context.child.program.clone()),
             checks: StartChecks {

@@ -34,7 +34,7 @@ pub struct ApiserverConfiguration {
     pub(crate) egress: EgressSettings,
     /// Unless the IP is unspecified, the serving certificate must include it.
     pub(crate) listen_address: SocketAddr,
-    /// The address at which other API servers reach this one.
+    /// This API server's own address.
     pub(crate) advertise_address: IpAddr,
     pub(crate) service_subnets: Vec<String>,
     /// Time from SIGTERM until new requests are rejected.
@@ -51,8 +51,8 @@ pub struct ApiserverConfiguration {
 
 /// The certificates and keys of an API server.
 ///
-/// kube-apiserver reads etcd's trust bundle and the ServiceAccount keys only at startup. It also
-/// keeps the startup copy of the cluster bundle for verifying peers and, before 1.36, kubelets. All
+/// kube-apiserver reads etcd's trust bundle and the ServiceAccount keys only at startup. Before 1.36,
+/// it also keeps the startup copy of the cluster bundle for verifying kubelets. All
 /// CAs rotate together, so one restart loads all bundles.
 pub(crate) const CREDENTIALS: Credentials = Credentials {
     certificates: &[

@@ -2,8 +2,8 @@
 //!
 //! kube-apiserver sends an HTTP CONNECT request to a Unix socket for each connection except those to
 //! etcd and to OIDC issuers. The proxy passes it to a konnectivity server, so that a destination that
-//! a tenant chose is dialed in the tenant's own network. The only exceptions are other API servers and
-//! the operator's own webhooks.
+//! a tenant chose is dialed in the tenant's own network. The only exceptions are the operator's
+//! own webhooks.
 
 mod destination;
 mod relay;
@@ -11,7 +11,6 @@ mod servers;
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -56,25 +55,6 @@ impl EgressSettings {
     }
 }
 
-/// The other API servers, to which kube-apiserver forwards requests during upgrades.
-#[derive(Debug, Clone)]
-pub(crate) struct Peers {
-    /// A name with the address of each API server.
-    pub(crate) name: Option<ReplicaService>,
-    /// This API server's address. All API servers use its port.
-    pub(crate) own: SocketAddr,
-}
-
-impl Peers {
-    async fn contain(&self, target: &str) -> bool {
-        let Ok(target) = target.parse::<SocketAddr>() else { return false };
-        let is_target = |ip: IpAddr| ip.to_canonical() == target.ip().to_canonical();
-        let (true, Some(name)) = (target.port() == self.own.port(), &self.name) else { return false };
-        is_target(self.own.ip())
-            || name.resolve().await.is_ok_and(|all| all.iter().any(|peer| is_target(peer.ip())))
-    }
-}
-
 /// The running proxy. Dropping it closes all connections.
 #[derive(Debug)]
 pub(crate) struct Egress {
@@ -86,7 +66,7 @@ pub(crate) struct Egress {
 enum Selection {
     /// Kubelets, proxy subresources, aggregated APIs and webhooks that name a Service.
     Cluster,
-    /// Webhooks that name a URL, whether of a tenant or of the operator, tracing and peers.
+    /// Webhooks that name a URL, whether of a tenant or of the operator, and tracing.
     ControlPlane,
 }
 
@@ -102,7 +82,6 @@ impl Selection {
 struct Router {
     servers: Servers,
     direct: Vec<ReplicaService>,
-    peers: Peers,
 }
 
 impl Egress {
@@ -110,7 +89,6 @@ impl Egress {
     /// Must be called in a `LocalSet`.
     pub(crate) fn start(
         settings: &EgressSettings,
-        peers: Peers,
         paths: &Paths,
         registry: &StatusRegistry,
     ) -> Result<Option<Self>, RuntimeError> {
@@ -119,7 +97,7 @@ impl Egress {
         }
         let identity = paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::FrontProxy);
         let servers = Servers::start(settings.konnectivity_supervisors.clone(), identity, registry.clone())?;
-        let router = Rc::new(Router { servers, direct: settings.direct.clone(), peers });
+        let router = Rc::new(Router { servers, direct: settings.direct.clone() });
         let (mut listeners, mut selections) = (JoinSet::new(), Vec::new());
         for selection in [Selection::Cluster, Selection::ControlPlane] {
             let socket = paths.configuration(&format!("{}.sock", selection.name()));
@@ -171,9 +149,7 @@ impl Router {
         let Some(target) = connect_target(&head) else {
             return reject(&mut client, "the destination is not a host and a port").await;
         };
-        if selection == Selection::ControlPlane
-            && (is_listed(target, &self.direct) || self.peers.contain(target).await)
-        {
+        if selection == Selection::ControlPlane && is_listed(target, &self.direct) {
             return connect_directly(client, target).await;
         }
         match self.servers.open(target).await {
@@ -206,23 +182,4 @@ async fn connect_directly(mut client: UnixStream, target: &str) -> io::Result<()
 async fn reject(client: &mut UnixStream, why: &str) -> io::Result<()> {
     let why: String = why.chars().filter(|character| matches!(character, ' '..='~')).take(300).collect();
     client.write_all(format!("HTTP/1.1 503 {why}\r\nContent-Length: 0\r\n\r\n").as_bytes()).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn only_the_api_port_of_an_api_server_is_a_peer() {
-        let peers = Peers { name: "10.0.0.2:8686".parse().ok(), own: "10.0.0.1:6443".parse().unwrap() };
-        for (target, expected) in [
-            ("10.0.0.1:6443", true),
-            ("10.0.0.2:6443", true),
-            ("10.0.0.2:8686", false),
-            ("10.0.0.3:6443", false),
-            ("localhost:6443", false),
-        ] {
-            assert_eq!(peers.contain(target).await, expected, "{target}");
-        }
-    }
 }

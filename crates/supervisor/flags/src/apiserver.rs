@@ -11,7 +11,6 @@ use crate::argument::{ArgumentError, Arguments, Rules, entries, flag_value};
 use crate::authentication::JWKS_PATH;
 use crate::etcd::TlsServerFiles;
 use crate::leader_elected::{ALLOWED_FRONT_PROXY_NAME, RequestHeader, TLS_CIPHER_SUITES};
-use crate::peer_proxy::peer_proxy_enabled;
 use crate::reserved::{EMULATION, FILE, Reservation, Reserved};
 use crate::watch_cache::low_power_gate;
 
@@ -53,8 +52,7 @@ pub struct ApiserverFlags {
     pub bind_address: IpAddr,
     /// The listen port.
     pub secure_port: u16,
-    /// The address at which other API servers reach this one. It is never published as an endpoint
-    /// of the `kubernetes` Service.
+    /// This API server's own address. It is never published as an endpoint of the `kubernetes` Service.
     pub advertise_address: IpAddr,
     /// Service CIDRs, one per IP family.
     pub service_subnets: Vec<String>,
@@ -66,7 +64,7 @@ pub struct ApiserverFlags {
     pub serving: TlsServerFiles,
     /// The CA of the front proxy, which is the API server itself.
     pub request_header: RequestHeader,
-    /// The front proxy's client certificate, for aggregated API servers and peers.
+    /// The front proxy's client certificate, for aggregated API servers.
     pub front_proxy_certificate: PathBuf,
     /// The front-proxy client's key.
     pub front_proxy_key: PathBuf,
@@ -196,9 +194,6 @@ pub fn kube_apiserver(
     serving(&mut arguments, flags);
     tokens(&mut arguments, flags);
     outbound(&mut arguments, flags);
-    if peer_proxy_enabled(version, user)? {
-        arguments.file("peer-ca-file", &flags.serving.trusted_authority);
-    }
     // kube-apiserver exits if a plugin is both enabled and disabled.
     if !entries(user, "disable-admission-plugins")?.iter().any(|plugin| plugin == "NodeRestriction") {
         arguments.set("enable-admission-plugins", "NodeRestriction");

@@ -16,7 +16,6 @@ mod extra_arguments;
 mod feature_gates;
 mod konnectivity;
 mod leader_elected;
-mod peer_proxy;
 mod reserved;
 mod scheduler;
 pub mod skew;

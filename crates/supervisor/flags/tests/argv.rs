@@ -132,36 +132,22 @@ fn apiserver_of_every_version() {
 }
 
 #[test]
-fn a_single_apiserver_without_peer_proxy() {
+fn a_single_apiserver_with_extra_arguments() {
     let flags = ApiserverFlags { goaway_chance: None, send_retry_after: false, ..apiserver_flags() };
-    let user = [
-        "--feature-gates=UnknownVersionInteroperabilityProxy=false".to_owned(),
-        "--enable-admission-plugins=PodNodeSelector".to_owned(),
-        "--audit-log-path=-".to_owned(),
-    ];
+    let user = ["--enable-admission-plugins=PodNodeSelector".to_owned(), "--audit-log-path=-".to_owned()];
     let argv = supervisor_flags::kube_apiserver(version("v1.37.2"), &flags, &user).unwrap();
-    assert!(!argv.iter().any(|argument| argument.starts_with("--peer-ca-file")));
     assert!(!argv.iter().any(|argument| argument.starts_with("--goaway-chance")));
     assert!(argv.contains(&"--enable-admission-plugins=NodeRestriction,PodNodeSelector".to_owned()));
     assert_eq!(argv.last().unwrap(), "--audit-log-path=-");
+}
 
-    let knows_peers = |user: &[&str]| {
-        let user: Vec<String> = user.iter().map(ToString::to_string).collect();
-        let argv = supervisor_flags::kube_apiserver(version("v1.37.2"), &flags, &user).unwrap();
-        argv.iter().any(|argument| argument.starts_with("--peer-ca-file"))
-    };
-    for off in [
-        &["--feature-gates=AllBeta=false"][..],
-        &["--feature-gates", "kube:AllAlpha=true,kube:UnknownVersionInteroperabilityProxy=False"],
-    ] {
-        assert!(!knows_peers(off), "{off:?}");
-    }
-    for on in [
-        &[][..],
-        &["--feature-gates=UnknownVersionInteroperabilityProxy=true", "--feature-gates=AllBeta=false"],
-        &["--feature-gates=AllAlpha=true"],
-    ] {
-        assert!(knows_peers(on), "{on:?}");
+/// See `docs/design/api-servers.md#mixed-versions`.
+#[test]
+fn no_version_merges_the_discovery_of_its_peers() {
+    for minor in [35, 36, 37, 38, 99] {
+        let argv =
+            supervisor_flags::kube_apiserver(version(&format!("v1.{minor}.0")), &apiserver_flags(), &[]);
+        assert!(!argv.unwrap().join(" ").contains("--peer-ca-file"), "1.{minor}");
     }
 }
 
@@ -185,7 +171,7 @@ fn low_power_turns_stall_resume_off_where_the_version_and_the_user_allow_it() {
 }
 
 #[test]
-fn the_emulated_version_selects_the_flags_and_is_no_extra_argument() {
+fn the_emulated_version_is_passed_on_and_is_no_extra_argument() {
     let version = version("1.36.3").emulating(Some(version("1.35.4"))).unwrap();
     let all = |user: &[String]| {
         [
@@ -195,7 +181,7 @@ fn the_emulated_version_selects_the_flags_and_is_no_extra_argument() {
         ]
     };
     for argv in all(&[]).map(|it| it.unwrap().join(" ")) {
-        assert!(argv.ends_with("--emulated-version=1.35") && !argv.contains("--peer-ca-file"), "{argv}");
+        assert!(argv.ends_with("--emulated-version=1.35"), "{argv}");
     }
     for rejected in all(&["--emulated-version=1.35".to_owned()]) {
         assert!(rejected.unwrap_err().to_string().ends_with("set emulatedVersion instead"));

@@ -6,8 +6,8 @@
 instance:
   # -- Name of this instance. In a cluster, it must be the Pod's name. Defaults to the hostname.
   name: ""
-  # -- IP addresses of this instance, such as the Pod's `status.podIPs`. An API server advertises
-  # the first one to the other API servers.
+  # -- IP addresses of this instance, such as the Pod's `status.podIPs`. An API server uses
+  # the first one as its `--advertise-address`.
   addresses: []
   # -- UID of this Pod. If it is set, a supervisor reports rejected arguments as Events, and shows
   # them on `/statusz` for five minutes before it exits.
