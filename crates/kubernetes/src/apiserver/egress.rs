@@ -6,6 +6,7 @@
 //! own webhooks.
 
 mod destination;
+mod dial;
 mod relay;
 mod servers;
 

@@ -62,7 +62,7 @@ async fn api_servers_reach_only_the_workers_network_and_survive_a_rollout() {
     .await;
 
     cluster.only_valid_tokens_are_accepted(&servers).await;
-    let _agent = cluster.agent("agent", &cluster.token("konnectivity-agent", AUDIENCE).await);
+    let _agent = cluster.agent("worker", "agent", &cluster.token("konnectivity-agent", AUDIENCE).await);
     for server in &servers {
         until_agents(server, 1).await;
     }
@@ -93,7 +93,7 @@ async fn api_servers_reach_only_the_workers_network_and_survive_a_rollout() {
 
     // apiServer.directEgress applies to webhook URLs, and never to proxy subresources.
     let why = cluster.page(8443).await.unwrap_err();
-    assert!(why.contains("a konnectivity agent cannot connect"), "{why}");
+    assert!(why.contains("a konnectivity agent cannot connect to it (connection refused)"), "{why}");
     assert_eq!(operators_webhook.load(Ordering::Relaxed), 0);
     cluster.webhook(8443, &pages).await;
     eventually("the operator's webhook is called", TIMEOUT, async || {
@@ -102,6 +102,41 @@ async fn api_servers_reach_only_the_workers_network_and_survive_a_rollout() {
     })
     .await;
     assert_eq!(in_management.load(Ordering::Relaxed), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pods_are_reached_although_one_worker_has_no_route() {
+    if !reexec_in_namespaces(&["--net", "--mount"], TEST_TIMEOUT).await {
+        return;
+    }
+    let management = Management::new(&[]).await;
+    let cluster = Cluster::new(&management).await;
+    shell(
+        "ip netns add broken; ip link add second type veth peer name eth0 netns broken
+         ip address add 198.51.100.1/24 dev second; ip link set second up
+         ip -n broken address add 198.51.100.2/24 dev eth0; ip -n broken link set eth0 up
+         ip -n broken link set lo up; ip -n broken route add 192.0.2.0/24 via 198.51.100.1",
+    )
+    .await;
+    let pages = Pages::new(POD_IP);
+    pages.serve(listen_on_worker(443), "worker");
+    let servers = [cluster.server(0).await, cluster.server(1).await];
+    let _api_server = cluster.api_server().await;
+    let token = cluster.token("konnectivity-agent", AUDIENCE).await;
+    let _agents = ["worker", "broken"].map(|node| cluster.agent(node, node, &token));
+    for server in &servers {
+        until_agents(server, 2).await;
+    }
+    eventually("a page", TIMEOUT, async || cluster.page(443).await).await;
+
+    // Each port needs its own dial.
+    let mut failed = Vec::new();
+    for port in 9000..9040 {
+        pages.serve(listen_on_worker(port), "worker");
+        failed.extend(cluster.page(port).await.err());
+    }
+    // Agents are picked at random, so one dial in 256 fails. With a single attempt, half of them would.
+    assert!(failed.len() <= 4, "{failed:?}");
 }
 
 /// The control plane of `pilothouse up`, which serves as both clusters, and its tunnel.
@@ -196,12 +231,12 @@ impl<'a> Cluster<'a> {
     }
 
     /// Starts an agent without identifiers, which the server's own /readyz does not count.
-    fn agent(&self, name: &str, token: &str) -> Child {
+    fn agent(&self, node: &str, name: &str, token: &str) -> Child {
         let file = self.management.home(&format!("{name}.token"));
         base_fs::write_private(&file, token.trim().as_bytes()).unwrap();
         let bundle = self.management.plane.state_directory().join("trust/cluster.crt");
         let line = format!(
-            "exec ip netns exec worker {} --proxy-server-host={SERVICE} --proxy-server-port=8132 --ca-cert={} \
+            "exec ip netns exec {node} {} --proxy-server-host={SERVICE} --proxy-server-port=8132 --ca-cert={} \
              --service-account-token-path={} --kubeconfig={} --count-server-leases --server-count-source=max",
             node_tool("proxy-agent").display(),
             bundle.display(),
@@ -219,7 +254,7 @@ impl<'a> Cluster<'a> {
             ("account", self.token("other", AUDIENCE).await),
             ("audience", self.token("konnectivity-agent", "https://kubernetes.default.svc").await),
         ] {
-            let _agent = self.agent(name, &token);
+            let _agent = self.agent("worker", name, &token);
             eventually(&format!("the agent {name} is rejected"), TIMEOUT, async || {
                 let log =
                     std::fs::read_to_string(self.management.home(&format!("{name}.log"))).unwrap_or_default();

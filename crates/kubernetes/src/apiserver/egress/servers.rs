@@ -14,14 +14,13 @@ use net::health::{HealthClient, StatusDocument, StatusRegistry};
 use net::proxy::{BackendState, Backends, Balancer, DisconnectAfter, LookupError, Resolved, resolve_all};
 use net::tls::{CachedClient, TlsError, TlsFiles, client_configuration};
 use supervisor_runtime::{ReplicaService, RuntimeError};
-use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::relay::read_head;
+use super::dial::{self, TunnelError};
 
 /// When the balancer closes the tunnels through a server. A server without agents or a draining
 /// server closes its tunnels itself.
@@ -29,29 +28,15 @@ const DISCONNECT_AFTER: DisconnectAfter =
     DisconnectAfter { unresponsive: Duration::from_secs(3), not_serving: None, terminating: None };
 /// Timeout of a status request. The balancer applies a shorter timeout of its own.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout of the TLS handshake with a server. A handshake takes milliseconds, unless the server hangs.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a server has to open a tunnel. This exceeds the 10 s that it gives its agent to dial.
+/// The most attempts that run in addition to one for each dial. Each uses a file descriptor.
+const MAX_PARALLEL_ATTEMPTS: usize = 128;
+/// How long a server has for the TLS handshake, and then to open a tunnel. This exceeds the 10 s that
+/// it gives its agent to dial.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(12);
 /// How often a tunnel through a draining server checks whether another server is serving.
 const REPLACEMENT_INTERVAL: Duration = Duration::from_millis(250);
 /// A name in every serving certificate. The front-proxy CA signs for no other server.
 const SERVER_NAME: &str = "localhost";
-
-/// No tunnel can be opened. kube-apiserver passes the message on to its client.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum TunnelError {
-    #[error(transparent)]
-    Tls(#[from] TlsError),
-    #[error("no konnectivity server is reachable; run `pilothouse status`")]
-    NoServer,
-    #[error(
-        "no konnectivity agent is connected; check the nodes and the konnectivity-agent Pods in kube-system"
-    )]
-    NoAgent,
-    #[error("a konnectivity agent cannot connect to it ({status})")]
-    Destination { status: String },
-}
 
 /// The konnectivity servers of a control plane.
 pub(super) struct Servers {
@@ -60,6 +45,7 @@ pub(super) struct Servers {
     identity: TlsFiles,
     connector: RefCell<Option<CachedClient<TlsConnector>>>,
     sequence: Cell<usize>,
+    parallel: Semaphore,
 }
 
 impl Servers {
@@ -77,24 +63,36 @@ impl Servers {
         };
         let report = move |line: &str| registry.detail("konnectivityServers", line);
         let balancer = Balancer::start("konnectivity server", probes, DISCONNECT_AFTER, report);
-        Ok(Self { balancer, draining, identity, connector: RefCell::default(), sequence: Cell::new(0) })
+        Ok(Self {
+            balancer,
+            draining,
+            identity,
+            connector: RefCell::default(),
+            sequence: Cell::new(0),
+            parallel: Semaphore::new(MAX_PARALLEL_ATTEMPTS),
+        })
     }
 
-    /// Returns a tunnel to `target` and the server that carries it. A server that fails or has no
-    /// agent is skipped.
+    /// Returns a tunnel to `target` and the server that carries it.
     pub(super) async fn open(&self, target: &str) -> Result<(SocketAddr, TlsStream<TcpStream>), TunnelError> {
         let connector = self.connector().await?;
         let sequence = self.sequence.replace(self.sequence.get().wrapping_add(1));
+        let attempt = |number: usize| self.attempt(&connector, sequence.wrapping_add(number), target);
+        dial::repeat(&self.parallel, attempt).await
+    }
+
+    /// Lets one agent dial `target`. A server that fails or has no agent is skipped.
+    async fn attempt(
+        &self,
+        connector: &TlsConnector,
+        sequence: usize,
+        target: &str,
+    ) -> Result<(SocketAddr, TlsStream<TcpStream>), TunnelError> {
         let (mut tried, mut why) = (Vec::new(), TunnelError::NoServer);
         while let Some((server, stream)) = self.balancer.connect(sequence, &mut tried).await {
-            match request(&connector, stream, target).await {
-                Ok((status, tunnel)) if status.starts_with("200") => return Ok((server, tunnel)),
-                // A server without agents answers 500 in 0.36.0, and 503 in 0.37.2.
-                Ok((status, _)) if status.starts_with("500") || status.starts_with("503") => {
-                    why = TunnelError::NoAgent;
-                }
-                // The destination is at fault, so another server would only double the delay.
-                Ok((status, _)) => return Err(TunnelError::Destination { status }),
+            match request(connector, stream, target).await {
+                Ok(Err(TunnelError::NoAgent)) => why = TunnelError::NoAgent,
+                Ok(answer) => return answer.map(|tunnel| (server, tunnel)),
                 Err(error) => {
                     tracing::warn!(%server, %error, "cannot open a tunnel through a konnectivity server");
                 }
@@ -131,20 +129,15 @@ impl Servers {
     }
 }
 
-/// Sends a CONNECT request. Returns the status, such as `200 OK`, and the stream.
+/// Runs [`dial::request`] over TLS.
 async fn request(
     connector: &TlsConnector,
     stream: TcpStream,
     target: &str,
-) -> io::Result<(String, TlsStream<TcpStream>)> {
+) -> io::Result<Result<TlsStream<TcpStream>, TunnelError>> {
     let name = SERVER_NAME.try_into().map_err(io::Error::other)?;
-    let mut tunnel = timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await??;
-    tunnel.write_all(format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n\r\n").as_bytes()).await?;
-    tunnel.flush().await?;
-    let head = timeout(DIAL_TIMEOUT, read_head(&mut tunnel)).await??;
-    let status =
-        head.lines().next().and_then(|line| line.split_once(' ')).map_or("", |(_version, status)| status);
-    Ok((status.to_owned(), tunnel))
+    let tunnel = timeout(DIAL_TIMEOUT, connector.connect(name, stream)).await??;
+    timeout(DIAL_TIMEOUT, dial::request(tunnel, target)).await?
 }
 
 /// Probes each server through its supervisor, which alone knows about a drain.
