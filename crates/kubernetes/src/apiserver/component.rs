@@ -268,7 +268,7 @@ impl Supervised for Apiserver {
         self.monitors.loaded.child_starts(&self.config_files.files());
         self.monitors.missing_keys.child_starts(self.etcd.quorum.clone(), self.context.clone());
         self.child.replace(Some(Rc::new(self.new_child(cluster, version))));
-        let direct = direct_hosts(&self.etcd.quorum.endpoints, self.configuration.advertise_address);
+        let direct = direct_hosts(&self.etcd.quorum.endpoints, self.configuration.listen_address.ip());
         Ok(ChildCommand {
             program: self.context.child.program.clone(),
             arguments: validated.argv,

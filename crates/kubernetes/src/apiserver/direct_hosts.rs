@@ -4,30 +4,22 @@ use std::net::IpAddr;
 
 use supervisor_runtime::probes::api_servers::url_host;
 
-/// The private IPv4 ranges, as first two bytes and prefix length. Pod networks lie within them.
-const PRIVATE: [([u8; 2], u32); 4] = [([10, 0], 8), ([100, 64], 10), ([172, 16], 12), ([192, 168], 16)];
+/// The private IP ranges. Go matches them only with URLs that have an IP address as their host.
+const PRIVATE: &str = "10.0.0.0/8,100.64.0.0/10,172.16.0.0/12,192.168.0.0/16,fc00::/7";
 
-/// Returns entries for `NO_PROXY`: the hosts of the `etcd_endpoints`, and the other API servers.
+/// Returns entries for `NO_PROXY`: the hosts of the `etcd_endpoints`, the `bind_address` at which
+/// kube-apiserver connects to itself, and the private IP ranges.
 ///
-/// API servers forward requests to each other's Pod IPs during an upgrade. Those IPs are not known
-/// in advance, so this lists the network around the API server's `own` address.
-pub(crate) fn direct_hosts(etcd_endpoints: &[String], own: IpAddr) -> String {
+/// kube-apiserver addresses kubelets and aggregated APIs by IP. Since 1.37, it does the same for
+/// webhooks that name a Service, so `.svc` does not match them. `network.podSubnets` would miss
+/// nodes, Pods in the host network, and network plugins that have their own ranges.
+pub(crate) fn direct_hosts(etcd_endpoints: &[String], bind_address: IpAddr) -> String {
     etcd_endpoints
         .iter()
         .filter_map(|url| url_host(url))
-        .chain([network_around(own)])
+        .chain([bind_address.to_string(), PRIVATE.to_owned()])
         .collect::<Vec<_>>()
         .join(",")
-}
-
-/// Returns a CIDR around `address`: its private range, or else a /16, or a /48 for IPv6. The host
-/// bits stay set, because Go ignores them.
-fn network_around(address: IpAddr) -> String {
-    let IpAddr::V4(address) = address else { return format!("{address}/48") };
-    let contains = |([first, second], length): &([u8; 2], u32)| {
-        (address.to_bits() ^ u32::from_be_bytes([*first, *second, 0, 0])).leading_zeros() >= *length
-    };
-    format!("{address}/{}", PRIVATE.into_iter().find(contains).map_or(16, |(_, length)| length))
 }
 
 #[cfg(test)]
@@ -35,11 +27,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn etcd_and_the_pod_network_are_listed() {
+    fn etcd_and_the_private_ranges_are_listed() {
         let endpoints = ["https://etcd.example:2379", "https://[fd00::5]:2379"].map(str::to_owned);
-        assert_eq!(direct_hosts(&endpoints, [172, 20, 1, 2].into()), "etcd.example,fd00::5,172.20.1.2/12");
-        for network in ["10.244.0.7/8", "100.96.0.1/10", "172.32.0.1/16", "fd00:1::7/48"] {
-            assert_eq!(network_around(network.split('/').next().unwrap().parse().unwrap()), network);
-        }
+        assert_eq!(
+            direct_hosts(&endpoints, [192, 0, 2, 2].into()),
+            format!("etcd.example,fd00::5,192.0.2.2,{PRIVATE}")
+        );
     }
 }

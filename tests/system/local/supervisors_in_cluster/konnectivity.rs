@@ -13,7 +13,8 @@ use std::time::Duration;
 use base_names::Component;
 use base_process::{Child, ChildExit, Output, Signal, Spawn};
 use base64::Engine as _;
-use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::api::core::v1::{ConfigMap, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, PostParams};
 use nix::sched::{CloneFlags, setns};
 use serde_json::{Value, json};
@@ -99,6 +100,16 @@ async fn api_servers_reach_only_the_workers_network_and_survive_a_rollout() {
     eventually("the operator's webhook is called", TIMEOUT, async || {
         write().await?;
         if operators_webhook.load(Ordering::Relaxed) > 0 { Ok(()) } else { Err("not yet".to_owned()) }
+    })
+    .await;
+
+    // A webhook that names a Service bypasses the API server's HTTPS_PROXY.
+    let named = Pages::new(&format!("page.{NAMESPACE}.svc"));
+    let behind_service = named.serve(listen_on_worker(9443), "service");
+    cluster.service_webhook(9443, &named).await;
+    eventually("the Service's webhook is called", TIMEOUT, async || {
+        write().await?;
+        if behind_service.load(Ordering::Relaxed) > 0 { Ok(()) } else { Err("not yet".to_owned()) }
     })
     .await;
     assert_eq!(in_management.load(Ordering::Relaxed), 0);
@@ -276,14 +287,32 @@ impl<'a> Cluster<'a> {
 
     /// Makes a fail-closed webhook at this port of [`POD_IP`] check all new ConfigMaps of the namespace.
     async fn webhook(&self, port: u16, pages: &Pages) {
-        let bundle = base64::engine::general_purpose::STANDARD.encode(&pages.certificate);
+        self.apply_webhook(json!({ "url": format!("https://{POD_IP}:{port}/") }), pages).await;
+    }
+
+    /// Like [`Self::webhook`], through a Service.
+    async fn service_webhook(&self, port: u16, pages: &Pages) {
+        let service = json!({ "metadata": { "name": "page" }, "spec": { "ports": [{ "name": "https", "port": 443 }] } });
+        self.management.create::<Service>(service).await;
+        let slice = json!({
+            "metadata": { "name": "page", "labels": { "kubernetes.io/service-name": "page" } },
+            "addressType": "IPv4",
+            "endpoints": [{ "addresses": [POD_IP], "conditions": { "ready": true } }],
+            "ports": [{ "name": "https", "port": port }],
+        });
+        self.management.create::<EndpointSlice>(slice).await;
+        self.apply_webhook(json!({ "service": { "namespace": NAMESPACE, "name": "page" } }), pages).await;
+    }
+
+    async fn apply_webhook(&self, mut target: Value, pages: &Pages) {
+        target["caBundle"] = base64::engine::general_purpose::STANDARD.encode(&pages.certificate).into();
         let webhook: Value = json!({
             "apiVersion": "admissionregistration.k8s.io/v1",
             "kind": "ValidatingWebhookConfiguration",
             "metadata": { "name": "page" },
             "webhooks": [{
                 "name": "page.example.com",
-                "clientConfig": { "url": format!("https://{POD_IP}:{port}/"), "caBundle": bundle },
+                "clientConfig": target,
                 "rules": [{ "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["CREATE"] }],
                 "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": NAMESPACE } },
                 // The API server of `pilothouse up` has no tunnel, and controllers write through it.

@@ -41,6 +41,11 @@ pub(crate) fn prepare_pod(
     let mut spawn = Spawn::new(binary(component.supervisor()))
         .arguments(["run", &format!("--set-json={common}"), &format!("--set-json={values}")])
         .hostname(name);
+    if component == Component::KubeApiserver {
+        // Some platforms inject a proxy. No connection to etcd, a Pod or a webhook may use it.
+        spawn =
+            spawn.environment("HTTPS_PROXY", "http://127.0.0.1:1").environment("NO_PROXY", ".cluster.local");
+    }
     if let Some(child) = child {
         spawn = spawn.arguments(["--"]).arguments([child]);
     }
