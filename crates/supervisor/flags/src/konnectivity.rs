@@ -96,6 +96,8 @@ pub fn konnectivity_server(flags: &KonnectivityFlags, user: &[String]) -> Result
         // By default, the agent of a dead node would be chosen for an hour. gRPC waits another 20 s
         // for the answer to a ping, and 0.36 has no flag for that.
         .set("keepalive-time", "10s")
+        // 0.36.0 does not notice that a client has given up, so blocked dials would pile up. It also
+        // disconnects an agent that accepts no dial for this long.
         .set("backend-dial-timeout", "10s")
         // The default of 4 logs several lines for each connection.
         .set("v", 1);
