@@ -3,6 +3,7 @@
 mod container;
 mod evictions;
 mod fields;
+mod node;
 mod pod;
 mod workload;
 
@@ -128,7 +129,7 @@ fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
     let workloads: Vec<Workload> = observation.workloads().collect();
     let installation = observation.installation();
     let Observation { mut pods, mut answers, .. } = observation;
-    flag_unresponsive_nodes(&pods, &mut answers);
+    let failed_nodes = node::failures(&pods, &answers, now);
     pods.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
     let mut rows = Vec::new();
     for component in Component::ALL {
@@ -145,6 +146,8 @@ fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
                 let mut row =
                     InstanceStatus { superseded: !is_current, ..pod::row(pod, component, answer, now) };
                 row.problems.extend(container::out_of_memory(pod, component, &installation, now));
+                let failure = row.node.as_ref().and_then(|node| failed_nodes.get(node));
+                row.problems.extend(failure.filter(|_| !row.ready).cloned());
                 rows.push(row);
             }
         }
@@ -154,28 +157,6 @@ fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
         rows.extend(workloads.iter().flat_map(|workload| workload.rows(&pods, progress.as_deref())));
     }
     rows
-}
-
-/// Points out a node whose Pods are all unresponsive while other Pods respond. Kubernetes takes
-/// almost a minute to mark such a node as lost.
-fn flag_unresponsive_nodes(pods: &[Pod], answers: &mut BTreeMap<String, Answer>) {
-    let mut by_node: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for pod in pods.iter().filter(|pod| answers.contains_key(name_of(&pod.metadata))) {
-        let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
-        by_node.entry(node).or_default().push(name_of(&pod.metadata));
-    }
-    if answers.values().all(Result::is_err) {
-        return;
-    }
-    for (node, names) in by_node {
-        if names.len() > 1 && names.iter().all(|name| answers[*name].is_err()) {
-            for name in names {
-                if let Some(Err(failure)) = answers.get_mut(name) {
-                    failure.unresponsive_node = Some(node.to_owned());
-                }
-            }
-        }
-    }
 }
 
 /// Returns the health port of a Pod if its supervisor is running.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use base_names::Component;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DeleteParams};
+use net::health::Reason;
 use test_harness::hosted::{COMPONENTS, HostedPlane, PodView, Release, Tenant, node_of, with_release};
 use test_harness::{Instance, Load, RowState, Status, assert_no_failures, eventually};
 use test_load::Report;
@@ -222,7 +223,8 @@ async fn status_names_the_dead_node(plane: &HostedPlane<'_>, tenant: &Tenant, vi
         let message = format!("node {node} has stopped reporting");
         let reported =
             status.rows.iter().filter(there).any(|row| !row.ready && row.reason.starts_with(&message));
-        if reported { Ok(()) } else { Err(status.not_ready()) }
+        let is_cause = status.verdict.is_degraded_by(Reason::ManagementNodeNotReady, &message);
+        if reported && is_cause { Ok(()) } else { Err(status.not_ready()) }
     })
     .await;
 }

@@ -160,7 +160,7 @@ fn on_lost_node(pod: &Pod, component: Component) -> Option<PodState> {
 
 /// Detects a lost node by the mark of the node controller: the Pod is not ready, has no reason, and
 /// its containers are ready. A kubelet never reports that combination.
-fn lost_node_condition(pod: &Pod) -> Option<&PodCondition> {
+pub(super) fn lost_node_condition(pod: &Pod) -> Option<&PodCondition> {
     pod.condition("ContainersReady").filter(|containers| containers.status == "True")?;
     pod.condition("Ready").filter(|ready| ready.status != "True" && ready.reason.is_none())
 }
@@ -188,25 +188,19 @@ pub type Answer = Result<Box<StatusDocument>, NoAnswer>;
 #[derive(Debug)]
 pub struct NoAnswer {
     cause: Box<dyn Error + Send + Sync>,
-    /// The Pod's node, if none of the Pods on that node responds.
-    pub(super) unresponsive_node: Option<String>,
 }
 
 impl NoAnswer {
     /// Wraps the error of a port forward or of a direct request.
     #[must_use]
     pub fn new(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self { cause: cause.into(), unresponsive_node: None }
+        Self { cause: cause.into() }
     }
 }
 
 impl fmt::Display for NoAnswer {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&error_chain(self.cause.as_ref()))?;
-        if let Some(node) = &self.unresponsive_node {
-            write!(formatter, "; no other Pod on {node} responds either")?;
-        }
-        Ok(())
+        formatter.write_str(&error_chain(self.cause.as_ref()))
     }
 }
 

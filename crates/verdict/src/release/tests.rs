@@ -2,6 +2,7 @@
 
 mod causes;
 mod cluster;
+mod nodes;
 mod pods;
 mod rollouts;
 mod workloads;

@@ -44,8 +44,12 @@ pub(super) fn of_instance(
         // A killed process logs nothing.
         more_memory = (instance.cause == Cause::Exited).then(|| problem.remedy.clone());
     }
-    let is_explained =
-        problems.iter().any(|it| matches!(it.reason, Reason::ChangeRejected | Reason::EtcdRejectsWrites));
+    let is_explained = problems.iter().any(|it| {
+        matches!(
+            it.reason,
+            Reason::ChangeRejected | Reason::EtcdRejectsWrites | Reason::ManagementNodeNotReady
+        )
+    });
     if instance.ready {
         problems.extend(unconfirmed_keys(instance, status));
     } else if is_explained {

@@ -212,26 +212,6 @@ fn a_lost_node_is_reported_with_its_consequence() {
 }
 
 #[test]
-fn an_unresponsive_node_is_named_before_kubernetes_notices() {
-    let mut cluster = Cluster::healthy();
-    for name in ["demo-etcd-0", "demo-etcd-2", "demo-kube-apiserver-5c4b-bbbbb"] {
-        cluster.pods.get_mut(name).unwrap()["spec"]["nodeName"] = json!("node-2");
-    }
-    for name in [ETCD, API_SERVER] {
-        cluster.answers.insert(name.to_owned(), Err("no response within 5s".to_owned()));
-    }
-    cluster.answers.insert("demo-etcd-2".to_owned(), Err("no response within 5s".to_owned()));
-    let silent = "its health endpoints do not respond: no response within 5s";
-    assert_eq!(cluster.row(ETCD).reason, format!("{silent}; no other Pod on node-1 responds either"));
-    assert_eq!(cluster.row("demo-etcd-2").reason, silent, "other Pods on its node respond");
-    // If no Pod responds, the cause may be the network path instead of a node.
-    for answer in cluster.answers.values_mut() {
-        *answer = Err("no response within 5s".to_owned());
-    }
-    assert_eq!(cluster.row(ETCD).reason, silent);
-}
-
-#[test]
 fn a_terminating_pod_on_a_lost_node_shows_both_facts() {
     let mut cluster = Cluster::healthy();
     lose_node(&mut cluster, API_SERVER);
