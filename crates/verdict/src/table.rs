@@ -8,7 +8,7 @@ use tabwriter::TabWriter;
 use time::OffsetDateTime;
 
 use crate::row::{ControlPlaneStatus, InstanceStatus};
-use crate::verdict::{Finding, Health, Verdict};
+use crate::verdict::{Finding, Health, ROOT_CAUSES, Verdict};
 
 /// The reason comes last, so that it can be cut.
 const HEADINGS: [&str; 9] =
@@ -72,6 +72,13 @@ fn paragraphs<'a>(findings: impl IntoIterator<Item = &'a Finding>, width: usize)
 fn headline(verdict: &Verdict, width: usize) -> String {
     let line = match (verdict.cause(), verdict.health) {
         (Some(cause), Health::Paused) => format!("Paused: {cause}"),
+        // This line is never cut, because the name of a node alone can fill it.
+        (Some(cause @ Finding { problem, instances }), health) if ROOT_CAUSES.contains(&problem.reason) => {
+            let names_object = problem.reason == Reason::ManagementNodeNotReady
+                || instances.iter().any(|name| problem.message.contains(name));
+            let text = if names_object { problem.message.clone() } else { cause.to_string() };
+            return format!("{health} ({}): {}\n", problem.reason, one_line(&text));
+        }
         // cluster-bootstrap reports problems of the hosted cluster, so its name would mislead.
         (Some(Finding { problem, .. }), health) if problem.reason != Reason::InstanceNotReady => {
             format!("{health} ({}): {}", problem.reason, problem.message)

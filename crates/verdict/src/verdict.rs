@@ -1,5 +1,6 @@
 //! Decides the conditions of a control plane from the status of its instances. No I/O.
 
+mod causes;
 mod problems;
 
 use std::fmt;
@@ -8,6 +9,8 @@ use net::health::{Effect, OnWait, Problem, Reason};
 use serde::Serialize;
 use time::OffsetDateTime;
 
+pub(crate) use self::causes::ROOT_CAUSES;
+use self::causes::{Causes, Located};
 use crate::row::{ControlPlaneStatus, InstanceStatus};
 
 /// The health of a control plane. Every command that judges health uses this.
@@ -17,7 +20,7 @@ pub struct Verdict {
     pub health: Health,
     /// Available, Degraded and Progressing.
     pub conditions: [Condition; 3],
-    /// All problems, the most severe first.
+    /// The problems that follow from no other, the most severe first.
     pub problems: Vec<Finding>,
 }
 
@@ -89,18 +92,24 @@ impl Verdict {
     /// Judges a control plane.
     #[must_use]
     pub fn of(status: &ControlPlaneStatus, now: OffsetDateTime) -> Self {
-        let mut problems = Vec::new();
-        for problem in problems::of_control_plane(status, now) {
-            merge(&mut problems, problem, None);
-        }
-        // One remedy is enough for a control plane that was stopped.
-        for instance in status.instances.iter().filter(|_| !status.is_stopped() && !status.is_paused()) {
-            for problem in problems::of_instance(instance, status, now) {
-                merge(&mut problems, problem, Some(&instance.name));
+        let all = all_problems(status, now);
+        let causes = Causes::new(status, &all, now);
+        let attributed = all.iter().map(|(problem, instance)| match causes.of(problem, *instance) {
+            // The cause takes over the consequences, so neither a condition nor `wait` changes.
+            Some(cause) if !status.is_stopped() && !status.is_paused() => {
+                (Problem { effect: problem.effect, on_wait: problem.on_wait, ..cause.clone() }, None)
             }
-        }
-        for finding in &mut problems {
-            status.installation.adapt(&mut finding.problem);
+            _ => (problem.clone(), *instance),
+        });
+        Self::from_problems(status, attributed.collect())
+    }
+
+    fn from_problems(status: &ControlPlaneStatus, all: Vec<Located<'_>>) -> Self {
+        let mut problems = Vec::new();
+        for (mut problem, instance) in all {
+            status.installation.adapt(&mut problem);
+            problems
+                .push(Finding { problem, instances: instance.iter().map(|it| it.name.clone()).collect() });
         }
         problems.sort_by_key(|it| (severity(it.problem.effect), it.problem.reason));
         let is_degraded = problems.iter().any(|it| it.problem.effect == Effect::Degraded);
@@ -114,7 +123,11 @@ impl Verdict {
             Some(Effect::Notice) | None => Health::Ready,
         };
         let conditions = [ConditionType::Available, ConditionType::Degraded, ConditionType::Progressing];
-        Self { health, conditions: conditions.map(|kind| Condition::new(kind, &problems)), problems }
+        Self {
+            health,
+            conditions: conditions.map(|kind| Condition::new(kind, &problems)),
+            problems: merged(problems),
+        }
     }
 
     /// Returns whether the control plane is paused or available, and not degraded.
@@ -173,20 +186,31 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Adds a problem, unless another instance has the same one.
-fn merge(findings: &mut Vec<Finding>, problem: Problem, instance: Option<&String>) {
-    let is_same = |known: &Problem| {
-        known.reason == problem.reason && known.effect == problem.effect && known.message == problem.message
-    };
-    match findings.iter_mut().find(|known| is_same(&known.problem)) {
-        Some(known) => {
-            known.instances.extend(instance.cloned());
-            if problem.on_wait == OnWait::Fail {
-                known.problem.on_wait = OnWait::Fail;
-            }
-        }
-        None => findings.push(Finding { problem, instances: instance.into_iter().cloned().collect() }),
+fn all_problems(status: &ControlPlaneStatus, now: OffsetDateTime) -> Vec<Located<'_>> {
+    let mut all: Vec<_> = problems::of_control_plane(status, now).into_iter().map(|it| (it, None)).collect();
+    // One remedy is enough for a control plane that was stopped.
+    for instance in status.instances.iter().filter(|_| !status.is_stopped() && !status.is_paused()) {
+        all.extend(problems::of_instance(instance, status, now).into_iter().map(|it| (it, Some(instance))));
     }
+    all
+}
+
+/// Lists each problem once, with its first effect and its strictest consequence for `wait`.
+fn merged(sorted: Vec<Finding>) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = Vec::new();
+    for Finding { problem, instances } in sorted {
+        let is_same = |known: &Problem| known.reason == problem.reason && known.message == problem.message;
+        match findings.iter_mut().find(|known| is_same(&known.problem)) {
+            Some(known) => {
+                known.instances.extend(instances);
+                if problem.on_wait == OnWait::Fail || known.problem.on_wait == OnWait::Report {
+                    known.problem.on_wait = problem.on_wait;
+                }
+            }
+            None => findings.push(Finding { problem, instances }),
+        }
+    }
+    findings
 }
 
 /// Returns 0 for the most severe effect.

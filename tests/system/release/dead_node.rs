@@ -7,10 +7,11 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{Api, Patch, PatchParams};
+use net::health::Reason;
 use serde_json::json;
-use test_harness::eventually;
 use test_harness::hosted::node_failure::{OpenLoopClients, until_monitored};
 use test_harness::hosted::{HostedPlane, Tenant, Workers};
+use test_harness::{Status, eventually};
 
 use crate::hosted::node_failure::{
     TIMEOUT, claims, pod_on, until_only_node_3_serves, until_waits_for_own_node,
@@ -64,6 +65,12 @@ async fn the_node_dies(workers: &Workers<'_>) {
     println!("{:?}", clients.finish().await);
     assert_eq!(transitions(workers).await, before);
     workers.until_add_ons_ready().await;
+    eventually("the status names the node instead of its Pods", TIMEOUT, async || {
+        let verdict = Status::of(plane.release, workers.tenant.kubeconfig()).await.verdict;
+        let is_named = verdict.is_degraded_by(Reason::ManagementNodeNotReady, "node-2");
+        if is_named && verdict.find(Reason::InstanceNotReady, "").is_none() { Ok(()) } else { Err(verdict) }
+    })
+    .await;
 }
 
 /// Waits for the first heartbeat of worker-1 after `time`. Returns when the kubelet sent it.

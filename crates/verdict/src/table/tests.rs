@@ -135,6 +135,14 @@ fn what_prevents_sleep_is_shown_only_while_the_api_server_runs() {
     assert!(!table_in(State::Starting).contains("awake"));
 }
 
+#[test]
+fn the_first_line_names_a_root_cause_in_full() {
+    let (mut rows, message) = (rows(), "slow ".repeat(30));
+    rows[0].problems.push(net::health::Problem::new(Reason::EtcdDiskSlow, &message, ""));
+    let text = table(&rows, now());
+    assert!(text.starts_with(&format!("Unavailable (EtcdDiskSlow): etcd-0: {message}\n")), "{text}");
+}
+
 proptest::proptest! {
     #[test]
     fn any_text_fits_the_layout(text in "([a-zä\r\t\n]{1,30} ){0,60}") {

@@ -13,7 +13,7 @@ const ROLLOUT_PATIENCE: Duration = Duration::minutes(5);
 /// How long after a start a leader or an agent may be missing. A Lease expires after 15 s.
 const SETTLE_TIME: Duration = Duration::seconds(30);
 /// How long the instances of a starting control plane normally stay in one state, including image pulls.
-const START_PATIENCE: Duration = Duration::minutes(2);
+pub(super) const START_PATIENCE: Duration = Duration::minutes(2);
 
 /// Returns what an instance reports, and why it is not ready.
 pub(super) fn of_instance(

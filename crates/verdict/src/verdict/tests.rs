@@ -269,7 +269,106 @@ fn a_revocation_must_be_bound_and_backed_up() {
     assert_eq!(behind, [ClusterBootstrap.name(), EtcdBackup.name()]);
 }
 
+fn reasons(status: &ControlPlaneStatus) -> Vec<Reason> {
+    Verdict::of(status, NOW).problems.iter().map(|it| it.problem.reason).collect()
+}
+
+/// Returns a control plane whose API does not respond, and whose scheduler has exited with `crash`.
+fn overloaded(is_disk_slow: bool, crash: &str) -> ControlPlaneStatus {
+    plane(false, |it| {
+        it.ready = !SLEEPERS.contains(&it.component);
+        match it.component {
+            Etcd if is_disk_slow => it.problems.push(Problem::new(Reason::EtcdDiskSlow, "a", "b")),
+            KubeApiserver => it.problems.push(Problem::new(Reason::APIServerOverloaded, "a", "b")),
+            ClusterBootstrap => it.problems.push(Problem::new(Reason::KubeconfigNotBound, "a", "b")),
+            KubeScheduler => {
+                it.signals.crashed = true;
+                it.details.insert(net::health::LAST_CRASH_DETAIL.to_owned(), crash.to_owned());
+            }
+            _ => {}
+        }
+    })
+}
+
+#[test]
+fn the_load_or_the_disk_is_the_only_problem() {
+    for (is_disk_slow, cause) in [(false, Reason::APIServerOverloaded), (true, Reason::EtcdDiskSlow)] {
+        let status = overloaded(is_disk_slow, "exit code 1: Leaderelection lost");
+        assert_eq!(reasons(&status), [cause]);
+        assert_eq!(summary(&status), format!("Unavailable {cause}, waits"));
+        assert_eq!(reasons(&overloaded(is_disk_slow, "panic")), [cause, Reason::InstanceNotReady]);
+    }
+}
+
+#[test]
+fn the_disk_of_one_follower_explains_no_overload() {
+    for leads in [false, true] {
+        let mut status = overloaded(true, "");
+        status.replicas.push((Etcd, 2));
+        status.instances.iter_mut().find(|it| it.component == Etcd).unwrap().leader = Some(leads);
+        assert_eq!(reasons(&status).contains(&Reason::APIServerOverloaded), !leads);
+    }
+}
+
+#[test]
+fn an_outage_lists_only_the_instances_that_cause_it() {
+    for component in [Etcd, KubeApiserver] {
+        let status =
+            plane(false, |it| it.ready = it.component != component && !SLEEPERS.contains(&it.component));
+        let listed: Vec<_> =
+            Verdict::of(&status, NOW).problems.into_iter().flat_map(|it| it.instances).collect();
+        assert_eq!(listed, [component.name()]);
+    }
+}
+
+const INDEPENDENT: [Reason; 9] = [
+    Reason::ChangeRejected,
+    Reason::EtcdDataLost,
+    Reason::EtcdRejectsWrites,
+    Reason::OutOfMemory,
+    Reason::BackupFailing,
+    Reason::RevocationBlocked,
+    Reason::RotationInProgress,
+    Reason::ClientsThrottled,
+    Reason::Unknown,
+];
+
+fn any_reason() -> impl Strategy<Value = Reason> {
+    let symptoms =
+        vec![Reason::EtcdUnavailable, Reason::ManifestFailed, Reason::NoLeader, Reason::ApplyingObjects];
+    prop_oneof![
+        prop::sample::select(ROOT_CAUSES.to_vec()),
+        prop::sample::select(INDEPENDENT.to_vec()),
+        prop::sample::select(symptoms),
+    ]
+}
+
 proptest! {
+    #[test]
+    fn leaving_problems_out_changes_no_decision_and_hides_nothing_independent(
+        faults in prop::collection::vec((0..Component::ALL.len(), any::<bool>(), any_reason()), 0..10),
+        is_asleep: bool,
+    ) {
+        let mut status = plane(is_asleep, |_| ());
+        for (index, ready, reason) in faults {
+            status.instances[index].ready = ready;
+            status.instances[index].problems.push(Problem::new(reason, index.to_string(), ""));
+        }
+        let (verdict, all) = (Verdict::of(&status, NOW), all_problems(&status, NOW));
+        for on_wait in [&[OnWait::Fail][..], &[OnWait::Fail, OnWait::Wait][..]] {
+            let counts = |it: &Problem| on_wait.contains(&it.on_wait) && it.reason != Reason::RotationInProgress;
+            let expected = all.iter().any(|(it, _)| counts(it));
+            prop_assert_eq!(verdict.outstanding(false).any(|it| counts(&it.problem)), expected);
+        }
+        for (problem, _) in all.iter().filter(|(it, _)| INDEPENDENT.contains(&it.reason)) {
+            let is_same = |it: &Problem| it.reason == problem.reason && it.message == problem.message;
+            prop_assert!(verdict.problems.iter().any(|it| is_same(&it.problem)));
+        }
+        let complete = Verdict::from_problems(&status, all);
+        prop_assert_eq!(verdict.health, complete.health);
+        prop_assert_eq!(verdict.conditions.map(|it| it.status), complete.conditions.map(|it| it.status));
+    }
+
     #[test]
     fn etcd_is_complete_only_at_its_size(members in 1..4_usize, voters in 1..3_usize, leads: bool) {
         let status = with_fault(false, Etcd, |it| {

@@ -4,7 +4,7 @@ use base_names::Component;
 use net::health::Reason::{self, InstanceNotReady, ManagementNodeNotReady};
 use serde_json::json;
 
-use super::cluster::{Cluster, NOW};
+use super::cluster::{Cluster, NOW, container};
 use crate::{Verdict, problem_list};
 
 const ETCD: &str = "demo-etcd-1";
@@ -59,5 +59,32 @@ fn a_node_is_not_blamed_if_there_is_another_explanation() {
         let mut cluster = with_dead_node(&[ETCD, API_SERVER]);
         change(&mut cluster);
         assert!(!reasons(&cluster).contains(&ManagementNodeNotReady));
+    }
+}
+
+#[test]
+fn a_replacement_follows_from_the_node_unless_it_crashes() {
+    let mut cluster = with_dead_node(&[ETCD, API_SERVER]);
+    evict(&mut cluster, 10);
+    let crashed = container("kube-apiserver", &json!({"terminated": {"exitCode": 1}}));
+    cluster.silence("replacement", json!({"containerStatuses": [crashed]}));
+    assert_eq!(reasons(&cluster), [ManagementNodeNotReady, InstanceNotReady]);
+    let unschedulable = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable"});
+    cluster.silence("replacement", json!({"conditions": [unschedulable]}));
+    cluster.pods.get_mut("replacement").unwrap()["spec"]["nodeName"] = json!(null);
+    assert_eq!(reasons(&cluster), [ManagementNodeNotReady]);
+}
+
+#[test]
+fn a_node_explains_an_outage_only_if_it_breaks_the_quorum() {
+    for (other, expected) in [("demo-etcd-2", ManagementNodeNotReady), (API_SERVER, Reason::EtcdUnavailable)]
+    {
+        let mut cluster = with_dead_node(&[ETCD, other]);
+        for document in cluster.answers.values_mut().flatten() {
+            document.ready = false;
+        }
+        let [available, ..] = Verdict::of(&cluster.status(), NOW).conditions;
+        assert_eq!((available.status, available.reason), ("False", expected.to_string()));
+        assert_eq!(reasons(&cluster).len() == 1, expected == ManagementNodeNotReady);
     }
 }

@@ -1,0 +1,143 @@
+//! Decides which problems follow from another one (`docs/design/supervisors.md#one-cause`). No I/O.
+//!
+//! A failure spreads in one direction: from etcd to the API servers, and from there to their clients.
+
+use base_names::Component::{self, CertificateAuthority, Etcd, EtcdBackup, KubeApiserver};
+use net::health::{Effect, LAST_CRASH_DETAIL, Problem, Reason, State};
+use time::OffsetDateTime;
+
+use super::problems::START_PATIENCE;
+use crate::remedy::Cause;
+use crate::row::{ControlPlaneStatus, InstanceStatus};
+
+/// The causes that lie outside the control plane's processes.
+pub(crate) const ROOT_CAUSES: [Reason; 3] =
+    [Reason::ManagementNodeNotReady, Reason::EtcdDiskSlow, Reason::APIServerOverloaded];
+
+/// The checks that fail whenever the API does, with a remedy that would then mislead.
+const NEED_THE_API: [Reason; 10] = [
+    Reason::RequestsDenied,
+    Reason::NoLeader,
+    Reason::NodesUnreachable,
+    Reason::NodeObjectsFailed,
+    Reason::ManifestFailed,
+    Reason::AddonNotReady,
+    Reason::NodesNotMonitored,
+    Reason::KubeletCertificatePending,
+    Reason::KubeconfigNotBound,
+    Reason::ApplyingObjects,
+];
+
+/// A problem, and its instance unless it concerns the whole control plane.
+pub(super) type Located<'a> = (Problem, Option<&'a InstanceStatus>);
+
+/// The causes of one control plane's problems.
+pub(super) struct Causes<'a> {
+    status: &'a ControlPlaneStatus,
+    now: OffsetDateTime,
+    /// Why etcd as a whole is down or slow.
+    etcd: Option<&'a Problem>,
+    /// Why the API as a whole is down or slow.
+    api: Option<&'a Problem>,
+}
+
+impl<'a> Causes<'a> {
+    pub(super) fn new(status: &'a ControlPlaneStatus, all: &'a [Located<'a>], now: OffsetDateTime) -> Self {
+        let outage = |reason: Reason| {
+            all.iter().map(|(it, _)| it).find(|it| it.reason == reason && it.effect == Effect::Unavailable)
+        };
+        let etcd = of_quorum(status)
+            .or_else(|| outage(Reason::EtcdUnavailable))
+            .or_else(|| outage(Reason::EtcdRejectsWrites));
+        let causes = Self { status, now, etcd, api: None };
+        let api =
+            etcd.or_else(|| causes.of_all(KubeApiserver)).or_else(|| outage(Reason::APIServerUnavailable));
+        Self { api, ..causes }
+    }
+
+    /// Returns the problem from which `problem` follows. A reason that is not named here never does.
+    pub(super) fn of(&self, problem: &Problem, instance: Option<&'a InstanceStatus>) -> Option<&'a Problem> {
+        match problem.reason {
+            Reason::EtcdUnavailable | Reason::APIServerOverloaded => of_quorum(self.status),
+            Reason::APIServerUnavailable => self.of_all(KubeApiserver),
+            // What an instance reports with this reason is about another Pod.
+            Reason::InstanceNotReady | Reason::RollingOut => {
+                self.of_instance(instance.filter(|it| !it.ready && !it.problems.contains(problem))?)
+            }
+            Reason::EvictionBlocked => self
+                .status
+                .instances
+                .iter()
+                .filter(|it| problem.message.contains(&it.name))
+                .find_map(failed_node),
+            reason if NEED_THE_API.contains(&reason) => self.api,
+            _ => None,
+        }
+    }
+
+    /// Returns a cause if every instance of the component has one.
+    fn of_all(&self, component: Component) -> Option<&'a Problem> {
+        let instances = self.status.of(component).filter(|it| it.cause != Cause::Rollout);
+        let causes: Option<Vec<_>> = instances.map(|it| self.of_instance(it)).collect();
+        causes?.first().copied()
+    }
+
+    fn of_instance(&self, instance: &'a InstanceStatus) -> Option<&'a Problem> {
+        let cause = match instance.component {
+            CertificateAuthority => None,
+            // A member that does not run may be asking for a recovery.
+            Etcd => root_cause(instance)
+                .or_else(|| of_quorum(self.status).filter(|_| instance.is_in(State::Running))),
+            // During a restore, etcd can be waiting for the backup, so its outage explains nothing.
+            EtcdBackup => of_quorum(self.status),
+            KubeApiserver => self.etcd.or_else(|| root_cause(instance)),
+            _ => self.api,
+        };
+        failed_node(instance)
+            .or(cause.filter(|_| only_waits(instance)))
+            .or_else(|| self.of_replacement(instance))
+    }
+
+    /// Returns the failed node whose Pod this one replaces. An etcd Pod has no such successor.
+    fn of_replacement(&self, instance: &InstanceStatus) -> Option<&'a Problem> {
+        let is_starting = matches!(instance.cause, Cause::Missing | Cause::Preparing | Cause::Waiting)
+            && instance.since.is_none_or(|since| self.now - since < START_PATIENCE);
+        if instance.ready
+            || instance.component == Etcd
+            || !(is_starting || instance.cause == Cause::Unschedulable)
+        {
+            return None;
+        }
+        self.status.of(instance.component).filter(|it| it.superseded).find_map(failed_node)
+    }
+}
+
+/// Returns the node or disk that holds up all of etcd. A minority of followers does not.
+fn of_quorum(status: &ControlPlaneStatus) -> Option<&Problem> {
+    let affected: Vec<_> = status.of(Etcd).filter_map(root_cause).collect();
+    if affected.len() * 2 >= status.desired(Etcd) {
+        return affected.first().copied();
+    }
+    let leaders = status.of(Etcd).filter(|it| it.leader == Some(true));
+    leaders.filter_map(root_cause).find(|it| it.reason == Reason::EtcdDiskSlow)
+}
+
+fn root_cause(instance: &InstanceStatus) -> Option<&Problem> {
+    instance.problems.iter().filter(|it| ROOT_CAUSES.contains(&it.reason)).min_by_key(|it| it.reason)
+}
+
+fn failed_node(instance: &InstanceStatus) -> Option<&Problem> {
+    root_cause(instance).filter(|it| it.reason == Reason::ManagementNodeNotReady)
+}
+
+/// Returns whether the supervisor responds and has its certificates, and the child has not crashed for
+/// a reason of its own.
+fn only_waits(instance: &InstanceStatus) -> bool {
+    if instance.signals.crashed {
+        // Only upstream's last log line tells a lost Lease from another exit with code 1.
+        let crash = instance.details.get(LAST_CRASH_DETAIL);
+        return crash.is_some_and(|it| it.to_lowercase().contains("leaderelection lost"));
+    }
+    instance.cause == Cause::Waiting
+        && [State::Waiting, State::Starting, State::Running].into_iter().any(|it| instance.is_in(it))
+}
