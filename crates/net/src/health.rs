@@ -19,8 +19,9 @@ mod validity;
 pub use client::{HealthClient, HealthClientError};
 pub use document::{
     ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, HIBERNATION_DETAIL, KeySet,
-    LAST_CRASH_DETAIL, NodeCount, NodeOutage, NodesOnOldAuthority, OutOfMemory, RESTART_DETAIL,
-    ReloadBehavior, RotationPhase, RotationStatus, Signals, State, StatusDocument,
+    LAST_CRASH_DETAIL, LAST_RESTART_DETAIL, NodeCount, NodeOutage, NodesOnOldAuthority, OutOfMemory,
+    RESTART_DETAIL, ReloadBehavior, RotationPhase, RotationStatus, Signals, State, StatusDocument,
+    describe_restart,
 };
 pub use outcome::ProbeOutcome;
 pub use problem::{Effect, OnWait, Problem, Reason};

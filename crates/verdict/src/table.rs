@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use base_names::Component;
-use net::health::{HIBERNATION_DETAIL, Reason, State};
+use net::health::{HIBERNATION_DETAIL, LAST_RESTART_DETAIL, Reason, State};
 use tabwriter::TabWriter;
 use time::OffsetDateTime;
 
@@ -131,6 +131,11 @@ fn notes(status: &ControlPlaneStatus, width: usize) -> String {
         }
         if let Some(need) = instance.details.get(HIBERNATION_DETAIL) {
             notes.push(format!("{} is awake: {need}", instance.name));
+        }
+    }
+    for instance in &status.instances {
+        if let Some(restart) = instance.details.get(LAST_RESTART_DETAIL) {
+            notes.push(format!("{} last restarted at {restart}", instance.name));
         }
     }
     notes.iter().map(|note| wrapped(note, "", width)).collect()

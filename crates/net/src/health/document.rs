@@ -51,6 +51,15 @@ pub const ALARM_DETAIL: &str = "alarm";
 /// is ready.
 pub const LAST_CRASH_DETAIL: &str = "lastCrash";
 
+/// The key in `details` that says when and why the child last restarted. It stays after the recovery.
+pub const LAST_RESTART_DETAIL: &str = "lastRestart";
+
+/// Returns the value of [`LAST_RESTART_DETAIL`]. `at` must be in UTC.
+#[must_use]
+pub fn describe_restart(at: OffsetDateTime, why: &str) -> String {
+    format!("{}T{:02}:{:02}:{:02}Z: {why}", at.date(), at.hour(), at.minute(), at.second())
+}
+
 /// The key in `details` that says what keeps an API server awake.
 pub const HIBERNATION_DETAIL: &str = "hibernation";
 

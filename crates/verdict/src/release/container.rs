@@ -2,7 +2,7 @@
 
 use base_names::Component;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
-use net::health::{OutOfMemory, Problem, Reason};
+use net::health::{OutOfMemory, Problem, Reason, describe_restart};
 use net::management_api::PodExt as _;
 use time::OffsetDateTime;
 
@@ -63,6 +63,13 @@ pub(super) fn out_of_memory(
     };
     let limit = limit.map(|it| format!(" with a limit of {}", it.0)).unwrap_or_default();
     Some(Problem::new(Reason::OutOfMemory, format!("container {name} ran out of memory{limit}"), remedy))
+}
+
+/// Describes the last restart of the main container. The new supervisor does not know about it.
+pub(super) fn last_restart(pod: &Pod) -> Option<String> {
+    let exit = main_status(pod)?.last_state.as_ref()?.terminated.as_ref()?;
+    let why = format!("the container {}", describe_exit(exit));
+    Some(describe_restart(timestamp(exit.finished_at.as_ref()?)?, &why))
 }
 
 /// The termination message can be a log, so only its last line is used.

@@ -9,11 +9,13 @@ use std::fmt;
 use base_names::Component;
 use base_telemetry::error_chain;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
-use net::health::StatusDocument;
+use net::health::{LAST_RESTART_DETAIL, StatusDocument};
 use net::management_api::PodExt as _;
 use time::{Duration, OffsetDateTime};
 
-use super::container::{PodState, describe_exit, in_an_init_container, in_its_container, rejection};
+use super::container::{
+    PodState, describe_exit, in_an_init_container, in_its_container, last_restart, rejection,
+};
 use super::fields::{health_port, main_container, main_status, name_of, node, since, status, timestamp};
 use crate::remedy::Cause;
 use crate::row::{InstanceStatus, RowState};
@@ -45,7 +47,10 @@ pub(super) fn row(
     let Some(document) = document else {
         return InstanceStatus { problems: rejection(pod, component).into_iter().collect(), ..known };
     };
-    let reported = known.reported_by(*document, now);
+    let mut reported = known.reported_by(*document, now);
+    if let Some(restart) = last_restart(pod) {
+        reported.details.entry(LAST_RESTART_DETAIL.to_owned()).or_insert(restart);
+    }
     match unready_reason(pod, component, now) {
         // The observation of an earlier wait is unrelated to this reason.
         Some((cause, reason)) if reported.ready => {

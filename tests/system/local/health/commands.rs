@@ -1,13 +1,16 @@
-//! `pilothouse wait` and `list`. The `hosted` suite tests them with running Pods.
+//! `pilothouse status`, `wait` and `list`. The `hosted` suite tests them with running Pods.
 
 use std::path::Path;
 use std::time::Duration;
 
-use base_process::Spawn;
+use base_process::{Signal, Spawn};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, PostParams};
+use net::health::LAST_RESTART_DETAIL;
 use serde_json::json;
-use test_harness::{Frozen, LocalPlane, SMALLEST, binary, client, eventually, output_of};
+use test_harness::{
+    Frozen, Instance, LocalPlane, SMALLEST, binary, client, eventually, output_of, send_signal,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -72,6 +75,24 @@ async fn broken_control_planes_are_listed_with_the_others() {
     }
     let (code, text) = run("rotate encryption-key --release=demo").await;
     assert!(code == 1 && text.contains("no certificate authority reports"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_explains_restarts_after_the_recovery() {
+    let plane = LocalPlane::ready(&SMALLEST).await;
+    let leads = |it: &Instance| it.name == "kube-scheduler-0" && it.leader == Some(true);
+    plane.until("the scheduler leads", TIMEOUT, |all: &[Instance]| all.iter().any(leads)).await;
+    send_signal(plane.instance("kube-apiserver-0").await.pid.unwrap(), Signal::SIGSTOP);
+    let text = eventually("the control plane recovers", TIMEOUT * 2, async || {
+        let (_, text) = plane.status_text().await;
+        let has_recovered = text.starts_with("Ready") && text.contains("kube-apiserver-0 last restarted");
+        if has_recovered { Ok(text) } else { Err(text) }
+    })
+    .await;
+    for (name, cause) in [("kube-apiserver-0", "the child hung"), ("kube-scheduler-0", "election lost")] {
+        let details = plane.instance(name).await.details;
+        assert!(details.get(LAST_RESTART_DETAIL).is_some_and(|it| it.contains(cause)), "{text}");
+    }
 }
 
 /// Has no replicas, so only its generation is outstanding.

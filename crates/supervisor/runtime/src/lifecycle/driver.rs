@@ -14,7 +14,10 @@ use base_names::environment;
 use base_process::{Child, ChildExit, Output, Relay, Signal, Signals, Spawn, SpawnError, kill_orphans};
 use base_telemetry::error_chain;
 use base_wait::Progress;
-use net::health::{LAST_CRASH_DETAIL, OutOfMemory, ProbeOutcome, State, StatusRegistry};
+use net::health::{
+    LAST_CRASH_DETAIL, LAST_RESTART_DETAIL, OutOfMemory, ProbeOutcome, State, StatusRegistry,
+    describe_restart,
+};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -119,6 +122,12 @@ impl Reporter<'_> {
         if state == State::Running {
             self.registry.detail(LAST_CRASH_DETAIL, "");
             self.registry.signal(|it| it.crashed = false);
+        }
+        // The reason is complete only after the exit. Until then, a restart can also be postponed.
+        if state == State::Restarting && self.registry.document().pid.is_none() {
+            let why = reason.rsplit_once("; restarting in ").map_or(reason, |(why, _backoff)| why);
+            self.registry
+                .detail(LAST_RESTART_DETAIL, &describe_restart(time::OffsetDateTime::now_utc(), why));
         }
         self.registry.enter(state, reason);
     }

@@ -184,3 +184,15 @@ fn a_pause_is_healthy_only_if_the_backup_has_confirmed_the_last_write() {
     cluster.add("still-stopping", Component::EtcdBackup);
     assert_eq!(judge(&cluster, json!({})), paused);
 }
+
+#[test]
+fn the_last_restart_of_a_container_is_shown_and_is_no_problem() {
+    let mut cluster = Cluster::healthy();
+    let before = Verdict::of(&cluster.status(), NOW);
+    cluster.pods.get_mut("demo-etcd-0").unwrap()["status"]["containerStatuses"][1]["lastState"] =
+        json!({"terminated": {"exitCode": 2, "finishedAt": "2026-11-23T01:02:03Z"}});
+    assert_eq!(Verdict::of(&cluster.status(), NOW), before);
+    let text = crate::table(&cluster.status(), &before, NOW);
+    let note = "demo-etcd-0 last restarted at 2026-11-23T01:02:03Z: the container exited with code 2";
+    assert!(text.contains(note), "{text}");
+}

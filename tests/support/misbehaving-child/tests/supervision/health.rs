@@ -46,6 +46,8 @@ async fn a_child_that_hangs_after_being_ready_is_killed_and_restarted() {
         })
         .await;
     assert_ne!(status.pid, Some(first.pid));
+    let restart = &status.details[net::health::LAST_RESTART_DETAIL];
+    assert!(restart.contains("the child hung") && restart.ends_with("was killed"), "{restart}");
     assert_eq!(supervised.count("exits", "Signaled(9) stopping=false"), 1);
     supervised.terminate();
     assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
