@@ -6,6 +6,7 @@
 //! manifests, and keeps Nodes ready while they cannot reach the API.
 
 mod addons;
+mod api_services;
 mod bounded;
 mod checks;
 mod client_bindings;

@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use net::health::Reason;
 use test_harness::chart::{ChartCopies, Rendered, containers, strings};
-use test_harness::{LocalPlane, SMALLEST, component, eventually};
+use test_harness::{Health, LocalPlane, SMALLEST, component, eventually};
 
 /// A user that has only the `admin` role in the namespace.
 const TENANT: &str = "tenant";
@@ -251,7 +252,8 @@ async fn storage_cannot_change() {
     assert_rejected("volume", "--set=etcd.storage.size=3Gi", "data-volume-etcd-0 has only 2Gi");
 }
 
-/// Runs the commands of the `helm test` Pod against a control plane that is still starting.
+/// Runs the commands of the `helm test` Pod against a control plane that is still starting, and
+/// twice more with an unavailable aggregated API.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn helm_test_waits_for_the_control_plane_and_passes() {
     let plane = LocalPlane::starting(&SMALLEST);
@@ -264,7 +266,7 @@ async fn helm_test_waits_for_the_control_plane_and_passes() {
     }
     let pod = rendered.object("Pod", "demo-test").expect("the test");
     assert!(containers(pod).count() > 5);
-    let kubectl = |arguments: &[&str]| {
+    let kubectl = |arguments: &[&str], uid: &str| {
         let mut command = Command::new(component("kubectl"));
         command.arg("--kubeconfig").arg(plane.kubeconfig());
         for argument in arguments {
@@ -274,7 +276,7 @@ async fn helm_test_waits_for_the_control_plane_and_passes() {
                     let name = Path::new(file).file_name().expect("the path has a file name");
                     command.arg("--filename").arg(directory.path().join(name));
                 }
-                _ => drop(command.arg(argument)),
+                _ => drop(command.arg(argument.replace("$(POD_UID)", uid))),
             }
         }
         let output = command.output().expect("kubectl starts");
@@ -285,16 +287,37 @@ async fn helm_test_waits_for_the_control_plane_and_passes() {
         }
     };
     // The main container needs a release, so the `local` and `hosted` suites run it.
-    for container in pod["spec"]["initContainers"].as_array().expect("the steps") {
-        // Like the kubelet, repeat a sidecar's startup probe until it succeeds.
-        if let ["kubectl", probe @ ..] = strings(&container["startupProbe"]["exec"]["command"]).as_slice() {
-            eventually("the startup probe succeeds", Duration::from_secs(300), async || {
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                kubectl(probe)
-            })
-            .await;
-        } else {
-            assert_eq!(kubectl(&strings(&container["args"])), Ok(()), "{}", container["name"]);
+    let passes = async |uid: &str| {
+        for container in pod["spec"]["initContainers"].as_array().expect("the steps") {
+            // Like the kubelet, repeat a sidecar's startup probe until it succeeds.
+            if let ["kubectl", probe @ ..] = strings(&container["startupProbe"]["exec"]["command"]).as_slice()
+            {
+                eventually("the startup probe succeeds", Duration::from_secs(300), async || {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    kubectl(probe, uid)
+                })
+                .await;
+            } else {
+                assert_eq!(kubectl(&strings(&container["args"]), uid), Ok(()), "{}", container["name"]);
+            }
         }
-    }
+    };
+    passes("first").await;
+
+    let service = serde_json::json!({
+        "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": "v1.example.com"},
+        "spec": {
+            "group": "example.com", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1,
+            "service": {"namespace": "default", "name": "missing"},
+        },
+    });
+    base_fs::write_private(&directory.path().join("api.json"), service.to_string().as_bytes()).unwrap();
+    assert_eq!(kubectl(&["create", "--filename=api.json"], ""), Ok(()));
+    plane
+        .until_verdict("the APIService is a notice", Duration::from_secs(150), |it| {
+            it.health == Health::Ready && it.find(Reason::APIServiceUnavailable, "v1.example.com").is_some()
+        })
+        .await;
+    passes("second").await;
+    passes("third").await;
 }

@@ -10,24 +10,26 @@
 {{- $stepSeconds := include "pilothouse.seconds" .Values.test.stepTimeout }}
 {{- $timeout := printf "--timeout=%ss" $stepSeconds }}
 {{- $requestTimeout := printf "--request-timeout=%ss" $stepSeconds }}
-{{- $testNamespace := printf "pilothouse-test-%s" $release }}
-{{- $isWritten := printf "--for=jsonpath={.data.by}=%s" $name }}
+{{- /* While an APIService is unavailable, a deleted namespace stays Terminating. Each run therefore has
+       its own namespace, and does not wait for the deletion. The label also finds those of failed runs. */}}
+{{- $testNamespace := "pilothouse-test-$(POD_UID)" }}
+{{- $label := printf "pilothouse.io/helm-test=%s" $release }}
 {{- $isUnschedulable := "--for=condition=PodScheduled=False" }}
 {{- $steps := list
       (dict "name" "check-readyz"
         "args" (list "get" "--raw=/readyz" $requestTimeout))
-      (dict "name" "write-object"
-        "args" (list "apply" "--server-side" "--force-conflicts" "--filename=/objects/objects.json" $requestTimeout))
-      (dict "name" "read-object"
-        "args" (list "wait" "configmap/written" "--namespace" $testNamespace $isWritten $timeout))
+      (dict "name" "create-namespace"
+        "args" (list "create" "namespace" $testNamespace $requestTimeout))
+      (dict "name" "label-namespace"
+        "args" (list "label" "namespace" $testNamespace $label $requestTimeout))
       (dict "name" "check-controllers"
         "args" (list "wait" "serviceaccount/default" "--namespace" $testNamespace "--for=create" $timeout))
       (dict "name" "create-pod"
-        "args" (list "apply" "--server-side" "--force-conflicts" "--filename=/objects/pod.json" $requestTimeout))
+        "args" (list "apply" "--server-side" "--namespace" $testNamespace "--filename=/objects/pod.json" $requestTimeout))
       (dict "name" "check-scheduler"
         "args" (list "wait" "pod/unschedulable" "--namespace" $testNamespace $isUnschedulable $timeout))
       (dict "name" "clean-up"
-        "args" (list "delete" "namespace" $testNamespace $timeout)) }}
+        "args" (list "delete" "namespace" "--selector" $label "--wait=false" $requestTimeout)) }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -37,20 +39,14 @@ metadata:
     helm.sh/hook-weight: "-1"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 data:
-  {{- $namespace := dict "apiVersion" "v1" "kind" "Namespace" "metadata" (dict "name" $testNamespace) }}
-  {{- $written := dict
-        "apiVersion" "v1" "kind" "ConfigMap"
-        "metadata" (dict "name" "written" "namespace" $testNamespace)
-        "data" (dict "by" $name) }}
   {{- /* No node matches this Pod, so it never runs. Only a scheduler sets PodScheduled=False. */}}
   {{- $container := dict "name" "none" "image" "none" }}
-  {{- $spec := dict "nodeSelector" (dict "kubernetes.io/hostname" $testNamespace) "containers" (list $container) }}
+  {{- $spec := dict "nodeSelector" (dict "kubernetes.io/hostname" "pilothouse-test-no-node") "containers" (list $container) }}
   {{- $pod := dict
         "apiVersion" "v1" "kind" "Pod"
-        "metadata" (dict "name" "unschedulable" "namespace" $testNamespace)
+        "metadata" (dict "name" "unschedulable")
         "spec" $spec }}
   pod.json: {{ $pod | toJson | quote }}
-  objects.json: {{ dict "apiVersion" "v1" "kind" "List" "items" (list $namespace $written) | toJson | quote }}
 ---
 apiVersion: v1
 kind: Pod
@@ -136,6 +132,7 @@ args:
   - {{ . | quote }}
   {{- end }}
 env:
+  - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
   - {name: KUBECACHEDIR, value: /cache}
   {{- /* kubectl connects only to the API servers, even if the platform injects HTTPS_PROXY. */}}
   - {name: NO_PROXY, value: "*"}

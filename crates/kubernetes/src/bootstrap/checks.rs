@@ -91,6 +91,11 @@ pub(crate) const RETIRED_AUTHORITY: Check = Check::retried(
     Reason::RetiredCATrusted,
     "remove the admission webhook, policy or finalizer in the hosted cluster that blocks the change",
 );
+pub(crate) const API_SERVICES: Check = Check::new(
+    "apiServices",
+    Reason::APIServiceUnavailable,
+    "run `kubectl get apiservices` in the hosted cluster; repair the Pods of its Service, or delete the APIService",
+);
 
 const CHECK_ADMISSION: &str = "check the admission webhooks, policies and quotas in the hosted cluster";
 const CHECK_API: &str = "check the API servers, and the hosted cluster's admission webhooks and flow control";

@@ -12,6 +12,7 @@ use supervisor_runtime::{
 };
 use tokio_util::sync::CancellationToken;
 
+use crate::bootstrap::api_services;
 use crate::bootstrap::client_bindings::ClientBindings;
 use crate::bootstrap::control_plane::reconcile_forever;
 use crate::bootstrap::endpoints::advertised::Advertised;
@@ -103,6 +104,7 @@ impl Service for ClusterBootstrap {
                 reconcile_forever(&reconciler, &source, &context),
                 reencryptor.run(),
                 Box::pin(retired_authority::run(&nodes.server, &nodes.identity, &context)),
+                Box::pin(api_services::run(&nodes.server, &nodes.identity, &context.registry)),
                 Box::pin(bindings.run()),
                 check_routes(config, &nodes.identity.authority, &context.registry),
                 nodes::run(&nodes, &manifest_files),
