@@ -317,7 +317,8 @@ impl SpaceManager<'_> {
                 space.serves = serving.contains(&known.name);
                 space.capacity = supervisor.capacity();
                 space.defragmenting = supervisor.defragmenting;
-                space.has_clients = supervisor.has_clients;
+                // Moving the clients would make a member with a slow disk the leader.
+                space.has_clients = supervisor.has_clients && !supervisor.disk_slow;
             }
         }
         // No member can join while writes are rejected, so a stuck change must not block the fix.

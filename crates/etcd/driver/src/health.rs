@@ -2,12 +2,14 @@
 
 mod database_load;
 mod defrag_progress;
+mod disk;
 mod monitor;
 mod replicas;
 
 use std::pin::pin;
 use std::time::Duration;
 
+pub(crate) use disk::monitor_disk;
 use etcd_api::EtcdError;
 pub(crate) use monitor::monitor;
 use net::health::ProbeOutcome;

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use base_telemetry::error_chain;
 use etcd_api::RejoinLock;
+use etcd_planner::{DiskMonitor, HandoverPlanner};
 use net::health::{HealthClient, StatusRegistry};
 use pki_certificates::{Authority, Profile};
 use supervisor_runtime::config::Config;
 use supervisor_runtime::{Context, RuntimeError};
+use tokio::time::Instant;
 
 use crate::cluster::{Addresses, DesiredMembers, KnownMember, LocalEtcd, PeerStatusPublisher, Peers};
 use crate::configuration::EtcdConfiguration;
@@ -41,6 +43,10 @@ pub(crate) struct Member {
     pub(crate) rejoin_lock: RefCell<Option<RejoinLock>>,
     /// The version of the etcd binary, once it is known.
     pub(crate) version: Cell<Option<supervisor_flags::Release>>,
+    /// The origin of the times in `disk` and `handover`.
+    pub(crate) started: Instant,
+    pub(crate) disk: Cell<DiskMonitor>,
+    pub(crate) handover: RefCell<HandoverPlanner>,
     /// A copy of the file on the volume, which stays correct if the file cannot be written.
     crashes: RefCell<CrashHistory>,
 }
@@ -65,6 +71,9 @@ impl Member {
             last_record: RefCell::default(),
             rejoin_lock: RefCell::default(),
             version: Cell::default(),
+            started: Instant::now(),
+            disk: Cell::default(),
+            handover: RefCell::default(),
             crashes: RefCell::default(),
             config,
         })

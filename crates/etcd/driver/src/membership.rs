@@ -2,6 +2,7 @@
 
 mod command_line;
 mod downgrade;
+mod leadership;
 mod reconcile;
 mod scale_down;
 pub(crate) mod shutdown;
@@ -9,6 +10,7 @@ mod startup;
 pub(crate) mod version;
 
 pub(crate) use command_line::Start;
+pub(crate) use leadership::leave_slow_disk;
 pub(crate) use reconcile::reconcile;
 pub(crate) use scale_down::remove_surplus;
 pub(crate) use startup::plan_start;

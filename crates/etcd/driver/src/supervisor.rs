@@ -22,7 +22,7 @@ use crate::configuration::{CREDENTIALS, EtcdConfiguration};
 use crate::member::{Member, unix_time};
 use crate::membership::{self, Start, shutdown, version};
 use crate::recovery::{self, Recovery};
-use crate::volume::{acquire_lock, is_crash};
+use crate::volume::{VolumeFiles, acquire_lock, is_crash};
 use crate::{defrag, health, lost_volume, rollout};
 
 /// Supervises one etcd member. It spawns local tasks, so it must run inside a `LocalSet`.
@@ -38,7 +38,7 @@ pub struct EtcdSupervisor {
     tasks: RefCell<JoinSet<()>>,
     /// Whether the next process replaces one that crashed while leaving the cluster.
     restart_to_leave: Cell<bool>,
-    restore_socket: Once,
+    permanent_tasks: Once,
 }
 
 impl SupervisedComponent for EtcdConfiguration {
@@ -72,7 +72,7 @@ impl EtcdSupervisor {
             child: Rc::default(),
             tasks: RefCell::default(),
             restart_to_leave: Cell::new(false),
-            restore_socket: Once::new(),
+            permanent_tasks: Once::new(),
             context,
         })
     }
@@ -109,7 +109,10 @@ impl EtcdSupervisor {
         version::wait_until_compatible(&self.member, &self.context.events, etcd_version.into(), progress)
             .await;
         // A member that waits for another version could not install restored data.
-        self.restore_socket.call_once(|| self.serve_restores());
+        self.permanent_tasks.call_once(|| {
+            self.serve_restores();
+            tokio::task::spawn_local(health::monitor_disk(Rc::clone(&self.member), Rc::clone(&self.child)));
+        });
         let start = Box::pin(membership::plan_start(&self.member, &self.recovery, progress)).await?;
         self.wait_for_ports(start, progress).await
     }
@@ -147,6 +150,9 @@ impl EtcdSupervisor {
         let is_first = self.volume_lock.take().is_none();
         let lock = acquire_lock(&self.member.volume, progress).await;
         self.volume_lock.replace(Some(lock));
+        if let Err(error) = self.member.volume.blocking(VolumeFiles::create_flush_probe).await {
+            tracing::warn!(error = base_telemetry::error_chain(&error), "cannot measure the disk");
+        }
         if is_first {
             self.member.load_crashes().await;
         }
@@ -174,6 +180,11 @@ impl EtcdSupervisor {
         tasks.spawn_local(membership::reconcile(member(), self.child()));
         tasks.spawn_local(health::monitor(member(), self.child(), self.context.restart_requester.clone()));
         tasks.spawn_local(defrag::run(member(), self.child(), self.context.restart_requester.clone()));
+        tasks.spawn_local(membership::leave_slow_disk(
+            member(),
+            self.child(),
+            self.context.restart_requester.clone(),
+        ));
         tasks.spawn_local(rollout::run(member(), self.child()));
         tasks.spawn_local(lost_volume::run(member(), self.child()));
         tasks.spawn_local(recovery::monitor(member(), self.child(), Rc::clone(&self.recovery)));

@@ -2,6 +2,7 @@
 
 mod crash_history;
 mod files;
+mod flush;
 mod interruption;
 mod lock;
 mod quarantine;

@@ -3,8 +3,10 @@
 #![doc = include_str!("../README.md")]
 
 mod defragmentation;
+mod disk;
 pub mod encryption;
 mod ids;
+mod leadership;
 mod learners;
 mod lost_volume;
 mod observation;
@@ -24,7 +26,11 @@ pub use defragmentation::{
     DatabaseSpace, DefragmentationAction, DefragmentationPlan, DefragmentationPolicy, Defragmenter,
     Interruption, MemberCapacity, MemberSpace, SpaceView,
 };
+pub use disk::{DiskMonitor, DiskState, HUNG_FLUSH, SLOW_FLUSH};
 pub use ids::{ClusterId, MemberId};
+pub use leadership::{
+    Handover, HandoverPlanner, HandoverView, Successor, choose_successor, successor_at_shutdown,
+};
 pub use learners::{ClusterView, LEARNER_STALL_TIMEOUT, LearnerAction, LearnerMonitor};
 pub use lost_volume::{Placement, VolumeEvidence, VolumeVerdict};
 pub use observation::{

@@ -5,8 +5,9 @@
 //! without a new version. Increase [`VERSION`] only if the type or meaning of a field changes.
 
 use std::cell::Cell;
+use std::time::Duration;
 
-use etcd_planner::MemberCapacity;
+use etcd_planner::{MemberCapacity, MemberId, Successor};
 use net::health::{Problem, Reason, StatusDocument, StatusRegistry};
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,12 @@ pub(crate) struct PeerStatus {
     pub(crate) has_data: Option<bool>,
     /// Free space on the volume.
     pub(crate) disk_free_bytes: Option<u64>,
+    /// How long the volume takes to flush a write.
+    pub(crate) flush_milliseconds: Option<u64>,
+    /// Whether the disk is slow or hung.
+    pub(crate) disk_slow: bool,
+    /// Whether the member has recently given up the leadership because of its disk.
+    pub(crate) in_cooldown: bool,
     /// The size of etcd's heap. It and the next two fields are current only before a defragmentation.
     pub(crate) heap_bytes: Option<u64>,
     /// The memory limit of the container.
@@ -58,6 +65,12 @@ impl PeerStatus {
             sends_snapshot: self.sends_snapshot,
             was_interrupted: self.defragmentation_interrupted,
         })
+    }
+
+    /// Describes this member, whose ID is `id`, as a candidate for the leadership.
+    pub(crate) fn successor(&self, id: MemberId) -> Successor {
+        let flush_time = self.flush_milliseconds.map(Duration::from_millis);
+        Successor { id, flush_time, disk_slow: self.disk_slow, in_cooldown: self.in_cooldown }
     }
 
     /// Extracts the peer status from a supervisor's `/statusz`.
@@ -143,6 +156,9 @@ mod tests {
         let status = PeerStatus {
             has_data: Some(true),
             disk_free_bytes: Some(u64::MAX),
+            flush_milliseconds: Some(350),
+            disk_slow: true,
+            in_cooldown: true,
             heap_bytes: Some(8),
             memory_limit_bytes: Some(9),
             sends_snapshot: true,
@@ -161,6 +177,7 @@ mod tests {
             "version": 1, "hasData": true, "diskFreeBytes": u64::MAX, "receivedBytes": 7,
             "defragmenting": true, "hasClients": true, "dataDeleted": false, "restartingToLeave": true,
             "heapBytes": 8, "memoryLimitBytes": 9, "sendsSnapshot": true, "defragmentationInterrupted": false,
+            "flushMilliseconds": 350, "diskSlow": true, "inCooldown": true,
         });
         assert_eq!(received.peer, Some(expected));
         assert_eq!(PeerStatus::from_document(&received), status);

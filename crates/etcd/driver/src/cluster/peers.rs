@@ -116,9 +116,15 @@ impl Peers {
 
     /// The status of each supervisor that responds, by name.
     pub(crate) async fn supervisor_statuses(&self) -> BTreeMap<String, PeerStatus> {
+        let documents = self.documents().await;
+        documents.into_iter().map(|(name, document)| (name, PeerStatus::from_document(&document))).collect()
+    }
+
+    /// The `/statusz` of each supervisor that responds, by name.
+    pub(crate) async fn documents(&self) -> BTreeMap<String, StatusDocument> {
         let query = async |peer: Peer| {
-            let status = PeerStatus::from_document(&peer.document().await?);
-            Some((peer.member.name, status))
+            let document = peer.document().await?;
+            Some((peer.member.name, document))
         };
         self.query(self.desired.others(), query).await.into_iter().collect()
     }

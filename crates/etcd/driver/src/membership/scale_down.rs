@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use etcd_api::{EtcdError, MemberClient};
-use etcd_planner::{ListedMember, MemberId, Removal, SurplusMember, SurplusView, plan_removal};
+use etcd_planner::{
+    ListedMember, MemberId, Removal, SurplusMember, SurplusView, choose_successor, plan_removal,
+};
 use k8s_openapi::api::core::v1::Pod;
 use net::management_api::find;
 
@@ -49,10 +51,14 @@ pub(crate) async fn remove_surplus(
             name: known.name,
         });
     }
-    let serving = serving_voters(member, set, me, listed).await;
-    let successor =
-        listed.iter().find(|listed| member.desired.contains(listed) && serving.contains(&listed.id));
-    let successor = successor.map(|successor| successor.id);
+    let (serving, supervisors) =
+        tokio::join!(serving_voters(member, set, me, listed), member.peers.supervisor_statuses());
+    let remaining = |listed: &ListedMember| {
+        let supervisor = supervisors.get(&member.desired.find(listed)?.name).copied().unwrap_or_default();
+        serving.contains(&listed.id).then(|| supervisor.successor(listed.id))
+    };
+    let remaining: Vec<_> = listed.iter().filter_map(remaining).collect();
+    let successor = choose_successor(&remaining).map(|successor| successor.id);
     match plan_removal(&SurplusView { surplus, me, voters: count_voters(listed), serving, successor }) {
         Removal::Done => {}
         Removal::Wait(waiting_for) => status.set(&format!("waiting for {waiting_for}")),

@@ -11,6 +11,7 @@ use supervisor_runtime::PauseOrder;
 use supervisor_runtime::lifecycle::RestartCheck;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::leadership::avoid_slow_successor;
 use crate::child::Child;
 use crate::cluster::{Lookup, REQUEST_TIMEOUT, count_voters};
 use crate::member::Member;
@@ -42,6 +43,7 @@ pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progres
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
     let mut started = Instant::now();
     let (mut all_stop, mut surplus) = (false, false);
+    let mut needs_successor = child.leads() && child.serves();
     let mut next_refresh = started;
     loop {
         if Instant::now() >= next_refresh {
@@ -64,6 +66,9 @@ pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progres
             }
         }
         child.leaving.set(surplus && !all_stop);
+        if !all_stop && std::mem::take(&mut needs_successor) {
+            Box::pin(avoid_slow_successor(member, child)).await;
+        }
         if child.leaving.get() {
             let waiting_for =
                 match Box::pin(leaving_view(member, child, started)).await.as_ref().map(plan_leave) {

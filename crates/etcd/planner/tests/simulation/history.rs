@@ -69,7 +69,7 @@ fn run_history(mut world: World, events: &[Event], majority_stays: bool) -> Resu
 }
 
 /// Runs without faults until the cluster is healthy. Returns false if it does not recover.
-fn run_without_faults(world: &mut World) -> Result<bool, TestCaseError> {
+pub(crate) fn run_without_faults(world: &mut World) -> Result<bool, TestCaseError> {
     world.apply(Event::Heal, true);
     world.apply(Event::RecordReadable(true), true);
     world.paused = false;

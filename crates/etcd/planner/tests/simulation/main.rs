@@ -2,7 +2,7 @@
 //! interrupted joins and removed members.
 //!
 //! `etcd` models etcd, `supervisor` and `scaling` drive the real planner, `world` holds the faults
-//! and invariants, and `history` generates the cases.
+//! and invariants, and `history` generates the cases. `disks` adds slow disks.
 
 #![allow(
     clippy::expect_used,
@@ -11,6 +11,7 @@
     reason = "test code: a broken expectation is a failed test"
 )]
 
+mod disks;
 mod etcd;
 mod history;
 #[path = "../../src/proptest_config.rs"]

@@ -1,0 +1,82 @@
+//! The background task that measures the member's disk, and reports a slow or hung one
+//! (`docs/design/etcd.md#slow-disks`).
+
+use std::cell::RefCell;
+use std::pin::pin;
+use std::rc::Rc;
+
+use etcd_planner::{DiskMonitor, DiskState, HUNG_FLUSH, SLOW_FLUSH};
+use net::health::{Problem, Reason};
+use tokio::time::timeout;
+
+use crate::child::Child;
+use crate::member::Member;
+use crate::volume::VolumeFiles;
+
+/// Runs as long as the supervisor, because a hung disk can also keep etcd from starting again.
+pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>>>) {
+    let is_defragmenting = || child.borrow().health.borrow().is_defragmenting();
+    let mut disk = DiskMonitor::default();
+    loop {
+        member.status.next_check(disk.interval()).await;
+        let mut flush = pin!(member.volume.blocking(VolumeFiles::time_flush));
+        let took = loop {
+            match timeout(HUNG_FLUSH, &mut flush).await {
+                // Other checks report a volume that is full, deleted or broken.
+                Ok(result) => break result.unwrap_or_default(),
+                Err(_elapsed) if is_defragmenting() => {}
+                Err(_elapsed) => {
+                    disk.record_hang();
+                    publish(&member, disk);
+                }
+            }
+        };
+        let is_suspect = disk.state() == DiskState::Healthy && took >= SLOW_FLUSH;
+        if !(is_suspect && Box::pin(is_copying_database(&member)).await) {
+            disk.record_flush(took, member.started.elapsed());
+            publish(&member, disk);
+        }
+    }
+}
+
+/// Whether a copy of the database explains a slow flush. Members can share a disk.
+async fn is_copying_database(member: &Member) -> bool {
+    member.peer_status.current().defragmenting
+        || member.status.document().signals.recovering
+        || member.peers.supervisor_statuses().await.values().any(|peer| peer.defragmenting)
+}
+
+fn publish(member: &Member, disk: DiskMonitor) {
+    // Each new text is logged, so the problem keeps the time that it began with.
+    if member.disk.replace(disk).state() != disk.state() {
+        member.status.problem("slowDisk", problem(member, &disk));
+    }
+    member.peer_status.update(|status| {
+        status.flush_milliseconds = u64::try_from(disk.flush_time().as_millis()).ok();
+        status.disk_slow = disk.state() != DiskState::Healthy;
+        status.in_cooldown = member.handover.borrow().in_cooldown(member.started.elapsed());
+    });
+}
+
+fn problem(member: &Member, disk: &DiskMonitor) -> Option<Problem> {
+    let (finding, remedy) = match disk.state() {
+        DiskState::Healthy => return None,
+        DiskState::Slow => (
+            format!(
+                "slow: a flush took {} ms, and should take under 10 ms",
+                disk.longest_flush().as_millis()
+            ),
+            "raise the volume's IOPS limit, move other workloads off its disk, or use faster storage",
+        ),
+        DiskState::Hung => (
+            format!("hung: a flush has not finished within {HUNG_FLUSH:?}"),
+            "check the storage system and the node's kernel log; a restart of etcd does not help",
+        ),
+    };
+    let name = &member.name;
+    let volume = match member.desired.set() {
+        Some(set) => format!("claim {}/data-{name}", set.api.namespace()),
+        None => format!("directory {}", member.volume.root.display()),
+    };
+    Some(Problem::new(Reason::EtcdDiskSlow, format!("the disk of {name} ({volume}) is {finding}"), remedy))
+}

@@ -1,0 +1,119 @@
+//! Chooses the next leader, and decides when a member with a slow disk gives up its leadership and its
+//! clients (`docs/design/etcd.md#slow-disks`). No I/O.
+
+use std::time::Duration;
+
+use crate::MemberId;
+use crate::disk::{DiskMonitor, DiskState, SLOW_FLUSH};
+use crate::quorum::has_quorum;
+
+/// A disk is much faster than another if it flushes this many times as fast.
+const MUCH_FASTER: u32 = 4;
+/// The first pause between two transfers by the same member. Even a failed transfer drops writes.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// The first period in which a member that has handed over does not relieve another slow leader.
+const COOLDOWN: Duration = Duration::from_mins(10);
+/// Both periods double with each transfer, up to a cooldown of 21 hours.
+const MAX_DOUBLINGS: u32 = 7;
+const FORGET_AFTER: Duration = Duration::from_mins(48 * 60);
+/// How long the API servers' proxies need to find the new leader: a pause and a slow probe. Before
+/// that, they would take a restart for that of a leader, and cut off slow writes.
+const RESTART_AFTER: Duration = Duration::from_secs(4);
+
+/// Another voter that serves linearizable reads, and has therefore caught up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Successor {
+    /// The member ID.
+    pub id: MemberId,
+    /// Its [`DiskMonitor::flush_time`], if its supervisor reports one.
+    pub flush_time: Option<Duration>,
+    /// Whether its disk is slow or hung.
+    pub disk_slow: bool,
+    /// The result of its [`HandoverPlanner::in_cooldown`].
+    pub in_cooldown: bool,
+}
+
+/// Returns the best next leader. It has a slow disk only if all `candidates` do.
+#[must_use]
+pub fn choose_successor(candidates: &[Successor]) -> Option<Successor> {
+    candidates
+        .iter()
+        .copied()
+        .min_by_key(|it| (it.disk_slow, it.in_cooldown, it.flush_time.unwrap_or(SLOW_FLUSH)))
+}
+
+/// Returns the member to which a leader transfers its leadership before it stops. etcd's own transfer
+/// fails fewer writes but ignores disks, so it is left to etcd unless `any_disk_slow` among the peers.
+#[must_use]
+pub fn successor_at_shutdown(candidates: &[Successor], any_disk_slow: bool) -> Option<MemberId> {
+    choose_successor(candidates).filter(|it| any_disk_slow && !it.disk_slow).map(|it| it.id)
+}
+
+/// What a member knows about itself and its peers.
+#[derive(Debug, Clone)]
+pub struct HandoverView {
+    /// The member's disk.
+    pub disk: DiskMonitor,
+    /// Whether the member is the leader.
+    pub leads: bool,
+    /// When the running etcd last led. API servers stay connected to a former leader.
+    pub last_led: Option<Duration>,
+    /// The number of voting members.
+    pub voters: usize,
+    /// The members that could take over.
+    pub candidates: Vec<Successor>,
+}
+
+/// An action of a member with a slow disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Handover {
+    /// Transfer the leadership to this member.
+    Transfer(MemberId),
+    /// Restart etcd, because only a graceful shutdown moves clients without failing their writes.
+    Restart,
+}
+
+/// Remembers a member's transfers. It must outlive restarts of etcd.
+#[derive(Debug, Clone, Default)]
+pub struct HandoverPlanner {
+    /// The time of the last transfer, and how often the periods have doubled.
+    last: Option<(Duration, u32)>,
+}
+
+impl HandoverPlanner {
+    /// Returns the action to take now. `now` is the time on any monotonic clock.
+    pub fn plan(&mut self, view: &HandoverView, now: Duration) -> Option<Handover> {
+        // With a hung disk, etcd can neither transfer nor stop. The others hold an election.
+        let own = view.disk.flush_time();
+        if view.disk.state() != DiskState::Slow || own < SLOW_FLUSH {
+            return None;
+        }
+        let is_faster =
+            |it: &Successor| !it.disk_slow && it.flush_time.is_some_and(|time| time <= own / MUCH_FASTER);
+        let faster: Vec<Successor> = view.candidates.iter().copied().filter(is_faster).collect();
+        // A write waits for a quorum of disks, whichever member leads.
+        if !has_quorum(faster.len(), view.voters) {
+            return None;
+        }
+        if !view.leads {
+            return (now.saturating_sub(view.last_led?) >= RESTART_AFTER).then_some(Handover::Restart);
+        }
+        let successor = choose_successor(&faster)?;
+        if successor.in_cooldown || self.is_within(RETRY_AFTER, now) {
+            return None;
+        }
+        let recent = self.last.filter(|(at, _)| now.saturating_sub(*at) < FORGET_AFTER);
+        self.last = Some((now, recent.map_or(0, |(_, doublings)| MAX_DOUBLINGS.min(doublings + 1))));
+        Some(Handover::Transfer(successor.id))
+    }
+
+    /// Whether the member has handed over recently. Its disk may be fast only while it does not lead.
+    #[must_use]
+    pub fn in_cooldown(&self, now: Duration) -> bool {
+        self.is_within(COOLDOWN, now)
+    }
+
+    fn is_within(&self, period: Duration, now: Duration) -> bool {
+        self.last.is_some_and(|(at, doublings)| now.saturating_sub(at) < period * 2_u32.pow(doublings))
+    }
+}
