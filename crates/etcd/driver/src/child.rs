@@ -86,9 +86,10 @@ impl Child {
         self.status.borrow().as_ref().map(|status| status.member)
     }
 
-    /// Whether etcd was the leader when it last reported its status.
+    /// Whether etcd was the leader when it last reported its status, and nothing contradicts that.
     pub(crate) fn leads(&self) -> bool {
-        self.status.borrow().as_ref().is_some_and(MemberStatus::is_leader)
+        !self.health.borrow().is_left_behind()
+            && self.status.borrow().as_ref().is_some_and(MemberStatus::is_leader)
     }
 }
 
@@ -223,6 +224,13 @@ impl HealthState {
         livez_with("while its peers have quorum")
     }
 
+    /// Whether a quorum serves without this member. With a hung disk, etcd never learns of the election.
+    fn is_left_behind(&self) -> bool {
+        !self.serves
+            && !self.is_defragmenting()
+            && self.recent_diagnosis().is_some_and(|found| has_quorum(found.peers_serving, found.voters))
+    }
+
     fn recent_diagnosis(&self) -> Option<Diagnosis> {
         self.diagnosis.filter(|(at, _)| at.elapsed() <= DIAGNOSIS_MAX_AGE).map(|(_, diagnosis)| diagnosis)
     }
@@ -258,6 +266,19 @@ mod tests {
         assert_eq!(reads_in_ten_seconds(&mut health).await, 7);
         health.record_read(false);
         assert_eq!(reads_in_ten_seconds(&mut health).await, 20);
+    }
+
+    #[test]
+    fn a_claim_to_lead_ends_when_a_quorum_serves_without_the_member() {
+        let mut health = HealthState::default();
+        health.record_diagnosis(peers(0, 0));
+        assert!(!health.is_left_behind());
+        health.record_diagnosis(Diagnosis { defragmenting: true, ..peers(2, 3) });
+        assert!(!health.is_left_behind());
+        health.record_diagnosis(peers(2, 3));
+        assert!(health.is_left_behind());
+        health.record_probe(true);
+        assert!(!health.is_left_behind());
     }
 
     #[test]

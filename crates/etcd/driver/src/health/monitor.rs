@@ -164,6 +164,8 @@ impl Monitor<'_> {
             loading_database,
         };
         child.health.borrow_mut().record_diagnosis(diagnosis);
+        // The membership task may get no status from etcd, or wait for the disk itself.
+        member.status.signal(|it| it.leader = it.leader.map(|_| child.leads()));
         self.publish_defragmenting(defragmenting);
         if now >= CHECK_REPLICAS_AFTER && !child.health.borrow().may_be_voting() {
             let remedy = Box::pin(self.check_replicas()).await;

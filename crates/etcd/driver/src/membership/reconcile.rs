@@ -155,7 +155,7 @@ impl Reconciler<'_> {
         let registry = &self.member.status;
         registry.detail("memberId", &status.member.to_string());
         registry.detail("clusterId", &status.cluster.to_string());
-        registry.signal(|it| it.leader = Some(status.is_leader()));
+        registry.signal(|it| it.leader = Some(self.child.leads()));
         if !status.is_leader() {
             registry.detail("members", "");
             registry.signal(|it| (it.members, it.voters) = (None, None));
