@@ -4,11 +4,12 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use etcd_api::{DEFRAGMENT_TIMEOUT, MemberStatus};
+use etcd_api::{DEFRAGMENT_TIMEOUT, EtcdError, MemberStatus};
 use etcd_planner::quorum::has_quorum;
 use etcd_planner::{ELECTION_GRACE_PERIOD, ListedMember, MemberId};
 use net::health::ProbeOutcome;
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// An older [`Diagnosis`] is ignored.
@@ -24,11 +25,26 @@ const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// exchange messages, and this leaves one in three. A hang is noticed up to 1 s later.
 const READ_VALIDITY: Duration = Duration::from_millis(1250);
 
+/// How long one probe waits for a read. The lifecycle allows 1.4 s for the whole probe.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(1100);
+/// How long a read may continue over several probes.
+pub(crate) const LATE_READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A linearizable read in progress. Dropping it cancels the read.
+#[derive(Debug)]
+pub(crate) struct PendingRead {
+    pub(crate) started: Instant,
+    /// Returns how long the read took.
+    pub(crate) task: JoinSet<Result<Duration, EtcdError>>,
+}
+
 /// One etcd process.
 #[derive(Debug, Default)]
 pub(crate) struct Child {
     /// Written by the probes and the health monitor.
     pub(crate) health: RefCell<HealthState>,
+    /// The read that the last probe has left unanswered.
+    pub(crate) late_read: RefCell<Option<PendingRead>>,
     /// etcd's last status. Written by the membership task.
     pub(crate) status: RefCell<Option<MemberStatus>>,
     /// etcd's last member list. Written by the membership task.
@@ -129,6 +145,8 @@ pub(crate) struct HealthState {
     last_served: Option<Instant>,
     /// When the first and the last of the current series of successful reads ended.
     good_reads: Option<(Instant, Instant)>,
+    /// How long the last successful reads took.
+    read_times: [Duration; 8],
     diagnosis: Option<(Instant, Diagnosis)>,
     defragmenting_since: Option<Instant>,
     /// Since when `/livez` has failed without an explanation.
@@ -144,6 +162,20 @@ impl HealthState {
     pub(crate) fn has_recent_read(&self) -> bool {
         self.good_reads
             .is_some_and(|(first, last)| last - first >= STABLE_AFTER && last.elapsed() < READ_VALIDITY)
+    }
+
+    pub(crate) fn record_read_time(&mut self, took: Duration) {
+        self.read_times.rotate_right(1);
+        self.read_times[0] = took;
+    }
+
+    /// How long a member stays ready while a read is unanswered (`docs/design/etcd.md#late-reads`). The
+    /// slowest read is ignored, because an election delays one.
+    pub(crate) fn read_timeout(&self) -> Duration {
+        let mut times = self.read_times;
+        times.sort_unstable();
+        let [.., second_slowest, _] = times;
+        (4 * second_slowest).clamp(READ_TIMEOUT, LATE_READ_TIMEOUT)
     }
 
     pub(crate) fn record_read(&mut self, succeeded: bool) {
@@ -266,6 +298,21 @@ mod tests {
         assert_eq!(reads_in_ten_seconds(&mut health).await, 7);
         health.record_read(false);
         assert_eq!(reads_in_ten_seconds(&mut health).await, 20);
+    }
+
+    #[test]
+    fn only_repeated_slow_reads_extend_the_timeout() {
+        let mut health = HealthState::default();
+        let mut timeout_after = |milliseconds: &[u64]| {
+            for took in milliseconds {
+                health.record_read_time(Duration::from_millis(*took));
+            }
+            health.read_timeout()
+        };
+        assert_eq!(timeout_after(&[2, 2000, 2]), READ_TIMEOUT, "an election");
+        assert_eq!(timeout_after(&[500]), Duration::from_secs(2));
+        assert_eq!(timeout_after(&[3000]), LATE_READ_TIMEOUT);
+        assert_eq!(timeout_after(&[2; 7]), READ_TIMEOUT);
     }
 
     #[test]

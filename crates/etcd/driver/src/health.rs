@@ -11,28 +11,29 @@ use std::time::Duration;
 
 pub(crate) use disk::monitor_disk;
 use etcd_api::EtcdError;
+use etcd_planner::DiskState;
 pub(crate) use monitor::monitor;
 use net::health::ProbeOutcome;
 use supervisor_runtime::lifecycle::Health;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 
-use crate::child::Child;
+use crate::child::{Child, LATE_READ_TIMEOUT, PendingRead, READ_TIMEOUT};
 use crate::member::Member;
 
-/// A slower read counts as not serving. The lifecycle allows 1.4 s for the whole probe.
-const READ_TIMEOUT: Duration = Duration::from_millis(1100);
 /// A healthy member completes a read within this time. Only after that is `/livez` probed too.
 const FAST_READ: Duration = Duration::from_millis(250);
 
 /// Probes etcd once. The member is ready if it serves a linearizable read.
 pub(crate) async fn probe(member: &Member, child: &Child) -> Health {
-    if child.health.borrow().has_recent_read() {
+    if child.late_read.borrow().is_none() && child.health.borrow().has_recent_read() {
         let mut health = child.health.borrow_mut();
         health.record_probe(true);
         return Health { alive: health.liveness(ProbeOutcome::Passed), ready: ProbeOutcome::Passed };
     }
     let etcd = &member.etcd;
-    let mut read = pin!(async { etcd.grpc().await?.read_linearizable(READ_TIMEOUT).await });
-    let (ready, livez) = match tokio::time::timeout(FAST_READ, &mut read).await {
+    let mut read = pin!(check_read(member, child));
+    let (ready, livez) = match timeout(FAST_READ, &mut read).await {
         Ok(Ok(())) => (Ok(()), Ok(())),
         Ok(Err(error)) => (Err(error), etcd.livez().await),
         Err(_elapsed) => tokio::join!(read, etcd.livez()),
@@ -62,4 +63,32 @@ pub(crate) async fn probe(member: &Member, child: &Child) -> Health {
         Err(error) => ProbeOutcome::Failed(explain(error)),
     };
     Health { alive: health.liveness(livez.into()), ready }
+}
+
+/// Starts or continues a linearizable read. A member that is known to be slow also passes while its
+/// read is late.
+async fn check_read(member: &Member, child: &Child) -> Result<(), EtcdError> {
+    let etcd = member.etcd.grpc().await?;
+    let mut read = child.late_read.take().unwrap_or_else(|| {
+        let (etcd, started, mut task) = (etcd.clone(), Instant::now(), JoinSet::new());
+        task.spawn_local(async move {
+            etcd.read_linearizable(LATE_READ_TIMEOUT).await.map(|()| started.elapsed())
+        });
+        PendingRead { started, task }
+    });
+    if let Ok(Some(Ok(result))) = timeout(READ_TIMEOUT, read.task.join_next()).await {
+        return result.map(|took| child.health.borrow_mut().record_read_time(took));
+    }
+    let waited = read.started.elapsed();
+    child.late_read.replace((!read.task.is_empty()).then_some(read));
+    let has_slow_disk = member.disk.get().state() == DiskState::Slow;
+    let timeout = if has_slow_disk { LATE_READ_TIMEOUT } else { child.health.borrow().read_timeout() };
+    if child.serves() && waited < timeout {
+        return Ok(());
+    }
+    Err(EtcdError::Timeout {
+        endpoint: etcd.endpoint().to_owned(),
+        action: "serve a linearizable read",
+        timeout,
+    })
 }

@@ -214,6 +214,8 @@ impl Supervised for EtcdSupervisor {
 
     async fn delay_shutdown(&self, progress: &dyn Progress) {
         Box::pin(shutdown::delay(&self.member, &self.child(), progress)).await;
+        // A stopping etcd would wait for the read.
+        drop(self.child().late_read.take());
     }
 
     /// Resolves only if a recovery has abandoned the cluster. etcd would then wait up to 14 s for
