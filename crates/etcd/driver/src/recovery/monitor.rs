@@ -23,7 +23,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// as complete after this time, once the file has not changed for [`REPLAY_IDLE`].
 const MIN_REPLAY_TIME: Duration = Duration::from_secs(4);
 const REPLAY_IDLE: Duration = Duration::from_secs(3);
-const MAX_REPLAY_TIME: Duration = Duration::from_secs(120);
+/// How long to wait for a missing database. One that keeps changing gets as long as a start.
+const NO_DATABASE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Restart requests are repeated, because they are ignored while another restart is in progress.
 const RESTART_REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -133,12 +134,12 @@ impl Monitor<'_> {
             (self.replay_started, self.database_change) = (Instant::now(), None);
             return Ok(false);
         }
-        if self.replay_started.elapsed() >= MAX_REPLAY_TIME {
+        if self.replay_started.elapsed() >= STARTUP_TIMEOUT {
             return Ok(true);
         }
         let Some(modified) = self.member.volume.blocking(|volume| Ok(volume.database_written())).await?
         else {
-            return Ok(false);
+            return Ok(self.replay_started.elapsed() >= NO_DATABASE_TIMEOUT);
         };
         if self.database_change.is_none_or(|(before, _)| before != modified) {
             self.database_change = Some((modified, Instant::now()));
