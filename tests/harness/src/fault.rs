@@ -123,10 +123,11 @@ pub enum Fault {
     },
     /// A tenant writes until etcd reaches its quota, and then deletes those objects.
     FillDatabase,
-    /// A member's disk allows only this many writes per second.
+    /// Each flush to a member's disk takes up to `flush`.
     SlowVolume {
         member: Target,
-        writes: u32,
+        #[serde(with = "milliseconds", rename = "flushMilliseconds")]
+        flush: Duration,
         #[serde(with = "milliseconds", rename = "milliseconds")]
         lasts: Duration,
     },

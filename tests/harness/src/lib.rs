@@ -22,6 +22,7 @@ pub mod remedy;
 mod archive;
 mod backups;
 mod build;
+mod cgroup;
 mod change;
 mod child;
 mod disk;
@@ -53,6 +54,7 @@ mod readme;
 mod replica;
 mod rounds;
 mod size;
+mod slow_disk;
 mod status;
 mod store_server;
 mod tls_secrets;
@@ -63,9 +65,10 @@ mod writer;
 pub use archive::unpack;
 pub use backups::Backups;
 pub use build::Build;
+pub use cgroup::CpuLimit;
 pub use change::{Change, Values, values};
 pub use child::{ChildPort, open_process};
-pub use disk::{Disk, FullDisk, SlowDisk, delete_directory};
+pub use disk::{Disk, FullDisk, delete_directory};
 pub use environment::{
     binary, binary_for, component, components, fake_clock, kine, next_components, node_tool,
     older_components, older_etcd, postgresql_tool, supervisor_of, worker_tool,
@@ -100,6 +103,7 @@ pub use readme::{readme_block, repository_root};
 pub use replica::Replica;
 pub use rounds::rounds;
 pub use size::{fill_etcd, memory_mib};
+pub use slow_disk::SlowDisk;
 pub use status::{Health, Instance, Phase, Rotation, RowState, Status, Verdict, status_rows};
 pub use store_server::StoreServer;
 pub use tls_secrets::{TestCa, TlsSecret};

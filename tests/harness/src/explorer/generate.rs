@@ -33,8 +33,8 @@ const LONG_FAULT: RangeInclusive<u64> = 10_000..=60_000;
 const LOSS: RangeInclusive<u32> = 5..=40;
 /// One-way packet delay in milliseconds. Members start an election after 1 s without a heartbeat.
 const DELAY: RangeInclusive<u64> = 20..=700;
-/// Writes per second of a throttled disk. A commit needs about two, and an idle member ten per second.
-const WRITES: RangeInclusive<u32> = 3..=40;
+/// Milliseconds per flush of a slow disk. With the longer times, etcd elects another leader by itself.
+const FLUSH: RangeInclusive<u64> = 50..=2_000;
 /// Milliseconds that the clock is ahead. Certificates are backdated by 5 minutes, and the short-lived
 /// ones on one machine are valid for 40 s.
 const AHEAD: RangeInclusive<u64> = 30_000..=3_600_000;
@@ -374,9 +374,7 @@ impl Generator {
             (_, 0) => Fault::LoseVolume(replica),
             (_, 1) => Fault::Loss { percent: self.random.random_range(LOSS), lasts },
             (_, 2) => Fault::FillVolume { member: with_disk, lasts },
-            (_, 3) => {
-                Fault::SlowVolume { member: with_disk, writes: self.random.random_range(WRITES), lasts }
-            }
+            (_, 3) => Fault::SlowVolume { member: with_disk, flush: self.millis(FLUSH), lasts },
             (Place::Local, 4) => Fault::CutOff { member, lasts },
             (Place::Local, 5) => Fault::Delay { packet: self.millis(DELAY), lasts },
             (Place::Local, 6) => {

@@ -39,9 +39,8 @@ pub(super) async fn inject(plane: &HostedPlane<'_>, fault: &Fault) {
                     .await;
             sleep(lasts).await;
         }
-        Fault::SlowVolume { member, writes, lasts } => {
-            // A member that has just exited has no cgroup.
-            let throttle = |pod: PodView| disk_of(plane, &pod).slow(plane.upstream(&pod)?, writes).ok();
+        Fault::SlowVolume { member, flush, lasts } => {
+            let throttle = |pod: PodView| plane.upstream(&pod).map(|_| disk_of(plane, &pod).slow(flush));
             let _throttled = find_pod(plane, member, throttle).await;
             sleep(lasts).await;
         }

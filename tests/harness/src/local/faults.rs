@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use base_names::Component;
 use base_process::{ProcessHandle, Signal};
@@ -16,7 +17,7 @@ use super::network_faults::NetworkFault;
 use super::packet_delay::PacketDelay;
 use super::small_volume::SmallVolume;
 use crate::plane::{SETTLE_TIMEOUT, find_target, send};
-use crate::{Fault, Instance, Plane as _, Replica, Role, Target, eventually};
+use crate::{Fault, Instance, Plane as _, Replica, Role, SlowDisk, Target, eventually};
 
 /// What faults need besides the running processes.
 #[derive(Default)]
@@ -64,14 +65,23 @@ impl LocalPlane {
             let (Fault::FillVolume { member, .. } | Fault::SlowVolume { member, .. }) = fault else {
                 continue;
             };
-            let name = name_of(self, *member).await;
-            if self.fault_tools.small_volume(&name).is_none() {
-                let holder = self.state_directory().with_extension(format!("{name}-disk"));
-                let volume = lose_volume(self, &name, |data| SmallVolume::over(data, holder)).await;
-                self.fault_tools.small_volumes.lock().unwrap().insert(name, Arc::new(volume));
-                self.until_ready(SETTLE_TIMEOUT).await;
-            }
+            self.use_small_volume(&name_of(self, *member).await).await;
         }
+    }
+
+    /// Gives a member an empty disk for faults, unless it has one. Waits until it has rejoined.
+    pub async fn use_small_volume(&self, member: &str) {
+        if self.fault_tools.small_volume(member).is_none() {
+            let holder = self.state_directory().with_extension(format!("{member}-disk"));
+            let volume = lose_volume(self, member, |data| SmallVolume::over(data, holder)).await;
+            self.fault_tools.small_volumes.lock().unwrap().insert(member.to_owned(), Arc::new(volume));
+            self.until_ready(SETTLE_TIMEOUT).await;
+        }
+    }
+
+    /// Like [`Fault::SlowVolume`], until the result is dropped.
+    pub fn slow_disk(&self, member: &str, flush: Duration) -> SlowDisk {
+        self.fault_tools.small_volume(member).expect("call `use_small_volume` first").slow(flush)
     }
 }
 
@@ -132,8 +142,8 @@ pub(super) async fn inject(plane: &LocalPlane, fault: &Fault) {
             let _full = disk_of(member).await.fill();
             sleep(lasts).await;
         }
-        Fault::SlowVolume { member, writes, lasts } => {
-            let _throttled = disk_of(member).await.slow(writes);
+        Fault::SlowVolume { member, flush, lasts } => {
+            let _throttled = disk_of(member).await.slow(flush);
             sleep(lasts).await;
         }
         Fault::ClockAhead { ahead, lasts } => {

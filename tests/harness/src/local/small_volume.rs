@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
@@ -39,13 +40,10 @@ impl SmallVolume {
         // Reserve no blocks for root, which runs etcd here.
         run(&["mkfs.ext4", "-q", "-m", "0", &text(&disk)], "");
         // With `-o loop`, the loop device is released with its last mount.
-        run(&["mount", "-o", "loop", &text(&disk), &text(&root)], "");
+        run(&["mount", "-o", "loop,nobarrier", &text(&disk), &text(&root)], "");
         std::fs::create_dir(root.join(DATA)).expect("a directory for the data");
         mount(Some(&root.join(DATA)), data, nothing, MsFlags::MS_BIND, nothing).expect("a volume");
-        let small = Self { disk: Disk::mounted_on(&root), holder, root, data: data.to_owned() };
-        // A killed run may have left a throttle for this device number.
-        drop(small.slow(0));
-        small
+        Self { disk: Disk::mounted_on(&root), holder, root, data: data.to_owned() }
     }
 
     /// A directory on the same file system, into which data can be renamed.
@@ -58,10 +56,9 @@ impl SmallVolume {
         self.disk.fill()
     }
 
-    /// Limits the writes per second. A member needs about two per commit.
-    pub(crate) fn slow(&self, write_iops: u32) -> SlowDisk {
-        // The control plane's processes share this process's cgroup.
-        self.disk.slow(std::process::id(), write_iops).expect("blkio of cgroup v1")
+    /// See [`Disk::slow`].
+    pub(crate) fn slow(&self, flush: Duration) -> SlowDisk {
+        self.disk.slow(flush)
     }
 }
 
