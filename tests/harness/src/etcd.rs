@@ -89,6 +89,21 @@ impl EtcdMember {
     }
 }
 
+/// Transfers leadership to the member with this name.
+pub(crate) async fn move_leader(plane: &impl Plane, name: &str) -> Result<(), String> {
+    let mut members = EtcdMember::all(plane).await?;
+    let target = members.iter_mut().find(|member| member.name == name).ok_or("no such member")?;
+    let status = target.client.status().await.map_err(|error| format!("{name}: {error}"))?;
+    let id = status.header().ok_or("the status has no header")?.member_id();
+    for member in &mut members {
+        // Only the leader accepts the request.
+        if member.client.move_leader(id).await.is_ok() {
+            return Ok(());
+        }
+    }
+    Err(format!("no member transferred leadership to {name}"))
+}
+
 /// Returns the etcd key and the first bytes of the stored value of every object of a resource.
 pub async fn stored_objects(plane: &impl Plane, resource: &str) -> Result<BTreeMap<String, String>, String> {
     let members = plane.replicas(Component::Etcd).await;

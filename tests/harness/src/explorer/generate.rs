@@ -16,10 +16,10 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
 use serde_json::json;
 
-use super::health::LONG_OUTAGE;
+use super::health::{LONG_OUTAGE, LONG_SLOWNESS};
 use super::plan::{Event, Plan, TimedEvent};
 use super::samples::{self, Class, Forbidden, Sample};
-use crate::{Change, Fault, Place, Role, Target, Values, values};
+use crate::{Change, Fault, Place, Role, SlowDisk, Target, Values, values};
 
 const WITH_CHILD: [Component; 4] = [Etcd, KubeApiserver, KubeControllerManager, KubeScheduler];
 /// Milliseconds between two events of a burst. A restart takes 2 to 5 s, so most faults overlap.
@@ -171,7 +171,7 @@ impl Generator {
 
     /// Adds one step, or several that belong together.
     fn add_steps(&mut self) {
-        match self.random.random_range(0..25_u32) {
+        match self.random.random_range(0..27_u32) {
             0..6 => self.add_change_of_values(),
             6..9 => {
                 let target = self.choose(&RotationTarget::ALL);
@@ -209,8 +209,16 @@ impl Generator {
             22 | 23 if self.values.get(QUOTA).is_some_and(|quota| quota == SMALL_QUOTA) => {
                 self.plan.steps.push(vec![at_once(Event::Fault(Fault::FillDatabase))]);
             }
+            24 | 25 if self.has_three_members() => {
+                let fault = Fault::SlowVolume {
+                    member: MEMBER_WITH_DISK,
+                    flush: SlowDisk::THROTTLED,
+                    lasts: LONG_SLOWNESS,
+                };
+                self.plan.steps.push(vec![at_once(Event::Fault(fault))]);
+            }
             // The events above do not fit this plan, so the caller draws again.
-            17..24 => {}
+            17..26 => {}
             _ => self.add_burst(),
         }
     }

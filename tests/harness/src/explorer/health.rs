@@ -9,6 +9,8 @@ use crate::Health;
 const MAX_DISAGREEMENT: Duration = Duration::from_secs(30);
 /// An outage that the verdict has to show.
 pub(super) const LONG_OUTAGE: Duration = Duration::from_secs(45);
+/// Within this time, a member with a slow disk has to be reported and must no longer lead.
+pub(super) const LONG_SLOWNESS: Duration = Duration::from_secs(60);
 
 /// Finds a verdict that stays wrong.
 #[derive(Debug, Default)]

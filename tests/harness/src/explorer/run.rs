@@ -11,10 +11,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::checks::{self, Evidence};
 use super::fake_nodes;
-use super::health::{HealthMonitor, LONG_OUTAGE};
+use super::health::{HealthMonitor, LONG_OUTAGE, LONG_SLOWNESS};
 use super::model::{Model, Rejection, UndoKind};
 use super::plan::{Event, Plan, TimedEvent};
-use crate::etcd::check_members_agree;
+use crate::etcd::{check_members_agree, move_leader};
+use crate::plane::find_target;
 use crate::{
     Backups, CHANGE_TIMEOUT, Change, Fault, Load, LocalPlane, Place, Plane, SETTLE_TIMEOUT, SMALLEST,
     Settled, Values, eventually, values,
@@ -197,6 +198,10 @@ impl<P: Plane> Run<'_, P> {
     async fn apply(&self, event: &Event, load: Option<&Load>) {
         let change = match event {
             Event::Change(change) => change,
+            Event::Fault(fault @ Fault::SlowVolume { member, lasts, .. }) if *lasts >= LONG_SLOWNESS => {
+                let name = find_target(self.plane, *member, async |replica| Some(replica.name)).await;
+                return Box::pin(self.slow_down_leader(&name, fault)).await;
+            }
             Event::Fault(fault) => {
                 if let (Fault::ClockJump { seconds, .. }, Some(load)) = (fault, load) {
                     load.record_clock_jump(*seconds);
@@ -228,6 +233,15 @@ impl<P: Plane> Run<'_, P> {
             _ => self.plane.apply(change).await,
         }
         self.model.borrow_mut().apply(change);
+    }
+
+    /// Makes `member` the leader, and checks the reaction to its slow disk.
+    async fn slow_down_leader(&self, member: &str, fault: &Fault) {
+        eventually("the member leads", CHECK_TIMEOUT, async || move_leader(self.plane, member).await).await;
+        let avoided = eventually("the slow disk is reported and avoided", LONG_SLOWNESS, async || {
+            checks::slow_disk(&self.plane.status().await, member)
+        });
+        tokio::join!(self.plane.inject(fault), avoided);
     }
 
     async fn restore(&self, step: usize) {
