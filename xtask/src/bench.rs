@@ -70,7 +70,9 @@ fn prepare(name: &str, arguments: &Arguments) -> Result<Command> {
         "large-tenant" => {
             command.env("PILOTHOUSE_KWOK", components::ensure_tools(Tools::Kwok)?);
         }
-        "disruption" => _ = command.env("PILOTHOUSE_UPGRADE_FROM", components::ensure_previous_servers()?),
+        "disruption" if measures_upgrade(&arguments.line) => {
+            command.env("PILOTHOUSE_UPGRADE_FROM", components::ensure_previous_servers()?);
+        }
         "conformance" | "tunnel" => management_cluster::use_upstream_tests(&mut command)?,
         "soak" => {
             management_cluster::use_workers(&mut command)?;
@@ -83,6 +85,12 @@ fn prepare(name: &str, arguments: &Arguments) -> Result<Command> {
         _ => {}
     }
     Ok(command)
+}
+
+/// Returns whether the disruption benchmark needs the previous Kubernetes version.
+fn measures_upgrade(line: &[String]) -> bool {
+    let has = |text: &str| line.iter().any(|word| word.contains(text));
+    !has("--changes") || has("minor-upgrade")
 }
 
 fn on_this_machine(arguments: &Arguments) -> Result<Command> {

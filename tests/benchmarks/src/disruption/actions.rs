@@ -9,15 +9,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result};
 use base_names::{Component, ports};
+use futures_util::future::join_all;
 use pki_certificates::{Profile, RotationTarget};
 use test_harness::hosted::{PodView, create_secrets, until_rotated};
-use test_harness::{Change, Fault, Plane as _, Role, Target, eventually, rotation_argument};
+use test_harness::{
+    Change, CpuLimit, Fault, Plane as _, Role, SlowDisk, Target, eventually, rotation_argument,
+};
 use time::OffsetDateTime;
 use tokio::time::sleep;
 
 use super::scenario::{Scenario, Victim};
 use super::side::{Kind, Side};
-use super::{API_SERVERS, HEALTHY_TIMEOUT};
+use super::{API_SERVERS, HEALTHY_TIMEOUT, NAME, slowness};
 use crate::baseline;
 
 /// Twice as long as a supervisor tolerates an unresponsive member.
@@ -34,6 +37,8 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(480);
 const CONTROLLERS: [Component; 2] = [Component::KubeControllerManager, Component::KubeScheduler];
 /// The number of etcd members before and after each change.
 const MEMBERS: usize = 3;
+/// The CPU limit of all Pods together, on either side.
+const MILLICORES: u32 = 150;
 
 impl Scenario {
     /// Returns the chart values (`KEY=VALUE`) that the change needs at install time.
@@ -93,6 +98,15 @@ impl Scenario {
             (Self::CertificateAuthoritiesReplaced, _) => {
                 replaced(side, RotationTarget::CertificateAuthorities).await?;
             }
+            (Self::LeaderDiskSlow, Victim::Pod(pod)) => slow_disk(side, target(side, pod).await?).await,
+            (Self::AllDisksSlow, _) => {
+                join_all((0..MEMBERS).map(|index| slow_disk(side, Target::Replica(Component::Etcd, index))))
+                    .await;
+            }
+            (Self::TooLittleCpu, _) => {
+                let _limit = CpuLimit::on_pods(NAME, MILLICORES);
+                sleep(slowness::LASTS).await;
+            }
             (_, Victim::None) => sleep(NO_CHANGE_DURATION).await,
             (_, Victim::Node(node)) => drop(side.plane.drain(*node).await),
             (Self::ControllerContainerKilled, Victim::Pod(pod)) => side.plane.kill_container(pod).await,
@@ -103,6 +117,12 @@ impl Scenario {
         side.until_healthy(HEALTHY_TIMEOUT).await;
         Ok(())
     }
+}
+
+async fn slow_disk(side: &Side<'_>, member: Target) {
+    side.plane
+        .inject(&Fault::SlowVolume { member, flush: SlowDisk::THROTTLED, lasts: slowness::LASTS })
+        .await;
 }
 
 async fn controllers_rolled(side: &Side<'_>) {

@@ -6,6 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use test_load::Report;
 
+use super::slowness::Slowness;
+
 /// A name, the number of decimals and the value.
 pub(super) type Measure = (&'static str, usize, fn(&Measurement) -> f64);
 
@@ -45,6 +47,8 @@ pub(crate) struct Measurement {
     pub(crate) failures: BTreeMap<String, u64>,
     /// Consistency violations, and reasons why the run is invalid.
     pub(crate) problems: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) slowness: Option<Slowness>,
 }
 
 impl Measurement {
@@ -77,6 +81,7 @@ impl Measurement {
             elections: elections as f64,
             busy,
             problems: report.problems(),
+            slowness: None,
         }
     }
 }
@@ -108,6 +113,7 @@ impl fmt::Display for Measurement {
             self.elections,
             self.busy
         )?;
+        self.slowness.iter().try_for_each(|slowness| write!(formatter, "; {slowness:.3?}"))?;
         self.failures.iter().try_for_each(|(kind, count)| write!(formatter, "; {count} {kind}"))?;
         self.problems.iter().take(3).try_for_each(|problem| write!(formatter, "; PROBLEM: {problem}"))
     }

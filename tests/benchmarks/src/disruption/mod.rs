@@ -8,19 +8,21 @@ mod measurement;
 mod results;
 mod scenario;
 mod side;
+mod slowness;
 mod tables;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result};
 use installation::Installation;
 use management_cluster::ComponentVersions;
 use measurement::Measurement;
 use results::{Results, Run};
 use scenario::Scenario;
 use side::{Kind, Side};
-use test_harness::hosted::{TestNodes, node_options, upgrade_versions};
+use test_harness::hosted::{TestNodes, node_options};
+use test_harness::{components, older_components};
 
 use crate::page::Page;
 use crate::timeout::with_timeout;
@@ -68,6 +70,8 @@ pub(crate) struct LoadOptions {
 
 /// The name of the nodes, cgroups and state directory.
 const NAME: &str = "disruption";
+/// The size in bytes of a node's sparse disk, which faults can slow down.
+const DISK: u64 = 4 << 30;
 /// For both the baseline and Pilothouse.
 const API_SERVERS: usize = 2;
 /// Much longer than any change takes.
@@ -91,14 +95,9 @@ impl Arguments {
         load == (CLIENTS, RATE.to_bits(), WATCHES) && self.set.is_empty() && !self.without_baseline
     }
 
-    /// Groups the changes by their chart values. Each group runs on one control plane.
-    fn groups(&self) -> BTreeMap<Vec<String>, Vec<Scenario>> {
-        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    fn selected(&self) -> Vec<Scenario> {
         let wanted = |change: &Scenario| self.changes.is_empty() || self.changes.contains(change);
-        for change in Scenario::ALL.into_iter().filter(wanted) {
-            groups.entry(change.values()).or_default().push(change);
-        }
-        groups
+        Scenario::ALL.into_iter().filter(wanted).collect()
     }
 
     /// Pilothouse comes last.
@@ -107,11 +106,20 @@ impl Arguments {
     }
 
     fn times(&self, one: Duration) -> Duration {
-        let changes: Vec<Scenario> = self.groups().into_values().flatten().collect();
+        let changes = self.selected();
         let renewal = if changes.contains(&Scenario::CertificatesRenewed) { RENEWAL } else { Duration::ZERO };
         let each: Duration = changes.iter().map(|_| one * 2).sum();
         SETUP_TIME + (renewal + each).saturating_mul(self.rounds)
     }
+}
+
+/// Groups the changes by their chart values. Each group runs on one control plane.
+fn groups(changes: &[Scenario]) -> BTreeMap<Vec<String>, Vec<Scenario>> {
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for &change in changes {
+        groups.entry(change.values()).or_default().push(change);
+    }
+    groups
 }
 
 /// Returns the tables of the saved results.
@@ -132,15 +140,30 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
 async fn measure(arguments: &Arguments) -> Result<Results> {
     let file = files::path(results::FILE);
     let mut results = if arguments.is_standard() { Results::read(&file)? } else { Results::default() };
+    let selected = arguments.selected();
+    for changes in selected.chunk_by(|one, other| one.is_slowness() == other.is_slowness()) {
+        Box::pin(measure_on_new_nodes(arguments, changes, &mut results)).await?;
+    }
+    Ok(results)
+}
+
+async fn measure_on_new_nodes(
+    arguments: &Arguments,
+    selected: &[Scenario],
+    results: &mut Results,
+) -> Result<()> {
+    let upgrades = selected.contains(&Scenario::MinorUpgrade);
     let nodes = TestNodes::own(NAME, |it| {
         node_options::fixed_directory(it);
-        node_options::older_images(it);
+        it.volume_disk = selected.iter().copied().any(Scenario::is_slowness).then_some(DISK);
+        if upgrades {
+            node_options::older_images(it);
+        }
     })
     .await;
-    let versions = upgrade_versions().await;
-    let [.., older, newest] = versions.as_slice() else {
-        bail!("the benchmark needs two Kubernetes versions, but found {versions:?}")
-    };
+    let first = if upgrades { older_components().pop().context("no older version")? } else { components() };
+    let older = &ComponentVersions::of(&first).await?;
+    let newest = &ComponentVersions::of(&components()).await?;
     let options = arguments.options();
     let (day, machine) = (machine::today(), machine::describe());
     let mut runs: BTreeMap<Scenario, Run> = BTreeMap::new();
@@ -154,13 +177,13 @@ async fn measure(arguments: &Arguments) -> Result<Results> {
         }
         results.replace(change, run.clone());
         if arguments.is_standard() {
-            results.write(&file)?;
-            tables::of(&results).render()?;
+            results.write(&files::path(results::FILE))?;
+            tables::of(results).render()?;
         }
         anyhow::Ok(())
     };
     for round in 1..=arguments.rounds {
-        for (group, (values, changes)) in arguments.groups().into_iter().enumerate() {
+        for (group, (values, changes)) in groups(selected).into_iter().enumerate() {
             let kubernetes = if changes.contains(&Scenario::MinorUpgrade) { older } else { newest };
             let installation = Installation {
                 cluster: &nodes.cluster,
@@ -187,5 +210,5 @@ async fn measure(arguments: &Arguments) -> Result<Results> {
         }
     }
     nodes.cluster.down().await?;
-    Ok(results)
+    Ok(())
 }

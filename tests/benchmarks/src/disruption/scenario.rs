@@ -53,6 +53,12 @@ pub(crate) enum Scenario {
     CertificateAuthoritiesReplaced,
     /// Automatic renewal of every certificate. Plain Pods are restarted, as kubeadm requires.
     CertificatesRenewed,
+    /// 300 to 400 ms per flush on the disk of the etcd leader.
+    LeaderDiskSlow,
+    /// The same on the disks of all members.
+    AllDisksSlow,
+    /// One CPU limit for all Pods together.
+    TooLittleCpu,
 }
 
 /// The Pod or node that a change affects.
@@ -76,7 +82,7 @@ impl Victim {
 
 impl Scenario {
     /// All changes, in the order in which they are measured.
-    pub(crate) const ALL: [Self; 21] = [
+    pub(crate) const ALL: [Self; 24] = [
         // This comes first, so that all other changes run on the newest version.
         Self::MinorUpgrade,
         Self::Nothing,
@@ -99,7 +105,15 @@ impl Scenario {
         Self::EncryptionKeyReplaced,
         Self::CertificateAuthoritiesReplaced,
         Self::CertificatesRenewed,
+        Self::LeaderDiskSlow,
+        Self::AllDisksSlow,
+        Self::TooLittleCpu,
     ];
+
+    /// Returns whether a part is slow. These rows have a lighter load, and nodes with their own disks.
+    pub(crate) fn is_slowness(self) -> bool {
+        matches!(self, Self::LeaderDiskSlow | Self::AllDisksSlow | Self::TooLittleCpu)
+    }
 
     /// Returns the factor by which watches are multiplied and the request rate is divided.
     pub(crate) fn watch_factor(self) -> u8 {
@@ -148,6 +162,9 @@ impl Scenario {
             Self::CertificateAuthoritiesReplaced => "all CAs rotated",
             Self::MinorUpgrade => "minor version upgraded",
             Self::CertificatesRenewed => "all certificates renewed",
+            Self::LeaderDiskSlow => "slow disk under the etcd leader",
+            Self::AllDisksSlow => "all disks slow",
+            Self::TooLittleCpu => "too little CPU",
         }
     }
 
@@ -166,7 +183,9 @@ impl Scenario {
             | Self::ServiceAccountKeyReplaced
             | Self::EncryptionKeyReplaced
             | Self::CertificateAuthoritiesReplaced
-            | Self::CertificatesRenewed => Victim::None,
+            | Self::CertificatesRenewed
+            | Self::AllDisksSlow
+            | Self::TooLittleCpu => Victim::None,
             Self::NodeDrained => Victim::Node(side.node_to_drain().await?),
             Self::ControllerKilled | Self::ControllerContainerKilled => {
                 Victim::Pod(side.plane.leader(1, Component::KubeControllerManager).await)
@@ -174,9 +193,10 @@ impl Scenario {
             Self::ApiServerKilled | Self::OnlyApiServerKilled => {
                 Victim::Pod(side.plane.pods_of(Component::KubeApiserver).await.remove(0))
             }
-            Self::EtcdLeaderStopped | Self::EtcdLeaderKilled | Self::EtcdLeaderFrozen => {
-                Victim::Pod(side.etcd_leader().await?)
-            }
+            Self::EtcdLeaderStopped
+            | Self::EtcdLeaderKilled
+            | Self::EtcdLeaderFrozen
+            | Self::LeaderDiskSlow => Victim::Pod(side.etcd_leader().await?),
         })
     }
 }

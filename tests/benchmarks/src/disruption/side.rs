@@ -1,6 +1,7 @@
 //! One side of the comparison: a running control plane, and the measurement of one change to it.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -15,7 +16,8 @@ use tokio::time::{Instant, sleep};
 
 use super::elections;
 use super::measurement::Measurement;
-use super::scenario::Scenario;
+use super::scenario::{Scenario, Victim};
+use super::slowness::{self, Slowness};
 use super::{API_SERVERS, HEALTHY_TIMEOUT, LoadOptions};
 use crate::{baseline, machine};
 
@@ -27,6 +29,8 @@ const COOL_DOWN: Duration = Duration::from_secs(5);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(700);
 /// Gives 50 writes per second at the default rate. The bounds on failed writes assume that rate.
 const MIX: Mix = Mix { reads: 70, lists: 5, writes: 21, deletes: 4 };
+/// Divides the rate while a part is slow. On a saturated machine, the median would measure the CPU.
+const SLOWNESS_DIVISOR: u8 = 5;
 
 /// The two compared control planes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -105,10 +109,11 @@ impl Side<'_> {
         // Run the clients on a node that the change does not affect.
         let node = victim.node().map_or(1, |node| node % 3 + 1);
         let fresh_clients = options.clients.div_ceil(10);
+        let divisor = if change.is_slowness() { SLOWNESS_DIVISOR } else { change.watch_factor() };
         let settings = Settings {
             clients: options.clients - fresh_clients,
             fresh_clients,
-            rate: options.rate / f64::from(change.watch_factor()),
+            rate: options.rate / f64::from(divisor),
             watches: options.watches * usize::from(change.watch_factor()),
             // With 50 events per write, two cores could serve only half of the requests.
             selective_watches: true,
@@ -118,21 +123,47 @@ impl Side<'_> {
         };
         let namespace = settings.namespace.clone();
         let term = elections::term(self).await;
+        let processes = self.upstream_processes().await;
         let load = Load::start_with(cluster, node, self.plane.hosted, settings).await;
         sleep(WARM_UP).await;
         load.mark(change.name());
         let started = Instant::now();
-        let (made, busy) =
-            machine::busy_during(with_slow_polling(Box::pin(change.make(self, &victim)))).await?;
+        let action = machine::busy_during(with_slow_polling(Box::pin(change.make(self, &victim))));
+        let (made, ()) = tokio::join!(action, Box::pin(self.mark_handover(change, &victim, &load)));
+        let (made, busy) = made?;
         made?;
         let healthy_after = started.elapsed();
         // This is not a wait for a condition. It only keeps the load running.
         sleep(COOL_DOWN).await;
         let report = load.report().await;
         let elections = elections::term(self).await.saturating_sub(term);
+        let remaining = self.upstream_processes().await;
+        let restarted = processes.difference(&remaining).count();
         change.undo(self).await?;
         self.until_cleared(&namespace).await;
-        Ok(Measurement::new(&report, healthy_after.as_secs_f64(), elections, busy))
+        Ok(Measurement {
+            slowness: change.is_slowness().then(|| Slowness::new(&report, restarted)),
+            ..Measurement::new(&report, healthy_after.as_secs_f64(), elections, busy)
+        })
+    }
+
+    async fn upstream_processes(&self) -> BTreeSet<u32> {
+        self.plane.release.pods().await.iter().filter_map(|pod| self.plane.upstream(pod)).collect()
+    }
+
+    /// Marks the time at which the supervisor of a slow leader reports that it no longer leads.
+    async fn mark_handover(&self, change: Scenario, victim: &Victim, load: &Load) {
+        let (Kind::Pilothouse, Scenario::LeaderDiskSlow, Victim::Pod(pod)) = (self.kind, change, victim)
+        else {
+            return;
+        };
+        let began = Instant::now();
+        while began.elapsed() < slowness::LASTS {
+            if self.plane.document(pod).await.is_ok_and(|it| it.signals.leader == Some(false)) {
+                return load.mark("handover");
+            }
+            sleep(Duration::from_millis(500)).await;
+        }
     }
 
     /// Waits until the namespace is deleted, so that the deletion cannot slow the next measurement.

@@ -6,7 +6,8 @@ use super::measurement::{Measure, Measurement};
 use super::results::{Results, Run};
 use super::scenario::Scenario;
 use super::side::Kind;
-use crate::page::Page;
+use super::slowness::Slowness;
+use crate::page::{Page, ratio};
 use crate::plot::{self, Group, Row};
 use crate::sample::Sample;
 
@@ -57,6 +58,7 @@ pub(super) fn of(results: &Results) -> Page {
         header.extend(columns.iter().map(|(heading, ..)| *heading));
         page.table(name, &header, results.changes().filter_map(|(change, run)| row(change, run, columns)));
     }
+    slowness(&mut page, results);
     let runs = results.changes().map(|(change, run)| {
         [change.name().to_owned(), run.rounds().to_string(), run.day.clone(), run.machine.clone()]
     });
@@ -66,6 +68,46 @@ pub(super) fn of(results: &Results) -> Page {
     page.plot("disruption.svg", plot(results));
     page.plot("headline.svg", super::headline::plot(results));
     page
+}
+
+fn slowness(page: &mut Page, results: &Results) {
+    fn sample(rounds: &[Measurement], value: fn(&Slowness) -> Option<f64>) -> Sample {
+        Sample(rounds.iter().filter_map(|round| value(round.slowness.as_ref()?)).collect())
+    }
+    let mut rows = Vec::new();
+    for (change, run) in results.changes().filter(|(change, _)| change.is_slowness()) {
+        let cell = |decimals: usize, value: fn(&Slowness) -> Option<f64>| {
+            both_sides(run, |rounds| {
+                let values = sample(rounds, value);
+                if values.0.is_empty() { "n/a".to_owned() } else { values.summary(decimals) }
+            })
+        };
+        let writes = |kind: Kind| run.measured.get(&kind).map(|all| sample(all, |it| Some(it.median_write)));
+        let both = writes(Kind::Pilothouse).zip(writes(Kind::Baseline));
+        rows.push([
+            change.name().to_owned(),
+            cell(3, |it| Some(it.median_write)),
+            both.map_or_else(|| "n/a".to_owned(), |(ours, plain)| ratio(&ours, &plain)),
+            both_sides(run, |all| Sample::of(all, |it| it.failed_reads + it.failed_writes).summary(0)),
+            cell(0, |it| Some(it.handover?.0)),
+            cell(0, |it| Some(it.handover?.1)),
+            cell(0, |it| Some(it.leases_lost)),
+            cell(0, |it| Some(it.restarted)),
+        ]);
+    }
+    let header = [
+        "Fault (plain Pods / Pilothouse)",
+        "Median write (s)",
+        "Ratio",
+        "Failed requests",
+        "Handover after (s)",
+        "Failed writes after it",
+        "Leases lost",
+        "Processes restarted",
+    ];
+    if !rows.is_empty() {
+        page.table("slowness", &header, rows);
+    }
 }
 
 /// Formats a cell with the values of both sides.

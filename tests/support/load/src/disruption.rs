@@ -314,6 +314,7 @@ fn report(
         marks: records.marks,
         examples: records.examples,
         timeline: seconds(&records.requests, &breaks, end),
+        requests: records.requests,
         notes: Vec::new(),
     }
 }

@@ -65,7 +65,7 @@ pub enum Outcome {
 }
 
 /// One request.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
     /// The kind of request.
     pub operation: Operation,

@@ -10,8 +10,8 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::model::{
-    Gap, LeaseSummary, Operation, OperationSummary, ReadSummary, Second, Stalls, WatchSummary, WorkSummary,
-    WriteSummary,
+    Gap, LeaseSummary, Operation, OperationSummary, ReadSummary, Request, Second, Stalls, WatchSummary,
+    WorkSummary, WriteSummary,
 };
 
 /// The settings that a reader needs to interpret the results.
@@ -83,6 +83,9 @@ pub struct Report {
     pub examples: BTreeMap<String, String>,
     /// One entry per second.
     pub timeline: Vec<Second>,
+    /// Every request, for statistics about a part of the run.
+    #[serde(skip)]
+    pub requests: Vec<Request>,
     /// Warnings, such as a failed cleanup.
     pub notes: Vec<String>,
 }
