@@ -10,3 +10,4 @@ mod keepalive;
 mod large_responses;
 mod probes;
 mod real_size;
+mod slowness;

@@ -31,6 +31,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("local::health::idle::", Alone),
     ("local::health::keepalive::", Alone),
     ("local::health::probes::", Alone),
+    ("local::health::slowness::", Alone),
     ("local::keys::ca_rotation::", Alone),
     ("local::keys::certificates::", Alone),
     ("local::keys::key_rotation::", Alone),
