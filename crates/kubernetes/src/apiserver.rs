@@ -34,6 +34,7 @@ mod outdated_encryption;
 mod readiness;
 mod recorded_settings;
 mod reload;
+mod storage;
 mod upgrade;
 
 pub use component::Apiserver;

@@ -86,7 +86,9 @@ pub use load::{
     Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
     assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
 };
-pub use local::{LocalPlane, PacketDelay, SMALLEST, START_TIMEOUT, in_own_namespaces, pilothouse};
+pub use local::{
+    LocalPlane, NetworkFault, PacketDelay, SMALLEST, START_TIMEOUT, in_own_namespaces, pilothouse,
+};
 pub use minio::Minio;
 pub use namespaces::{reexec_in_namespaces, shell};
 pub use net::health::BackupStatus;

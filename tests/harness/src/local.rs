@@ -18,7 +18,7 @@ use base_process::{Child, Output, Signal, Spawn, capture};
 use tempfile::TempDir;
 
 use self::faults::FaultTools;
-pub use self::network_faults::in_own_namespaces;
+pub use self::network_faults::{NetworkFault, in_own_namespaces};
 pub use self::packet_delay::PacketDelay;
 use crate::change::set_flags;
 use crate::environment::{binary_for, component, components};

@@ -11,3 +11,4 @@ mod large_responses;
 mod probes;
 mod real_size;
 mod slowness;
+mod storage;

@@ -16,6 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::apiserver::etcd_read::EtcdQuorum;
 use crate::apiserver::liveness::alive;
 use crate::apiserver::readiness::{Poll, Readiness, Verdict};
+use crate::apiserver::storage::{OBJECT_PATH, StorageCheck};
 
 /// Time a health poll waits for a response. The lifecycle allows 1.4 s per poll.
 pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(1200);
@@ -33,6 +34,8 @@ const LIVEZ_AFTER: Duration = Duration::from_millis(100);
 /// Time for which a /readyz that passed within [`LIVEZ_AFTER`] is reused. Every second poll of the
 /// lifecycle sends a request.
 const REUSE_FOR: Duration = Duration::from_millis(750);
+/// The most time that one poll stands for. A longer pause says nothing about the child.
+const MAX_POLL_TIME: Duration = Duration::from_secs(2);
 
 /// The health probes of one kube-apiserver.
 #[derive(Debug)]
@@ -46,7 +49,9 @@ pub(crate) struct Probes {
     /// When the last request was sent, if its result may be reused.
     reusable: Cell<Option<Instant>>,
     readiness: RefCell<Readiness>,
+    storage: StorageCheck,
     began: Instant,
+    last_poll: Cell<Instant>,
     last_slow: Cell<Option<Instant>>,
     registry: StatusRegistry,
     replicas: Replicas,
@@ -72,7 +77,9 @@ impl Probes {
             livez_passed: Cell::new(None),
             reusable: Cell::new(None),
             readiness: RefCell::default(),
+            storage: StorageCheck::new(probe(format!("{base}{OBJECT_PATH}")), context),
             began: Instant::now(),
+            last_poll: Cell::new(Instant::now()),
             last_slow: Cell::new(None),
             registry: context.registry.clone(),
             replicas: context.replicas.clone(),
@@ -91,6 +98,7 @@ impl Probes {
         self.livez_passed.take();
         self.reusable.take();
         self.readiness.take();
+        self.storage.reset();
         self.etcd_read.take();
         self.last_slow.take();
         self.registry.signal(|it| (it.slow, it.suspects_etcd) = (false, false));
@@ -99,6 +107,13 @@ impl Probes {
     /// Polls the child once. Also returns the response of /readyz, if one has arrived. Must be
     /// called in a `LocalSet`.
     pub(crate) async fn poll(&self) -> (Health, Option<HealthResponse>) {
+        let ((mut health, readyz), storage) =
+            tokio::join!(Box::pin(self.poll_child()), self.storage.readiness(&self.supervisors, &self.etcd));
+        health.ready = health.ready.and(storage);
+        (health, readyz)
+    }
+
+    async fn poll_child(&self) -> (Health, Option<HealthResponse>) {
         let mut responses = pin!(self.responses());
         let mut another_is_responsive = false;
         let (livez, readyz) = if let Ok(responses) = timeout(SLOW_AFTER, &mut responses).await {
@@ -138,6 +153,9 @@ impl Probes {
             self.last_slow.take();
             self.registry.signal(|it| it.slow = false);
         }
+        let elapsed = self.last_poll.replace(Instant::now()).elapsed().min(MAX_POLL_TIME);
+        self.storage
+            .record(elapsed, readyz == Some(HealthResponse::Healthy) && self.last_slow.get().is_none());
         let alive = alive.unwrap_or_else(|| ProbeOutcome::Failed("/livez is slow to respond".to_owned()));
         (Health { alive, ready: verdict.readiness(another_is_responsive) }, readyz)
     }
@@ -150,8 +168,11 @@ impl Probes {
             return (PASSED, PASSED);
         }
         let (began, mut is_pending) = (Instant::now(), false);
+        let was_ready = self.readiness.borrow().was_ready();
+        // This read needs etcd's quorum too, so it replaces a confirmation.
+        let has_read = was_ready && self.storage.read(LIVEZ_AFTER).await;
         if let Some(at) = self.livez_passed.take().filter(|at| at.elapsed() < LIVEZ_INTERVAL) {
-            let confirmed = self.confirmation.poll(LIVEZ_AFTER).await;
+            let confirmed = if has_read { PASSED } else { self.confirmation.poll(LIVEZ_AFTER).await };
             is_pending = confirmed.is_none();
             if confirmed == PASSED {
                 self.livez_passed.set(Some(at));

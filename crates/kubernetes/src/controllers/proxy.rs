@@ -47,6 +47,8 @@ pub(crate) struct BackendProbe {
     pending: Cell<bool>,
     /// Whether the previous probe found the API server serving.
     serving: Cell<bool>,
+    /// Whether the supervisor answered the last request. A firewall can hide it.
+    has_supervisor: Cell<bool>,
     delegation: Cell<Delegation>,
     /// The origin of the times in `delegation`.
     created: Instant,
@@ -83,13 +85,19 @@ impl Backends for ApiServerBackends {
                 in_doubt: Cell::new(false),
                 pending: Cell::new(false),
                 serving: Cell::new(false),
+                has_supervisor: Cell::new(false),
                 delegation: Cell::default(),
                 created: Instant::now(),
             })
         });
         let (began, now) = (Instant::now(), probe.created.elapsed());
+        let ask_supervisor = async || {
+            let status = self.supervisors.status(server).await;
+            probe.has_supervisor.set(status.is_some());
+            status
+        };
         if probe.delegation.get().is_allowed(now) {
-            if self.supervisors.status(server).await.as_ref().is_some_and(confirms_health) {
+            if ask_supervisor().await.as_ref().is_some_and(confirms_health) {
                 return (BackendState::Serving, Some(probe));
             }
             probe.delegation.update(|it| it.after_doubt(now));
@@ -104,9 +112,10 @@ impl Backends for ApiServerBackends {
         probe.in_doubt.set(is_silent || response.is_denied());
         // After the first silent probe, the supervisor of a frozen API server may not know yet.
         let asks = response.is_denied() || (is_silent && was_in_doubt && is_reachable(address).await);
-        // Only the supervisor knows whether a new API server's admission policies work.
-        let asks = asks || (response == HealthResponse::Healthy && !probe.serving.get());
-        let supervisor = if asks { self.supervisors.status(server).await } else { None };
+        // Only the supervisor knows whether the API server's admission policies and storage work.
+        let asks = asks
+            || (response == HealthResponse::Healthy && (!probe.serving.get() || probe.has_supervisor.get()));
+        let supervisor = if asks { ask_supervisor().await } else { None };
         let state = backend_state(&response, is_late, supervisor.as_ref());
         probe.serving.set(state == BackendState::Serving);
         let passed = response == HealthResponse::Healthy && probe.serving.get();
@@ -122,7 +131,7 @@ async fn is_reachable(address: SocketAddr) -> bool {
 }
 
 /// `is_late` means that an earlier probe sent the request. `supervisor` is given if `response` says
-/// nothing about the API server's health, or if the API server was not serving before.
+/// nothing about the API server's health, or if /readyz has passed.
 fn backend_state(
     response: &HealthResponse,
     is_late: bool,
@@ -132,6 +141,10 @@ fn backend_state(
     match (response, supervisor) {
         (HealthResponse::Healthy, Some(supervisor)) if supervisor.signals.awaits_admission => {
             BackendState::NotServing("its admission policies are loading".to_owned())
+        }
+        // Its watches get no events, so they must be closed.
+        (_, Some(supervisor)) if supervisor.signals.storage_fails && !supervisor.ready => {
+            BackendState::Unresponsive("it cannot read objects from etcd".to_owned())
         }
         (HealthResponse::Healthy, _) => BackendState::Serving,
         (_, Some(supervisor)) if supervisor.is_responsive() => BackendState::Serving,

@@ -320,6 +320,10 @@ pub struct Signals {
     pub suspects_etcd: bool,
     /// Whether a new API server must get no clients yet, because its admission policies may not work.
     pub awaits_admission: bool,
+    /// Whether an API server passes its health checks, but has recently failed to read a stored object.
+    /// Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub storage_fails: bool,
     /// Whether a rotation waits for this API server's scan of etcd for objects that need the old
     /// encryption key. Omitted if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -452,9 +456,9 @@ impl StatusDocument {
         self.ready && !matches!(self.state, State::Asleep | State::Waiting | State::Starting)
     }
 
-    /// Returns whether the instance is serving and has not been slow recently.
+    /// Returns whether the instance is serving, and has recently neither been slow nor failed to read.
     #[must_use]
     pub fn is_responsive(&self) -> bool {
-        self.is_serving() && self.signals.are_known() && !self.signals.slow
+        self.is_serving() && self.signals.are_known() && !self.signals.slow && !self.signals.storage_fails
     }
 }

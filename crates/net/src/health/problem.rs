@@ -67,6 +67,8 @@ pub enum Reason {
     EtcdUnavailable,
     /// No API server is ready, or `pilothouse up` is not running.
     APIServerUnavailable,
+    /// An API server passes its health checks, but cannot read objects from etcd. Its caches may be stale.
+    APIServerStorageFailing,
     /// A new Pod does not start because of a changed or mistyped value. The old Pods keep serving.
     ChangeRejected,
     /// An object in etcd needs an encryption key or KMS plugin that an API server does not have, or the
@@ -227,6 +229,7 @@ impl Reason {
             | Self::NoLeader
             | Self::EtcdDiskSlow
             | Self::APIServerOverloaded
+            | Self::APIServerStorageFailing
             | Self::OutOfMemory
             | Self::MemoryNearLimit
             | Self::EtcdClaimDeleted
