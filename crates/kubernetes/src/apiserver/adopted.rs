@@ -21,6 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use self::flags::OwnFlags;
 use crate::apiserver::drain::no_quorum;
 use crate::apiserver::etcd_read::EtcdQuorum;
+use crate::apiserver::flow_control::MainClient;
 use crate::apiserver::health::Probes;
 
 /// One adopted kube-apiserver.
@@ -50,8 +51,8 @@ impl Adopted {
         let identities =
             || flags.probe_identities.iter().map(|it| paths.tls_files(*it, it.authority())).collect();
         let probe = |url| HealthProbe::adopted(url, identities());
-        let probes =
-            Probes::new(&base, probe, etcd.clone(), HealthClient::new(Duration::from_secs(1))?, &context);
+        let supervisors = HealthClient::new(Duration::from_secs(1))?;
+        let probes = Probes::new(&base, probe, etcd.clone(), supervisors, MainClient::default(), &context);
         let (arguments, binary) =
             (flags.arguments(paths), UpstreamBinary::new(context.child.program.clone()));
         let discovery = tokio::task::spawn_local(discovery::run(etcd.clone(), context));

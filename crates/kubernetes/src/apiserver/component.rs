@@ -36,6 +36,7 @@ use crate::apiserver::etcd_access::EtcdAccess;
 use crate::apiserver::etcd_read::EtcdCluster;
 use crate::apiserver::first_start::FirstStart;
 use crate::apiserver::flags::{external_etcd_arguments, flags};
+use crate::apiserver::flow_control::FlowControl;
 use crate::apiserver::health::{PROBE_WAIT, Probes};
 use crate::apiserver::hibernation::{Hibernator, Sleep};
 use crate::apiserver::missing_keys::MissingKeys;
@@ -87,6 +88,7 @@ struct Monitors {
     loaded: ReloadTracker,
     missing_keys: MissingKeys,
     deprecated: DeprecatedApis,
+    flow_control: FlowControl,
     _key_scan: AbortOnDropHandle<()>,
     _etcd_space: AbortOnDropHandle<()>,
     _kms: Option<AbortOnDropHandle<()>>,
@@ -140,6 +142,7 @@ impl Apiserver {
                 ),
                 missing_keys: MissingKeys::default(),
                 deprecated: DeprecatedApis::new(&base, front_proxy.clone(), &context),
+                flow_control: FlowControl::start(&base, front_proxy.clone(), context.registry.clone()),
                 _etcd_space: etcd_space::start(etcd.quorum.clone(), context.clone()),
                 _kms: kms::start(&base, front_proxy.clone(), &context),
                 _key_scan: key_scan::start(
@@ -168,7 +171,14 @@ impl Apiserver {
         Child {
             cluster,
             started_with: Inputs::current(&self.config_files, &self.context.registry),
-            probes: Probes::new(base, probe, self.etcd.quorum.clone(), supervisors.clone(), &self.context),
+            probes: Probes::new(
+                base,
+                probe,
+                self.etcd.quorum.clone(),
+                supervisors.clone(),
+                Rc::clone(&self.monitors.flow_control.main_client),
+                &self.context,
+            ),
             admission: Admission::start(base, front_proxy.clone(), pods, supervisors.clone(), &self.context),
             tasks: RefCell::new(Tasks { version_recording, ..Tasks::default() }),
             freeze: Cell::new(None),

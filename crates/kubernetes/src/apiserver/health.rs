@@ -14,7 +14,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::apiserver::etcd_read::EtcdQuorum;
+use crate::apiserver::flow_control::MainClient;
 use crate::apiserver::liveness::alive;
+use crate::apiserver::overload::Overload;
 use crate::apiserver::readiness::{Poll, Readiness, Verdict};
 use crate::apiserver::storage::{OBJECT_PATH, StorageCheck};
 
@@ -28,7 +30,7 @@ const SLOW_AFTER: Duration = Duration::from_millis(800);
 const SLOW_FOR: Duration = Duration::from_secs(3);
 /// Interval for /livez while /readyz passes. Its only check that /readyz lacks is the expiry of the
 /// loopback certificate, after years.
-const LIVEZ_INTERVAL: Duration = Duration::from_secs(30);
+const LIVEZ_INTERVAL: Duration = Duration::from_mins(10);
 /// If /readyz has not passed by then, /livez is probed too. An idle API server needs milliseconds.
 const LIVEZ_AFTER: Duration = Duration::from_millis(100);
 /// Time for which a /readyz that passed within [`LIVEZ_AFTER`] is reused. Every second poll of the
@@ -50,6 +52,9 @@ pub(crate) struct Probes {
     reusable: Cell<Option<Instant>>,
     readiness: RefCell<Readiness>,
     storage: StorageCheck,
+    /// `None` until the child has been ready, because a start is slow too.
+    overload: Cell<Option<Overload>>,
+    main_client: MainClient,
     began: Instant,
     last_poll: Cell<Instant>,
     last_slow: Cell<Option<Instant>>,
@@ -68,6 +73,7 @@ impl Probes {
         probe: impl Fn(String) -> HealthProbe,
         etcd: EtcdQuorum,
         supervisors: HealthClient,
+        main_client: MainClient,
         context: &Context,
     ) -> Self {
         Self {
@@ -78,6 +84,8 @@ impl Probes {
             reusable: Cell::new(None),
             readiness: RefCell::default(),
             storage: StorageCheck::new(probe(format!("{base}{OBJECT_PATH}")), context),
+            overload: Cell::new(None),
+            main_client,
             began: Instant::now(),
             last_poll: Cell::new(Instant::now()),
             last_slow: Cell::new(None),
@@ -99,6 +107,8 @@ impl Probes {
         self.reusable.take();
         self.readiness.take();
         self.storage.reset();
+        self.overload.take();
+        self.registry.problem("overload", None);
         self.etcd_read.take();
         self.last_slow.take();
         self.registry.signal(|it| (it.slow, it.suspects_etcd) = (false, false));
@@ -156,6 +166,7 @@ impl Probes {
         let elapsed = self.last_poll.replace(Instant::now()).elapsed().min(MAX_POLL_TIME);
         self.storage
             .record(elapsed, readyz == Some(HealthResponse::Healthy) && self.last_slow.get().is_none());
+        self.report_overload(elapsed, alive.is_some());
         let alive = alive.unwrap_or_else(|| ProbeOutcome::Failed("/livez is slow to respond".to_owned()));
         (Health { alive, ready: verdict.readiness(another_is_responsive) }, readyz)
     }
@@ -192,6 +203,16 @@ impl Probes {
         let responses = (livez, readyz);
         self.livez_passed.set((responses == (PASSED, PASSED)).then_some(began));
         responses
+    }
+
+    fn report_overload(&self, elapsed: Duration, responded: bool) {
+        if self.overload.get().is_none() && !self.readiness.borrow().was_ready() {
+            return;
+        }
+        let is_busy = !responded && self.registry.document().signals.busy;
+        let overload = self.overload.get().unwrap_or_default().after(elapsed, responded, is_busy);
+        self.overload.set(Some(overload));
+        self.registry.problem("overload", overload.problem(self.main_client.borrow().as_deref()));
     }
 
     fn report_slow(&self) {

@@ -1,5 +1,5 @@
-//! Reads selected lines of kube-apiserver's /metrics. The API server renders all metrics for each
-//! request, so callers must keep scrapes rare.
+//! Reads selected lines of kube-apiserver's /metrics and debug tables. The API server renders all
+//! metrics for each request, so callers must keep scrapes rare.
 
 use std::time::Duration;
 

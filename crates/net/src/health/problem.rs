@@ -178,7 +178,7 @@ pub enum Reason {
     RotationInProgress,
     /// A Node is less than 5 minutes old, and it or its add-ons are not ready yet.
     NodesJoining,
-    /// An API server has recently rejected requests with 429, because clients sent too many at once.
+    /// An API server has recently queued or rejected requests, because clients sent too many at once.
     ClientsThrottled,
     /// An aggregated API does not respond, so namespaces cannot be deleted.
     APIServiceUnavailable,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use k8s_openapi::api::flowcontrol::v1::{FlowSchema, PriorityLevelConfiguration};
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
 use kube::api::{Api, Patch, PatchParams, PostParams};
-use net::health::HealthClient;
+use net::health::{HealthClient, Reason};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use test_harness::{Frozen, Instance, LocalPlane, client, eventually, send_signal};
@@ -160,6 +160,18 @@ async fn overload_never_empties_the_service_and_a_frozen_replica_leaves_it() {
             tokio::join!(stall(&servers[0], Duration::ZERO, late), stall(&servers[1], offset, late))
         };
         stay_in_service(what, &servers, overload).await;
+    }
+    let overloaded = plane.until_verdict("the status names the overload", SOON, |it| {
+        it.is_degraded_by(Reason::APIServerOverloaded, "")
+    });
+    let stalls = async {
+        loop {
+            stall(&servers[0], Duration::ZERO, late).await;
+        }
+    };
+    tokio::select! {
+        _ = overloaded => {}
+        () = stalls => {}
     }
     until_responsive(&plane).await;
     let etcd = plane.instance("etcd-0").await;

@@ -1,0 +1,87 @@
+//! Reports the clients that flow control throttles, and finds the source of an API server's load
+//! (`docs/design/api-servers.md#load`).
+
+mod dump;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use net::health::{Problem, Reason, State, StatusRegistry};
+use net::tls::TlsFiles;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+
+use self::dump::{Levels, describe};
+use crate::apiserver::metrics::scrape;
+
+const CHECK: &str = "flowControl";
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// The interval while requests wait, or the child is slow.
+const BUSY_INTERVAL: Duration = Duration::from_secs(5);
+const NOTICE_LASTS: Duration = Duration::from_mins(3);
+
+/// Describes the client with the most requests, if one stands out.
+pub(crate) type MainClient = Rc<RefCell<Option<String>>>;
+
+/// The monitor of one API server's priority levels.
+#[derive(Debug)]
+pub(crate) struct FlowControl {
+    pub(crate) main_client: MainClient,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl FlowControl {
+    /// Monitors the API server at the URL `base`. Must be called in a `LocalSet`.
+    pub(crate) fn start(base: &str, front_proxy: TlsFiles, registry: StatusRegistry) -> Self {
+        let main_client = MainClient::default();
+        let url = format!("{base}/debug/api_priority_and_fairness");
+        let task = tokio::task::spawn_local(monitor(url, front_proxy, registry, Rc::clone(&main_client)));
+        Self { main_client, _task: AbortOnDropHandle::new(task) }
+    }
+}
+
+async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry, main_client: MainClient) {
+    let (levels_url, requests_url) = (format!("{url}/dump_priority_levels"), format!("{url}/dump_requests"));
+    let (mut levels, mut due, mut throttled_at) = (Levels::default(), Instant::now(), None::<Instant>);
+    loop {
+        registry.next_check(BUSY_INTERVAL).await;
+        let status = registry.document();
+        if throttled_at.take_if(|at| at.elapsed() >= NOTICE_LASTS || status.state == State::Asleep).is_some()
+        {
+            registry.problem(CHECK, None);
+        }
+        registry.until_awake().await;
+        if status.state != State::Running || (Instant::now() < due && !status.signals.slow) {
+            continue;
+        }
+        // The margin keeps the check from just missing its tick.
+        due = Instant::now() + IDLE_INTERVAL.saturating_sub(BUSY_INTERVAL / 2);
+        let Ok(table) = scrape(&levels_url, &front_proxy, &[""]).await else { continue };
+        let earlier = std::mem::replace(&mut levels, Levels::parse(&table));
+        let throttled = levels.throttled_since(&earlier);
+        if throttled.is_some() || levels.has_queue() {
+            due = Instant::now();
+        }
+        let Some(level) = throttled.or_else(|| levels.busiest()) else {
+            main_client.take();
+            continue;
+        };
+        let prefix = format!("{level},");
+        let rows = scrape(&requests_url, &front_proxy, &[prefix.as_str()]).await.unwrap_or_default();
+        let client = describe(level, &rows);
+        // The last rejections are counted after the client has gone. The notice then keeps its name.
+        if throttled.is_some() && (throttled_at.replace(Instant::now()).is_none() || !rows.is_empty()) {
+            registry.problem(CHECK, Some(notice(&client)));
+        }
+        main_client.replace(Some(client));
+    }
+}
+
+fn notice(client: &str) -> Problem {
+    Problem::new(
+        Reason::ClientsThrottled,
+        format!("flow control has recently delayed or rejected requests, mostly of {client}"),
+        "make the client send fewer requests at once, or give it another priority level with a FlowSchema",
+    )
+}
