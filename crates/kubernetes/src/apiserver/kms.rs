@@ -15,7 +15,7 @@ use crate::apiserver::metrics::scrape;
 /// An alpha metric that counts encryptions and decryptions (k8s.io/apiserver `pkg/storage/value`).
 const OPERATIONS_METRIC: &str = "apiserver_storage_transformation_operations_total{";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The time between scrapes while all is well.
+/// The time between scrapes while all is well, or while the child is slow.
 const SLOW_INTERVAL: Duration = Duration::from_mins(1);
 /// The time between other scrapes. A watch cache repeats a failed list every second.
 const FAST_INTERVAL: Duration = Duration::from_secs(10);
@@ -29,14 +29,21 @@ pub(crate) fn start(base: &str, front_proxy: TlsFiles, context: &Context) -> Opt
 
 async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry) {
     let (mut due, mut was_serving, mut failures) = (Instant::now(), false, Vec::new());
+    let mut scraped = Instant::now();
     loop {
         registry.next_check(POLL_INTERVAL).await;
         registry.until_awake().await;
-        let serves = registry.document().is_serving();
+        let status = registry.document();
+        // A scrape adds to an overload, during which readiness can also change every few seconds.
+        if status.signals.slow && scraped.elapsed() < SLOW_INTERVAL {
+            continue;
+        }
+        let serves = status.is_serving();
         if std::mem::replace(&mut was_serving, serves) == serves && Instant::now() < due {
             continue;
         }
         let metrics = scrape(&url, &front_proxy, &[KMS_KEY_METRIC, OPERATIONS_METRIC]).await.ok();
+        scraped = Instant::now();
         let key = metrics.as_deref().and_then(newest_key_hash);
         registry.signal(|it| it.kms_key_hash = key.map(str::to_owned));
         due = Instant::now() + FAST_INTERVAL;
