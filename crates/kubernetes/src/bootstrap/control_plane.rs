@@ -39,6 +39,8 @@ const READY_FOR: Duration = Duration::from_secs(30);
 /// How long a ready API server must deny the objects before an unready service becomes ready. One
 /// failed write must not end a first start before administrators have their permissions.
 const DENIAL_PATIENCE: Duration = Duration::from_secs(10);
+/// If /readyz takes longer, a write may have failed because the API server is slow.
+const SLOW_AFTER: Duration = Duration::from_millis(800);
 /// How often readiness is reported. The status registry treats readiness as stale after 2 s.
 const READINESS_INTERVAL: Duration = Duration::from_secs(1);
 const NOT_BOUND: &str = "cannot confirm the update of ClusterRoleBinding pilothouse:cluster-admins; check \
@@ -121,9 +123,11 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
                 (Ok(_), Err(lacking)) => (error_chain(&lacking), true),
                 (Err(error), _) => (one_line(&error_chain(&error)), error.is_rejection()),
             };
+            let probed = Instant::now();
             // A webhook can respond with any status or with none, so the error does not show its origin.
             let is_denied = has_inputs && reconciler.has_read() && reconciler.is_server_ready().await;
-            checks::OBJECTS.report(registry, if is_denied { &failure } else { "" });
+            let is_reported = is_denied && probed.elapsed() < SLOW_AFTER;
+            checks::OBJECTS.report(registry, if is_reported { &failure } else { "" });
             if last.borrow_mut().tolerate(is_denied) {
                 registry.enter(State::Running, &failure);
             }

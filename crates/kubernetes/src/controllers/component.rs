@@ -270,7 +270,7 @@ impl Supervised for Controller {
             self.context.restart_requester.request("etcd was restored, so the child's caches are stale");
         }
         let Context { config, registry, .. } = &self.context;
-        let search = self.denied_list.search(&self.api_server, &self.identity, registry);
+        let search = self.denied_list.search(&self.api_server, &self.supervisors, &self.identity, registry);
         let mut health = tokio::join!(self.probes.poll(), self.restart_if_locked_out(), search).0;
         // The operator's own certificate can name a user without permissions, which must stop a rollout.
         let has_default_user =

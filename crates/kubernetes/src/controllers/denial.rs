@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use net::health::{Problem, Reason, StatusRegistry};
 use net::tls::TlsFiles;
-use supervisor_runtime::probes::api_servers::ApiServer;
+use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors};
 use tokio::time::Instant;
 
 use crate::controllers::health::PROBE_WAIT;
@@ -75,7 +75,13 @@ impl DeniedList {
     }
 
     /// Tries the next list with the child's certificate, if the caches are overdue.
-    pub(crate) async fn search(&self, server: &ApiServer, identity: &TlsFiles, registry: &StatusRegistry) {
+    pub(crate) async fn search(
+        &self,
+        server: &ApiServer,
+        supervisors: &ApiServerSupervisors,
+        identity: &TlsFiles,
+        registry: &StatusRegistry,
+    ) {
         if self.is_found.get() || self.unsynced_since.get().is_none_or(|at| at.elapsed() < USUAL_SYNC_TIME) {
             return;
         }
@@ -85,8 +91,11 @@ impl DeniedList {
         }
         let Ok(client) = server.client(identity, PROBE_WAIT) else { return };
         // Flow control rejects a request that has been queued for a quarter of its timeout.
-        let response = client.get(format!("{}/{path}?limit=1&timeout=2s", server.url())).send().await;
-        if let Ok(code @ (403 | 429)) = response.map(|it| it.status().as_u16()) {
+        let request = client.get(format!("{}/{path}?limit=1&timeout=2s", server.url())).send();
+        let (response, is_overload) = tokio::join!(request, Box::pin(supervisors.all_are_slow()));
+        if let Ok(code) = response.map(|it| it.status().as_u16())
+            && (code == 403 || (code == 429 && !is_overload))
+        {
             self.is_found.set(true);
             registry.problem(CHECK, Some(denied(registry, &format!("list /{path} (HTTP {code})"))));
         }

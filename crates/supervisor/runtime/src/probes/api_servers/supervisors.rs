@@ -43,6 +43,19 @@ impl ApiServerSupervisors {
         self.client.any(urls, StatusDocument::is_serving).await
     }
 
+    /// Returns whether the supervisors report that all serving API servers are slow. Without a timely
+    /// answer, they are not.
+    pub async fn all_are_slow(&self) -> bool {
+        let query = async {
+            let mut serving = Vec::new();
+            for server in self.servers.list().await.unwrap_or_default() {
+                serving.extend(self.status(&server).await.filter(StatusDocument::is_serving));
+            }
+            !serving.is_empty() && serving.iter().all(|it| it.signals.slow)
+        };
+        tokio::time::timeout(2 * TIMEOUT, query).await == Ok(true)
+    }
+
     async fn url(&self, server: &ApiServer) -> Option<String> {
         let port = match (&self.servers, server) {
             (ServingApiServers::Listed(urls), ApiServer::At(url)) if self.ports.len() > 1 => {
