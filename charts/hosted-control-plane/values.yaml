@@ -159,7 +159,8 @@ pods:
   # are not ready.
   # @change safe
   excludeFromServiceMesh: false
-  # -- Node selector for the Pods.
+  # -- Node selector for the Pods. To move a single etcd member away from the node or zone of its
+  # volume, follow docs/how-to/grow-a-control-plane.md.
   # @schema {open: string}
   # @change safe
   nodeSelector: {}
@@ -299,7 +300,7 @@ etcd:
     # -- Size of each member's volume.
     # @schema {is: size}
     # @reset nothing
-    # @change fixed. To expand the volumes, follow "Expand etcd's volumes" in the chart's README.
+    # @change fixed. To enlarge the volumes, follow docs/how-to/grow-a-control-plane.md.
     size: 10Gi
     # -- Storage class of the volumes. Defaults to the management cluster's default class.
     # @reset nothing

@@ -61,10 +61,13 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "terminationGracePeriodSeconds.* want 45"}}]
   - it: rejects a quota that is too large for the volume
     set: {etcd.quota: 9Gi}
-    asserts: [{failedTemplate: {errorPattern: "too large for etcd.storage.size 10Gi.* at most 8589934592 bytes"}}]
+    asserts: [{failedTemplate: {errorPattern: "too large for etcd.storage.size 10Gi.* to 4096Mi, or etcd.storage.size to 23040Mi"}}]
   - it: rejects a quota that leaves no space for the write-ahead log
     set: {etcd.quota: 800Mi, etcd.storage.size: 1Gi}
-    asserts: [{failedTemplate: {errorPattern: "at most 654311424 bytes"}}]
+    asserts: [{failedTemplate: {errorPattern: "Set etcd.quota to 409Mi, or"}}]
+  - it: suggests no quota for a volume that is too small for any
+    set: {etcd.quota: 100Mi, etcd.storage.size: 450Mi}
+    asserts: [{failedTemplate: {errorPattern: "Set etcd.storage.size to 500Mi"}}]
   - it: accepts decimal units
     set: {etcd.quota: 8G, etcd.storage.size: 10G}
     asserts: [{notFailedTemplate: {}}]

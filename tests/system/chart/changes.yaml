@@ -89,6 +89,11 @@ recorded:
     - {set: {platformAssignedIDs: true}, by: [chart], says: another user ID, oneSide: *objects}
     - {set: {etcd.replicas: 1}, by: [chart], says: "not ready: recorded-etcd-0", oneSide: *objects}
     - {set: {etcd.storage: {size: 20Gi, className: fast}}, by: [chart], says: from 10Gi to 20Gi, oneSide: *objects}
+    - set: {etcd.storage.size: 32Gi, etcd.quota: 9Gi}
+      by: [chart]
+      says: grow-a-control-plane.md
+      oneSide: *objects
+      leaves: {etcd.quota: 4096Mi}
     - {set: {paused: true, etcd.replicas: 5}, by: [chart], says: its members, oneSide: *objects, leaves: {paused: true}}
 
 running:
@@ -224,6 +229,11 @@ claims:
   kubectl: [delete statefulset claims-etcd --cascade=foreground]
   cases:
     - {set: {etcd.storage.size: 20Gi}, by: [chart], says: has only 10Gi, oneSide: *objects}
+    - set: {etcd.storage.size: 32Gi, etcd.quota: 9Gi}
+      by: [chart]
+      says: grow-a-control-plane.md
+      oneSide: *objects
+      leaves: {etcd.quota: 4096Mi}
 
 deleting:
   values: {keepStateOnUninstall: true, etcd.replicas: 1}

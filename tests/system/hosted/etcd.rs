@@ -2,6 +2,7 @@
 
 mod external;
 mod full;
+mod grow;
 mod last_member;
 mod network;
 mod only_copy;

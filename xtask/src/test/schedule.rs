@@ -78,6 +78,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("hosted::backup::recovery::", SharedCluster(3)),
     ("hosted::etcd::a_rollout_stops", SharedCluster(3)),
     ("hosted::etcd::etcd_scales_down", SharedCluster(3)),
+    ("hosted::etcd::grow::", SharedCluster(3)),
     ("hosted::etcd::placement::", SharedCluster(3)),
     ("hosted::etcd::scaling_to_one_member", SharedCluster(3)),
     ("hosted::etcd::the_last_departing", SharedCluster(3)),

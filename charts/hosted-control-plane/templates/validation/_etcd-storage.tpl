@@ -4,15 +4,27 @@
 {{- $bytes := include "pilothouse.bytes" $storage.size | int64 }}
 {{- $quota := include "pilothouse.bytes" $etcd.quota | int64 }}
 {{- $mebibyte := 1048576 }}
+{{- $guide := "docs/how-to/grow-a-control-plane.md" }}
 
-{{- /* etcd keeps six WAL files of 64 MB each (server/etcdmain --max-wals, server/storage/wal). */}}
-{{- $withoutLog := sub $bytes (mul 400 $mebibyte) }}
-{{- $eightyPercent := div (mul $bytes 8) 10 }}
-{{- $maximumQuota := min $withoutLog $eightyPercent | max 0 }}
-{{- if gt $quota $maximumQuota }}
+{{- /* Nothing if the quota fits the volume. Otherwise the quota that the sizing guide allows, which is 40% of
+       the volume. Argument: dict with size, and quota in bytes. */}}
+{{- define "pilothouse.smallerQuota" }}
+  {{- $bytes := include "pilothouse.bytes" .size | int64 }}
+  {{- /* etcd keeps six WAL files of 64 MB each (server/etcdmain --max-wals, server/storage/wal). */}}
+  {{- $withoutLog := sub $bytes (mul 400 1048576) }}
+  {{- if gt .quota (min $withoutLog (div (mul $bytes 8) 10)) }}
+    {{- div (min $withoutLog (div (mul $bytes 4) 10)) 1048576 }}Mi
+  {{- end }}
+{{- end }}
+
+{{- $smallerQuota := include "pilothouse.smallerQuota" (dict "size" $storage.size "quota" $quota) }}
+{{- if $smallerQuota }}
+  {{- $needed := max (div (mul $quota 5) 2) (add $quota (mul 400 $mebibyte)) }}
   - etcd.quota {{ $etcd.quota }} is too large for etcd.storage.size {{ $storage.size }}. The write-ahead log and
-    snapshots need 20% of the volume, and at least 400Mi. Set etcd.quota to at most {{ $maximumQuota }} bytes, or
-    increase etcd.storage.size.
+    a defragmentation need space too. Set
+    {{- if ge $bytes (mul 500 $mebibyte) }} etcd.quota to {{ $smallerQuota }}, or{{ end }}
+    etcd.storage.size to {{ div (add $needed $mebibyte -1) $mebibyte }}Mi. To enlarge existing volumes, follow
+    {{ $guide }}.
 {{- end }}
 {{- if lt $quota (mul 100 $mebibyte) }}
   - etcd.quota {{ $etcd.quota }} is too small for a working cluster. Set it to at least 100Mi.
@@ -42,7 +54,9 @@
     {{- $size := $claimTemplate.spec.resources.requests.storage }}
     {{- if ne (include "pilothouse.bytes" $size | int64) $bytes }}
       - etcd.storage.size cannot change from {{ $size }} to {{ $storage.size }}. Set etcd.storage.size
-        to {{ $size }}, or follow "Expand etcd's volumes" in the chart's README.
+        to {{ $size }}
+        {{- with include "pilothouse.smallerQuota" (dict "size" $size "quota" $quota) }} and etcd.quota to {{ . }}{{ end }},
+        or follow {{ $guide }}.
     {{- end }}
   {{- else if not $statefulSet }}
     {{- /* A new StatefulSet uses existing claims as they are. */}}
@@ -53,7 +67,9 @@
         {{- $size := $claim.spec.resources.requests.storage }}
         {{- if lt (include "pilothouse.bytes" $size | int64) $bytes }}
           - etcd.storage.size is {{ $storage.size }}, but the claim {{ $claimName }} has only {{ $size }}. Set
-            etcd.storage.size to {{ $size }}, or expand the claim first.
+            etcd.storage.size to {{ $size }}
+            {{- with include "pilothouse.smallerQuota" (dict "size" $size "quota" $quota) }} and etcd.quota to {{ . }}{{ end }}.
+            To enlarge the volumes afterward, follow {{ $guide }}.
         {{- end }}
       {{- end }}
     {{- end }}

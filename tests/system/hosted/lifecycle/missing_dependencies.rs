@@ -60,7 +60,7 @@ pub(crate) async fn are_reported(tenant: &Tenant, helm: &Helm) {
 async fn invalid_values_are_rejected(tenant: &Tenant, helm: &Helm, small: &str) {
     let values = [small, "--set=etcd.quota=2Gi", "--set=network.podSubnets={10.96.0.0/17}"];
     let reported = Release::new(tenant, helm, "wrong", &values).install_rejected().await;
-    for message in ["Set etcd.quota to at most", "contains the Pod subnet 10.96.0.0/17"] {
+    for message in ["is too large for etcd.storage.size", "contains the Pod subnet 10.96.0.0/17"] {
         assert!(reported.contains(message), "{reported}");
     }
 }
