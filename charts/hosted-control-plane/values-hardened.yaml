@@ -7,8 +7,16 @@ apiServer:
   audit:
     enabled: true
     rules:
+      # The first six rules are the defaults, which leave out probes and Lease renewals.
       - {level: None, nonResourceURLs: [/healthz*, /livez*, /readyz*, /version]}
-      # Leader election and node heartbeats would make up most of the log.
+      - {level: None, users: ["pilothouse:apiserver-supervisor"], nonResourceURLs: [
+          /metrics, /debug/api_priority_and_fairness/*]}
+      - {level: None, users: ["pilothouse:apiserver-supervisor"], verbs: [get], resources: [
+          {group: "", resources: [configmaps], resourceNames: [extension-apiserver-authentication]}]}
+      - {level: None, users: ["system:kube-controller-manager", "system:kube-scheduler"], verbs: [update], resources: [
+          {group: coordination.k8s.io, resources: [leases]}]}
+      - {level: Metadata, verbs: [update], resources: [
+          {group: coordination.k8s.io, resources: [leases], resourceNames: [kube-controller-manager, kube-scheduler]}]}
       - {level: None, verbs: [get, update], resources: [{group: coordination.k8s.io, resources: [leases]}]}
       - level: Request
         verbs: [create, update, patch, delete, deletecollection]

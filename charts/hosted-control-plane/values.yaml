@@ -597,12 +597,24 @@ apiServer:
     # @reset data custom
     # @change conditional. Returning to the default needs consent.
     enabled: false
-    # -- Rules of the audit policy (audit.k8s.io/v1).
+    # -- Rules of the audit policy (audit.k8s.io/v1). The default logs the metadata of all requests
+    # except probes and Lease renewals. See docs/how-to/configure-components.md.
     # @schema {minItems: 1, items: {
     #   type: object, required: [level], properties: {level: {enum: [None, Metadata, Request, RequestResponse]}}}}
     # @reset data custom
     # @change conditional. Returning to the default needs consent.
-    rules: [{level: Metadata}]
+    rules:
+      - {level: None, nonResourceURLs: [/healthz*, /livez*, /readyz*, /version]}
+      - {level: None, users: ["pilothouse:apiserver-supervisor"], nonResourceURLs: [
+          /metrics, /debug/api_priority_and_fairness/*]}
+      - {level: None, users: ["pilothouse:apiserver-supervisor"], verbs: [get], resources: [
+          {group: "", resources: [configmaps], resourceNames: [extension-apiserver-authentication]}]}
+      - {level: None, users: ["system:kube-controller-manager", "system:kube-scheduler"], verbs: [update], resources: [
+          {group: coordination.k8s.io, resources: [leases]}]}
+      - {level: Metadata, verbs: [update], resources: [
+          {group: coordination.k8s.io, resources: [leases], resourceNames: [kube-controller-manager, kube-scheduler]}]}
+      - {level: None, verbs: [get, update], resources: [{group: coordination.k8s.io, resources: [leases]}]}
+      - {level: Metadata}
     # -- Request stages that are never logged.
     # @schema {items: {enum: [RequestReceived, ResponseStarted, ResponseComplete, Panic]}}
     # @change safe

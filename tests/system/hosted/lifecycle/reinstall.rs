@@ -70,7 +70,7 @@ pub(crate) async fn with_all_options(
 
     let meanwhile = async {
         gitops::may_take_over(tenant, helm, "demo", &settings).await;
-        audit::records_namespace_creation(tenant, &release, &hosted).await;
+        audit::follows_the_rules(tenant, &release, &hosted).await;
         tokens::check_issuers(&hosted, KEPT, ISSUERS, token).await;
         platform.works(cluster).await;
         example.until_ready(custom_chart::PODS, READY_TIMEOUT).await;
