@@ -1,4 +1,4 @@
-# Resources for a cluster with up to about 200,000 objects. Combine this file with values-ha.yaml.
+# Resources for a cluster with up to 1Gi of objects. Combine this file with values-ha.yaml.
 # The numbers are extrapolated from smaller clusters: see docs/how-to/size-the-control-plane.md.
 etcd:
   # The largest size that etcd recommends.
@@ -12,12 +12,12 @@ apiServer:
   replicas: 3
   resources:
     requests: {cpu: "2", memory: 3Gi}
-    limits: {memory: 8Gi}
+    limits: {memory: 48Gi}
 controllerManager:
   resources:
     requests: {cpu: 500m, memory: 2Gi}
-    limits: {memory: 8Gi}
+    limits: {memory: 16Gi}
 scheduler:
   resources:
     requests: {cpu: 250m, memory: 512Mi}
-    limits: {memory: 4Gi}
+    limits: {memory: 8Gi}

@@ -25,7 +25,7 @@ apiServer:
     watchGracePeriod: 5s
   resources:
     requests: {cpu: 50m, memory: 256Mi}
-    limits: {memory: 1Gi}
+    limits: {memory: 1536Mi}
   extraEnv: *go-runtime
 controllerManager:
   replicas: 1

@@ -383,7 +383,7 @@ etcd:
   # @schema {open: true}
   # @change safe
   resources:
-    requests: {cpu: 100m, memory: 1Gi}
+    requests: {cpu: 100m, memory: 192Mi}
     limits: {memory: 8Gi}
   # -- Additional arguments for etcd, each written as `--flag=value`.
   # @schema {items: {type: string, pattern: '^--'}}
@@ -650,13 +650,13 @@ apiServer:
   # @schema {type: number, minimum: 0, maximum: 0.02}
   # @change safe
   goawayChance: 0.001
-  # -- Resources of the kube-apiserver container and its init container. GOMEMLIMIT is set to 90% of
-  # the memory limit.
+  # -- Resources of the kube-apiserver container. The memory limit should be six times
+  # `etcd.quota`. GOMEMLIMIT is set to 90% of the limit.
   # @schema {like: etcd.resources}
   # @change safe
   resources:
     requests: {cpu: 250m, memory: 768Mi}
-    limits: {memory: 2Gi}
+    limits: {memory: 12Gi}
   # -- Additional arguments for kube-apiserver, each written as `--flag=value`. Tenants can read them
   # at `/flagz`, so do not include credentials.
   # @schema {like: etcd.extraArgs}
@@ -691,13 +691,13 @@ controllerManager:
   # @schema {like: etcd.image}
   # @change safe
   supervisorImage: {repository: "", tag: "", digest: ""}
-  # -- Resources of the kube-controller-manager container and its init container. GOMEMLIMIT is set
-  # to 90% of the memory limit.
+  # -- Resources of the kube-controller-manager container. The memory limit should be twice
+  # `etcd.quota`. GOMEMLIMIT is set to 90% of the limit.
   # @schema {like: etcd.resources}
   # @change safe
   resources:
-    requests: {cpu: 100m, memory: 512Mi}
-    limits: {memory: 2Gi}
+    requests: {cpu: 100m, memory: 224Mi}
+    limits: {memory: 4Gi}
   # -- Additional arguments for kube-controller-manager, each written as `--flag=value`.
   # @schema {like: etcd.extraArgs}
   # @reset secrecy flags
@@ -730,13 +730,13 @@ scheduler:
   # @schema {like: etcd.image}
   # @change safe
   supervisorImage: {repository: "", tag: "", digest: ""}
-  # -- Resources of the kube-scheduler container and its init container. GOMEMLIMIT is set to 90% of
-  # the memory limit.
+  # -- Resources of the kube-scheduler container. The memory limit should equal
+  # `etcd.quota`. GOMEMLIMIT is set to 90% of the limit.
   # @schema {like: etcd.resources}
   # @change safe
   resources:
-    requests: {cpu: 50m, memory: 192Mi}
-    limits: {memory: 512Mi}
+    requests: {cpu: 50m, memory: 176Mi}
+    limits: {memory: 2Gi}
   # -- Additional arguments for kube-scheduler, each written as `--flag=value`. If you pass
   # `--config`, the file must set `clientConnection.kubeconfig` to
   # `/run/pilothouse/configuration/kubeconfig`.

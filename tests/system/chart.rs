@@ -11,6 +11,7 @@ pub(crate) mod images;
 mod import_values;
 mod objects;
 mod settings;
+mod sizes;
 mod validation;
 mod values;
 mod without_null;
