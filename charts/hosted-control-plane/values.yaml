@@ -377,7 +377,7 @@ etcd:
   # @schema {minimum: 45, notNull: true}
   # @change safe
   terminationGracePeriodSeconds: 120
-  # -- Resources of the etcd container and its init container. The memory limit should be four
+  # -- Resources of the etcd container. The memory limit should be four
   # times `etcd.quota`. GOMEMLIMIT is set to 90% of the limit. In all `resources`, an empty string
   # removes a default, as in `limits: {memory: ""}`. See docs/how-to/size-the-control-plane.md.
   # @schema {open: true}
@@ -784,7 +784,7 @@ cloudControllerManager:
   # @schema {like: etcd.image}
   # @change safe
   supervisorImage: {repository: "", tag: "", digest: ""}
-  # -- Resources of the cloud-controller-manager container and its init container. GOMEMLIMIT is set
+  # -- Resources of the cloud-controller-manager container. GOMEMLIMIT is set
   # to 90% of the memory limit.
   # @schema {like: etcd.resources}
   # @change safe
@@ -881,7 +881,7 @@ konnectivity:
     # @reset secrecy entries
     # @change conditional. Removing an entry needs consent.
     loadBalancerSourceRanges: []
-  # -- Resources of the konnectivity container and its init container. GOMEMLIMIT is set to 90% of the
+  # -- Resources of the konnectivity container. GOMEMLIMIT is set to 90% of the
   # memory limit.
   # @schema {like: etcd.resources}
   # @change safe

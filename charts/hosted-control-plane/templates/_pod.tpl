@@ -201,9 +201,14 @@ initContainers:
     command: [/{{ .binary }}]
     args: [install, /pilothouse]
     resources:
-      {{- /* Reusing the main container's resources does not increase the Pod's total. It also
-             satisfies any ResourceQuota that the main container satisfies. */}}
-      {{- include "pilothouse.resources" .values.resources | nindent 6 }}
+      {{- /* A Pod reserves at least these requests, and a VPA does not lower them. A Pod that can be
+             Guaranteed or BestEffort repeats the main container's resources, to keep its class. */}}
+      {{- $resources := include "pilothouse.resources" .values.resources | fromYaml }}
+      {{- if and (or ($resources.requests).cpu ($resources.requests).memory) (not ($resources.limits).cpu) }}
+        {{- $small := dict "requests" (dict "cpu" "10m" "memory" "32Mi") "limits" (dict "memory" "128Mi") }}
+        {{- $resources = mergeOverwrite $resources $small }}
+      {{- end }}
+      {{- toYaml $resources | nindent 6 }}
     {{- include "pilothouse.containerSecurity" "" | nindent 4 }}
     terminationMessagePolicy: FallbackToLogsOnError
     volumeMounts:

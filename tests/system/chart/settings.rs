@@ -96,7 +96,6 @@ fn component_values_reach_its_pods() -> Result<()> {
             assert_eq!(strings(&main["args"]).last(), Some(&format!("--extra={name}").as_str()), "{name}");
             let install = container(pod, "install")?;
             assert_eq!(install["image"], format!("example.com/supervisor-{name}:next"));
-            assert_eq!(install["resources"], given["resources"], "{name}");
         }
     }
     Ok(())

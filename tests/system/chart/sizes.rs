@@ -1,7 +1,7 @@
 //! The presets follow the rules of `docs/how-to/size-the-control-plane.md`.
 
 use anyhow::{Context, Result};
-use serde_json::Value;
+use serde_json::{Value, json};
 use test_harness::chart::{Rendered, container, read_chart_file};
 
 use crate::chart::CHART;
@@ -53,5 +53,21 @@ fn the_defaults_request_at_most_3_gib_and_cover_the_large_tenant() -> Result<()>
     let cell = row.and_then(|row| row.rsplit('|').find_map(|cell| cell.split_once(" MiB")));
     let used: u64 = cell.context("the benchmark reports no memory")?.0.trim().parse()?;
     assert!((used..=3072).contains(&requested), "requests {requested} MiB, and uses {used} MiB");
+    Ok(())
+}
+
+#[test]
+fn the_init_container_requests_little_and_keeps_the_qos_class() -> Result<()> {
+    let small = json!({"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "128Mi"}});
+    let guaranteed =
+        json!({"requests": {"cpu": "1", "memory": "1Gi"}, "limits": {"cpu": "1", "memory": "1Gi"}});
+    for (given, expected) in [
+        (json!({"requests": {"memory": "2Gi"}}), small),
+        (guaranteed.clone(), guaranteed),
+        (json!({"requests": {"cpu": "", "memory": ""}, "limits": {"memory": ""}}), json!({})),
+    ] {
+        let rendered = Rendered::of(CHART, &[], &[&format!("apiServer.resources={given}")])?;
+        assert_eq!(container(rendered.pod("demo-kube-apiserver")?, "install")?["resources"], expected);
+    }
     Ok(())
 }

@@ -55,7 +55,7 @@ pub(super) fn out_of_memory(
     let container =
         spec.containers.iter().chain(spec.init_containers.iter().flatten()).find(|it| it.name == *name)?;
     let limit = container.resources.as_ref().and_then(|it| it.limits.as_ref()?.get("memory"));
-    // The chart's init containers share the main container's resources. An operator's sidecar has its own.
+    // A restore's init container shares the main container's resources. An operator's sidecar has its own.
     let remedy = if container.resources == main_container(spec)?.resources {
         installation.more_memory(component, limit.is_some())
     } else {
