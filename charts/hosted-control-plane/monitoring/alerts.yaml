@@ -47,6 +47,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.container }} in Pod {{ $labels.pod }} restarts repeatedly.'
+      - alert: PilothouseMemoryNearLimit
+        expr: max by (container) (pilothouse_problems{job="$job", reason="MemoryNearLimit"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.container }} is short of memory. Raise its resources.limits.memory.'
+          description: >-
+            Largest resources:{{ range query `sort_desc(topk(3, max by (group, resource)
+            (apiserver_resource_size_estimate_bytes{job="$job"})))` }}
+            {{ .Labels.resource }}{{ with .Labels.group }}.{{ . }}{{ end }}
+            ({{ .Value | humanize1024 }}B){{ else }} unknown{{ end }}
       - alert: PilothouseWakeTimedOut
         expr: increase(pilothouse_supervisor_wake_timeouts_total{job="$job"}[15m]) > 0
         labels: {severity: warning}
@@ -62,7 +73,7 @@ groups:
       - alert: PilothouseDegraded
         expr: >-
           max by (reason) (pilothouse_problems{job="$job", effect=~"Degraded|Unavailable",
-          reason!~"NodesUnreachable|CertificateNotRenewed|BackupDamaged|BackupFailing"}) > 0
+          reason!~"MemoryNearLimit|NodesUnreachable|CertificateNotRenewed|BackupDamaged|BackupFailing"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

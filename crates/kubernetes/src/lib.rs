@@ -13,3 +13,5 @@ pub mod bootstrap;
 pub mod controllers;
 pub mod eviction;
 pub mod konnectivity;
+
+mod memory;

@@ -186,6 +186,25 @@ tests:
       - {eval_time: 19m, expr: 'count(ALERTS{alertname="PilothouseDegraded", alertstate="firing"})', exp_samples: []}
       - {eval_time: 21m, expr: 'count(ALERTS{alertname="PilothouseDegraded", alertstate="firing"})', exp_samples: [{value: 1}]}
       - {eval_time: 27m, expr: 'count(ALERTS{alertname="PilothouseDegraded", alertstate="firing"})', exp_samples: []}
+  - name: Both API servers are short of memory from minute 5
+    interval: 1m
+    input_series:
+      - {series: 'pilothouse_problems{job="tenants/demo", reason="MemoryNearLimit", effect="Degraded", container="kube-apiserver", pod="a"}', values: '_x5 1x20'}
+      - {series: 'pilothouse_problems{job="tenants/demo", reason="MemoryNearLimit", effect="Degraded", container="kube-apiserver", pod="b"}', values: '_x5 1x20'}
+      - {series: 'apiserver_resource_size_estimate_bytes{job="tenants/demo", resource="pods"}', values: '1048576x25'}
+      - {series: 'apiserver_resource_size_estimate_bytes{job="tenants/demo", group="example.com", resource="widgets"}', values: '67108864x25'}
+    promql_expr_test:
+      - {eval_time: 6m, expr: 'count(ALERTS{alertname="PilothouseMemoryNearLimit", alertstate="firing"})', exp_samples: []}
+      - {eval_time: 24m, expr: 'count(ALERTS{alertname="PilothouseDegraded"})', exp_samples: []}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: PilothouseMemoryNearLimit
+        exp_alerts:
+          - exp_labels: {severity: warning, container: kube-apiserver, namespace: tenants, control_plane: demo}
+            exp_annotations:
+              summary: kube-apiserver is short of memory. Raise its resources.limits.memory.
+              description: 'Largest resources: widgets.example.com (64MiB) pods (1MiB)'
+              runbook_url: docs/runbooks.md#pilothousememorynearlimit
   - name: A second gap appears at minute 70
     interval: 1m
     input_series:

@@ -24,4 +24,3 @@ pub use data::Scan;
 pub use error::{ConnectError, EtcdError, describe_error};
 pub use pages::EtcdPages;
 pub use rejoin_lock::{LockAttempt, RejoinLock};
-pub use usage::ResourceUsage;

@@ -21,7 +21,7 @@ const MAX_NAME_LENGTH: usize = 100;
 
 /// The current objects of one resource, without their history.
 #[derive(Debug)]
-pub struct ResourceUsage {
+struct ResourceUsage {
     name: String,
     objects: u64,
     bytes: u64,
@@ -34,22 +34,24 @@ impl fmt::Display for ResourceUsage {
 }
 
 impl MemberClient {
-    /// Returns up to `count` resources of at least 1 MiB, the largest first. It holds one page in
-    /// memory at a time, and fails if a read does.
-    pub async fn largest_resources(&self, count: usize) -> Result<Vec<ResourceUsage>, EtcdError> {
+    /// Names the three largest resources of at least 1 MiB for a status message, if there are any. It
+    /// holds one page in memory at a time, and fails if a read does.
+    pub async fn largest_resources(&self) -> Result<Option<String>, EtcdError> {
         let keys = self.find_key_space(&KeySpace::default()).await?.unwrap_or_default();
         let (client, mut largest, mut from) = (self.client.kv_client(), Vec::<ResourceUsage>::new(), vec![0]);
         loop {
             let (mut pages, rest) = (EtcdPages::new(1), GetOptions::new().with_from_key().with_keys_only());
             let page = self.request(TIMEOUT, "read keys", pages.read(&client, &from, rest)).await?;
-            let Some(first) = page.kvs().first() else { return Ok(largest) };
+            let Some(first) = page.kvs().first() else { break };
             let Resource { name, end } = resource_of(&keys, first.key());
             let usage = self.measure(name, first.key().to_vec(), &end).await?;
             largest.extend(Some(usage).filter(|it| it.bytes >= 1 << 20));
             largest.sort_by_key(|it| Reverse(it.bytes));
-            largest.truncate(count);
+            largest.truncate(3);
             from = end;
         }
+        let names: Vec<String> = largest.iter().map(ToString::to_string).collect();
+        Ok((!names.is_empty()).then(|| format!("largest resources: {}", names.join(", "))))
     }
 
     async fn measure(&self, name: String, mut from: Vec<u8>, end: &[u8]) -> Result<ResourceUsage, EtcdError> {

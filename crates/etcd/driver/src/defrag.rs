@@ -115,13 +115,8 @@ impl ResourceScan {
         task.spawn_local(async move {
             loop {
                 let started = Instant::now();
-                match async { member.etcd.grpc().await?.largest_resources(3).await }.await {
-                    Ok(largest) => {
-                        let names: Vec<String> = largest.iter().map(ToString::to_string).collect();
-                        shared.replace(
-                            (!names.is_empty()).then(|| format!("largest resources: {}", names.join(", "))),
-                        );
-                    }
+                match async { member.etcd.grpc().await?.largest_resources().await }.await {
+                    Ok(largest) => *shared.borrow_mut() = largest,
                     Err(error) => tracing::warn!(%error, "cannot find the largest resources; will retry"),
                 }
                 // Scans take at most a tenth of the time.

@@ -12,6 +12,7 @@ use base_wait::{Progress, Silent};
 use supervisor_runtime::channel;
 use supervisor_runtime::config::Config;
 use supervisor_runtime::lifecycle::{ChildCommand, Health, PrepareError, RestartCheck, Supervised};
+use supervisor_runtime::probes::memory;
 use supervisor_runtime::probes::preflight::{UpstreamBinary, wait_for_port};
 use supervisor_runtime::{Context, Credentials, RuntimeError, SupervisedComponent};
 use tokio::task::JoinSet;
@@ -186,9 +187,15 @@ impl EtcdSupervisor {
             self.context.restart_requester.clone(),
         ));
         tasks.spawn_local(rollout::run(member(), self.child()));
+        tasks.spawn_local(monitor_memory(member()));
         tasks.spawn_local(lost_volume::run(member(), self.child()));
         tasks.spawn_local(recovery::monitor(member(), self.child(), Rc::clone(&self.recovery)));
     }
+}
+
+async fn monitor_memory(member: Rc<Member>) {
+    let largest = async || member.etcd.grpc().await.ok()?.largest_resources().await.ok().flatten();
+    Box::pin(memory::monitor(member.status.clone(), async || member.etcd.metrics().await, largest)).await;
 }
 
 impl Supervised for EtcdSupervisor {

@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use base_wait::{Pace, Progress, Silent, wait_for};
 use net::health::HealthClient;
+use net::tls::{TlsFiles, unverified_probe_client};
 use pki_certificates::{Authority, Profile};
 use supervisor_runtime::lifecycle::{
     ChildCommand, ChildExit, Health, PrepareError, RestartCheck, Supervised,
 };
-use supervisor_runtime::probes::health::HealthProbe;
+use supervisor_runtime::probes::health::{HealthProbe, privileged};
+use supervisor_runtime::probes::memory::TIMEOUT;
 use supervisor_runtime::probes::preflight::{UpstreamBinary, local_address, wait_for_port};
 use supervisor_runtime::{Context, RuntimeError};
 use tokio_util::task::AbortOnDropHandle;
@@ -23,6 +25,7 @@ use crate::apiserver::drain::no_quorum;
 use crate::apiserver::etcd_read::EtcdQuorum;
 use crate::apiserver::flow_control::MainClient;
 use crate::apiserver::health::Probes;
+use crate::memory;
 
 /// One adopted kube-apiserver.
 #[derive(Debug)]
@@ -33,6 +36,7 @@ pub struct Adopted {
     etcd: EtcdQuorum,
     probes: Probes,
     _discovery: AbortOnDropHandle<()>,
+    _memory: AbortOnDropHandle<()>,
 }
 
 impl Adopted {
@@ -55,8 +59,22 @@ impl Adopted {
         let probes = Probes::new(&base, probe, etcd.clone(), supervisors, MainClient::default(), &context);
         let (arguments, binary) =
             (flags.arguments(paths), UpstreamBinary::new(context.child.program.clone()));
+        let (url, callers): (String, Vec<TlsFiles>) = (format!("{base}/metrics"), identities());
+        let requests = move || {
+            let clients = callers.iter().filter_map(|it| unverified_probe_client(Some(it), TIMEOUT).ok());
+            clients.map(|client| privileged(client.get(&url))).collect::<Vec<_>>()
+        };
+        let memory = memory::start(&context, requests, async || None);
         let discovery = tokio::task::spawn_local(discovery::run(etcd.clone(), context));
-        Ok(Self { flags, arguments, binary, etcd, probes, _discovery: AbortOnDropHandle::new(discovery) })
+        Ok(Self {
+            flags,
+            arguments,
+            binary,
+            etcd,
+            probes,
+            _discovery: AbortOnDropHandle::new(discovery),
+            _memory: memory,
+        })
     }
 }
 

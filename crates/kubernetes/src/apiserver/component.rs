@@ -16,7 +16,7 @@ use net::tls::TlsFiles;
 use pki_certificates::{Authority, Profile};
 use supervisor_flags::{KubernetesVersion, Release, kube_apiserver};
 use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
-use supervisor_runtime::probes::health::HealthProbe;
+use supervisor_runtime::probes::health::{HealthProbe, privileged};
 use supervisor_runtime::probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
@@ -44,6 +44,7 @@ use crate::apiserver::recorded_settings::RecordedApiServer;
 use crate::apiserver::reload::ReloadTracker;
 use crate::apiserver::upgrade::Upgrades;
 use crate::apiserver::{audit_policy, etcd_space, key_scan, kms, node_proxy};
+use crate::memory;
 
 /// Supervises one kube-apiserver. All fields except `child` last as long as the supervisor.
 #[derive(Debug)]
@@ -61,6 +62,7 @@ pub struct Apiserver {
     child: RefCell<Option<Rc<Child>>>,
     _egress: Option<Egress>,
     _node_proxy: Option<DropGuard>,
+    _memory: AbortOnDropHandle<()>,
 }
 
 /// How the supervisor reaches its child and the other supervisors.
@@ -152,6 +154,11 @@ impl Apiserver {
                     &base,
                     context.clone(),
                 ),
+            },
+            _memory: {
+                let (base, identity, quorum) = (base.clone(), front_proxy.clone(), etcd.quorum.clone());
+                let request = move || memory::request(&base, &identity).map(privileged);
+                memory::start(&context, request, async move || quorum.largest_resources().await)
             },
             config_files: ConfigFiles::new(paths, configuration.files()),
             clients: Clients { base, front_proxy, supervisors },

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_wait::{CheckResult, Condition};
-use etcd_api::{ConnectError, describe_error, etcd_client};
+use etcd_api::{ConnectError, MemberClient, describe_error, etcd_client};
 use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp};
 use etcd_planner::stored::KeySpace;
 use net::health::StatusRegistry;
@@ -112,6 +112,16 @@ impl EtcdQuorum {
 
     pub(crate) async fn client(&self) -> Result<etcd_client::Client, EtcdError> {
         Ok(etcd_client(&self.working_endpoints().await?, &self.files).await?)
+    }
+
+    /// Names the largest resources. The scan reads all keys, so a shared etcd is left alone.
+    pub(crate) async fn largest_resources(&self) -> Option<String> {
+        if !self.prefix.is_empty() {
+            return None;
+        }
+        let endpoint = self.working_endpoints().await.ok()?.pop()?;
+        let client = MemberClient::new(&endpoint, &self.files).await.ok()?;
+        Box::pin(client.largest_resources()).await.ok().flatten()
     }
 
     pub(crate) async fn read(&self) -> Result<EtcdCluster, NoMemberResponds> {

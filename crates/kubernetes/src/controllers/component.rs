@@ -36,6 +36,7 @@ use crate::controllers::scheduler_configuration::names_kubeconfig;
 use crate::controllers::shutdown::no_api_server_remains;
 use crate::controllers::standby::Standby;
 use crate::controllers::{ControllerConfiguration, Kind};
+use crate::memory;
 
 /// Longest time that releasing the Lease may delay a start or a shutdown. An unreleased Lease
 /// blocks the standbys and the next child for 15 s.
@@ -57,6 +58,7 @@ pub struct Controller {
     probes: Probes,
     denied_list: DeniedList,
     leadership: Rc<Leadership>,
+    _memory: tokio_util::task::AbortOnDropHandle<()>,
     _observation: tokio_util::task::AbortOnDropHandle<()>,
     proxy: Option<Proxy>,
 }
@@ -117,6 +119,10 @@ impl Controller {
             binary: UpstreamBinary::new(context.child.program.clone()),
             probes: Probes::new(kind, &base, &bundle),
             denied_list: DeniedList::default(),
+            _memory: {
+                let identity = identity.clone();
+                memory::start(&context, move || memory::request(&base, &identity), async || None)
+            },
             _observation: Rc::clone(&leadership).observe(standby),
             leadership,
             identity,

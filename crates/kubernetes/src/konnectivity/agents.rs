@@ -44,6 +44,10 @@ impl AgentCounter {
         })
     }
 
+    pub(crate) fn metrics_request(&self) -> reqwest::RequestBuilder {
+        self.client.get(format!("http://{}/metrics", self.address))
+    }
+
     /// Returns the number of connected agents. Fails if the server does not respond.
     pub(crate) async fn poll(&self) -> Result<u32, reqwest::Error> {
         // /readyz changes with the first and the last agent, but ignores agents without identifiers.

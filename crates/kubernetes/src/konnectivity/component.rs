@@ -29,6 +29,7 @@ use supervisor_runtime::{
 use crate::konnectivity::agents::AgentCounter;
 use crate::konnectivity::configuration::{CREDENTIALS, KonnectivityConfiguration, policy};
 use crate::konnectivity::handover::{Schedule, can_take_over};
+use crate::memory;
 
 const KUBECONFIG: &str = "kubeconfig";
 /// Timeout of a status request. A supervisor serves its status from memory.
@@ -45,6 +46,7 @@ pub struct Konnectivity {
     supervisors: HealthClient,
     /// The number of connected agents at the last successful probe.
     agents: Cell<u32>,
+    _memory: tokio_util::task::AbortOnDropHandle<()>,
 }
 
 impl SupervisedComponent for KonnectivityConfiguration {
@@ -69,15 +71,16 @@ impl SupervisedComponent for KonnectivityConfiguration {
 }
 
 impl Konnectivity {
-    /// Creates the hooks. Fails if no HTTP client can be created.
+    /// Creates the hooks. Must be called in a `LocalSet`. Fails if no HTTP client can be created.
     pub fn new(configuration: KonnectivityConfiguration, context: Context) -> Result<Self, RuntimeError> {
+        let counter =
+            AgentCounter::new(local_address(context.config.listen_address, ports::KONNECTIVITY_HTTP))?;
+        let metrics = counter.metrics_request();
         Ok(Self {
+            _memory: memory::start(&context, move || metrics.try_clone(), async || None),
             hibernation: Hibernation::new(&context)?,
             binary: UpstreamBinary::new(context.child.program.clone()),
-            counter: AgentCounter::new(local_address(
-                context.config.listen_address,
-                ports::KONNECTIVITY_HTTP,
-            ))?,
+            counter,
             supervisors: HealthClient::new(SUPERVISOR_TIMEOUT)?,
             agents: Cell::new(0),
             configuration,

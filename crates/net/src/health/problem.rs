@@ -99,7 +99,7 @@ pub enum Reason {
     CredentialsRejected,
     /// The kernel has killed a process for lack of memory in the last 10 minutes.
     OutOfMemory,
-    /// A process is close to its memory limit.
+    /// The live heap of a process takes half of its memory limit or more.
     MemoryNearLimit,
     /// In the last 10 minutes, a kubelet has evicted a Pod within an hour of its creation.
     PodsEvicted,

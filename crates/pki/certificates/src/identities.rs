@@ -11,9 +11,9 @@ pub const KUBELET_CLIENTS_GROUP: &str = "pilothouse:kubelet-clients";
 /// User of API servers when they connect to kubelets.
 pub(crate) const KUBELET_CLIENT_USER: &str = "pilothouse:kube-apiserver-kubelet-client";
 /// User of kube-controller-manager, covered by the default RBAC bindings of Kubernetes.
-pub(crate) const CONTROLLER_MANAGER_USER: &str = "system:kube-controller-manager";
+pub const CONTROLLER_MANAGER_USER: &str = "system:kube-controller-manager";
 /// User of kube-scheduler, covered by the default RBAC bindings of Kubernetes.
-pub(crate) const SCHEDULER_USER: &str = "system:kube-scheduler";
+pub const SCHEDULER_USER: &str = "system:kube-scheduler";
 /// User of the cloud controller manager. Kubernetes has no role for it, so cluster-bootstrap
 /// creates a role.
 pub const CLOUD_CONTROLLER_MANAGER_USER: &str = "system:cloud-controller-manager";

@@ -36,6 +36,9 @@ pub(super) fn of_instance(
             problem.effect = Effect::Degraded;
         }
     }
+    if let Some(problem) = problems.iter_mut().find(|it| it.reason == Reason::MemoryNearLimit) {
+        problem.remedy = status.installation.more_memory(instance.component, true);
+    }
     let mut more_memory = None;
     if let Some(problem) = problems.iter_mut().find(|it| it.reason == Reason::OutOfMemory) {
         if let Some(kill) = instance.signals.out_of_memory.filter(|it| it.is_recent(now)) {

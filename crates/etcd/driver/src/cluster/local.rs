@@ -114,7 +114,7 @@ impl LocalEtcd {
         Some((sum(HEAP_METRIC, ""), started > handled))
     }
 
-    async fn metrics(&self) -> Option<String> {
+    pub(crate) async fn metrics(&self) -> Option<String> {
         let response = self.clients().await.ok()?.http.get(&self.metrics_url).send().await.ok()?;
         String::from_utf8(read_body(response).await?).ok()
     }

@@ -15,6 +15,7 @@ const CLOUD_CONTROLLER_MANAGER_ACCOUNTS: &str = "pilothouse:cloud-controller-man
 pub(crate) fn desired(cloud_accounts: &[String]) -> Vec<Desired> {
     let (group, role) = (identities::KUBELET_CLIENTS_GROUP, "system:kubelet-api-admin");
     let mut list = vec![binding_of_group("pilothouse:kubelet-clients", group, role)];
+    list.extend(own_metrics());
     let user = [subject("User", identities::CLOUD_CONTROLLER_MANAGER_USER)];
     // Kubernetes has roles for the accounts of its own controllers, but not for those of providers.
     let accounts = cloud_accounts.iter().map(|name| subject("ServiceAccount", name));
@@ -25,6 +26,17 @@ pub(crate) fn desired(cloud_accounts: &[String]) -> Vec<Desired> {
     list.push(binding(KUBE_SYSTEM, "pilothouse:cloud-controller-manager-authentication-reader", role, &user));
     list.extend(grant(KUBE_SYSTEM, CLOUD_CONTROLLER_MANAGER_ACCOUNTS, &account_rules(cloud_accounts), &user));
     list
+}
+
+/// Lets each controller's supervisor read the size of its child's heap.
+fn own_metrics() -> [Desired; 2] {
+    let users = [
+        identities::CONTROLLER_MANAGER_USER,
+        identities::SCHEDULER_USER,
+        identities::CLOUD_CONTROLLER_MANAGER_USER,
+    ];
+    let read = json!({ "nonResourceURLs": ["/metrics"], "verbs": ["get"] });
+    grant(None, "pilothouse:controller-metrics", &[read], &users.map(|name| subject("User", name)))
 }
 
 /// Grants cluster-admin to the admin kubeconfigs with this sequence number, and to no earlier ones.

@@ -1,0 +1,74 @@
+//! Warns before the child reaches its memory limit (`docs/design/supervisors.md#memory-warning`).
+
+mod pressure;
+
+use std::time::Duration;
+
+use net::health::{Problem, Reason, State, StatusRegistry};
+use tokio::time::Instant;
+
+use self::pressure::{Heap, METRICS, Pressure};
+use crate::lifecycle::memory_limit::container_memory_limit;
+use crate::probes::body::lines_starting_with;
+
+/// Timeout of [`heap_metrics`]. A child that is short of memory responds slowly.
+pub const TIMEOUT: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(20);
+/// The shortest pause between two scans for the largest resources.
+const SCAN_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Sends a request for `/metrics`, and returns the lines that [`monitor`] needs.
+pub async fn heap_metrics(request: reqwest::RequestBuilder) -> Option<String> {
+    let response = request.timeout(TIMEOUT).send().await.ok()?.error_for_status().ok()?;
+    lines_starting_with(response, &METRICS).await.ok()
+}
+
+/// Reports [`Reason::MemoryNearLimit`] until the future is dropped.
+///
+/// `metrics` reads the child's metrics, and `largest_resources` describes its data. Neither is called
+/// while the child is far from its limit.
+pub async fn monitor(
+    registry: StatusRegistry,
+    metrics: impl AsyncFn() -> Option<String>,
+    largest_resources: impl AsyncFn() -> Option<String>,
+) {
+    let (mut pressure, mut next_scan) = (Pressure::default(), Instant::now());
+    let mut largest: Option<String> = None;
+    loop {
+        base_wait::next_tick(INTERVAL).await;
+        registry.until_awake().await;
+        let Some((resident, limit)) = resident_and_limit(&registry) else { continue };
+        if !pressure.is_high(resident, limit) {
+            pressure = Pressure::default();
+        } else if let Some(heap) = metrics().await.as_deref().and_then(Heap::parse) {
+            pressure.observe(heap, limit);
+        }
+        let warning = pressure.warning(limit);
+        report(&registry, warning.as_deref(), largest.as_deref());
+        let now = Instant::now();
+        if warning.is_some() && now >= next_scan {
+            largest = largest_resources().await;
+            // Scans take at most a tenth of the time.
+            next_scan = now + SCAN_INTERVAL.max(10 * now.elapsed());
+            report(&registry, warning.as_deref(), largest.as_deref());
+        }
+    }
+}
+
+fn report(registry: &StatusRegistry, warning: Option<&str>, largest: Option<&str>) {
+    let largest = largest.map(|it| format!("; {it}")).unwrap_or_default();
+    let problem = warning
+        .map(|it| Problem::new(Reason::MemoryNearLimit, format!("{it}{largest}"), "raise its memory limit"));
+    registry.problem("memory", problem);
+}
+
+/// Returns the running child's anonymous memory and its limit, in bytes. Mapped files, such as etcd's
+/// database, do not count, because the kernel can reclaim them.
+fn resident_and_limit(registry: &StatusRegistry) -> Option<(u64, u64)> {
+    let limit = container_memory_limit()?;
+    let document = registry.document();
+    let pid = document.pid.filter(|_| document.state == State::Running)?;
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let size = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"))?;
+    Some((size.trim().parse::<u64>().ok()? << 10, limit))
+}
