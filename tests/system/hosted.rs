@@ -35,6 +35,7 @@ mod routes;
 mod self_healing;
 mod services;
 mod shell;
+mod sizes;
 pub(crate) mod standalone;
 mod takeover;
 mod tenants;

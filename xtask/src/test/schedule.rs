@@ -71,6 +71,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("hosted::readme::workers_join", SharedCluster(1)),
     ("hosted::resize::", SharedCluster(1)),
     ("hosted::routes::load_balancer::", SharedCluster(1)),
+    ("hosted::sizes::", SharedCluster(1)),
     ("hosted::takeover::", SharedCluster(1)),
     ("hosted::user_access::", SharedCluster(1)),
     ("hosted::workers::ca_rotation::", SharedCluster(1)),
