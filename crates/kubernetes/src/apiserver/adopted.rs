@@ -21,7 +21,7 @@ use supervisor_runtime::{Context, RuntimeError};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::flags::OwnFlags;
-use crate::apiserver::drain::no_quorum;
+use crate::apiserver::drain::until_futile;
 use crate::apiserver::etcd_read::EtcdQuorum;
 use crate::apiserver::flow_control::MainClient;
 use crate::apiserver::health::Probes;
@@ -107,7 +107,7 @@ impl Supervised for Adopted {
     async fn delay_shutdown(&self, _progress: &dyn Progress) {}
 
     async fn shutdown_is_futile(&self) -> String {
-        no_quorum(self.flags.shutdown_delay, async || self.etcd.read().await.map(drop).into()).await
+        until_futile(self.flags.shutdown_delay, self.probes.storage.is_broken(), &self.etcd).await
     }
 
     async fn on_exit(&self, _exit: ChildExit, _stopping: bool) {}

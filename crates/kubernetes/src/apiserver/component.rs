@@ -30,7 +30,7 @@ use crate::apiserver::config_files::{ConfigFiles, RenderError};
 use crate::apiserver::configuration::ApiserverConfiguration;
 use crate::apiserver::deprecated_apis::DeprecatedApis;
 use crate::apiserver::direct_hosts::direct_hosts;
-use crate::apiserver::drain::no_quorum;
+use crate::apiserver::drain::until_futile;
 use crate::apiserver::egress::Egress;
 use crate::apiserver::etcd_access::EtcdAccess;
 use crate::apiserver::etcd_read::EtcdCluster;
@@ -330,8 +330,8 @@ impl Supervised for Apiserver {
     async fn delay_shutdown(&self, _progress: &dyn Progress) {}
 
     async fn shutdown_is_futile(&self) -> String {
-        no_quorum(self.configuration.shutdown_delay, async || self.etcd.quorum.read().await.map(drop).into())
-            .await
+        let is_broken = self.child().is_some_and(|child| child.probes.storage.is_broken());
+        until_futile(self.configuration.shutdown_delay, is_broken, &self.etcd.quorum).await
     }
 
     async fn until_sleep(&self) -> String {

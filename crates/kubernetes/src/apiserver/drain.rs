@@ -6,15 +6,27 @@ use std::time::Duration;
 use net::health::ProbeOutcome;
 use tokio::time::{sleep, timeout};
 
+use crate::apiserver::etcd_read::EtcdQuorum;
+
 /// Time without a quorum after which the drain is futile. An election takes one to two seconds.
 const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the reason once the drain is futile. With broken storage, a shutdown hook can wait for etcd
+/// while the stale watches stay open.
+pub(crate) async fn until_futile(delay: Duration, is_storage_broken: bool, etcd: &EtcdQuorum) -> String {
+    if is_storage_broken {
+        sleep(delay).await;
+        return "the API server cannot read objects from etcd".to_owned();
+    }
+    no_quorum(delay, async || etcd.read().await.map(drop).into()).await
+}
 
 /// Returns the reason once `read` has not succeeded for ten seconds.
 ///
 /// Never returns before `delay` has passed. Until then, Services may still send clients here, and
 /// they should wait for etcd instead of being refused.
-pub(crate) async fn no_quorum(delay: Duration, mut read: impl AsyncFnMut() -> ProbeOutcome) -> String {
+async fn no_quorum(delay: Duration, mut read: impl AsyncFnMut() -> ProbeOutcome) -> String {
     sleep(delay.saturating_sub(NO_QUORUM_TIMEOUT)).await;
     loop {
         let mut why = "request timed out".to_owned();

@@ -51,7 +51,7 @@ pub(crate) struct Probes {
     /// When the last request was sent, if its result may be reused.
     reusable: Cell<Option<Instant>>,
     readiness: RefCell<Readiness>,
-    storage: StorageCheck,
+    pub(crate) storage: StorageCheck,
     /// `None` until the child has been ready, because a start is slow too.
     overload: Cell<Option<Overload>>,
     main_client: MainClient,

@@ -86,12 +86,17 @@ impl StorageCheck {
 
     /// Records the time since the previous health poll.
     pub(crate) fn record(&self, elapsed: Duration, probes_pass: bool) {
-        // A tenant can delete the object, and an adopted API server can deny the request.
-        let passes = matches!(
-            *self.last.borrow(),
-            None | Some(HealthResponse::Healthy | HealthResponse::Other(..500))
-        );
-        self.publish(self.history.get().after(elapsed, !passes, probes_pass));
+        self.publish(self.history.get().after(elapsed, self.read_fails(), probes_pass));
+    }
+
+    /// Returns whether the reads have failed for a while, and still do.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.history.get().is_failing() && self.read_fails()
+    }
+
+    /// A 4xx is no failure: a tenant can delete the object, and an adopted API server can deny the request.
+    fn read_fails(&self) -> bool {
+        !matches!(*self.last.borrow(), None | Some(HealthResponse::Healthy | HealthResponse::Other(..500)))
     }
 
     fn publish(&self, history: History) {

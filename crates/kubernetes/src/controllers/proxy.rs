@@ -194,6 +194,18 @@ mod tests {
     }
 
     #[test]
+    fn failing_storage_disconnects_only_an_api_server_that_has_left_its_service() {
+        let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
+        let state = || backend_state(&HealthResponse::Healthy, false, Some(&registry.document()));
+        registry.enter(State::Running, "ready");
+        registry.signal(|it| it.storage_fails = true);
+        registry.readiness(ProbeOutcome::Passed);
+        assert_eq!(state(), BackendState::Serving);
+        registry.readiness(ProbeOutcome::Failed("storage".to_owned()));
+        assert!(matches!(state(), BackendState::Unresponsive(_)));
+    }
+
+    #[test]
     fn the_supervisor_answers_for_a_blocked_probe() {
         let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
         let of = |response| backend_state(&response, false, Some(&registry.document()));

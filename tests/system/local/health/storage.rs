@@ -8,8 +8,6 @@ use test_harness::{Instance, LocalPlane, NetworkFault, in_own_namespaces};
 use crate::local::health::false_alarms::{TWO_API_SERVERS, until_responsive};
 
 const SOON: Duration = Duration::from_secs(60);
-/// Includes the shutdown timeout, because requests that wait for etcd delay the exit.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(150);
 
 fn break_path(plane: &LocalPlane, server: &Instance) -> NetworkFault {
     let port = server.child_flag("etcd-servers").unwrap().rsplit(':').next().unwrap().parse().unwrap();
@@ -47,10 +45,10 @@ fn an_api_server_that_cannot_read_objects_leaves_only_for_one_that_can() {
         };
         plane.until("a controller avoids it", SOON, |all| all.iter().any(avoids)).await;
         let has_exited = |all: &[Instance]| all.iter().all(|it| it.pid != first.pid);
-        plane.until("its exit closes the stale watches", RESTART_TIMEOUT, has_exited).await;
+        plane.until("its exit closes the stale watches", SOON, has_exited).await;
 
         drop(first_fault);
-        plane.until_ready(RESTART_TIMEOUT).await;
+        plane.until_ready(2 * SOON).await;
         assert_eq!(plane.instance(&second.name).await.pid, second.pid);
     });
 }
