@@ -89,10 +89,13 @@ async fn forward_connection(
         tracing::debug!("no backend became usable in time; closed client connection");
         return Ok(());
     };
-    let _open = failures.spares.connected(address);
+    let open = failures.spares.connected(address);
     let last_active = Cell::new(Instant::now());
-    let [mut client, mut backend] = [client, backend]
-        .map(|stream| InspectReader::new(stream, |_: &[u8]| last_active.set(Instant::now())));
+    let mut client = InspectReader::new(client, |_: &[u8]| last_active.set(Instant::now()));
+    let mut backend = InspectReader::new(backend, |_: &[u8]| {
+        last_active.set(Instant::now());
+        open.last_received.set(last_active.get());
+    });
     let lost = until_lost(&mut backends, address);
     tokio::select! {
         copied = tokio::io::copy_bidirectional(&mut client, &mut backend) => {

@@ -333,7 +333,10 @@ impl<B: Backends> Monitor<'_, B> {
         result
     }
 
-    fn routing(&self, lost_before: &[SocketAddr]) -> Routing {
+    fn routing(&mut self, lost_before: &[SocketAddr]) -> Routing {
+        if let Some(spares) = self.spares {
+            self.pool.last_received = spares.last_received(self.began);
+        }
         let now = self.pool.routing(self.began.elapsed());
         for address in now.lost.iter().filter(|address| !lost_before.contains(address)) {
             tracing::warn!(kind = self.kind, backend = %address, "closing connections to failed backend; others are serving");

@@ -1,7 +1,7 @@
 //! Computes the [`Routing`] from probe results and elapsed time. No I/O.
 //!
-//! No connection is closed unless another backend is steadily better, because the probes may be wrong
-//! or all backends may be slow (`docs/design/supervisors.md#timeouts`).
+//! The probes may be wrong, or all backends may be slow. A backend therefore keeps its connections unless
+//! it has stalled or another is steadily better (`docs/design/supervisors.md#timeouts`).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,6 +28,10 @@ const PROMPT_WITHIN: Duration = Duration::from_millis(500);
 const PROMPT_FOR: Duration = Duration::from_secs(1);
 /// The same for a backend whose probes pass, but late.
 const SERVING_FOR: Duration = Duration::from_secs(10);
+
+/// How long a failing backend must have sent its clients nothing, so that any serving backend is better.
+/// That exceeds the 5 s that a Lease renewal may take, and leaves time within the renew deadline of 10 s.
+const STALLED_FOR: Duration = Duration::from_secs(6);
 
 /// The result of probing a backend.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,6 +102,8 @@ pub(crate) struct Pool {
     /// The end of the last outage that exceeded the `unresponsive` timeout. Probes that started
     /// earlier cannot mark a backend as lost.
     counts_from: Duration,
+    /// When each backend with open connections last sent anything on one of them.
+    pub(crate) last_received: BTreeMap<SocketAddr, Duration>,
 }
 
 /// The wait for the next leader.
@@ -145,6 +151,7 @@ impl Pool {
             leaderless: None,
             outage_since: None,
             counts_from: Duration::ZERO,
+            last_received: BTreeMap::new(),
         }
     }
 
@@ -216,7 +223,7 @@ impl Pool {
         let preference = self.preference(now);
         let serving = of(&|seen| seen.is_some_and(|seen| seen.state.serves()));
         if !serving.is_empty() {
-            let lost = of(&|seen| seen.is_some_and(|seen| self.is_lost(seen, now)));
+            let lost = self.known.keys().copied().filter(|address| self.is_lost(*address, now)).collect();
             return Routing { usable: serving, preference, lost, serving: true };
         }
         let responsive =
@@ -254,16 +261,22 @@ impl Pool {
         }
     }
 
-    fn is_lost(&self, seen: &LastProbe, now: Duration) -> bool {
+    fn is_lost(&self, address: SocketAddr, now: Duration) -> bool {
+        let Some(Some(seen)) = self.known.get(&address) else { return false };
+        let has_stalled = self.last_received.get(&address).is_some_and(|at| now >= *at + STALLED_FOR);
         seen.probed_at >= self.counts_from
             && self.timeout(seen).is_some_and(|timeout| now.saturating_sub(seen.since) >= timeout)
-            && self.known.values().flatten().any(|other| other.is_better_than(seen))
+            && (has_stalled || self.known.values().flatten().any(|other| other.is_better_than(seen)))
     }
 
-    /// Returns whether the next probes decide about the connections of a failing backend.
+    /// Returns whether the next probes decide about the connections of a backend that has just failed.
     pub(crate) fn is_comparing(&self, now: Duration) -> bool {
-        let is_undecided = |seen| self.timeout(seen).is_some() && !self.is_lost(seen, now);
-        self.any_serving() && self.known.values().flatten().any(is_undecided)
+        let has_just_failed =
+            |seen: &LastProbe| self.timeout(seen).is_some() && now < seen.since + STALLED_FOR;
+        self.any_serving()
+            && self.known.iter().any(|(address, seen)| {
+                seen.as_ref().is_some_and(has_just_failed) && !self.is_lost(*address, now)
+            })
     }
 
     pub(crate) fn any_serving(&self) -> bool {

@@ -4,12 +4,14 @@
 //! So is the only backend, because its clients have nowhere else to go. A spare is probed as soon
 //! as it stops being one.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// The additional pause before the probe of a spare.
 pub(crate) const SPARE_PAUSE: Duration = Duration::from_secs(4);
@@ -25,7 +27,8 @@ pub(crate) struct Spares(watch::Sender<Usage>);
 struct Usage {
     /// All backends, and whether each is the leader. Empty unless all of them serve.
     serving: BTreeMap<SocketAddr, bool>,
-    connections: BTreeMap<SocketAddr, usize>,
+    /// The number of open connections, and when the backend last sent anything on one of them.
+    connections: BTreeMap<SocketAddr, (usize, Rc<Cell<Instant>>)>,
     overdue: BTreeSet<SocketAddr>,
 }
 
@@ -40,8 +43,23 @@ impl Usage {
 impl Spares {
     /// Counts a connection to `backend` until the result is dropped.
     pub(crate) fn connected(&self, backend: SocketAddr) -> OpenConnection<'_> {
-        self.0.send_modify(|usage| *usage.connections.entry(backend).or_default() += 1);
-        OpenConnection { spares: self, backend }
+        let mut last_received = Rc::new(Cell::new(Instant::now()));
+        self.0.send_modify(|usage| {
+            let (count, shared) = usage.connections.entry(backend).or_insert((0, Rc::clone(&last_received)));
+            *count += 1;
+            last_received = Rc::clone(shared);
+        });
+        OpenConnection { spares: self, backend, last_received }
+    }
+
+    /// Returns when each backend with open connections last sent anything, as the time since `origin`.
+    pub(crate) fn last_received(&self, origin: Instant) -> BTreeMap<SocketAddr, Duration> {
+        let usage = self.0.borrow();
+        usage
+            .connections
+            .iter()
+            .map(|(backend, (_, at))| (*backend, at.get().duration_since(origin)))
+            .collect()
     }
 
     /// Records the result of [`Pool::all_serving`](crate::proxy::pool::Pool::all_serving).
@@ -72,20 +90,22 @@ impl Spares {
 pub(crate) struct OpenConnection<'a> {
     spares: &'a Spares,
     backend: SocketAddr,
+    /// Shared by all connections to the backend.
+    pub(crate) last_received: Rc<Cell<Instant>>,
 }
 
 impl Drop for OpenConnection<'_> {
     fn drop(&mut self) {
         self.spares.0.send_modify(|usage| {
-            usage.connections.entry(self.backend).and_modify(|count| *count -= 1);
-            usage.connections.retain(|_, count| *count > 0);
+            usage.connections.entry(self.backend).and_modify(|(count, _)| *count -= 1);
+            usage.connections.retain(|_, (count, _)| *count > 0);
         });
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::{Instant, sleep};
+    use tokio::time::sleep;
 
     use super::*;
 

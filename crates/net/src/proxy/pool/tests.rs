@@ -85,6 +85,17 @@ fn a_slow_backend_is_better_than_an_unresponsive_one_after_ten_seconds() {
 }
 
 #[test]
+fn one_late_probe_is_enough_only_against_a_backend_that_has_stalled() {
+    let mut pool = Pool::new(DISCONNECT);
+    pool.found([address(1), address(2)], seconds(0));
+    pool.record_probe(address(1), BackendState::Serving, seconds(0), seconds(1));
+    pool.record_probe(address(2), unresponsive(), seconds(0), seconds(1));
+    pool.last_received.insert(address(2), seconds(2));
+    assert_eq!(pool.routing(seconds(7)).lost, []);
+    assert_eq!(pool.routing(seconds(8)).lost, [address(2)]);
+}
+
+#[test]
 fn without_a_serving_backend_responsive_ones_are_used_and_none_is_lost() {
     let mut pool = Pool::new(DISCONNECT);
     pool.found([address(1), address(2)], seconds(0));
