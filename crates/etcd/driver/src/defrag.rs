@@ -312,8 +312,9 @@ impl SpaceManager<'_> {
                 space.serves = serving.contains(&known.name);
                 space.capacity = supervisor.capacity();
                 space.defragmenting = supervisor.defragmenting;
-                // Moving the clients would make a member with a slow disk the leader.
-                space.has_clients = supervisor.has_clients && !supervisor.disk_slow;
+                // Moving the clients would make a member with a slower disk the leader.
+                space.has_clients =
+                    supervisor.has_clients && (!supervisor.disk_slow || peer_status.current().disk_slow);
             }
         }
         // No member can join while writes are rejected, so a stuck change must not block the fix.

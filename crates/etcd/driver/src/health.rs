@@ -38,6 +38,7 @@ pub(crate) async fn probe(member: &Member, child: &Child) -> Health {
         Ok(Err(error)) => (Err(error), etcd.livez().await),
         Err(_elapsed) => tokio::join!(read, etcd.livez()),
     };
+    member.status.signal(|it| it.suspects_etcd = child.late_read.borrow().is_some());
     if child.serves() != ready.is_ok() {
         child.serving_changed.notify_waiters();
     }

@@ -27,7 +27,7 @@ pub struct Successor {
     pub id: MemberId,
     /// Its [`DiskMonitor::flush_time`], if its supervisor reports one.
     pub flush_time: Option<Duration>,
-    /// Whether its disk is slow or hung.
+    /// Whether its disk is slow or hung, or has lost the data.
     pub disk_slow: bool,
     /// The result of its [`HandoverPlanner::in_cooldown`].
     pub in_cooldown: bool,
@@ -78,6 +78,8 @@ pub enum Handover {
 pub struct HandoverPlanner {
     /// The time of the last transfer, and how often the periods have doubled.
     last: Option<(Duration, u32)>,
+    /// Whether the clients have stayed since that transfer.
+    has_clients: bool,
 }
 
 impl HandoverPlanner {
@@ -96,15 +98,22 @@ impl HandoverPlanner {
             return None;
         }
         if !view.leads {
-            return (now.saturating_sub(view.last_led?) >= RESTART_AFTER).then_some(Handover::Restart);
+            if now.saturating_sub(view.last_led?) < RESTART_AFTER {
+                return None;
+            }
+            if std::mem::take(&mut self.has_clients) {
+                return Some(Handover::Restart);
+            }
         }
+        // A restart after a lost election backs off like a transfer, or the members could restart in turn.
         let successor = choose_successor(&faster)?;
         if successor.in_cooldown || self.is_within(RETRY_AFTER, now) {
             return None;
         }
         let recent = self.last.filter(|(at, _)| now.saturating_sub(*at) < FORGET_AFTER);
         self.last = Some((now, recent.map_or(0, |(_, doublings)| MAX_DOUBLINGS.min(doublings + 1))));
-        Some(Handover::Transfer(successor.id))
+        self.has_clients = view.leads;
+        Some(if view.leads { Handover::Transfer(successor.id) } else { Handover::Restart })
     }
 
     /// Whether the member has handed over recently. Its disk may be fast only while it does not lead.

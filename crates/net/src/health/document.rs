@@ -315,8 +315,8 @@ pub struct Signals {
     pub busy: bool,
     /// Whether an API server has responded slowly in the last few seconds.
     pub slow: bool,
-    /// Whether an API server's `/readyz` is pending or fails because of etcd. The instance can still
-    /// be ready.
+    /// Whether an API server's `/readyz` is pending or fails because of etcd, or an etcd member's read
+    /// is late. The instance can still be ready.
     pub suspects_etcd: bool,
     /// Whether a new API server must get no clients yet, because its admission policies may not work.
     pub awaits_admission: bool,

@@ -70,7 +70,12 @@ impl PeerStatus {
     /// Describes this member, whose ID is `id`, as a candidate for the leadership.
     pub(crate) fn successor(&self, id: MemberId) -> Successor {
         let flush_time = self.flush_milliseconds.map(Duration::from_millis);
-        Successor { id, flush_time, disk_slow: self.disk_slow, in_cooldown: self.in_cooldown }
+        Successor {
+            id,
+            flush_time,
+            disk_slow: self.disk_slow || self.data_deleted,
+            in_cooldown: self.in_cooldown,
+        }
     }
 
     /// Extracts the peer status from a supervisor's `/statusz`.

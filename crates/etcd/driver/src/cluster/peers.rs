@@ -247,7 +247,8 @@ fn peer_state(name: String, document: Option<&StatusDocument>) -> PeerState {
     };
     // A peer that delays its shutdown is still probed and stays ready. It is unready from the
     // moment SIGTERM is sent, although etcd runs for a few more seconds.
-    PeerState { name, serves: document.ready, intent }
+    // A slow peer is ready while its read is late, but may have just frozen.
+    PeerState { name, serves: document.ready && !document.signals.suspects_etcd, intent }
 }
 
 #[cfg(test)]

@@ -22,14 +22,18 @@ pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>
         let mut flush = pin!(member.volume.blocking(VolumeFiles::time_flush));
         let took = loop {
             match timeout(HUNG_FLUSH, &mut flush).await {
-                // Other checks report a volume that is full, deleted or broken.
-                Ok(result) => break result.unwrap_or_default(),
-                Err(_elapsed) if is_defragmenting() => {}
+                Ok(result) => break result,
+                Err(_elapsed) if is_defragmenting() || Box::pin(is_copying_database(&member)).await => {}
                 Err(_elapsed) => {
                     disk.record_hang();
                     publish(&member, disk);
                 }
             }
+        };
+        // Other checks report a volume that is full, deleted or broken. It must not look fast.
+        let Ok(took) = took else {
+            member.peer_status.update(|status| status.flush_milliseconds = None);
+            continue;
         };
         let is_suspect = disk.state() == DiskState::Healthy && took >= SLOW_FLUSH;
         if !(is_suspect && Box::pin(is_copying_database(&member)).await) {

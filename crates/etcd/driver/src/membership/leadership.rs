@@ -32,7 +32,8 @@ pub(crate) async fn leave_slow_disk(member: Rc<Member>, child: Rc<Child>, restar
             Some(Handover::Restart) => {
                 restarts
                     .request("moving the API servers to another member, because this member's disk is slow");
-                last_led = None;
+                // A postponed restart must be requested again.
+                last_led = Some(member.started.elapsed());
             }
             None => {}
         }
@@ -40,14 +41,19 @@ pub(crate) async fn leave_slow_disk(member: Rc<Member>, child: Rc<Child>, restar
 }
 
 async fn plan(member: &Member, child: &Child, last_led: Option<Duration>) -> Option<Handover> {
-    let listed = member.etcd.grpc().await.ok()?.member_list(REQUEST_TIMEOUT).await.ok()?;
+    let etcd = member.etcd.grpc().await.ok()?;
+    let listed = etcd.member_list(REQUEST_TIMEOUT).await.ok()?;
+    let leads = etcd.status(REQUEST_TIMEOUT).await.ok()?.is_leader();
     let (candidates, _) = candidates(member, &listed).await;
     let maintenance = child.maintenance.borrow();
-    if maintenance.evicting || maintenance.defragmenting.is_some() {
+    if maintenance.evicting
+        || maintenance.defragmenting.is_some()
+        || member.status.document().signals.recovering
+    {
         return None;
     }
     let (disk, voters) = (member.disk.get(), count_voters(&listed));
-    let view = HandoverView { disk, leads: child.leads(), last_led, voters, candidates };
+    let view = HandoverView { disk, leads, last_led, voters, candidates };
     member.handover.borrow_mut().plan(&view, member.started.elapsed())
 }
 

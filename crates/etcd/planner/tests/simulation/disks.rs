@@ -185,6 +185,17 @@ fn transfers_die_down_if_leading_makes_a_disk_slow() {
 }
 
 #[test]
+fn restarts_back_off_if_a_slow_member_keeps_losing_elections() {
+    let mut cluster = Cluster::new(&[0, 1, 2]);
+    cluster.elect(MemberId(1));
+    for _ in 0..60 {
+        cluster.members[0].last_led = Some(cluster.now);
+        cluster.run(10, |slot, _| if slot == 0 { 400 } else { FAST });
+    }
+    assert_eq!((cluster.transfers, cluster.restarts), (0, 6));
+}
+
+#[test]
 fn failed_transfers_back_off() {
     let mut cluster = Cluster { transfers_fail: true, ..Cluster::new(&[0, 1, 2]) };
     cluster.run(600, |slot, _| if slot == 0 { 400 } else { FAST });
