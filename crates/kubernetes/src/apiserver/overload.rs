@@ -19,7 +19,7 @@ pub(crate) struct Overload {
 }
 
 impl Overload {
-    /// Adds a poll that stands for the time `elapsed`. `is_busy` means that the child uses CPU time.
+    /// Adds a poll that stands for the time `elapsed`. `is_busy` means that the child is runnable.
     pub(crate) fn after(mut self, elapsed: Duration, responded: bool, is_busy: bool) -> Self {
         self.unresponsive_for = if responded { Duration::ZERO } else { self.unresponsive_for + elapsed };
         self.slow_for = if !responded && (is_busy || self.unresponsive_for <= RESPONSE_VALIDITY) {

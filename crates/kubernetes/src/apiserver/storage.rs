@@ -102,7 +102,7 @@ impl StorageCheck {
     fn publish(&self, history: History) {
         self.history.set(history);
         let Context { registry, instance, .. } = &self.context;
-        registry.signal(|it| it.storage_fails = history.is_suspect());
+        registry.signal(|it| it.storage_fails = history.is_suspect() || self.read_fails());
         let problem =
             || Problem::new(Reason::APIServerStorageFailing, format!("{instance} {FAILURE}"), REMEDY);
         registry.problem("storageReads", history.is_failing().then(problem));
@@ -127,7 +127,7 @@ impl StorageCheck {
         }
     }
 
-    /// A slow replica counts too, because it may be slow from having all clients.
+    /// A slow replica counts while its reads succeed, because it may be slow from having all clients.
     async fn another_works(&self, supervisors: &HealthClient) -> bool {
         let urls = self.context.replicas.health_urls().await.unwrap_or_default();
         let mut statuses: FuturesUnordered<_> = urls.iter().map(|url| supervisors.status(url)).collect();

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use net::health::{State, StatusDocument, StatusRegistry};
+use net::health::{Reason, State, StatusDocument, StatusRegistry};
 use net::proxy::{BackendState, Backends, DisconnectAfter, LookupError, Resolved, resolve_all};
 use net::tls::TlsFiles;
 use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
@@ -143,7 +143,10 @@ fn backend_state(
             BackendState::NotServing("its admission policies are loading".to_owned())
         }
         // Its watches get no events, so they must be closed.
-        (_, Some(supervisor)) if supervisor.signals.storage_fails && !supervisor.ready => {
+        (_, Some(supervisor))
+            if !supervisor.ready
+                && supervisor.problems.iter().any(|it| it.reason == Reason::APIServerStorageFailing) =>
+        {
             BackendState::Unresponsive("it cannot read objects from etcd".to_owned())
         }
         (HealthResponse::Healthy, _) => BackendState::Serving,
@@ -167,7 +170,7 @@ fn backend_state(
 mod tests {
     use base_names::Component;
     use http::StatusCode;
-    use net::health::{ProbeOutcome, StatusRegistry};
+    use net::health::{ProbeOutcome, Problem, StatusRegistry};
     use net::http::{Limits, Request, respond, serve};
     use tokio::net::{TcpListener, TcpSocket};
     use tokio_util::sync::CancellationToken;
@@ -198,7 +201,7 @@ mod tests {
         let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
         let state = || backend_state(&HealthResponse::Healthy, false, Some(&registry.document()));
         registry.enter(State::Running, "ready");
-        registry.signal(|it| it.storage_fails = true);
+        registry.problem("storage", Some(Problem::new(Reason::APIServerStorageFailing, "", "")));
         registry.readiness(ProbeOutcome::Passed);
         assert_eq!(state(), BackendState::Serving);
         registry.readiness(ProbeOutcome::Failed("storage".to_owned()));

@@ -320,7 +320,7 @@ pub struct Signals {
     pub suspects_etcd: bool,
     /// Whether a new API server must get no clients yet, because its admission policies may not work.
     pub awaits_admission: bool,
-    /// Whether an API server passes its health checks, but has recently failed to read a stored object.
+    /// Whether an API server has recently failed to read a stored object.
     /// Omitted if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub storage_fails: bool,

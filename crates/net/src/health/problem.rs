@@ -67,13 +67,13 @@ pub enum Reason {
     EtcdUnavailable,
     /// No API server is ready, or `pilothouse up` is not running.
     APIServerUnavailable,
-    /// An API server passes its health checks, but cannot read objects from etcd. Its caches may be stale.
-    APIServerStorageFailing,
     /// A new Pod does not start because of a changed or mistyped value. The old Pods keep serving.
     ChangeRejected,
     /// An object in etcd needs an encryption key or KMS plugin that an API server does not have, or the
     /// plugin fails to decrypt it.
     EncryptionKeyMissing,
+    /// An API server passes its health checks, but cannot read objects from etcd. Its caches may be stale.
+    APIServerStorageFailing,
     /// An update is not applied, because replacing a Pod would delete data.
     UpdateBlocked,
     /// The data directory of a running etcd member was deleted.

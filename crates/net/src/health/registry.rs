@@ -181,7 +181,9 @@ impl StatusRegistry {
         let mut inner = self.lock();
         let ready = result.passed();
         let StatusDocument { state, signals, .. } = &inner.document;
-        let is_healthy = ready && *state == State::Running && !signals.slow && !signals.suspects_etcd;
+        let is_healthy = ready
+            && *state == State::Running
+            && !(signals.slow || signals.suspects_etcd || signals.storage_fails);
         let delay = if inner.update_pace(is_healthy) { SLOW_INTERVAL } else { Duration::ZERO };
         inner.readiness = (Instant::now(), MAX_READINESS_AGE + delay);
         // Clear the observation only if it was the reason for not being ready. Others still apply,
