@@ -739,7 +739,8 @@ scheduler:
     limits: {memory: 2Gi}
   # -- Additional arguments for kube-scheduler, each written as `--flag=value`. If you pass
   # `--config`, the file must set `clientConnection.kubeconfig` to
-  # `/run/pilothouse/configuration/kubeconfig`.
+  # `/run/pilothouse/configuration/kubeconfig`. Also set `qps: 100` and `burst: 200` there, or the
+  # scheduler uses upstream's lower rate limit.
   # @schema {like: etcd.extraArgs}
   # @change safe
   extraArgs: []

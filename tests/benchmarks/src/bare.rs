@@ -154,7 +154,9 @@ impl ChildCommand {
     fn of(instance: &Instance, component: Component) -> Result<Self> {
         let pid = instance.pid.with_context(|| format!("{} has no child process", instance.name))?;
         let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline"))?;
-        let words: Vec<String> = line.split_terminator('\0').map(str::to_owned).collect();
+        let mut words: Vec<String> = line.split_terminator('\0').map(str::to_owned).collect();
+        // kubeadm keeps upstream's client rate limits.
+        words.retain(|word| !word.starts_with("--kube-api-qps=") && !word.starts_with("--kube-api-burst="));
         ensure!(!words.is_empty(), "{} has no command line", instance.name);
         Ok(Self { name: instance.name.clone(), component, words })
     }

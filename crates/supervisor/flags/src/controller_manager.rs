@@ -55,6 +55,8 @@ pub fn kube_controller_manager(
 ) -> Result<Vec<String>, ArgumentError> {
     let mut arguments = flags.common.arguments();
     arguments
+        .set("kube-api-qps", leader_elected::CLIENT_QPS)
+        .set("kube-api-burst", leader_elected::CLIENT_BURST)
         .set("use-service-account-credentials", true)
         .file("root-ca-file", &flags.root_authority)
         .file("service-account-private-key-file", &flags.service_account_key)

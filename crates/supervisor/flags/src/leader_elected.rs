@@ -17,6 +17,12 @@ pub(crate) const TLS_CIPHER_SUITES: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA
 /// The common name in the front-proxy client's certificate.
 pub(crate) const ALLOWED_FRONT_PROXY_NAME: &str = "front-proxy-client";
 
+/// Requests per second of the scheduler, and of each controller in kube-controller-manager
+/// (`docs/design/api-servers.md#client-rate-limits`).
+pub(crate) const CLIENT_QPS: u32 = 100;
+/// Requests that such a client may send before [`CLIENT_QPS`] applies.
+pub(crate) const CLIENT_BURST: u32 = 200;
+
 /// Settings for request header (front proxy) authentication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestHeader {

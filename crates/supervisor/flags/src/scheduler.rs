@@ -24,5 +24,10 @@ pub fn kube_scheduler(
     flags: &SchedulerFlags,
     user: &[String],
 ) -> Result<Vec<String>, ArgumentError> {
-    flags.common.arguments().emulate(version).join(user, &RULES)
+    let mut arguments = flags.common.arguments();
+    // kube-scheduler ignores both flags if the user passes `--config`.
+    arguments
+        .set("kube-api-qps", leader_elected::CLIENT_QPS)
+        .set("kube-api-burst", leader_elected::CLIENT_BURST);
+    arguments.emulate(version).join(user, &RULES)
 }
