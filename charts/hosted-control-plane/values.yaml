@@ -556,6 +556,12 @@ apiServer:
   # systems can verify ServiceAccount tokens. Both documents hold only public data.
   # @change safe
   anonymousIssuerDiscovery: false
+  # -- Concurrency shares of the two priority levels that limit the list requests of ServiceAccounts
+  # and of users. One share admits about 2.5 small lists at once. Raise it together with the memory
+  # limit. 0 removes both levels. See docs/how-to/configure-components.md.
+  # @schema {minimum: 0, maximum: 255}
+  # @change safe
+  listConcurrencyShares: 8
   # Encryption of objects in etcd. See docs/how-to/encrypt-data.md.
   encryption:
     # -- Resources to encrypt in addition to Secrets, each written as `resource` or `resource.group`,

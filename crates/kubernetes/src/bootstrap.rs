@@ -15,6 +15,7 @@ mod endpoints;
 mod events;
 #[cfg(test)]
 mod fake_api_server;
+mod flow_control;
 mod hibernation;
 mod node_inputs;
 mod nodes;

@@ -116,7 +116,7 @@ fn changing_a_whole_section_rolls_only_its_component() -> Result<()> {
         "apiServer.service", "apiServer.externalAddresses", "apiServer.endpointAddresses", "apiServer.ingress",
         "apiServer.certSANs", "apiServer.serviceAccountIssuers", "apiServer.anonymousIssuerDiscovery",
         "apiServer.encryption.resources", "konnectivity.externalAddress", "backup.recipients",
-        "cloudControllerManager.serviceAccounts",
+        "cloudControllerManager.serviceAccounts", "apiServer.listConcurrencyShares",
         // The certificate authority records these protections.
         "apiServer.audit", "apiServer.jwtAuthenticators", "apiServer.directEgress",
         "konnectivity.service", "backup.retention",
@@ -159,6 +159,7 @@ fn a_value_rolls_exactly_the_components_that_read_it() -> Result<()> {
         (r#"apiServer.certSANs=["other"]"#, &[Authority, Bootstrap]),
         (r#"apiServer.serviceAccountIssuers=["other"]"#, &[Authority, Api]),
         ("apiServer.anonymousIssuerDiscovery=true", &[Api, Bootstrap]),
+        ("apiServer.listConcurrencyShares=3", &[Bootstrap]),
         (r#"apiServer.encryption.resources=["configmaps"]"#, &[Authority, Api, Bootstrap]),
         ("nodes.kubeletConfiguration.featureGates.One=true", &[Authority, Api, Bootstrap]),
         ("nodes.delayCARotation=false", &[Authority]),

@@ -52,6 +52,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("local::backup::large_objects::", Alone),
     ("local::etcd::real_size::", Alone),
     ("local::etcd::space::slow_defragmentation", Alone),
+    ("local::health::list_burst::", Alone),
     ("local::health::real_size::", Alone),
     ("local::lifecycle::hibernation::twenty_frozen", Alone),
     ("local::workers::join::large_objects::", Alone),

@@ -52,7 +52,7 @@ spec:
           args:
             {{- $omitted := list
                   "service" "externalAddresses" "endpointAddresses" "tlsRoute" "ingress" "certSANs"
-                  "jwtAuthenticators" "audit" "autoscaled" }}
+                  "jwtAuthenticators" "audit" "autoscaled" "listConcurrencyShares" }}
             {{- include "pilothouse.arguments" (dict
                   "component" $component
                   "section" "apiServer"

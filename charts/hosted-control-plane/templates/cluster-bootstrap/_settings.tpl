@@ -21,6 +21,7 @@ network:
   dnsDomain: {{ toJson .Values.network.dnsDomain }}
 apiServer:
   anonymousIssuerDiscovery: {{ toJson .Values.apiServer.anonymousIssuerDiscovery }}
+  listConcurrencyShares: {{ toJson .Values.apiServer.listConcurrencyShares }}
   externalAddresses: {{ include "pilothouse.externalAddresses" . | fromYamlArray | toJson }}
   encryption: {resources: {{ .Values.apiServer.encryption.resources | default list | toJson }}}
 {{- if $cloud.enabled }}

@@ -60,6 +60,7 @@ etcd:
   pod: &pod {labels: {tier: own}, spreadOverZones: ScheduleAnyway}
 apiServer:
   anonymousIssuerDiscovery: true
+  listConcurrencyShares: 4
   encryption: {resources: [configmaps], kms: {mode: DecryptOnly, name: vault, socket: /run/kms/vault.sock, timeout: 5s}}
   replicas: 3
   image: *image

@@ -66,6 +66,7 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
             api_server_addresses: addresses.as_ref().cloned().unwrap_or_default(),
             api_server_port: config.advertise.endpoints.port,
             anonymous_issuer_discovery: config.api_server.anonymous_issuer_discovery,
+            list_concurrency_shares: config.api_server.list_concurrency_shares,
             cloud_accounts: if cloud.enabled { cloud.service_accounts.clone() } else { Vec::new() },
             admin_kubeconfig,
         }

@@ -541,6 +541,7 @@ mod tests {
             api_server_addresses,
             api_server_port: 6443,
             anonymous_issuer_discovery: true,
+            list_concurrency_shares: 8,
             cloud_accounts: Vec::new(),
             admin_kubeconfig: Some(1),
         }

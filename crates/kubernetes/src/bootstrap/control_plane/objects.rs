@@ -1,9 +1,9 @@
 //! The list of objects that the control plane itself needs in the hosted cluster. No I/O.
 
-use crate::bootstrap::endpoints;
 use crate::bootstrap::endpoints::objects::ApiServerAddress;
 use crate::bootstrap::rbac::components;
 use crate::bootstrap::reconcile::desired::Desired;
+use crate::bootstrap::{endpoints, flow_control};
 
 /// The inputs of the list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub(crate) struct HostedObjects {
     pub(crate) api_server_port: u16,
     /// Whether anyone may read the discovery documents of the ServiceAccount issuer.
     pub(crate) anonymous_issuer_discovery: bool,
+    /// The shares of each priority level for lists. 0 removes the levels.
+    pub(crate) list_concurrency_shares: u8,
     /// The ServiceAccounts in kube-system that the cloud provider's own code uses.
     pub(crate) cloud_accounts: Vec<String>,
     /// The sequence number of the valid admin kubeconfigs. If it is unknown, their binding is left
@@ -31,6 +33,7 @@ impl HostedObjects {
         list.extend(self.admin_kubeconfig.map(components::administrators));
         list.extend(components::desired(&self.cloud_accounts));
         list.push(components::issuer_discovery(self.anonymous_issuer_discovery));
+        list.extend(flow_control::desired(self.list_concurrency_shares));
         list
     }
 }
@@ -48,6 +51,7 @@ mod tests {
             api_server_addresses: ["192.0.2.10", "2001:db8::10"].map(|text| text.parse().unwrap()).to_vec(),
             api_server_port: 6443,
             anonymous_issuer_discovery: true,
+            list_concurrency_shares: 8,
             cloud_accounts: Vec::new(),
             admin_kubeconfig: Some(2),
         };

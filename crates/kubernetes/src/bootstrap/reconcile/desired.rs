@@ -34,6 +34,10 @@ pub(crate) enum Resource {
     Deployment,
     /// policy/v1 `PodDisruptionBudget`.
     PodDisruptionBudget,
+    /// flowcontrol.apiserver.k8s.io/v1 `FlowSchema`.
+    FlowSchema,
+    /// flowcontrol.apiserver.k8s.io/v1 `PriorityLevelConfiguration`.
+    PriorityLevelConfiguration,
 }
 
 /// The desired state of one object. Fields that it does not set are left alone.
@@ -71,6 +75,7 @@ impl Resource {
             Self::DaemonSet | Self::Deployment => "apps/v1",
             Self::PodDisruptionBudget => "policy/v1",
             Self::EndpointSlice => "discovery.k8s.io/v1",
+            Self::FlowSchema | Self::PriorityLevelConfiguration => "flowcontrol.apiserver.k8s.io/v1",
         }
     }
 
@@ -90,6 +95,8 @@ impl Resource {
             Self::DaemonSet => "DaemonSet",
             Self::Deployment => "Deployment",
             Self::PodDisruptionBudget => "PodDisruptionBudget",
+            Self::FlowSchema => "FlowSchema",
+            Self::PriorityLevelConfiguration => "PriorityLevelConfiguration",
         }
     }
 
@@ -109,6 +116,8 @@ impl Resource {
             Self::DaemonSet => "daemonsets",
             Self::Deployment => "deployments",
             Self::PodDisruptionBudget => "poddisruptionbudgets",
+            Self::FlowSchema => "flowschemas",
+            Self::PriorityLevelConfiguration => "prioritylevelconfigurations",
         }
     }
 }

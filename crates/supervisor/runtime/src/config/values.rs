@@ -90,6 +90,7 @@ pub struct ApiServer {
     pub cert_sans: Vec<CertificateName>,
     pub service_account_issuers: Vec<String>,
     pub anonymous_issuer_discovery: bool,
+    pub list_concurrency_shares: u8,
     pub encryption: Encryption,
     pub jwt_authenticators: Vec<Value>,
     pub jwt_authenticators_file: Option<PathBuf>,
