@@ -1,6 +1,6 @@
 //! Fills a control plane with nodes that KWOK simulates, and with Pods.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
@@ -8,16 +8,21 @@ use base_process::{Child, Output, Spawn};
 use futures_util::future::try_join_all;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::api::{Api, ListParams, PostParams};
 use net::tls::TlsFiles;
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-const PODS_PER_DEPLOYMENT: usize = 100;
+/// The user and group of KWOK. The group has the kubelets' priority levels.
+const KWOK: [&str; 2] = ["kwok", "system:nodes"];
+/// The user and group of the benchmark's own requests.
+const CLIENT: [&str; 2] = ["system:serviceaccount:default:benchmark", "system:serviceaccounts"];
 /// Number of nodes that are created at a time.
 const CONCURRENCY: usize = 8;
-const TIMEOUT: Duration = Duration::from_secs(300);
+/// With kubeadm's rate limits, creating 5,000 Pods takes at least 250 s.
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// For small responses, which decide the measured time.
 const FAST_POLL: Duration = Duration::from_millis(250);
 const SLOW_POLL: Duration = Duration::from_secs(1);
@@ -36,20 +41,14 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts KWOK.
+    /// Starts KWOK. The superuser in `files` impersonates users that flow control does not exempt.
     pub(crate) async fn start(server: &str, files: &TlsFiles) -> Result<Self> {
         let tools = std::env::var("PILOTHOUSE_KWOK")
             .context("PILOTHOUSE_KWOK is not set: use `cargo xtask bench`")?;
         let tools = Path::new(&tools);
         let directory = TempDir::with_prefix("pilothouse-kwok-")?;
-        let kubeconfig = directory.path().join("kubeconfig");
-        let document = json!({
-            "apiVersion": "v1", "kind": "Config", "current-context": "kwok",
-            "clusters": [{"name": "kwok", "cluster": {"server": server, "certificate-authority": files.authority}}],
-            "users": [{"name": "kwok", "user": {"client-certificate": files.certificate, "client-key": files.key}}],
-            "contexts": [{"name": "kwok", "context": {"cluster": "kwok", "user": "kwok"}}],
-        });
-        base_fs::write_private(&kubeconfig, document.to_string().as_bytes())?;
+        authorize(server, files).await?;
+        let kubeconfig = write_kubeconfig(directory.path().join("kwok.conf"), server, files, KWOK)?;
         let kwok = Spawn::new(tools.join("kwok"))
             .arguments([Path::new("--kubeconfig"), &kubeconfig])
             // A lease of 40 s is renewed every 10 s, like the kubelet's.
@@ -60,15 +59,26 @@ impl Cluster {
             .output(Output::Append(directory.path().join("log")))
             .allow_any_thread()
             .start()?;
+        let kubeconfig = write_kubeconfig(directory.path().join("client.conf"), server, files, CLIENT)?;
         let read = kube::config::Kubeconfig::read_from(kubeconfig)?;
         let configuration =
             kube::Config::from_custom_kubeconfig(read, &kube::config::KubeConfigOptions::default()).await?;
         Ok(Self { client: configuration.try_into()?, _kwok: kwok, directory })
     }
 
+    /// A client with the priority of an ordinary ServiceAccount.
+    pub(crate) fn client(&self) -> kube::Client {
+        self.client.clone()
+    }
+
     /// Creates the nodes and waits until all of them accept Pods.
     pub(crate) async fn add_nodes(&self, count: usize) -> Result<()> {
         let nodes = Api::<Node>::all(self.client.clone());
+        // The API server may not have seen the client's binding yet.
+        self.until_zero("nodes already exist", FAST_POLL, async || {
+            Ok(nodes.list(&ListParams::default()).await?.items.len())
+        })
+        .await?;
         let create = async |first: usize| {
             for number in (first..count).step_by(CONCURRENCY) {
                 nodes.create(&PostParams::default(), &node(number)?).await.context("cannot create a node")?;
@@ -92,9 +102,9 @@ impl Cluster {
     }
 
     /// Creates Deployments with `count` Pods in total, and waits until every Pod has a node.
-    pub(crate) async fn schedule(&self, count: usize) -> Result<()> {
-        for first in (0..count).step_by(PODS_PER_DEPLOYMENT) {
-            let deployment = deployment(first, PODS_PER_DEPLOYMENT.min(count - first))?;
+    pub(crate) async fn schedule(&self, count: usize, per_deployment: usize) -> Result<()> {
+        for first in (0..count).step_by(per_deployment) {
+            let deployment = deployment(first, per_deployment.min(count - first))?;
             let created = self.deployments().create(&PostParams::default(), &deployment).await;
             created.context("cannot create a Deployment")?;
         }
@@ -161,6 +171,38 @@ impl Cluster {
         println!("last line of KWOK's log: {}", log.lines().last().unwrap_or_default());
         bail!("timed out after {TIMEOUT:?}: {last}")
     }
+}
+
+/// Makes both users cluster administrators.
+async fn authorize(server: &str, files: &TlsFiles) -> Result<()> {
+    let subjects = [KWOK, CLIENT].map(|[user, _]| json!({"kind": "User", "name": user}));
+    let binding = serde_json::from_value(json!({
+        "metadata": {"name": "benchmark"},
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": subjects,
+    }))?;
+    let bindings = Api::<ClusterRoleBinding>::all(net::tls::watching_client(server, files)?);
+    bindings.create(&PostParams::default(), &binding).await.context("cannot authorize the clients")?;
+    Ok(())
+}
+
+fn write_kubeconfig(
+    path: PathBuf,
+    server: &str,
+    files: &TlsFiles,
+    [name, group]: [&str; 2],
+) -> Result<PathBuf> {
+    let user = json!({
+        "client-certificate": files.certificate, "client-key": files.key, "as": name, "as-groups": [group],
+    });
+    let document = json!({
+        "apiVersion": "v1", "kind": "Config", "current-context": "kwok",
+        "clusters": [{"name": "kwok", "cluster": {"server": server, "certificate-authority": files.authority}}],
+        "users": [{"name": "kwok", "user": user}],
+        "contexts": [{"name": "kwok", "context": {"cluster": "kwok", "user": "kwok"}}],
+    });
+    base_fs::write_private(&path, document.to_string().as_bytes())?;
+    Ok(path)
 }
 
 fn node(number: usize) -> Result<Node> {

@@ -1,39 +1,89 @@
-//! Compares a highly available control plane with and without supervisors while KWOK simulates a
-//! large cluster.
+//! Compares Pilothouse's default values with kubeadm's settings while KWOK simulates a large cluster.
 
 mod health;
+mod latency;
 mod tables;
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use net::tls::TlsFiles;
-use test_harness::LocalPlane;
+use test_harness::{LocalPlane, SMALLEST};
 
 use self::health::Incidents;
 use crate::bare::{self, Bare};
 use crate::kwok::Cluster;
+use crate::sample::Sample;
 use crate::timeout::with_timeout;
 use crate::usage::{self, Process, Usage};
 
-/// With the default limits of 20 and 50 requests per second, both sides would be equally slow.
-const UNTHROTTLED: [&str; 2] = [
-    "--set=controllerManager.extraArgs={--kube-api-qps=1000,--kube-api-burst=1000}",
-    "--set=scheduler.extraArgs={--kube-api-qps=1000,--kube-api-burst=1000}",
-];
-/// The duration of one round with the default options on two cores.
-const TYPICAL_ROUND: Duration = Duration::from_secs(400);
+/// kubeadm adds no priority levels.
+const UPSTREAM_FLOW_CONTROL: &str = "--set=apiServer.listConcurrencyShares=0";
+
+/// Each part has its own tables, and leaves the others as they are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Part {
+    /// One Deployment with 1,000 Pods
+    Deployment,
+    /// The same with one replica of each component
+    DeploymentSingle,
+    /// Many nodes and Deployments
+    Cluster,
+}
+
+/// What one round of a part does.
+struct Workload {
+    /// Arguments for `pilothouse up`.
+    replicas: &'static [&'static str],
+    nodes: usize,
+    pods: usize,
+    pods_per_deployment: usize,
+    steady_time: Duration,
+    /// The duration of both sides with the default options on two cores.
+    typical_round: Duration,
+}
+
+impl Part {
+    fn workload(self, arguments: &Arguments) -> Workload {
+        let deployment = Workload {
+            replicas: &[],
+            nodes: 20,
+            pods: 1000,
+            pods_per_deployment: 1000,
+            steady_time: Duration::ZERO,
+            typical_round: Duration::from_secs(150),
+        };
+        match self {
+            Self::Deployment => deployment,
+            Self::DeploymentSingle => Workload { replicas: &SMALLEST, ..deployment },
+            Self::Cluster => Workload {
+                replicas: &[],
+                nodes: arguments.nodes,
+                pods: arguments.pods,
+                pods_per_deployment: 100,
+                steady_time: arguments.steady_time,
+                typical_round: Duration::from_secs(600),
+            },
+        }
+    }
+}
 
 /// Options of the large tenant benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
+    /// Parts to measure. The other parts keep their results
+    #[arg(long, value_delimiter = ',', default_value = "deployment,deployment-single,cluster")]
+    parts: Vec<Part>,
+    /// Measure only Pilothouse. This prints the comparisons, and publishes only the resources by component
+    #[arg(long)]
+    without_baseline: bool,
     /// Number of measurements of each side
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Number of simulated nodes
+    /// Number of simulated nodes in the part `cluster`
     #[arg(long, default_value_t = 500)]
     nodes: usize,
-    /// Number of Pods
+    /// Number of Pods in the part `cluster`
     #[arg(long, default_value_t = 5000)]
     pods: usize,
     /// Time over which the CPU use is measured after all Pods are ready
@@ -53,6 +103,8 @@ struct Measurement {
     ready_seconds: f64,
     /// After every Pod is ready.
     steady: Usage,
+    /// Milliseconds of an ordinary client's requests, until every Pod is ready.
+    requests: Sample,
 }
 
 #[derive(Default)]
@@ -66,14 +118,24 @@ struct Results {
 
 /// Runs the benchmark and publishes its results.
 pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
+    for part in &arguments.parts {
+        let workload = part.workload(arguments);
+        let results = Box::pin(measure_rounds(arguments, &workload)).await?;
+        tables::publish(*part, &workload, &results)?;
+    }
+    Ok(())
+}
+
+async fn measure_rounds(arguments: &Arguments, workload: &Workload) -> Result<Results> {
     let mut results = Results::default();
     let rounds = async {
         for round in 1..=arguments.rounds {
-            let bare = measure_bare(arguments).await;
-            let pilothouse = measure_pilothouse(arguments, &mut results.incidents).await;
+            let bare = if arguments.without_baseline { None } else { Some(measure_bare(workload).await) };
+            let pilothouse = Some(measure_pilothouse(workload, &mut results.incidents).await);
             for (name, outcome, measured) in
                 [("Bare", bare, &mut results.bare), ("Pilothouse", pilothouse, &mut results.pilothouse)]
             {
+                let Some(outcome) = outcome else { continue };
                 // An overloaded side is a result, and the other rounds are still worth having.
                 match outcome.with_context(|| format!("{name}, round {round}")) {
                     Ok(measurement) => measured.push(measurement),
@@ -86,52 +148,57 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
         }
         Ok(())
     };
-    let typical = TYPICAL_ROUND * arguments.rounds;
+    let typical = workload.typical_round * arguments.rounds;
     with_timeout(typical, typical * 6, rounds).await?;
     anyhow::ensure!(
-        !results.bare.is_empty() && !results.pilothouse.is_empty(),
+        (arguments.without_baseline || !results.bare.is_empty()) && !results.pilothouse.is_empty(),
         "a side finished no round; reduce --nodes and --pods"
     );
-    tables::of(arguments, &results).publish()
+    Ok(results)
 }
 
-async fn measure_bare(arguments: &Arguments) -> Result<Measurement> {
+async fn measure_bare(workload: &Workload) -> Result<Measurement> {
     // The template's data is kept, so that both sides have the same add-ons.
-    let template = LocalPlane::ready(&UNTHROTTLED).await;
+    let template = LocalPlane::ready(&[workload.replicas, &[UPSTREAM_FLOW_CONTROL]].concat()).await;
     let mut bare = Bare::from_template(template).await?;
     bare.start_in_order().await?;
-    measure("bare", arguments, bare.server(), &bare.superuser(), &bare.processes()).await
+    Box::pin(measure("bare", workload, bare.server(), &bare.superuser(), &bare.processes())).await
 }
 
-async fn measure_pilothouse(arguments: &Arguments, incidents: &mut Incidents) -> Result<Measurement> {
-    let plane = LocalPlane::ready(&UNTHROTTLED).await;
+async fn measure_pilothouse(workload: &Workload, incidents: &mut Incidents) -> Result<Measurement> {
+    let plane = LocalPlane::ready(workload.replicas).await;
     let (server, files) = (format!("https://127.0.0.1:{}", plane.port()), bare::superuser(&plane));
     let processes = Process::all_of(&plane).await;
-    incidents.record(&plane, Box::pin(measure("Pilothouse", arguments, &server, &files, &processes))).await?
+    incidents.record(&plane, Box::pin(measure("Pilothouse", workload, &server, &files, &processes))).await?
 }
 
 async fn measure(
     side: &str,
-    arguments: &Arguments,
+    workload: &Workload,
     server: &str,
     files: &TlsFiles,
     processes: &[Process],
 ) -> Result<Measurement> {
     let cluster = Cluster::start(server, files).await?;
-    cluster.add_nodes(arguments.nodes).await?;
+    cluster.add_nodes(workload.nodes).await?;
     cluster.warm_up().await?;
-    let began = tokio::time::Instant::now();
-    let (scheduled, scheduling) = usage::during(processes, cluster.schedule(arguments.pods)).await;
-    scheduled.with_context(|| format!("exited processes: {:?}", scheduling.exited()))?;
-    let start =
-        async { tokio::try_join!(cluster.running_pods(), cluster.until_pods_are_ready(arguments.pods)) };
-    let (ready, starting) = usage::during(processes, start).await;
-    let (running, ()) = ready?;
-    let ready_seconds = began.elapsed().as_secs_f64();
+    let load = Box::pin(async {
+        let began = tokio::time::Instant::now();
+        let (scheduled, scheduling) =
+            usage::during(processes, cluster.schedule(workload.pods, workload.pods_per_deployment)).await;
+        scheduled.with_context(|| format!("exited processes: {:?}", scheduling.exited()))?;
+        let start =
+            async { tokio::try_join!(cluster.running_pods(), cluster.until_pods_are_ready(workload.pods)) };
+        let (ready, starting) = usage::during(processes, start).await;
+        let (running, ()) = ready?;
+        anyhow::Ok((scheduling, running, starting, began.elapsed().as_secs_f64()))
+    });
+    let (outcome, requests) = latency::during(cluster.client(), load).await?;
+    let (scheduling, running, starting, ready_seconds) = outcome?;
     println!(
         "{side}: Pods are scheduled after {:.1} s, with {running} running, and ready after {ready_seconds:.1} s",
         scheduling.seconds
     );
-    let ((), steady) = usage::during(processes, tokio::time::sleep(arguments.steady_time)).await;
-    Ok(Measurement { scheduling, running, starting, ready_seconds, steady })
+    let ((), steady) = usage::during(processes, tokio::time::sleep(workload.steady_time)).await;
+    Ok(Measurement { scheduling, running, starting, ready_seconds, steady, requests })
 }
