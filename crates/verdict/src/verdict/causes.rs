@@ -46,7 +46,11 @@ impl<'a> Causes<'a> {
         let outage = |reason: Reason| {
             all.iter().map(|(it, _)| it).find(|it| it.reason == reason && it.effect == Effect::Unavailable)
         };
+        // A disk can be slow for good, and explains nothing while the API is fast enough.
+        let api_works =
+            status.of(KubeApiserver).any(|it| it.ready && !it.signals.slow && root_cause(it).is_none());
         let etcd = of_quorum(status)
+            .filter(|it| !(api_works && it.reason == Reason::EtcdDiskSlow))
             .or_else(|| outage(Reason::EtcdUnavailable))
             .or_else(|| outage(Reason::EtcdRejectsWrites));
         let causes = Self { status, now, etcd, api: None };
@@ -90,7 +94,10 @@ impl<'a> Causes<'a> {
                 .or_else(|| of_quorum(self.status).filter(|_| instance.is_in(State::Running))),
             // During a restore, etcd can be waiting for the backup, so its outage explains nothing.
             EtcdBackup => of_quorum(self.status),
-            KubeApiserver => self.etcd.or_else(|| root_cause(instance)),
+            KubeApiserver => self
+                .etcd
+                .or_else(|| root_cause(instance))
+                .or_else(|| instance.problems.iter().find(|it| it.reason == Reason::APIServerStorageFailing)),
             _ => self.api,
         };
         failed_node(instance)

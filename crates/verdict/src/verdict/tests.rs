@@ -301,6 +301,16 @@ fn the_load_or_the_disk_is_the_only_problem() {
 }
 
 #[test]
+fn a_slow_disk_hides_nothing_while_the_api_works() {
+    let status = plane(false, |it| match it.component {
+        Etcd => it.problems.push(Problem::new(Reason::EtcdDiskSlow, "a", "b")),
+        ClusterBootstrap => it.problems.push(Problem::new(Reason::ManifestFailed, "a", "b")),
+        _ => {}
+    });
+    assert!(reasons(&status).contains(&Reason::ManifestFailed));
+}
+
+#[test]
 fn the_disk_of_one_follower_explains_no_overload() {
     for leads in [false, true] {
         let mut status = overloaded(true, "");
