@@ -53,7 +53,14 @@ fn judge(observation: Observation) -> TestOutcome {
     let mut status = observation.status(now);
     // A GitOps tool undoes a change whose test fails. That ends no such risk, and could undo its repair.
     for problem in status.instances.iter_mut().flat_map(|it| &mut it.problems) {
-        if matches!(problem.reason, Reason::EtcdClaimDeleted | Reason::EtcdMembersShareNode) {
+        if matches!(
+            problem.reason,
+            Reason::EtcdClaimDeleted
+                | Reason::EtcdMembersShareNode
+                | Reason::EtcdDiskSlow
+                | Reason::APIServerOverloaded
+                | Reason::MemoryNearLimit
+        ) {
             problem.effect = Effect::Notice;
         }
     }
