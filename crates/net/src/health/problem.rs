@@ -289,6 +289,9 @@ impl fmt::Display for Effect {
 }
 
 impl Problem {
+    /// A remedy that the verdict replaces with the value to raise.
+    pub const RAISE_MEMORY_LIMIT: &str = "raise its memory limit";
+
     /// Creates a problem with the consequences of its reason. Write both texts like error messages:
     /// in lower case, and without a final period. Each is cut to one line of 1,000 characters.
     #[must_use]

@@ -36,7 +36,7 @@ pub(super) fn of_instance(
             problem.effect = Effect::Degraded;
         }
     }
-    if let Some(problem) = problems.iter_mut().find(|it| it.reason == Reason::MemoryNearLimit) {
+    if let Some(problem) = problems.iter_mut().find(|it| it.remedy == Problem::RAISE_MEMORY_LIMIT) {
         problem.remedy = status.installation.more_memory(instance.component, true);
     }
     let mut more_memory = None;

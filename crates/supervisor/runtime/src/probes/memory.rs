@@ -13,6 +13,7 @@ use crate::probes::body::lines_starting_with;
 
 /// Timeout of [`heap_metrics`]. A child that is short of memory responds slowly.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
+const CHECK: &str = "memory";
 const INTERVAL: Duration = Duration::from_secs(20);
 /// The shortest pause between two scans for the largest resources.
 const SCAN_INTERVAL: Duration = Duration::from_secs(300);
@@ -36,30 +37,44 @@ pub async fn monitor(
     let mut largest: Option<String> = None;
     loop {
         base_wait::next_tick(INTERVAL).await;
-        registry.until_awake().await;
+        if registry.document().state == State::Asleep {
+            pressure = Pressure::default();
+            registry.problem(CHECK, None);
+            registry.until_awake().await;
+        }
         let Some((resident, limit)) = resident_and_limit(&registry) else { continue };
+        // A limit can exceed the node's memory, because it reserves nothing.
+        let node = read_size("/proc/meminfo", "MemTotal:").filter(|total| *total < limit);
+        let limit = node.unwrap_or(limit);
         if !pressure.is_high(resident, limit) {
             pressure = Pressure::default();
         } else if let Some(heap) = metrics().await.as_deref().and_then(Heap::parse) {
             pressure.observe(heap, limit);
         }
-        let warning = pressure.warning(limit);
-        report(&registry, warning.as_deref(), largest.as_deref());
+        let share = pressure.warning(limit);
+        let report = |largest: Option<&str>| {
+            registry.problem(CHECK, share.map(|it| problem(it, limit, node.is_some(), largest)));
+        };
+        report(largest.as_deref());
         let now = Instant::now();
-        if warning.is_some() && now >= next_scan {
+        if share.is_some() && now >= next_scan {
             largest = largest_resources().await;
             // Scans take at most a tenth of the time.
             next_scan = now + SCAN_INTERVAL.max(10 * now.elapsed());
-            report(&registry, warning.as_deref(), largest.as_deref());
+            report(largest.as_deref());
         }
     }
 }
 
-fn report(registry: &StatusRegistry, warning: Option<&str>, largest: Option<&str>) {
+fn problem(percent: u64, limit: u64, is_node_smaller: bool, largest: Option<&str>) -> Problem {
+    let (bound, remedy) = if is_node_smaller {
+        ("its node's memory", "move it to a node with more memory")
+    } else {
+        ("its memory limit", Problem::RAISE_MEMORY_LIMIT)
+    };
     let largest = largest.map(|it| format!("; {it}")).unwrap_or_default();
-    let problem = warning
-        .map(|it| Problem::new(Reason::MemoryNearLimit, format!("{it}{largest}"), "raise its memory limit"));
-    registry.problem("memory", problem);
+    let message = format!("its live heap takes about {percent}% of {bound} of {}Mi{largest}", limit >> 20);
+    Problem::new(Reason::MemoryNearLimit, message, remedy)
 }
 
 /// Returns the running child's anonymous memory and its limit, in bytes. Mapped files, such as etcd's
@@ -68,7 +83,12 @@ fn resident_and_limit(registry: &StatusRegistry) -> Option<(u64, u64)> {
     let limit = container_memory_limit()?;
     let document = registry.document();
     let pid = document.pid.filter(|_| document.state == State::Running)?;
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let size = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"))?;
-    Some((size.trim().parse::<u64>().ok()? << 10, limit))
+    Some((read_size(&format!("/proc/{pid}/status"), "RssAnon:")?, limit))
+}
+
+/// Reads a line such as `MemTotal: 1024 kB`, and returns bytes.
+fn read_size(path: &str, key: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(path).ok()?;
+    let size = text.lines().find_map(|line| line.strip_prefix(key)?.strip_suffix("kB"))?;
+    Some(size.trim().parse::<u64>().ok()? << 10)
 }

@@ -57,11 +57,10 @@ impl Pressure {
         self.latest = heap;
     }
 
-    /// Returns the message of the problem. The share is rounded, because each new message is logged.
-    pub(super) fn warning(&self, limit: u64) -> Option<String> {
+    /// Returns the percentage to warn of. It is rounded, because each new message is logged.
+    pub(super) fn warning(&self, limit: u64) -> Option<u64> {
         let share = percent(self.latest.live_bytes, limit).saturating_add(5) / 10 * 10;
-        (self.high_collections >= CONFIRMATIONS)
-            .then(|| format!("its live heap takes about {share}% of its memory limit of {}Mi", limit >> 20))
+        (self.high_collections >= CONFIRMATIONS).then_some(share)
     }
 }
 
