@@ -26,7 +26,7 @@ apiServer:
     watchGracePeriod: 5s
   resources:
     requests: {cpu: 50m, memory: 256Mi}
-    limits: {memory: 1536Mi}
+    limits: {memory: 2Gi}
   extraEnv: *go-runtime
 controllerManager:
   replicas: 1

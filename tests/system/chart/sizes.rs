@@ -31,7 +31,8 @@ fn memory_limits_follow_from_the_quota() -> Result<()> {
         {
             let resources = &container(rendered.pod(&format!("demo-{name}"))?, name)?["resources"];
             let (request, limit) = (&resources["requests"]["memory"], &resources["limits"]["memory"]);
-            assert_eq!(mebibytes(limit)?, factor * quota, "{preset}: {name}");
+            let minimum = if name == "kube-apiserver" { 2048 } else { 0 };
+            assert_eq!(mebibytes(limit)?, (factor * quota).max(minimum), "{preset}: {name}");
             let cell = format!("| {request}, {limit} |").replace('"', "");
             assert!(GUIDE.contains(&cell), "{preset}: the guide lacks {cell} for {name}");
         }
