@@ -33,6 +33,13 @@ const SERVING_FOR: Duration = Duration::from_secs(10);
 /// That exceeds the 5 s that a Lease renewal may take, and leaves time within the renew deadline of 10 s.
 const STALLED_FOR: Duration = Duration::from_secs(6);
 
+/// A backend is known to be slow if two of its probes have passed late within this time. One is not
+/// enough, because an election delays one.
+const SLOW_WINDOW: Duration = Duration::from_secs(30);
+/// How long such a backend may miss its probes while it keeps answering clients. A slow etcd member
+/// needs about 5 s after a handover to move its clients without failing their writes.
+const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The result of probing a backend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackendState {
@@ -132,6 +139,8 @@ struct LastProbe {
     since: Duration,
     /// Since when all probes have passed promptly.
     prompt_since: Option<Duration>,
+    /// When the last two probes that passed late have ended, the earlier one first.
+    late_passes: [Option<Duration>; 2],
 }
 
 impl LastProbe {
@@ -200,7 +209,9 @@ impl Pool {
         let is_prompt = serves && now.saturating_sub(probed_at) <= PROMPT_WITHIN;
         let prompt_since =
             is_prompt.then(|| entry.as_ref().and_then(|seen| seen.prompt_since).unwrap_or(probed_at));
-        *entry = Some(LastProbe { state, probed_at, since, prompt_since });
+        let [earlier, later] = entry.as_ref().map_or([None; 2], |seen| seen.late_passes);
+        let late_passes = if serves && !is_prompt { [later, Some(now)] } else { [earlier, later] };
+        *entry = Some(LastProbe { state, probed_at, since, prompt_since, late_passes });
         if self.leader().is_some() {
             self.leaderless = None;
         } else if led {
@@ -263,9 +274,13 @@ impl Pool {
 
     fn is_lost(&self, address: SocketAddr, now: Duration) -> bool {
         let Some(Some(seen)) = self.known.get(&address) else { return false };
-        let has_stalled = self.last_received.get(&address).is_some_and(|at| now >= *at + STALLED_FOR);
+        let Some(timeout) = self.timeout(seen) else { return false };
+        let idle = self.last_received.get(&address).map(|at| now.saturating_sub(*at));
+        let has_stalled = idle.is_some_and(|idle| idle >= STALLED_FOR);
+        let is_only_slow = idle.is_some_and(|idle| idle < timeout)
+            && seen.late_passes[0].is_some_and(|at| now < at + SLOW_WINDOW);
         seen.probed_at >= self.counts_from
-            && self.timeout(seen).is_some_and(|timeout| now.saturating_sub(seen.since) >= timeout)
+            && now >= seen.since + if is_only_slow { SLOW_TIMEOUT } else { timeout }
             && (has_stalled || self.known.values().flatten().any(|other| other.is_better_than(seen)))
     }
 

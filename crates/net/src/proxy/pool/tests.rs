@@ -96,6 +96,25 @@ fn one_late_probe_is_enough_only_against_a_backend_that_has_stalled() {
 }
 
 #[test]
+fn a_backend_gets_more_time_only_if_it_was_slow_and_still_answers_clients() {
+    let lost_after = |late_passes: u64, answers: bool| {
+        let mut pool = Pool::new(DISCONNECT);
+        pool.found([address(1), address(2)], seconds(0));
+        for second in 0..late_passes {
+            pool.record_probe(address(2), BackendState::Serving, seconds(second), seconds(second + 1));
+        }
+        (0..60).find(|elapsed| {
+            let now = seconds(2 + elapsed);
+            pool.record_probe(address(1), BackendState::Serving, now, now);
+            pool.record_probe(address(2), unresponsive(), now, now);
+            pool.last_received.insert(address(2), if answers { now } else { seconds(2) });
+            !pool.routing(now).lost.is_empty()
+        })
+    };
+    assert_eq!([lost_after(2, true), lost_after(2, false), lost_after(1, true)], [10, 3, 3].map(Some));
+}
+
+#[test]
 fn without_a_serving_backend_responsive_ones_are_used_and_none_is_lost() {
     let mut pool = Pool::new(DISCONNECT);
     pool.found([address(1), address(2)], seconds(0));
