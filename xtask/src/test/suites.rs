@@ -60,7 +60,7 @@ impl Suite {
             Self::Unit => Step { title: "Run the unit suite", minutes: 3 },
             Self::Lint => Step { title: "Run the lint suite", minutes: 8 },
             Self::Smoke => Step { title: "Run the smoke suite", minutes: 2 },
-            Self::Chart => Step { title: "Run the chart suite", minutes: 10 },
+            Self::Chart => Step { title: "Run the chart suite", minutes: 15 },
             Self::Local => Step { title: "Run the local suite", minutes: 120 },
             Self::Release => Step { title: "Run the release suite", minutes: 110 },
             Self::Hosted => Step { title: "Run the hosted suite", minutes: 150 },
