@@ -166,9 +166,10 @@ impl Probes {
         let elapsed = self.last_poll.replace(Instant::now()).elapsed().min(MAX_POLL_TIME);
         self.storage
             .record(elapsed, readyz == Some(HealthResponse::Healthy) && self.last_slow.get().is_none());
-        self.report_overload(elapsed, alive.is_some());
+        let ready = verdict.readiness(another_is_responsive);
+        self.report_overload(elapsed, alive.is_some(), ready.passed());
         let alive = alive.unwrap_or_else(|| ProbeOutcome::Failed("/livez is slow to respond".to_owned()));
-        (Health { alive, ready: verdict.readiness(another_is_responsive) }, readyz)
+        (Health { alive, ready }, readyz)
     }
 
     /// Returns the responses of /livez and /readyz that arrive within [`PROBE_WAIT`]. A passing
@@ -205,14 +206,15 @@ impl Probes {
         responses
     }
 
-    fn report_overload(&self, elapsed: Duration, responded: bool) {
+    fn report_overload(&self, elapsed: Duration, responded: bool, is_ready: bool) {
         if self.overload.get().is_none() && !self.readiness.borrow().was_ready() {
             return;
         }
         let is_busy = !responded && self.registry.document().signals.busy;
         let overload = self.overload.get().unwrap_or_default().after(elapsed, responded, is_busy);
         self.overload.set(Some(overload));
-        self.registry.problem("overload", overload.problem(self.main_client.borrow().as_deref()));
+        let problem = overload.problem(self.main_client.borrow().as_deref());
+        self.registry.problem("overload", problem.or_else(|| overload.unresponsive().filter(|_| is_ready)));
     }
 
     fn report_slow(&self) {

@@ -7,6 +7,8 @@ use net::health::{Problem, Reason};
 
 /// Time of slow work after which the overload is reported. It takes twice as long to end.
 const REPORT_AFTER: Duration = Duration::from_secs(15);
+/// Time without a response after which a child that is not overloaded is reported.
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(10);
 /// Time for which a response shows that the child works.
 const RESPONSE_VALIDITY: Duration = Duration::from_secs(5);
 
@@ -29,6 +31,17 @@ impl Overload {
         };
         self.is_reported = self.slow_for == REPORT_AFTER || (self.is_reported && !self.slow_for.is_zero());
         self
+    }
+
+    /// The last API server stays ready while it is frozen, so nothing else would report it.
+    pub(crate) fn unresponsive(self) -> Option<Problem> {
+        (!self.is_reported && self.unresponsive_for >= UNRESPONSIVE_AFTER).then(|| {
+            Problem::new(
+                Reason::InstanceNotReady,
+                format!("the API server has not responded for over {UNRESPONSIVE_AFTER:?}"),
+                "if this lasts, its supervisor restarts it",
+            )
+        })
     }
 
     /// `client` describes the source of most requests, if it is known.
@@ -63,6 +76,7 @@ mod tests {
             for second in 0..seconds {
                 state = state.after(SECOND, false, second < stall);
                 prop_assert!(state.problem(None).is_none());
+                prop_assert_eq!(state.unresponsive().is_some(), second >= 9);
             }
         }
 
