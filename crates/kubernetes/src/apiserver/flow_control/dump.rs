@@ -62,6 +62,9 @@ pub(super) fn describe(level: &str, rows: &str) -> String {
     match flows.into_iter().max_by_key(|(_, count)| *count) {
         None => level,
         Some(((schema, ""), _)) => format!("FlowSchema {} ({level})", quoted(schema)),
+        Some(((schema, client), _)) if level.ends_with(&quoted(schema)) => {
+            format!("{} ({level})", quoted(client))
+        }
         Some(((schema, client), _)) => format!("{} (FlowSchema {}, {level})", quoted(client), quoted(schema)),
     }
 }

@@ -469,7 +469,7 @@ impl Machine {
                 let (spawned, Failing { since, times, .. }) = (*spawned, *failing);
                 if failing.is_hung(now, &self.timings) {
                     let why =
-                        format!("{times} liveness probes failed in {:?}: {why}", now.saturating_sub(since));
+                        format!("{times} liveness probes failed in {:.0?}: {why}", now.saturating_sub(since));
                     self.hung(now, spawned, why);
                 }
             }
