@@ -51,8 +51,13 @@ impl Peers {
     /// Returns how many peers have a quorum, and the largest number of voters that any of them
     /// lists.
     pub(crate) async fn count_serving(&self, timeout: Duration) -> (usize, usize) {
-        let query =
-            move |peer: Peer| async move { Some(peer.connect().await?.quorum(timeout).await.ok()?.voters()) };
+        let query = move |peer: Peer| async move {
+            // A TLS handshake would only add to the load of a member that misses its own reads.
+            if peer.document().await.is_some_and(|it| !it.ready && it.signals.suspects_etcd) {
+                return None;
+            }
+            Some(peer.connect().await?.quorum(timeout).await.ok()?.voters())
+        };
         let voters = self.query(self.desired.others(), query).await;
         (voters.len(), voters.into_iter().max().unwrap_or_default())
     }

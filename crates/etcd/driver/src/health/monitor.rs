@@ -145,15 +145,17 @@ impl Monitor<'_> {
             return;
         }
         self.last_diagnosis = Some(Instant::now());
+        let pid = member.status.document().pid;
+        let is_busy = pid.is_some_and(base_process::is_runnable);
         let ((peers_serving, voters), defragmenting, receiving_data, peer_is_replaced_first) = tokio::join!(
             member.peers.count_serving(INTERVAL),
             // The file comes first: an etcd that is short of CPU serves its metrics too late, and
             // they slow it down further. The metrics cover the time it spends waiting for the disk.
-            async { self.defrag.is_active(now) || member.etcd.is_defragmenting().await },
+            async { self.defrag.is_active(now) || (!is_busy && member.etcd.is_defragmenting().await) },
             Box::pin(self.is_receiving_data()),
             self.peer_is_replaced_first()
         );
-        let cpu_time = member.status.document().pid.and_then(base_process::cpu_time);
+        let cpu_time = pid.and_then(base_process::cpu_time);
         let loading_database = self.load.is_active(cpu_time, now);
         let diagnosis = Diagnosis {
             peers_serving,
@@ -167,7 +169,7 @@ impl Monitor<'_> {
         // The membership task may get no status from etcd, or wait for the disk itself.
         member.status.signal(|it| it.leader = it.leader.map(|_| child.leads()));
         self.publish_defragmenting(defragmenting);
-        if now >= CHECK_REPLICAS_AFTER && !child.health.borrow().may_be_voting() {
+        if now >= CHECK_REPLICAS_AFTER && !is_busy && !child.health.borrow().may_be_voting() {
             let remedy = Box::pin(self.check_replicas()).await;
             child.health.borrow_mut().too_few_replicas = remedy;
         }

@@ -93,7 +93,8 @@ impl Reconciler<'_> {
     fn interval(&mut self) -> Duration {
         if !self.child.serves() || self.record_checked.is_none() {
             self.last_change = Instant::now();
-            return FAST_INTERVAL;
+            // A member that has stopped serving may be overloaded.
+            return if self.record_checked.is_some() { INTERVAL } else { FAST_INTERVAL };
         }
         if self.last_change.elapsed() < SETTLE_TIME { INTERVAL } else { IDLE_INTERVAL }
     }
