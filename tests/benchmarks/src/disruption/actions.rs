@@ -37,8 +37,8 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(480);
 const CONTROLLERS: [Component; 2] = [Component::KubeControllerManager, Component::KubeScheduler];
 /// The number of etcd members before and after each change.
 const MEMBERS: usize = 3;
-/// The CPU limit of all Pods together, on either side.
-const MILLICORES: u32 = 150;
+/// The CPU limits of all Pods together, on either side. Idle, they use about 300 millicores.
+const MILLICORES: [u32; 2] = [400, 150];
 
 impl Scenario {
     /// Returns the chart values (`KEY=VALUE`) that the change needs at install time.
@@ -103,8 +103,8 @@ impl Scenario {
                 join_all((0..MEMBERS).map(|index| slow_disk(side, Target::Replica(Component::Etcd, index))))
                     .await;
             }
-            (Self::TooLittleCpu, _) => {
-                let _limit = CpuLimit::on_pods(NAME, MILLICORES);
+            (Self::TooLittleCpu | Self::FarTooLittleCpu, _) => {
+                let _limit = CpuLimit::on_pods(NAME, MILLICORES[usize::from(self == Self::FarTooLittleCpu)]);
                 sleep(slowness::LASTS).await;
             }
             (_, Victim::None) => sleep(NO_CHANGE_DURATION).await,

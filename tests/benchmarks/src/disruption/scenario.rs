@@ -57,8 +57,10 @@ pub(crate) enum Scenario {
     LeaderDiskSlow,
     /// The same on the disks of all members.
     AllDisksSlow,
-    /// One CPU limit for all Pods together.
+    /// One CPU limit for all Pods together, which covers their idle use but not the load.
     TooLittleCpu,
+    /// The same with half of their idle use.
+    FarTooLittleCpu,
 }
 
 /// The Pod or node that a change affects.
@@ -82,7 +84,7 @@ impl Victim {
 
 impl Scenario {
     /// All changes, in the order in which they are measured.
-    pub(crate) const ALL: [Self; 24] = [
+    pub(crate) const ALL: [Self; 25] = [
         // This comes first, so that all other changes run on the newest version.
         Self::MinorUpgrade,
         Self::Nothing,
@@ -108,11 +110,12 @@ impl Scenario {
         Self::LeaderDiskSlow,
         Self::AllDisksSlow,
         Self::TooLittleCpu,
+        Self::FarTooLittleCpu,
     ];
 
     /// Returns whether a part is slow. These rows have a lighter load, and nodes with their own disks.
     pub(crate) fn is_slowness(self) -> bool {
-        matches!(self, Self::LeaderDiskSlow | Self::AllDisksSlow | Self::TooLittleCpu)
+        matches!(self, Self::LeaderDiskSlow | Self::AllDisksSlow | Self::TooLittleCpu | Self::FarTooLittleCpu)
     }
 
     /// Returns the factor by which watches are multiplied and the request rate is divided.
@@ -165,6 +168,7 @@ impl Scenario {
             Self::LeaderDiskSlow => "slow disk under the etcd leader",
             Self::AllDisksSlow => "all disks slow",
             Self::TooLittleCpu => "too little CPU",
+            Self::FarTooLittleCpu => "far too little CPU",
         }
     }
 
@@ -185,7 +189,8 @@ impl Scenario {
             | Self::CertificateAuthoritiesReplaced
             | Self::CertificatesRenewed
             | Self::AllDisksSlow
-            | Self::TooLittleCpu => Victim::None,
+            | Self::TooLittleCpu
+            | Self::FarTooLittleCpu => Victim::None,
             Self::NodeDrained => Victim::Node(side.node_to_drain().await?),
             Self::ControllerKilled | Self::ControllerContainerKilled => {
                 Victim::Pod(side.plane.leader(1, Component::KubeControllerManager).await)
