@@ -27,6 +27,11 @@ pub(crate) struct Slowness {
 }
 
 impl Slowness {
+    /// Returns `None` if most writes were refused. No write through etcd takes under a millisecond.
+    pub(super) fn served_median(&self) -> Option<f64> {
+        (self.median_write >= 0.001).then_some(self.median_write)
+    }
+
     /// The report's first mark is the start of the fault. A second mark is the handover.
     pub(super) fn new(report: &Report, restarted: usize) -> Self {
         let mut marks = report.marks.iter().map(|mark| Duration::from_secs_f64(mark.at));

@@ -82,11 +82,16 @@ fn slowness(page: &mut Page, results: &Results) {
                 if values.0.is_empty() { "n/a".to_owned() } else { values.summary(decimals) }
             })
         };
-        let writes = |kind: Kind| run.measured.get(&kind).map(|all| sample(all, |it| Some(it.median_write)));
+        let writes = |kind: Kind| {
+            run.measured
+                .get(&kind)
+                .map(|all| sample(all, Slowness::served_median))
+                .filter(|it| !it.0.is_empty())
+        };
         let both = writes(Kind::Pilothouse).zip(writes(Kind::Baseline));
         rows.push([
             change.name().to_owned(),
-            cell(3, |it| Some(it.median_write)),
+            cell(3, Slowness::served_median),
             both.map_or_else(|| "n/a".to_owned(), |(ours, plain)| ratio(&ours, &plain)),
             both_sides(run, |all| Sample::of(all, |it| it.failed_reads + it.failed_writes).summary(0)),
             cell(0, |it| Some(it.handover?.0)),
