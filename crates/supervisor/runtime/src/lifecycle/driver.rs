@@ -145,6 +145,7 @@ impl Progress for Reporter<'_> {
     }
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the child")]
 struct Driver<'a, S> {
     supervised: &'a S,
     configuration: &'a Configuration,
@@ -162,8 +163,10 @@ struct Driver<'a, S> {
     /// The cgroup's out-of-memory kills that the child has survived, and when they were counted. `None`
     /// if they are unknown, or after the supervisor's own SIGKILL.
     survived_kills: Option<(u64, Instant)>,
-    /// The next probe, including the pause before it. Resolves with `None` if the probe times out.
-    probing: OptionalFuture<'a, Option<Health>>,
+    /// The next [`probe`], including the pause before it.
+    probing: OptionalFuture<'a, (Option<Health>, bool)>,
+    /// Whether the child was busy during the probe that has just ended.
+    was_busy: bool,
     last_probe: Instant,
     /// Whether the last observation was a probe that found the child alive and ready.
     probe_passed: bool,
@@ -195,6 +198,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             signaled: false,
             survived_kills: None,
             probing: OptionalFuture::default(),
+            was_busy: false,
             last_probe: Instant::now(),
             probe_passed: false,
             delaying: OptionalFuture::default(),
@@ -237,19 +241,12 @@ impl<'a, S: Supervised> Driver<'a, S> {
             {
                 self.count_kills();
             }
-            let is_busy = ready.is_some() && !self.probe_passed && self.is_too_busy_to_answer();
             actions = self.observe(observation);
-            if is_busy {
+            if std::mem::take(&mut self.was_busy) {
                 actions.extend(self.observe(Observation::Busy));
             }
             self.reporter.registry.signal(|it| it.busy = self.machine.is_busy());
         }
-    }
-
-    /// A probe that fails early has received an answer or a refusal, which no load explains.
-    fn is_too_busy_to_answer(&self) -> bool {
-        self.last_probe.elapsed() >= self.configuration.timings.probe_timeout / 3
-            && self.child.as_ref().is_some_and(|child| base_process::is_runnable(child.pid()))
     }
 
     fn observe(&mut self, observation: Observation) -> Vec<Action> {
@@ -288,7 +285,10 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 }
                 Err(error) => Observation::PrepareFailed(error_chain(&error)),
             },
-            health = self.probing.result() => health.map_or(Observation::ProbeTimedOut, Observation::Probed),
+            (health, was_busy) = self.probing.result() => {
+                self.was_busy = was_busy;
+                health.map_or(Observation::ProbeTimedOut, Observation::Probed)
+            }
             () = self.delaying.result() => Observation::DelayFinished,
             why = self.draining.result() => Observation::ShutdownFutile(why),
             () = self.cleanup.result() => Observation::CleanedUp,
@@ -487,6 +487,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             let begins = if passed { Instant::now() } else { (self.last_probe + every).max(Instant::now()) };
             self.last_probe = begins;
             let (supervised, limit) = (self.supervised, self.configuration.timings.probe_timeout);
+            let pid = self.child.as_ref().map(Child::pid);
             self.probing.begin(async move {
                 // A healthy child is probed together with the process's other checks.
                 if passed {
@@ -494,7 +495,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 } else {
                     sleep_until(begins).await;
                 }
-                timeout(limit, supervised.health()).await.ok()
+                probe(supervised, pid, limit).await
             });
         }
     }
@@ -507,6 +508,23 @@ impl<'a, S: Supervised> Driver<'a, S> {
             }
             self.reporter.registry.readiness(ready);
         }
+    }
+}
+
+/// Returns the child's health, or `None` after `limit`, and whether the child was busy meanwhile.
+///
+/// The child's threads are read while the probe waits, because sending or canceling a request wakes even
+/// a hung child. A probe that ends earlier has received an answer or a refusal, which no load explains.
+async fn probe(supervised: &impl Supervised, pid: Option<u32>, limit: Duration) -> (Option<Health>, bool) {
+    let mut health = std::pin::pin!(timeout(limit, supervised.health()));
+    // A supervisor that is short of CPU can wake after both timers. It must still read the threads.
+    tokio::select! {
+        biased;
+        () = tokio::time::sleep(limit / 3) => {
+            let is_busy = pid.is_some_and(base_process::is_runnable);
+            (health.await.ok(), is_busy)
+        }
+        health = &mut health => (health.ok(), false),
     }
 }
 

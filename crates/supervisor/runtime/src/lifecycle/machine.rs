@@ -52,7 +52,7 @@ pub(crate) enum Observation {
     Probed(Health),
     /// A health probe timed out.
     ProbeTimedOut,
-    /// The child did not answer the last probe, and is running or waiting for a CPU.
+    /// The child was running or waiting for a CPU while the last probe waited.
     Busy,
     /// The child exited and was reaped.
     ChildExited(ChildExit),
@@ -163,7 +163,7 @@ enum Phase {
 struct Failing {
     since: Duration,
     times: u32,
-    /// After how many of them the child was busy.
+    /// During how many of them the child was busy.
     busy: u32,
 }
 
