@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use crate::child::{Child, LATE_READ_TIMEOUT, PendingRead, READ_TIMEOUT};
+use crate::cluster::LivezError;
 use crate::member::Member;
 
 /// A healthy member completes a read within this time. Only after that is `/livez` probed too.
@@ -36,6 +37,8 @@ pub(crate) async fn probe(member: &Member, child: &Child) -> Health {
     let (ready, livez) = match timeout(FAST_READ, &mut read).await {
         Ok(Ok(())) => (Ok(()), Ok(())),
         Ok(Err(error)) => (Err(error), etcd.livez().await),
+        // Most late reads succeed. If this one fails, the next probe asks `/livez`.
+        Err(_elapsed) if child.serves() => (read.await, Err(LivezError::Slow)),
         Err(_elapsed) => tokio::join!(read, etcd.livez()),
     };
     member.status.signal(|it| it.suspects_etcd = child.late_read.borrow().is_some());

@@ -8,11 +8,15 @@ use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{ListedMember, MemberId};
 use net::tls::{CachedClient, TlsFiles, http_client};
 use serde::Deserialize;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 
 use super::addresses::{Addresses, local_url};
 
 /// Timeout of each HTTP request.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a request for `/livez` may continue over several probes.
+const LATE_LIVEZ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The gauge that is 1 during a defragmentation (`storage/backend/metrics.go`, since 3.4.18).
 const DEFRAG_METRIC: &str = "etcd_disk_defrag_inflight 1";
 /// A gauge in `storage/mvcc/metrics.go`.
@@ -33,6 +37,8 @@ pub(crate) enum LivezError {
     Request(#[from] reqwest::Error),
     #[error("/livez returned {0}")]
     Status(u16),
+    #[error("etcd is slow to respond")]
+    Slow,
 }
 
 /// The etcd that this supervisor runs.
@@ -44,6 +50,12 @@ pub(crate) struct LocalEtcd {
     files: TlsFiles,
     peer_files: TlsFiles,
     cached: RefCell<Option<CachedClient<Clients>>>,
+    late_livez: RefCell<Option<PendingLivez>>,
+}
+
+struct PendingLivez {
+    sent: Instant,
+    task: JoinSet<reqwest::Result<reqwest::Response>>,
 }
 
 /// A member in the response of `/members` (`api/membership/member.go`).
@@ -79,6 +91,7 @@ impl LocalEtcd {
             files,
             peer_files,
             cached: RefCell::new(None),
+            late_livez: RefCell::new(None),
         }
     }
 
@@ -87,9 +100,20 @@ impl LocalEtcd {
         self.clients().await.map(|clients| clients.grpc)
     }
 
-    /// Probes etcd's `/livez`, which needs no quorum once the member has been ready.
+    /// Probes etcd's `/livez`, which needs no quorum once the member has been ready. The next call
+    /// continues an unanswered request, because canceling it would cost etcd a new TLS handshake.
     pub(crate) async fn livez(&self) -> Result<(), LivezError> {
-        let status = self.clients().await?.http.get(&self.livez_url).send().await?.status();
+        let request = self.clients().await?.http.get(&self.livez_url).timeout(LATE_LIVEZ_TIMEOUT);
+        let earlier = self.late_livez.take().filter(|it| it.sent.elapsed() < LATE_LIVEZ_TIMEOUT);
+        let mut pending = earlier.unwrap_or_else(|| PendingLivez {
+            sent: Instant::now(),
+            task: JoinSet::from_iter([request.send()]),
+        });
+        let Ok(Some(Ok(response))) = timeout(HTTP_TIMEOUT, pending.task.join_next()).await else {
+            self.late_livez.replace(Some(pending));
+            return Err(LivezError::Slow);
+        };
+        let status = response?.status();
         if status.is_success() { Ok(()) } else { Err(LivezError::Status(status.as_u16())) }
     }
 
