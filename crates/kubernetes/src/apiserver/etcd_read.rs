@@ -5,6 +5,7 @@
 //! (`docs/design/etcd.md#kine`).
 
 use std::cell::Cell;
+use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -160,23 +161,41 @@ impl EtcdQuorum {
         registry: StatusRegistry,
     ) -> AbortOnDropHandle<()> {
         AbortOnDropHandle::new(spawn_local(async move {
-            // A handshake costs far more than a read, so a client is kept until it fails.
-            let mut kept = None;
+            let reader = EtcdReader::default();
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 registry.until_awake().await;
-                let client = match kept.take() {
-                    Some(client) => Ok(client),
-                    None => self.client().await,
-                };
-                if let Ok(mut client) = client
-                    && let Ok(header) = linearizable_read(&mut client, &self.prefix).await
-                {
-                    serving.set(Some(header.cluster));
-                    kept = Some(client);
+                if let Ok(cluster) = reader.read(&self).await {
+                    serving.set(Some(cluster));
                 }
             }
         }))
+    }
+}
+
+/// Sends repeated reads. A handshake costs far more than a read, so a client is kept until it fails.
+#[derive(Default)]
+pub(crate) struct EtcdReader(Cell<Option<etcd_client::Client>>);
+
+impl EtcdReader {
+    pub(crate) async fn read(&self, etcd: &EtcdQuorum) -> Result<EtcdCluster, EtcdError> {
+        let mut client = match self.0.take() {
+            Some(client) => client,
+            None => etcd.client().await?,
+        };
+        let header = linearizable_read(&mut client, &etcd.prefix).await?;
+        self.0.set(Some(client));
+        Ok(header.cluster)
+    }
+
+    pub(crate) fn disconnect(&self) {
+        self.0.take();
+    }
+}
+
+impl fmt::Debug for EtcdReader {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("EtcdReader")
     }
 }
 

@@ -13,7 +13,7 @@ use supervisor_runtime::{Context, Replicas};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::etcd_read::EtcdQuorum;
+use crate::apiserver::etcd_read::{EtcdQuorum, EtcdReader};
 use crate::apiserver::flow_control::MainClient;
 use crate::apiserver::liveness::alive;
 use crate::apiserver::overload::Overload;
@@ -33,8 +33,7 @@ const SLOW_FOR: Duration = Duration::from_secs(3);
 const LIVEZ_INTERVAL: Duration = Duration::from_mins(10);
 /// If /readyz has not passed by then, /livez is probed too. An idle API server needs milliseconds.
 const LIVEZ_AFTER: Duration = Duration::from_millis(100);
-/// Time for which a /readyz that passed within [`LIVEZ_AFTER`] is reused. Every second poll of the
-/// lifecycle sends a request.
+/// Time for which a /readyz that passed is reused. Every second poll of the lifecycle sends a request.
 const REUSE_FOR: Duration = Duration::from_millis(750);
 /// The most time that one poll stands for. A longer pause says nothing about the child.
 const MAX_POLL_TIME: Duration = Duration::from_secs(2);
@@ -64,6 +63,7 @@ pub(crate) struct Probes {
     etcd: EtcdQuorum,
     etcd_read: RefCell<Option<AbortOnDropHandle<()>>>,
     late_etcd_read: Rc<Cell<bool>>,
+    etcd_reader: Rc<EtcdReader>,
 }
 
 impl Probes {
@@ -95,6 +95,7 @@ impl Probes {
             etcd,
             etcd_read: RefCell::default(),
             late_etcd_read: Rc::default(),
+            etcd_reader: Rc::default(),
         }
     }
 
@@ -110,6 +111,7 @@ impl Probes {
         self.overload.take();
         self.registry.problem("overload", None);
         self.etcd_read.take();
+        self.etcd_reader.disconnect();
         self.last_slow.take();
         self.registry.signal(|it| (it.slow, it.suspects_etcd) = (false, false));
     }
@@ -149,13 +151,15 @@ impl Probes {
         };
         let arrived = |response: Option<_>| response.filter(|it| *it != HealthResponse::TimedOut);
         let (alive, readyz) = (arrived(livez).as_ref().map(alive), arrived(readyz));
-        let poll =
-            Poll { readyz: readyz.clone(), alive: alive.clone(), late_etcd_read: self.late_etcd_read.take() };
+        let late_etcd_read = self.late_etcd_read.take() || self.storage.has_read_late();
+        let poll = Poll { readyz: readyz.clone(), alive: alive.clone(), late_etcd_read };
         let verdict = self.readiness.borrow_mut().update(poll, self.began.elapsed());
         let suspects_etcd = self.readiness.borrow().suspects_etcd();
         self.registry.signal(|it| it.suspects_etcd = suspects_etcd);
         if suspects_etcd {
             self.read_etcd();
+        } else if self.last_slow.get().is_none() {
+            self.etcd_reader.disconnect();
         }
         if matches!(verdict, Verdict::Slow(_)) {
             self.report_slow();
@@ -200,9 +204,13 @@ impl Probes {
                 self.confirmation.reset();
             }
         };
+        let sent = Instant::now();
         let (livez, readyz, ()) = tokio::join!(self.livez.poll(wait), self.readyz.poll(wait), finish);
         let responses = (livez, readyz);
-        self.livez_passed.set((responses == (PASSED, PASSED)).then_some(began));
+        let passed = (responses == (PASSED, PASSED) && self.last_slow.get().is_none()).then_some(began);
+        self.reusable.set(passed);
+        // A busy child would miss the next confirmation, and get three requests instead of two.
+        self.livez_passed.set(passed.filter(|_| sent.elapsed() < LIVEZ_AFTER));
         responses
     }
 
@@ -233,10 +241,11 @@ impl Probes {
             return;
         }
         let (etcd, late) = (self.etcd.clone(), Rc::clone(&self.late_etcd_read));
+        let reader = Rc::clone(&self.etcd_reader);
         *running = Some(AbortOnDropHandle::new(tokio::task::spawn_local(async move {
             let began = Instant::now();
             // If etcd answers at once, it does not explain why the child's checks fail.
-            if etcd.read().await.is_ok() && began.elapsed() >= SLOW_AFTER {
+            if reader.read(&etcd).await.is_ok() && began.elapsed() >= SLOW_AFTER {
                 late.set(true);
             } else {
                 sleep(PROBE_WAIT).await;

@@ -25,7 +25,7 @@ const NOT_PROBED: &str = "not probed yet";
 pub(crate) struct Poll {
     pub(crate) readyz: Option<HealthResponse>,
     pub(crate) alive: Option<ProbeOutcome>,
-    /// Whether the supervisor's own read of etcd has succeeded late since the previous poll.
+    /// Whether a read of etcd, direct or through the child, has succeeded late since the previous poll.
     pub(crate) late_etcd_read: bool,
 }
 

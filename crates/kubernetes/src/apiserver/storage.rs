@@ -6,8 +6,6 @@ mod history;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use net::health::{HealthClient, ProbeOutcome, Problem, Reason};
 use supervisor_runtime::Context;
 use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
@@ -35,6 +33,7 @@ pub(crate) struct StorageCheck {
     probe: HealthProbe,
     sent: Cell<Option<Instant>>,
     is_pending: Cell<bool>,
+    has_read_late: Cell<bool>,
     last: RefCell<Option<HealthResponse>>,
     history: Cell<History>,
     context: Context,
@@ -47,6 +46,7 @@ impl StorageCheck {
             probe,
             sent: Cell::default(),
             is_pending: Cell::default(),
+            has_read_late: Cell::default(),
             last: RefCell::default(),
             history: Cell::default(),
             context: context.clone(),
@@ -58,6 +58,7 @@ impl StorageCheck {
         self.probe.reset();
         self.sent.take();
         self.is_pending.take();
+        self.has_read_late.take();
         self.last.take();
         self.publish(History::default());
     }
@@ -65,6 +66,7 @@ impl StorageCheck {
     /// Continues the pending read, or starts one if it is due. Returns whether a new read has succeeded
     /// within `wait`.
     pub(crate) async fn read(&self, wait: Duration) -> bool {
+        self.has_read_late.set(false);
         let is_new = !self.is_pending.get();
         if is_new {
             if self.sent.get().is_some_and(|at| at.elapsed() < INTERVAL) {
@@ -75,6 +77,7 @@ impl StorageCheck {
         let mut response = self.probe.poll(if is_new { wait } else { Duration::ZERO }).await;
         self.is_pending.set(response.is_none());
         if self.sent.get().is_some_and(|at| at.elapsed() >= OVERDUE_AFTER) {
+            self.has_read_late.set(response == Some(HealthResponse::Healthy));
             response = response.or(Some(HealthResponse::TimedOut));
         }
         let passed = is_new && response == Some(HealthResponse::Healthy);
@@ -82,6 +85,11 @@ impl StorageCheck {
             self.last.replace(response);
         }
         passed
+    }
+
+    /// Returns whether the last call of [`Self::read`] completed an overdue read.
+    pub(crate) fn has_read_late(&self) -> bool {
+        self.has_read_late.get()
     }
 
     /// Records the time since the previous health poll.
@@ -130,13 +138,9 @@ impl StorageCheck {
     /// A slow replica counts while its reads succeed, because it may be slow from having all clients.
     async fn another_works(&self, supervisors: &HealthClient) -> bool {
         let urls = self.context.replicas.health_urls().await.unwrap_or_default();
-        let mut statuses: FuturesUnordered<_> = urls.iter().map(|url| supervisors.status(url)).collect();
-        while let Some(status) = statuses.next().await {
-            if status.is_ok_and(|it| it.is_serving() && it.signals.are_known() && !it.signals.storage_fails) {
-                return true;
-            }
-        }
-        false
+        supervisors
+            .any(urls, |it| it.is_serving() && it.signals.are_known() && !it.signals.storage_fails)
+            .await
     }
 
     /// Returns whether the child waits for an object that the supervisor can read. With a broken network

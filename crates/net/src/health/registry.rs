@@ -16,7 +16,8 @@ use crate::health::outcome::ProbeOutcome;
 use crate::health::problem::{Effect, OnWait, Problem};
 use crate::health::validity::ValidityError;
 
-/// A readiness result that is older than this counts as not ready. Low power adds [`SLOW_INTERVAL`].
+/// A readiness result that is older than this counts as not ready. Low power or a slow child
+/// adds [`SLOW_INTERVAL`].
 pub(crate) const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
 
 /// The shortest interval of [`StatusRegistry::next_check`] while an instance is asleep or saves
@@ -184,7 +185,9 @@ impl StatusRegistry {
         let is_healthy = ready
             && *state == State::Running
             && !(signals.slow || signals.suspects_etcd || signals.storage_fails);
-        let delay = if inner.update_pace(is_healthy) { SLOW_INTERVAL } else { Duration::ZERO };
+        // A slow child's supervisor is often short of CPU too, and then reports its next result late.
+        let is_slow = signals.slow;
+        let delay = if inner.update_pace(is_healthy) || is_slow { SLOW_INTERVAL } else { Duration::ZERO };
         inner.readiness = (Instant::now(), MAX_READINESS_AGE + delay);
         // Clear the observation only if it was the reason for not being ready. Others still apply,
         // such as what a delayed restart is waiting for.
