@@ -9,6 +9,7 @@ mod failures;
 mod forward;
 mod gate;
 mod monitor;
+mod pace;
 mod pool;
 mod spares;
 mod watch_handle;

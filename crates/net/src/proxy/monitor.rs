@@ -21,7 +21,8 @@ use tokio_util::sync::CancellationToken;
 use crate::proxy::addresses::{LookupError, Resolved};
 use crate::proxy::failures::ConnectFailures;
 use crate::proxy::forward::serve_with;
-use crate::proxy::pool::{BackendState, DisconnectAfter, Pool, Routing};
+use crate::proxy::pace::Pace;
+use crate::proxy::pool::{BackendState, DisconnectAfter, PROMPT_WITHIN, Pool, Routing};
 use crate::proxy::spares::Spares;
 use crate::proxy::watch_handle::ProxyWatch;
 
@@ -136,6 +137,7 @@ struct Monitor<'a, B: Backends> {
     backends: &'a B,
     began: Instant,
     pool: Pool,
+    pace: Pace,
     known: BTreeMap<SocketAddr, Rc<B::Backend>>,
     /// One pending probe for each backend, including backends that were just removed.
     probes: FuturesUnordered<LocalBoxFuture<'a, ProbeResult<B>>>,
@@ -174,6 +176,7 @@ pub(crate) async fn run_monitor<B: Backends>(
         backends,
         began: Instant::now(),
         pool: Pool::new(disconnect_after),
+        pace: Pace::default(),
         known: BTreeMap::new(),
         probes: FuturesUnordered::new(),
         pending: BTreeSet::new(),
@@ -253,6 +256,7 @@ impl<B: Backends> Monitor<'_, B> {
         let (backends, reprobe, spares) = (self.backends, self.reprobe, self.spares);
         // Probes of healthy backends share one wake of the thread with the process's other checks.
         let is_routine = pause == PROBE_INTERVAL && !self.pool.all_serving().is_empty();
+        let limit = self.pace.timeout().unwrap_or(PROBE_TIMEOUT);
         self.pending.insert(address);
         self.probes.push(Box::pin(async move {
             let due = async {
@@ -274,7 +278,7 @@ impl<B: Backends> Monitor<'_, B> {
             backends.until_needed().await;
             let probed_at = Instant::now();
             let kept = connection.clone().filter(|_| !timed_out);
-            let probe = timeout(PROBE_TIMEOUT, backends.probe(address, &backend, connection));
+            let probe = timeout(limit, backends.probe(address, &backend, connection));
             let probed = match spares {
                 Some(spares) => spares.observe(address, probe).await,
                 None => probe.await,
@@ -284,7 +288,7 @@ impl<B: Backends> Monitor<'_, B> {
                     ProbeResult { address, state, probed_at, timed_out: false, connection }
                 }
                 Err(_elapsed) => {
-                    let state = BackendState::Unresponsive(format!("no answer within {PROBE_TIMEOUT:?}"));
+                    let state = BackendState::Unresponsive(format!("no answer within {limit:?}"));
                     ProbeResult { address, state, probed_at, timed_out: true, connection: kept }
                 }
             }
@@ -305,6 +309,11 @@ impl<B: Backends> Monitor<'_, B> {
         // A backend that fails at once keeps its pause, because each of its probes can cost a handshake.
         let is_compared = (timed_out || logged.serves()) && self.pool.is_comparing(self.began.elapsed());
         let pause = if is_compared { FAST_INTERVAL } else { pause };
+        let now = self.began.elapsed();
+        let slower = self.pace.record(address, logged.serves(), probed_at, now);
+        // Two lucky probes with a long pause between them must not show that a backend is steadily better.
+        let is_urgent = self.pool.awaits_leader(now) || (is_compared && now <= probed_at + PROMPT_WITHIN);
+        let pause = slower.filter(|_| !is_urgent).unwrap_or(pause);
         self.schedule_probe(address, connection, timed_out, pause);
     }
 

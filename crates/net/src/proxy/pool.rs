@@ -22,7 +22,7 @@ const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A probe that passes within this time is prompt. It is a third of the probe's timeout, so that
 /// backends which are all near that timeout do not count as better than each other.
-const PROMPT_WITHIN: Duration = Duration::from_millis(500);
+pub(crate) const PROMPT_WITHIN: Duration = Duration::from_millis(500);
 /// How long a backend's probes must have been prompt to make it better than one that fails. That fits
 /// between the end of an election and a [`DisconnectAfter`] of 3 s.
 const PROMPT_FOR: Duration = Duration::from_secs(1);

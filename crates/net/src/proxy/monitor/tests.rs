@@ -1,6 +1,6 @@
 //! The whole proxy over real sockets with scripted probe results, and the probe intervals.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use tokio::io::AsyncReadExt;
@@ -239,12 +239,56 @@ async fn a_frozen_leader_is_disconnected_within_four_seconds_despite_the_electio
         .await;
 }
 
+/// Two backends that pass after `delay`.
+#[derive(Default)]
+struct Delayed {
+    delay: Cell<Duration>,
+    probes: Cell<u32>,
+    handshakes: Cell<u32>,
+}
+
+impl Backends for Rc<Delayed> {
+    type Backend = SocketAddr;
+    type Connection = ();
+
+    async fn resolve(&self) -> Result<Resolved<SocketAddr>, LookupError> {
+        Ok(found([1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port))), &[]))
+    }
+
+    async fn probe(&self, _: SocketAddr, _: &SocketAddr, cached: Option<()>) -> (BackendState, Option<()>) {
+        self.probes.update(|count| count + 1);
+        self.handshakes.update(|count| count + u32::from(cached.is_none()));
+        sleep(self.delay.get()).await;
+        (BackendState::Leader, Some(()))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_backends_get_fewer_probes_than_healthy_ones_and_no_handshakes() {
+    LocalSet::new()
+        .run_until(async {
+            let backends = Rc::<Delayed>::default();
+            let _proxy = Proxy::start("test", Rc::clone(&backends), DISCONNECT, |_| {}).unwrap();
+            for (milliseconds, probes) in [(2000, 22..=26), (1, 118..=122), (600, 32..=34)] {
+                backends.delay.set(Duration::from_millis(milliseconds));
+                sleep(Duration::from_secs(15)).await;
+                backends.probes.take();
+                backends.handshakes.take();
+                sleep(Duration::from_mins(1)).await;
+                assert!(probes.contains(&backends.probes.get()), "{milliseconds} ms: {:?}", backends.probes);
+                assert_eq!(backends.handshakes.get(), 0, "{milliseconds} ms");
+            }
+        })
+        .await;
+}
+
 fn monitor<'a>(backends: &'a Scripted, reprobe: &'a Notify) -> Monitor<'a, Scripted> {
     Monitor {
         kind: "test",
         backends,
         began: Instant::now(),
         pool: Pool::new(DISCONNECT),
+        pace: Pace::default(),
         known: BTreeMap::new(),
         probes: FuturesUnordered::new(),
         pending: BTreeSet::new(),
