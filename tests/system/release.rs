@@ -42,6 +42,8 @@ enum Step {
 const UPGRADE: &str = "upgrade";
 /// This step needs workers that have not joined, so it is the first of its kind.
 const KUBEADM: &str = "kubeadm";
+/// The size in bytes of a node's sparse disk, which a step slows down. It holds one default volume.
+const DISK: u64 = 10 << 30;
 
 fn step(name: &str) -> Step {
     match name {
@@ -50,6 +52,7 @@ fn step(name: &str) -> Step {
         "etcd_rollout" => Step::Default(|plane| Box::pin(etcd::roll(plane))),
         "scale_etcd" => Step::Default(|plane| Box::pin(etcd::scale(plane))),
         "rotate_keys" => Step::Default(|plane| Box::pin(keys::rotate(plane))),
+        "slow_disk" => Step::Default(|plane| Box::pin(etcd::slow_down_the_leader(plane))),
         "hibernate" => Step::Own(|cluster| Box::pin(hibernation::sleep_and_wake(cluster))),
         "autoscaler" => Step::Own(|cluster| Box::pin(autoscaler::scale_and_pause(cluster))),
         "manifests" => Step::Own(|cluster| Box::pin(tools::manifests(cluster))),
@@ -73,7 +76,11 @@ async fn claims() {
     // A failed step can leave anything behind, so the remaining steps get a new cluster.
     while let Some(first) = queue.current() {
         let older = if first == UPGRADE { older_components() } else { Vec::new() };
-        let nodes = TestNodes::own("release", |options| options.extra_components = older).await;
+        let nodes = TestNodes::own("release", |options| {
+            options.extra_components = older;
+            options.volume_disk = Some(DISK);
+        })
+        .await;
         let run = with_slow_polling(Box::pin(run_steps(&nodes.cluster, &mut queue)));
         if AssertUnwindSafe(run).catch_unwind().await.is_err() {
             failed.push(queue.finish(false));

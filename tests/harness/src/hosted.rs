@@ -29,7 +29,7 @@ mod upgrade;
 mod workers;
 
 pub use api::{HostedApi, Location, api_server_metrics};
-pub use faults::kill_whole_container;
+pub use faults::{disk_of, kill_whole_container};
 pub use helm::{Helm, HelmOutput, chart};
 pub use inspect::{COMPONENTS, HostedPlane, node_of};
 pub use moving::Move;

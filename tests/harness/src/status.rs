@@ -62,6 +62,17 @@ impl Status {
         }
     }
 
+    /// Checks that the verdict names the member's disk, and that another member leads.
+    pub fn check_slow_disk_avoided(&self, member: &str) -> Result<(), String> {
+        let leader = self.etcd_leader().ok().map(|leader| leader.name.as_str());
+        if leader.is_some_and(|it| it != member) && self.verdict.find(Reason::EtcdDiskSlow, member).is_some()
+        {
+            Ok(())
+        } else {
+            Err(format!("the leader is {leader:?}, and the verdict is {:?}", self.verdict))
+        }
+    }
+
     /// Returns the row with this name.
     #[must_use]
     pub fn row(&self, name: &str) -> Option<&Instance> {

@@ -1,14 +1,20 @@
 //! etcd replaces a lost volume, keeps its quorum during a rollout, and scales, all while clients run.
+//! A leader with a slow disk hands over.
+
+use std::time::Duration;
 
 use base_names::Component;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
-use test_harness::hosted::HostedPlane;
-use test_harness::{Load, assert_leader_transfers, eventually};
+use test_harness::hosted::{HostedPlane, disk_of};
+use test_harness::{Load, Plane as _, SlowDisk, assert_leader_transfers, eventually};
 use tokio::time::Instant;
 
 use super::installations::ETCD_METRICS;
 use crate::hosted::etcd::{CHANGED_ANNOTATION, EtcdTest, TIMEOUT};
+
+/// Five times as long as the handover in the disruption benchmark.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn lose_a_volume(plane: &HostedPlane<'_>) {
     let tenant = plane.release.tenant();
@@ -82,4 +88,15 @@ pub(super) async fn scale(plane: &HostedPlane<'_>) {
     Box::pin(test.scale(3, 5)).await;
     Box::pin(test.scale(5, 1)).await;
     Box::pin(test.scale(1, 3)).await;
+}
+
+/// etcd alone keeps its leader at this delay, so only a supervisor can cause the handover.
+pub(super) async fn slow_down_the_leader(plane: &HostedPlane<'_>) {
+    let leader = plane.etcd_leader().await;
+    let _slow = disk_of(plane, &leader).slow(SlowDisk::THROTTLED);
+    let is_avoided = async || plane.status().await.check_slow_disk_avoided(&leader.name);
+    eventually("the slow disk is reported and avoided", HANDOVER_TIMEOUT, is_avoided).await;
+    let tested = plane.release.test().await;
+    assert!(tested.succeeded, "{}{}", tested.output, tested.errors);
+    eventually("the disk is still reported and avoided", HANDOVER_TIMEOUT, is_avoided).await;
 }

@@ -77,7 +77,7 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::upgrade::upgrades_through_every_minor_version", &[OlderVersions]),
     ("hosted::workers::", &[Workers]),
     ("hosted::workers::upstream_tests", &[UpstreamTests]),
-    ("release::", &[StaticBinaries, Nodes]),
+    ("release::", &[StaticBinaries, FaultTools, Nodes]),
     ("release::backup", &[Minio, Workers]),
     ("release::cluster_api", &[ClusterApi, Workers]),
     ("release::dead_node", &[Minio, Workers]),

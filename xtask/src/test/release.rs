@@ -24,6 +24,7 @@ const CLAIMS: &[(&str, &str)] = &[
     ("etcd_rollout", "rollouts keep the quorum"),
     ("scale_etcd", "scale etcd"),
     ("rotate_keys", "rotate keys"),
+    ("slow_disk", "An etcd leader with a slow disk hands over"),
     ("hibernate", "hibernate until their next request"),
     ("autoscaler", "autoscalers"),
     ("manifests", "vendors' manifests"),

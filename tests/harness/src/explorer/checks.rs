@@ -217,16 +217,6 @@ pub(super) fn verdict(status: &Status, rejection: Rejection, expected: &[Reason]
     }
 }
 
-/// The verdict names the member's disk, and another member leads.
-pub(super) fn slow_disk(status: &Status, member: &str) -> Result<(), String> {
-    let leader = status.etcd_leader().ok().map(|leader| leader.name.as_str());
-    if leader.is_some_and(|it| it != member) && status.verdict.find(Reason::EtcdDiskSlow, member).is_some() {
-        Ok(())
-    } else {
-        Err(format!("the leader is {leader:?}, and the verdict is {:?}", status.verdict))
-    }
-}
-
 /// etcd has as many members as the values ask for. With a stale member, the next lost volume would
 /// break the quorum.
 pub(super) async fn member_list(plane: &impl Plane, model: &Model) -> Result<(), String> {

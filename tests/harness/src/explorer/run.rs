@@ -239,7 +239,7 @@ impl<P: Plane> Run<'_, P> {
     async fn slow_down_leader(&self, member: &str, fault: &Fault) {
         eventually("the member leads", CHECK_TIMEOUT, async || move_leader(self.plane, member).await).await;
         let avoided = eventually("the slow disk is reported and avoided", LONG_SLOWNESS, async || {
-            checks::slow_disk(&self.plane.status().await, member)
+            self.plane.status().await.check_slow_disk_avoided(member)
         });
         tokio::join!(self.plane.inject(fault), avoided);
     }

@@ -128,7 +128,8 @@ async fn drop_peer_packets(plane: &HostedPlane<'_>, member: Target, percent: u32
 }
 
 /// Returns the volume disk of the Pod's node.
-fn disk_of(plane: &HostedPlane<'_>, pod: &PodView) -> Disk {
+#[must_use]
+pub fn disk_of(plane: &HostedPlane<'_>, pod: &PodView) -> Disk {
     Disk::mounted_on(&plane.cluster.volumes(node_of(pod)).unwrap())
 }
 
