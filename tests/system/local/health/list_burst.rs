@@ -7,22 +7,19 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::ConfigMap;
-use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use net::health::Reason;
 use serde_json::{from_value, json};
 use test_harness::hosted::api_server_metrics;
-use test_harness::{LocalPlane, client, create_token, eventually, repository_root};
+use test_harness::{LocalPlane, client, eventually, repository_root};
 use tokio::time::{interval, sleep, timeout};
 
-const NAMESPACE: &str = "shop";
-const ACCOUNT: &str = "busy-reader";
+use crate::scenarios::list_burst::{ACCOUNT, NAMESPACE, SEATS, create_reader, current_lists};
+
 /// More than the 300 requests that one client can queue.
 const READERS: usize = 350;
-/// The small preset's share of 600 seats.
-const SEATS: u32 = 3;
 /// A kubelet's timeout for the renewal of its Lease.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// One sample per second, for longer than the controllers' renew deadline of 20 s. A controller that
@@ -72,21 +69,9 @@ async fn a_burst_of_lists_is_throttled_and_others_keep_their_leases() {
     plane.until_ready_without_restarts(&before, TIMEOUT).await;
 }
 
-/// Creates the ServiceAccount and 4 MB of ConfigMaps. Returns its request for them.
+/// Creates the ServiceAccount and its data. Returns its request for that data.
 async fn prepare_list(plane: &LocalPlane, admin: &Client) -> reqwest::RequestBuilder {
-    let (token, post) = (create_token(admin, NAMESPACE, ACCOUNT).await, PostParams::default());
-    let binding = json!({
-        "metadata": {"name": ACCOUNT},
-        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view"},
-        "subjects": [{"kind": "Group", "name": "system:serviceaccounts"}],
-    });
-    let bindings = Api::<RoleBinding>::namespaced(admin.clone(), NAMESPACE);
-    bindings.create(&post, &from_value(binding).unwrap()).await.unwrap();
-    let maps = Api::<ConfigMap>::namespaced(admin.clone(), NAMESPACE);
-    for _ in 0..8 {
-        let map = json!({"metadata": {"generateName": "data-"}, "data": {"text": "x".repeat(500_000)}});
-        maps.create(&post, &from_value(map).unwrap()).await.unwrap();
-    }
+    let token = create_reader(admin).await;
     let port = plane.instance("kube-apiserver-0").await.child_flag("secure-port").unwrap();
     let trust = plane.state_directory().join("trust/cluster.crt");
     let url = format!("https://127.0.0.1:{port}/api/v1/namespaces/{NAMESPACE}/configmaps");
@@ -105,21 +90,13 @@ async fn others_are_served(plane: &LocalPlane, admin: &Client) {
     let (mut ticks, mut peak) = (interval(Duration::from_secs(1)), 0);
     for sample in 0..SAMPLES {
         ticks.tick().await;
-        peak = peak.max(executing_requests(&api_server_metrics(admin).await));
+        peak = peak.max(current_lists(&api_server_metrics(admin).await, "executing"));
         assert!(peak <= SEATS, "{peak} lists ran at once");
         let renewal = Patch::Merge(json!({"spec": {"leaseTransitions": sample}}));
         timeout(REQUEST_TIMEOUT, leases.patch("worker", &patch, &renewal)).await.unwrap().unwrap();
         timeout(REQUEST_TIMEOUT, maps.list(&none)).await.unwrap().unwrap();
     }
     assert!(peak > 0, "the lists were not in the priority level");
-}
-
-fn executing_requests(metrics: &str) -> u32 {
-    metrics
-        .lines()
-        .filter(|line| line.starts_with("apiserver_flowcontrol_current_executing_requests{"))
-        .find(|line| line.contains("pilothouse-service-account-lists"))
-        .map_or(0, |line| line.rsplit_once(' ').unwrap().1.parse().unwrap())
 }
 
 /// Flow control and authorization apply to the impersonated user.
