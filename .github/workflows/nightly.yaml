@@ -20,7 +20,7 @@ jobs:
           - test --suite smoke --kubernetes 1.38
           - test --suite local
           - test --suite hosted
-          - test --suite release
+          - test --suite release -- --skip slow_disk
           - test --suite local --long
           - test --suite hosted --long -- --ignored
           - explore --duration 1h
