@@ -210,7 +210,11 @@ impl Pool {
         let prompt_since =
             is_prompt.then(|| entry.as_ref().and_then(|seen| seen.prompt_since).unwrap_or(probed_at));
         let [earlier, later] = entry.as_ref().map_or([None; 2], |seen| seen.late_passes);
-        let late_passes = if serves && !is_prompt { [later, Some(now)] } else { [earlier, later] };
+        // A probe can collect the response that the previous one missed, and then only looks prompt.
+        let follows_miss =
+            entry.as_ref().is_some_and(|seen| matches!(seen.state, BackendState::Unresponsive(_)));
+        let late_passes =
+            if serves && (follows_miss || !is_prompt) { [later, Some(now)] } else { [earlier, later] };
         *entry = Some(LastProbe { state, probed_at, since, prompt_since, late_passes });
         if self.leader().is_some() {
             self.leaderless = None;
@@ -277,7 +281,7 @@ impl Pool {
         let Some(timeout) = self.timeout(seen) else { return false };
         let idle = self.last_received.get(&address).map(|at| now.saturating_sub(*at));
         let has_stalled = idle.is_some_and(|idle| idle >= STALLED_FOR);
-        let is_only_slow = idle.is_some_and(|idle| idle < timeout)
+        let is_only_slow = idle.is_none_or(|idle| idle < timeout)
             && seen.late_passes[0].is_some_and(|at| now < at + SLOW_WINDOW);
         seen.probed_at >= self.counts_from
             && now >= seen.since + if is_only_slow { SLOW_TIMEOUT } else { timeout }

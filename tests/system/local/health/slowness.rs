@@ -144,10 +144,13 @@ fn begins_with(verdict: &Verdict, reason: Reason, text: &str) -> bool {
     verdict.problems.first().is_some_and(|it| it.reason == reason && it.message.contains(text))
 }
 
-/// Counts how often any proxy has closed the connections to a backend.
-fn closures(plane: &LocalPlane, instances: &[Instance]) -> usize {
+/// Returns the log lines in which a proxy has closed the connections to a backend.
+fn closures(plane: &LocalPlane, instances: &[Instance]) -> Vec<String> {
     let directory = plane.state_directory().join("instances");
     let log = |it: &Instance| std::fs::read_to_string(directory.join(&it.name).join("log")).unwrap();
-    let logs = instances.iter().map(log).chain([plane.output()]);
-    logs.map(|text| text.matches("closing connections to failed backend").count()).sum()
+    let logs: String = instances.iter().map(log).chain([plane.output()]).collect();
+    logs.lines()
+        .filter(|line| line.contains("closing connections to failed backend"))
+        .map(str::to_owned)
+        .collect()
 }

@@ -115,6 +115,23 @@ fn a_backend_gets_more_time_only_if_it_was_slow_and_still_answers_clients() {
 }
 
 #[test]
+fn a_backend_that_passes_after_each_miss_is_slow_even_without_clients() {
+    for has_clients in [true, false] {
+        let mut pool = Pool::new(DISCONNECT);
+        pool.found([address(1), address(2)], seconds(0));
+        let lost_at = (0..60).find(|second| {
+            let state = if [1, 3].contains(second) { BackendState::Serving } else { unresponsive() };
+            let now = seconds(*second);
+            pool.record_probe(address(1), BackendState::Serving, now, now);
+            pool.record_probe(address(2), state, now, now);
+            pool.last_received.extend(has_clients.then_some((address(2), now)));
+            !pool.routing(now).lost.is_empty()
+        });
+        assert_eq!(lost_at, Some(4 + 10), "{has_clients}");
+    }
+}
+
+#[test]
 fn without_a_serving_backend_responsive_ones_are_used_and_none_is_lost() {
     let mut pool = Pool::new(DISCONNECT);
     pool.found([address(1), address(2)], seconds(0));
