@@ -86,7 +86,7 @@ async fn others_are_served(plane: &LocalPlane, admin: &Client) {
     leases.create(&PostParams::default(), &lease).await.unwrap();
     let neighbor = impersonate(plane, "system:serviceaccount:shop:neighbor", "system:serviceaccounts").await;
     let maps = Api::<ConfigMap>::namespaced(neighbor, NAMESPACE);
-    let (patch, none) = (PatchParams::default(), ListParams::default().labels("absent"));
+    let (patch, no_match) = (PatchParams::default(), ListParams::default().labels("absent"));
     let (mut ticks, mut peak) = (interval(Duration::from_secs(1)), 0);
     for sample in 0..SAMPLES {
         ticks.tick().await;
@@ -94,7 +94,7 @@ async fn others_are_served(plane: &LocalPlane, admin: &Client) {
         assert!(peak <= SEATS, "{peak} lists ran at once");
         let renewal = Patch::Merge(json!({"spec": {"leaseTransitions": sample}}));
         timeout(REQUEST_TIMEOUT, leases.patch("worker", &patch, &renewal)).await.unwrap().unwrap();
-        timeout(REQUEST_TIMEOUT, maps.list(&none)).await.unwrap().unwrap();
+        timeout(REQUEST_TIMEOUT, maps.list(&no_match)).await.unwrap().unwrap();
     }
     assert!(peak > 0, "the lists were not in the priority level");
 }
