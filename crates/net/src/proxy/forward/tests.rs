@@ -218,12 +218,13 @@ async fn connections_to_a_terminating_leader_close_once_idle() {
         let (mut of_leader, _) = ends.accept().await.unwrap();
         drop(ends);
 
-        let mut held = TcpStream::connect(proxy).await.unwrap();
+        let _refused = TcpStream::connect(proxy).await.unwrap();
         for _ in 0..10 {
             assert!(tokio::time::timeout(quiet / 8, old.read_u8()).await.is_err(), "closed while active");
             of_leader.write_all(b"x").await.unwrap();
             assert_eq!(old.read_u8().await.unwrap(), b'x');
         }
+        let mut held = TcpStream::connect(proxy).await.unwrap();
         assert!(old.read_u8().await.is_err(), "the idle connection must be closed");
         assert_eq!(of_leader.read(&mut [0]).await.unwrap_or_default(), 0, "the leader's side must be closed");
         let next = lettered_server(b'b').await;
