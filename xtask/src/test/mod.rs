@@ -144,9 +144,8 @@ mod tests {
             let is_run = match suite {
                 Suite::Unit | Suite::Smoke => true,
                 Suite::Lint | Suite::Chart => ci.contains("--suite lint,chart "),
-                Suite::Local | Suite::Hosted | Suite::Release => {
-                    nightly.contains(&format!("--suite {}\n", suite.name()))
-                }
+                Suite::Release => nightly.contains("--suite release -- --skip slow_disk\n"),
+                Suite::Local | Suite::Hosted => nightly.contains(&format!("--suite {}\n", suite.name())),
             };
             assert!(is_run, "{suite:?}");
         }
