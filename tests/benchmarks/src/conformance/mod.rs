@@ -27,9 +27,9 @@ const MESSAGE_LENGTH: usize = 300;
 /// Options of a conformance run.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// Run only the tests whose name contains this text
-    #[arg(long, default_value = "")]
-    focus: String,
+    /// Run only the tests whose name contains one of these texts, separated by commas
+    #[arg(long, value_delimiter = ',')]
+    focus: Vec<String>,
     /// Run only one part of the tests, such as 2/6
     #[arg(long, default_value = "1/1", value_parser = part)]
     part: (usize, usize),
@@ -72,7 +72,11 @@ impl Results {
     /// Returns the tests that `arguments` select. A part has the same tests in every run.
     fn select(&self, arguments: &Arguments) -> Vec<String> {
         let (part, parts) = arguments.part;
-        let focused = self.tests.iter().filter(|(name, _)| name.contains(&arguments.focus));
+        let focus = &arguments.focus;
+        let focused = self
+            .tests
+            .iter()
+            .filter(|(name, _)| focus.is_empty() || focus.iter().any(|text| name.contains(text)));
         let done = |result: &Option<TestResult>| result.as_ref().is_some_and(TestResult::passed);
         let wanted = focused
             .skip(part - 1)
@@ -153,15 +157,12 @@ mod tests {
     fn parts_cover_all_tests_and_later_runs_keep_earlier_results() {
         let tests = ["a", "b", "c", "d", "e"].map(|name| (name.to_owned(), None)).into();
         let mut results = Results { tests, ..Results::default() };
-        let of = |part, remaining| Arguments {
-            focus: String::new(),
-            part,
-            remaining,
-            parallel: 1,
-            timeout: TYPICAL,
-        };
+        let of =
+            |part, remaining| Arguments { focus: Vec::new(), part, remaining, parallel: 1, timeout: TYPICAL };
         assert_eq!(results.select(&of((1, 2), false)), ["a", "c", "e"]);
         assert_eq!(results.select(&of((2, 2), false)), ["b", "d"]);
+        let focus = vec!["b".to_owned(), "e".to_owned()];
+        assert_eq!(results.select(&Arguments { focus, ..of((1, 1), false) }), ["b", "e"]);
         results.merge(vec![outcome("a", "passed"), outcome("c", "failed")], "first");
         results.merge(vec![outcome("a", "skipped")], "second");
         assert_eq!(results.select(&of((1, 2), true)), ["c", "e"]);

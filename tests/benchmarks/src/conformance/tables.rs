@@ -23,9 +23,9 @@ pub(super) fn of(results: &Results) -> Page {
     }
     let rows = groups.into_iter().chain([("**All**", total)]).map(|(group, counts)| {
         let [passed, failed, left] = counts.map(|count| count.to_string());
-        [group.to_owned(), passed, failed, left]
+        let tests = results.tests.iter().filter(|(name, _)| name.starts_with(&format!("[{group}]")));
+        [group.to_owned(), passed, failed, left, days(tests.map(|(_, result)| result))]
     });
-    let days: BTreeSet<_> = results.tests.values().flatten().map(|result| result.day.as_str()).collect();
     let summary = format!(
         "{} of the {} conformance tests of Kubernetes {} pass.",
         total[0],
@@ -33,10 +33,15 @@ pub(super) fn of(results: &Results) -> Page {
         results.kubernetes
     );
     let mut page = Page::new("conformance");
-    page.text("run", describe_run(&summary, &Vec::from_iter(days).join(", "), &results.machine));
-    page.table("groups", &["Group", "Passed", "Did not pass", "Did not run"], rows);
+    page.text("run", describe_run(&summary, &days(results.tests.values()), &results.machine));
+    page.table("groups", &["Group", "Passed", "Did not pass", "Did not run", "Date"], rows);
     page.table("problems", &["Test", "Reason"], problems);
     page
+}
+
+fn days<'a>(results: impl Iterator<Item = &'a Option<TestResult>>) -> String {
+    let days: BTreeSet<_> = results.flatten().map(|result| result.day.as_str()).collect();
+    Vec::from_iter(days).join(", ")
 }
 
 fn reason(name: &str, result: Option<&TestResult>) -> String {
