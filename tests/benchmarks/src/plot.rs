@@ -1,4 +1,4 @@
-//! Dot plots, bar charts and plots over time. Rendering needs the feature `plots`.
+//! Dot plots and plots over time. Rendering needs the feature `plots`.
 #![cfg_attr(not(feature = "plots"), allow(dead_code, reason = "only the renderer reads the rows"))]
 
 use anyhow::Result;
@@ -75,56 +75,6 @@ pub(crate) fn dots(axis: &str, title: &str, groups: &[Group<'_>]) -> Result<Stri
                 let median = [(row.sample.median(), y - 0.35), (row.sample.median(), y + 0.35)];
                 chart.draw_series([PathElement::new(median, color.stroke_width(3))])?;
                 y -= 1.0;
-            }
-        }
-        root.present()?;
-    }
-    Ok(svg)
-}
-
-/// Two sides of one measure, on their own scale.
-pub(crate) struct Comparison<'a> {
-    pub(crate) title: &'a str,
-    /// The quantity and its unit.
-    pub(crate) measure: &'a str,
-    pub(crate) decimals: usize,
-    pub(crate) rows: [Row<'a>; 2],
-}
-
-#[cfg(not(feature = "plots"))]
-pub(crate) fn bars(_comparisons: &[Comparison<'_>]) -> Result<String> {
-    dots("", "", &[])
-}
-
-/// Renders the comparisons as SVG. A bar ends at the median, and a line spans the range.
-#[cfg(feature = "plots")]
-pub(crate) fn bars(comparisons: &[Comparison<'_>]) -> Result<String> {
-    use plotters::prelude::*;
-    use plotters::style::text_anchor::{HPos, Pos, VPos};
-
-    /// The vertical position of the two rows, in pixels.
-    const LINES: [i32; 2] = [20, 44];
-
-    let font = |color: RGBColor| {
-        ("sans-serif", 18).into_font().color(&color).pos(Pos::new(HPos::Left, VPos::Center))
-    };
-    let mut svg = String::new();
-    {
-        let root =
-            SVGBackend::with_string(&mut svg, (860, 68 * comparisons.len() as u32)).into_drawing_area();
-        root.fill(&WHITE)?;
-        for (area, comparison) in root.split_evenly((comparisons.len(), 1)).iter().zip(comparisons) {
-            area.draw_text(comparison.title, &font(BLACK), (12, LINES[0]))?;
-            area.draw_text(comparison.measure, &font(RGBColor(100, 105, 114)), (12, LINES[1]))?;
-            let max = comparison.rows.iter().map(|row| row.sample.max()).fold(1.0, f64::max);
-            let x = |value: f64| 380 + (value / max * 310.0) as i32;
-            for (Row { label, sample, rgb }, y) in comparison.rows.iter().zip(LINES) {
-                let color = RGBColor(rgb.0, rgb.1, rgb.2);
-                let (median, min, max) = (x(sample.median()), x(sample.min()), x(sample.max()));
-                area.draw_text(label, &font(color), (290, y))?;
-                area.draw(&Rectangle::new([(x(0.0) - 1, y - 9), (median, y + 9)], color.mix(0.6).filled()))?;
-                area.draw(&PathElement::new([(min, y), (max, y)], BLACK.stroke_width(2)))?;
-                area.draw_text(&sample.summary(comparison.decimals), &font(color), (max + 10, y))?;
             }
         }
         root.present()?;

@@ -2,7 +2,6 @@
 
 mod actions;
 mod elections;
-mod headline;
 mod installation;
 mod measurement;
 mod results;
@@ -130,7 +129,7 @@ pub(crate) fn saved_page() -> Result<Page> {
 /// Runs the benchmark. Publishes the results after every measurement.
 pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     let (typical, max_duration) = (arguments.times(TYPICAL_DURATION), arguments.times(MAX_DURATION));
-    let results = with_timeout(typical, max_duration, measure(arguments)).await?;
+    let results = with_timeout(typical, max_duration, Box::pin(measure(arguments))).await?;
     if !arguments.is_standard() {
         tables::of(&results).print();
     }
@@ -140,18 +139,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
 async fn measure(arguments: &Arguments) -> Result<Results> {
     let file = files::path(results::FILE);
     let mut results = if arguments.is_standard() { Results::read(&file)? } else { Results::default() };
-    let selected = arguments.selected();
-    for changes in selected.chunk_by(|one, other| one.is_slowness() == other.is_slowness()) {
-        Box::pin(measure_on_new_nodes(arguments, changes, &mut results)).await?;
-    }
-    Ok(results)
-}
-
-async fn measure_on_new_nodes(
-    arguments: &Arguments,
-    selected: &[Scenario],
-    results: &mut Results,
-) -> Result<()> {
+    let selected = &arguments.selected();
     let upgrades = selected.contains(&Scenario::MinorUpgrade);
     let nodes = TestNodes::own(NAME, |it| {
         node_options::fixed_directory(it);
@@ -178,7 +166,7 @@ async fn measure_on_new_nodes(
         results.replace(change, run.clone());
         if arguments.is_standard() {
             results.write(&files::path(results::FILE))?;
-            tables::of(results).render()?;
+            tables::of(&results).render()?;
         }
         anyhow::Ok(())
     };
@@ -210,5 +198,5 @@ async fn measure_on_new_nodes(
         }
     }
     nodes.cluster.down().await?;
-    Ok(())
+    Ok(results)
 }

@@ -66,7 +66,6 @@ pub(super) fn of(results: &Results) -> Page {
     page.table("errors", &["Change", "Error", "Count (plain Pods / Pilothouse)"], errors(results));
     page.text("violations", violations(results));
     page.plot("disruption.svg", plot(results));
-    page.plot("headline.svg", super::headline::plot(results));
     page
 }
 
