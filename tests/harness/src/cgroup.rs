@@ -33,6 +33,11 @@ pub(crate) struct Cgroup {
 pub(crate) type Origins = BTreeMap<u32, PathBuf>;
 
 impl Cgroup {
+    /// Whether this machine has the controller in cgroup v1.
+    pub(crate) fn is_available(controller: &str) -> bool {
+        Path::new(ROOT).join(controller).join(PROCESSES).exists()
+    }
+
     pub(crate) fn new(controller: &'static str) -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let name = format!("fault-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));

@@ -145,7 +145,8 @@ mod tests {
                 Suite::Unit | Suite::Smoke => true,
                 Suite::Lint | Suite::Chart => ci.contains("--suite lint,chart "),
                 Suite::Release => nightly.contains("--suite release -- --skip slow_disk\n"),
-                Suite::Local | Suite::Hosted => nightly.contains(&format!("--suite {}\n", suite.name())),
+                Suite::Local => nightly.contains("--suite local -- --skip health::slowness::\n"),
+                Suite::Hosted => nightly.contains("--suite hosted\n"),
             };
             assert!(is_run, "{suite:?}");
         }
