@@ -141,6 +141,11 @@ struct LastProbe {
     prompt_since: Option<Duration>,
     /// When the last two probes that passed late have ended, the earlier one first.
     late_passes: [Option<Duration>; 2],
+    /// Whether the backend was the leader when it last served.
+    was_leader: bool,
+    /// Whether all other backends have failed too since it last served. That suggests a common cause, such
+    /// as a slow etcd behind all API servers. It excuses no leader, whose own failure stops the others.
+    shares_failure: bool,
 }
 
 impl LastProbe {
@@ -179,6 +184,9 @@ impl Pool {
     fn track_outage(&mut self, now: Duration) {
         if !self.any_serving() {
             self.outage_since.get_or_insert(now);
+            if self.known.values().all(Option::is_some) {
+                self.known.values_mut().flatten().for_each(|seen| seen.shares_failure = !seen.was_leader);
+            }
         } else if let Some(since) = self.outage_since.take()
             && now.saturating_sub(since) >= self.disconnect_after.unresponsive
         {
@@ -215,7 +223,19 @@ impl Pool {
             entry.as_ref().is_some_and(|seen| matches!(seen.state, BackendState::Unresponsive(_)));
         let late_passes =
             if serves && (follows_miss || !is_prompt) { [later, Some(now)] } else { [earlier, later] };
-        *entry = Some(LastProbe { state, probed_at, since, prompt_since, late_passes });
+        let (was_leader, shares_failure) = match entry {
+            Some(seen) if !serves => (seen.was_leader, seen.shares_failure),
+            _ => (state == BackendState::Leader, false),
+        };
+        *entry = Some(LastProbe {
+            state,
+            probed_at,
+            since,
+            prompt_since,
+            late_passes,
+            was_leader,
+            shares_failure,
+        });
         if self.leader().is_some() {
             self.leaderless = None;
         } else if led {
@@ -282,7 +302,7 @@ impl Pool {
         let idle = self.last_received.get(&address).map(|at| now.saturating_sub(*at));
         let has_stalled = idle.is_some_and(|idle| idle >= STALLED_FOR);
         let is_only_slow = idle.is_none_or(|idle| idle < timeout)
-            && seen.late_passes[0].is_some_and(|at| now < at + SLOW_WINDOW);
+            && (seen.shares_failure || seen.late_passes[0].is_some_and(|at| now < at + SLOW_WINDOW));
         seen.probed_at >= self.counts_from
             && now >= seen.since + if is_only_slow { SLOW_TIMEOUT } else { timeout }
             && (has_stalled || self.known.values().flatten().any(|other| other.is_better_than(seen)))

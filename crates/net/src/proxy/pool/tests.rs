@@ -115,6 +115,26 @@ fn a_backend_gets_more_time_only_if_it_was_slow_and_still_answers_clients() {
 }
 
 #[test]
+fn the_last_backend_to_recover_from_a_common_stall_gets_more_time_unless_it_is_frozen_or_led() {
+    let lost_after = |before: BackendState, answers: bool| {
+        let mut pool = Pool::new(DISCONNECT);
+        pool.found([address(1), address(2)], seconds(0));
+        pool.record_probe(address(2), before, seconds(0), seconds(0));
+        (0..60).find(|second| {
+            let now = seconds(*second);
+            let other = if *second < 2 { unresponsive() } else { BackendState::Serving };
+            pool.record_probe(address(1), other, now, now);
+            pool.record_probe(address(2), unresponsive(), now, now);
+            pool.last_received.insert(address(2), if answers { now } else { seconds(0) });
+            !pool.routing(now).lost.is_empty()
+        })
+    };
+    assert_eq!(lost_after(BackendState::Serving, true), Some(10));
+    assert_eq!(lost_after(BackendState::Serving, false), Some(3));
+    assert_eq!(lost_after(BackendState::Leader, true), Some(3));
+}
+
+#[test]
 fn a_backend_that_passes_after_each_miss_is_slow_even_without_clients() {
     for has_clients in [true, false] {
         let mut pool = Pool::new(DISCONNECT);
