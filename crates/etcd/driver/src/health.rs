@@ -11,7 +11,6 @@ use std::time::Duration;
 
 pub(crate) use disk::monitor_disk;
 use etcd_api::EtcdError;
-use etcd_planner::DiskState;
 pub(crate) use monitor::monitor;
 use net::health::ProbeOutcome;
 use supervisor_runtime::lifecycle::Health;
@@ -37,8 +36,14 @@ pub(crate) async fn probe(member: &Member, child: &Child) -> Health {
     let (ready, livez) = match timeout(FAST_READ, &mut read).await {
         Ok(Ok(())) => (Ok(()), Ok(())),
         Ok(Err(error)) => (Err(error), etcd.livez().await),
-        // Most late reads succeed. If this one fails, the next probe asks `/livez`.
-        Err(_elapsed) if child.serves() => (read.await, Err(LivezError::Slow)),
+        Err(_elapsed) if child.serves() => {
+            // The disk may have just slowed down. A measurement shows that before the read times out.
+            if !member.disk.get().explains_late_reads() {
+                member.flush_due.notify_waiters();
+            }
+            // Most late reads succeed. If this one fails, the next probe asks `/livez`.
+            (read.await, Err(LivezError::Slow))
+        }
         Err(_elapsed) => tokio::join!(read, etcd.livez()),
     };
     member.status.signal(|it| it.suspects_etcd = child.late_read.borrow().is_some());
@@ -85,7 +90,7 @@ async fn check_read(member: &Member, child: &Child) -> Result<(), EtcdError> {
     }
     let waited = read.started.elapsed();
     child.late_read.replace((!read.task.is_empty()).then_some(read));
-    let has_slow_disk = member.disk.get().state() == DiskState::Slow;
+    let has_slow_disk = member.disk.get().explains_late_reads();
     let timeout = if has_slow_disk { LATE_READ_TIMEOUT } else { child.health.borrow().read_timeout() };
     if child.serves() && waited < timeout {
         return Ok(());

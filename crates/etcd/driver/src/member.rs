@@ -13,6 +13,7 @@ use net::health::{HealthClient, StatusRegistry};
 use pki_certificates::{Authority, Profile};
 use supervisor_runtime::config::Config;
 use supervisor_runtime::{Context, RuntimeError};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::cluster::{Addresses, DesiredMembers, KnownMember, LocalEtcd, PeerStatusPublisher, Peers};
@@ -46,6 +47,8 @@ pub(crate) struct Member {
     /// The origin of the times in `disk` and `handover`.
     pub(crate) started: Instant,
     pub(crate) disk: Cell<DiskMonitor>,
+    /// Ends the pause before the next measurement of the disk.
+    pub(crate) flush_due: Notify,
     pub(crate) handover: RefCell<HandoverPlanner>,
     /// A copy of the file on the volume, which stays correct if the file cannot be written.
     crashes: RefCell<CrashHistory>,
@@ -73,6 +76,7 @@ impl Member {
             version: Cell::default(),
             started: Instant::now(),
             disk: Cell::default(),
+            flush_due: Notify::new(),
             handover: RefCell::default(),
             crashes: RefCell::default(),
             config,

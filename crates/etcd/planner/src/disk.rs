@@ -71,6 +71,17 @@ impl DiskMonitor {
         }
     }
 
+    /// Whether the disk is working, and slow enough to delay reads. One slow flush is enough, because
+    /// reads are late long before the verdict changes.
+    #[must_use]
+    pub fn explains_late_reads(&self) -> bool {
+        match self.state {
+            DiskState::Healthy => self.flush_time() >= SLOW_FLUSH,
+            DiskState::Slow => true,
+            DiskState::Hung => false,
+        }
+    }
+
     /// The longest of the recent flushes.
     #[must_use]
     pub fn longest_flush(&self) -> Duration {
@@ -123,6 +134,17 @@ mod tests {
     fn a_disk_near_the_threshold_does_not_flap() {
         let flushes = [[120; 20], [70; 20]].concat().repeat(5);
         assert_eq!(states(DiskMonitor::default(), &flushes), [Healthy, Slow]);
+    }
+
+    #[test]
+    fn the_first_slow_flush_explains_late_reads_and_a_hang_does_not() {
+        let mut disk = DiskMonitor::default();
+        for (milliseconds, explains) in [(2, false), (350, true), (2, false), (350, true)] {
+            disk.record_flush(Duration::from_millis(milliseconds), Duration::ZERO);
+            assert_eq!(disk.explains_late_reads(), explains);
+        }
+        disk.record_hang();
+        assert!(!disk.explains_late_reads());
     }
 
     #[test]

@@ -18,7 +18,10 @@ pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>
     let is_defragmenting = || child.borrow().health.borrow().is_defragmenting();
     let mut disk = DiskMonitor::default();
     loop {
-        member.status.next_check(disk.interval()).await;
+        tokio::select! {
+            () = member.status.next_check(disk.interval()) => {}
+            () = member.flush_due.notified() => {}
+        }
         let mut flush = pin!(member.volume.blocking(VolumeFiles::time_flush));
         let took = loop {
             match timeout(HUNG_FLUSH, &mut flush).await {
