@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use base_names::Component;
 use net::health::Reason;
 use test_harness::{
-    CpuLimit, Health, Instance, LocalPlane, Plane as _, SMALLEST, SlowDisk, Status, Verdict, Writer, client,
-    eventually, in_own_namespaces, kill_if_running, lease_holder, with_slow_polling,
+    Change, CpuLimit, Health, Instance, LocalPlane, Plane as _, SMALLEST, SlowDisk, Status, Target, Verdict,
+    Writer, client, eventually, in_own_namespaces, kill_if_running, lease_holder, with_slow_polling,
 };
 use tokio::time::Instant;
 
@@ -41,14 +42,30 @@ fn a_leader_with_a_slow_disk_hands_over_and_a_hung_disk_is_named() {
         drop(slow);
 
         let hung = plane.slow_disk(&second, SlowDisk::HUNG);
-        let is_named = |it: &Verdict| {
-            it.find(Reason::EtcdDiskSlow, &second).is_some_and(|problem| problem.message.contains("hung"))
-        };
-        plane.until_verdict("the hung disk is named", TIMEOUT, is_named).await;
+        plane.until_verdict("the hung disk is named", TIMEOUT, |it| names_hung_disk(it, &second)).await;
         leader_other_than(plane, &second, TIMEOUT).await;
         drop(hung);
         plane.until_ready(TIMEOUT).await;
         throughout.stop_and_check().await;
+    });
+}
+
+#[test]
+fn a_defragmentation_does_not_hide_a_hung_disk() {
+    on_own_disks(async |plane| {
+        // This member has joined last, so it is a follower.
+        let member = plane.instance(MEMBERS[2]).await;
+        let defragment = Change::Defragment(Target::Replica(Component::Etcd, 2));
+        let hung = plane.slow_disk(&member.name, SlowDisk::HUNG);
+        tokio::join!(Box::pin(plane.apply(&defragment)), async {
+            plane
+                .until_verdict("the hung disk is named", TIMEOUT, |it| names_hung_disk(it, &member.name))
+                .await;
+            let starts = log(plane, &member).matches("this member is defragmenting").count();
+            assert_eq!(starts, 1, "the supervisor lost track of the defragmentation");
+            drop(hung);
+        });
+        plane.until_ready_without_restarts(&[member], TIMEOUT).await;
     });
 }
 
@@ -144,11 +161,18 @@ fn begins_with(verdict: &Verdict, reason: Reason, text: &str) -> bool {
     verdict.problems.first().is_some_and(|it| it.reason == reason && it.message.contains(text))
 }
 
+fn names_hung_disk(verdict: &Verdict, member: &str) -> bool {
+    verdict.find(Reason::EtcdDiskSlow, member).is_some_and(|problem| problem.message.contains("hung"))
+}
+
+fn log(plane: &LocalPlane, instance: &Instance) -> String {
+    std::fs::read_to_string(plane.state_directory().join("instances").join(&instance.name).join("log"))
+        .unwrap()
+}
+
 /// Returns the log lines in which a proxy has closed the connections to a backend.
 fn closures(plane: &LocalPlane, instances: &[Instance]) -> Vec<String> {
-    let directory = plane.state_directory().join("instances");
-    let log = |it: &Instance| std::fs::read_to_string(directory.join(&it.name).join("log")).unwrap();
-    let logs: String = instances.iter().map(log).chain([plane.output()]).collect();
+    let logs: String = instances.iter().map(|it| log(plane, it)).chain([plane.output()]).collect();
     logs.lines()
         .filter(|line| line.contains("closing connections to failed backend"))
         .map(str::to_owned)

@@ -4,14 +4,18 @@
 use std::cell::RefCell;
 use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use etcd_planner::{DiskMonitor, DiskState, HUNG_FLUSH, SLOW_FLUSH};
 use net::health::{Problem, Reason};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::child::Child;
 use crate::member::Member;
 use crate::volume::VolumeFiles;
+
+/// How long a copy of the database can excuse one flush. A disk with 125 MiB/s writes 3.6 GiB in this time.
+const HUNG_FLUSH_DURING_COPY: Duration = Duration::from_secs(30);
 
 /// Runs as long as the supervisor, because a hung disk can also keep etcd from starting again.
 pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>>>) {
@@ -23,10 +27,15 @@ pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>
             () = member.flush_due.notified() => {}
         }
         let mut flush = pin!(member.volume.blocking(VolumeFiles::time_flush));
+        let started = Instant::now();
+        let is_excused = async || {
+            started.elapsed() < HUNG_FLUSH_DURING_COPY
+                && (is_defragmenting() || is_copying_database(&member).await)
+        };
         let took = loop {
             match timeout(HUNG_FLUSH, &mut flush).await {
                 Ok(result) => break result,
-                Err(_elapsed) if is_defragmenting() || Box::pin(is_copying_database(&member)).await => {}
+                Err(_elapsed) if Box::pin(is_excused()).await => {}
                 Err(_elapsed) => {
                     disk.record_hang();
                     publish(&member, disk);
@@ -46,11 +55,12 @@ pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>
     }
 }
 
-/// Whether a copy of the database explains a slow flush. Members can share a disk.
+/// Whether a copy of the database explains a slow flush. Members can share a disk. A copy on a slow or
+/// hung disk may never end, so it must not hide the faults of other members.
 async fn is_copying_database(member: &Member) -> bool {
     member.peer_status.current().defragmenting
         || member.status.document().signals.recovering
-        || member.peers.supervisor_statuses().await.values().any(|peer| peer.defragmenting)
+        || member.peers.supervisor_statuses().await.values().any(|peer| peer.defragmenting && !peer.disk_slow)
 }
 
 fn publish(member: &Member, disk: DiskMonitor) {

@@ -149,9 +149,7 @@ impl Monitor<'_> {
         let is_busy = pid.is_some_and(base_process::is_runnable);
         let ((peers_serving, voters), defragmenting, receiving_data, peer_is_replaced_first) = tokio::join!(
             member.peers.count_serving(INTERVAL),
-            // The file comes first: an etcd that is short of CPU serves its metrics too late, and
-            // they slow it down further. The metrics cover the time it spends waiting for the disk.
-            async { self.defrag.is_active(now) || (!is_busy && member.etcd.is_defragmenting().await) },
+            self.is_defragmenting(is_busy, now),
             Box::pin(self.is_receiving_data()),
             self.peer_is_replaced_first()
         );
@@ -172,6 +170,18 @@ impl Monitor<'_> {
         if now >= CHECK_REPLICAS_AFTER && !is_busy && !child.health.borrow().may_be_voting() {
             let remedy = Box::pin(self.check_replicas()).await;
             child.health.borrow_mut().too_few_replicas = remedy;
+        }
+    }
+
+    /// The temporary file shows progress, and the metrics cover the time that etcd waits for the disk.
+    async fn is_defragmenting(&self, is_busy: bool, now: Duration) -> bool {
+        if self.defrag.is_active(now) {
+            true
+        } else if is_busy {
+            // A request for the metrics would slow etcd down further, so the last result stands.
+            self.member.peer_status.current().defragmenting
+        } else {
+            self.member.etcd.is_defragmenting().await
         }
     }
 
