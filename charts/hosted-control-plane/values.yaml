@@ -274,7 +274,7 @@ etcd:
     # @schema {is: objectName}
     # @change safe
     secretName: ""
-  # -- Version of etcd: 3.6.x or 3.7.x. Defaults to 3.7.3.
+  # -- Version of etcd: 3.6.x or 3.7.x. Defaults to 3.7.5.
   # @schema {is: version}
   # @reset nothing
   # @change one-way. To return to an older minor version, follow the guide "Downgrade etcd". If the

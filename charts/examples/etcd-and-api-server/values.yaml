@@ -4,7 +4,7 @@ pilothouse:
   tag: 0.1.0
 # Unmodified upstream images.
 images:
-  etcd: registry.k8s.io/etcd:3.7.3-0
+  etcd: registry.k8s.io/etcd:3.7.5-0
   apiServer: registry.k8s.io/kube-apiserver:v1.37.2
 pullPolicy: IfNotPresent
 etcd:

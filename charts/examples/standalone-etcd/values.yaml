@@ -1,6 +1,6 @@
 images:
   supervisor: localhost/pilothouse/etcd-supervisor:0.1.0
-  etcd: registry.k8s.io/etcd:3.7.3-0
+  etcd: registry.k8s.io/etcd:3.7.5-0
 # Secrets with tls.crt, tls.key and ca.crt. Each certificate needs the names *.RELEASE.NAMESPACE.svc
 # and 127.0.0.1, and the usages "server auth" and "client auth".
 serverSecret: etcd-server

@@ -11,7 +11,7 @@
 {{/* The etcd version to run. Its default is here for the same reason. Argument: context.
      kubeadm 1.38.0-rc.0 installs etcd:3.7.3-0 (cmd/kubeadm/app/constants/constants.go). */}}
 {{- define "pilothouse.etcdVersion" }}
-  {{- .Values.etcd.version | default "3.7.3" }}
+  {{- .Values.etcd.version | default "3.7.5" }}
 {{- end }}
 
 {{/* "true" if the Kubernetes version is newer than the tested ones, or nothing. Argument: context. */}}

@@ -32,7 +32,7 @@ recorded:
   record: {nodes.podSubnets: [10.32.0.0/23], apiServer.retiringIssuers: {old: 99999999999}, backupID: "2"}
   kubectl: [create configmap recorded-version-record --from-literal=kubernetes=1.36.3]
   cases:
-    - set: {kubernetesVersion: 1.37.2, etcd.version: 3.7.3, backup.url: "s3://other"}
+    - set: {kubernetesVersion: 1.37.2, etcd.version: 3.7.5, backup.url: "s3://other"}
     - set: {network.serviceSubnets: [10.100.0.0/16, "fd00::/112"], network.podSubnets: [10.32.0.0/20]}
     - set: {network.podSubnets: [], apiServer.extraArgs: [--etcd_prefix=shop/], apiServer.encryption.kms.mode: DecryptOnly}
     - set: {network.serviceSubnets: null}
@@ -210,12 +210,12 @@ pinned:
     etcd.version: 3.6.16
     etcd.image.digest: &digest sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
   cases:
-    - set: {etcd.version: 3.7.3, etcd.image.digest: &other-digest "sha256:fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210"}
+    - set: {etcd.version: 3.7.5, etcd.image.digest: &other-digest "sha256:fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210"}
     - {set: {etcd: null}, by: [chart], says: from 3.6.16, oneSide: *default, leaves: {etcd.image: null}}
     - {set: {etcd.version: 3.6.15}, by: [chart], says: digest is unchanged, oneSide: *objects}
 
 paused:
-  values: {paused: true, etcd.version: 3.7.3, etcd.image.digest: *digest}
+  values: {paused: true, etcd.version: 3.7.5, etcd.image.digest: *digest}
   cases:
     - set: {paused: false, etcd.replicas: 5}
     - {set: {etcd.replicas: 5}, by: [chart], says: its members, oneSide: &paused No process runs.}

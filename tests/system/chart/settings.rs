@@ -43,7 +43,7 @@ fn values(component: Component) -> Value {
         fields.insert("recipients".to_owned(), json!([format!("age1{}", "q".repeat(58))]));
     }
     if component == Component::Etcd {
-        values["version"] = json!("3.7.3");
+        values["version"] = json!("3.7.5");
     }
     if component == Component::CloudControllerManager {
         values["enabled"] = json!(true);

@@ -155,7 +155,7 @@ impl<'a> EtcdTest<'a> {
         let tracker = self.tracker(3);
         let load = self.load().await;
         load.mark("an image that does not exist");
-        self.release.upgrade(&chart(), &["--set=etcd.image.tag=3.7.3-does-not-exist"]).await;
+        self.release.upgrade(&chart(), &["--set=etcd.image.tag=3.7.5-does-not-exist"]).await;
         let stuck = eventually("one member waits for its image", TIMEOUT, async || {
             let members = self.members().await;
             let waits = |pod: &&PodView| pod.waiting.iter().any(|why| why.contains("Image"));

@@ -25,7 +25,7 @@ ipFamilyPolicy: PreferDualStack
 listenAddress: "::"
 etcd:
   replicas: 5
-  version: 3.7.3
+  version: 3.7.5
   image:
     repository: example.com/etcd
     digest: "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"

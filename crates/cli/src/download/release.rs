@@ -13,9 +13,9 @@ const PINNED: [Release; 4] = [
     Release { kubernetes: KubernetesVersion::new(35, 4, Stage::Final), etcd: "3.6.16" },
     Release { kubernetes: KubernetesVersion::new(36, 3, Stage::Final), etcd: "3.6.16" },
     DEFAULT,
-    Release { kubernetes: KubernetesVersion::new(38, 0, Stage::Candidate(0)), etcd: "3.7.3" },
+    Release { kubernetes: KubernetesVersion::new(38, 0, Stage::Candidate(0)), etcd: "3.7.5" },
 ];
-const DEFAULT: Release = Release { kubernetes: KubernetesVersion::DEFAULT, etcd: "3.7.3" };
+const DEFAULT: Release = Release { kubernetes: KubernetesVersion::DEFAULT, etcd: "3.7.5" };
 
 pub(crate) const KUBERNETES_BINARIES: [&str; 4] =
     ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"];
@@ -58,7 +58,7 @@ impl Release {
         self.kubernetes.effective().series()
     }
 
-    /// The etcd version, such as `3.7.3`.
+    /// The etcd version, such as `3.7.5`.
     #[must_use]
     pub fn etcd(&self) -> &'static str {
         self.etcd
@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn urls_point_to_the_official_hosts_or_the_mirror() {
         let (release, arch) = (
-            Release { kubernetes: KubernetesVersion::new(37, 2, Stage::Final), etcd: "3.7.3" },
+            Release { kubernetes: KubernetesVersion::new(37, 2, Stage::Final), etcd: "3.7.5" },
             architecture(),
         );
         assert_eq!(
@@ -227,7 +227,7 @@ mod tests {
             format!("https://dl.k8s.io/release/v1.37.2/bin/linux/{arch}/kubectl.sha256")
         );
         let path =
-            format!("github.com/etcd-io/etcd/releases/download/v3.7.3/etcd-v3.7.3-linux-{arch}.tar.gz");
+            format!("github.com/etcd-io/etcd/releases/download/v3.7.5/etcd-v3.7.5-linux-{arch}.tar.gz");
         assert_eq!(release.etcd_archive(None).url, format!("https://{path}"));
         let mirror = "https://example.org/files/".parse().unwrap();
         assert_eq!(release.etcd_archive(Some(&mirror)).url, format!("https://example.org/files/{path}"));
