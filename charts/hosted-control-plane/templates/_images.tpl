@@ -9,7 +9,7 @@
 {{- end }}
 
 {{/* The etcd version to run. Its default is here for the same reason. Argument: context.
-     kubeadm 1.38.0-rc.0 installs etcd:3.7.3-0 (cmd/kubeadm/app/constants/constants.go). */}}
+     No Kubernetes release names etcd:3.7.5-0 yet (docs/design/management-cluster.md#portable-defaults). */}}
 {{- define "pilothouse.etcdVersion" }}
   {{- .Values.etcd.version | default "3.7.5" }}
 {{- end }}

@@ -10,8 +10,8 @@ use supervisor_flags::{KubernetesVersion, Stage};
 /// same minor version of etcd as kubeadm. A test compares this table with the `go.mod` files in
 /// `tests/support/upstream`, so users download the versions that the test suites run.
 const PINNED: [Release; 4] = [
-    Release { kubernetes: KubernetesVersion::new(35, 4, Stage::Final), etcd: "3.6.16" },
-    Release { kubernetes: KubernetesVersion::new(36, 3, Stage::Final), etcd: "3.6.16" },
+    Release { kubernetes: KubernetesVersion::new(35, 4, Stage::Final), etcd: "3.6.18" },
+    Release { kubernetes: KubernetesVersion::new(36, 3, Stage::Final), etcd: "3.6.18" },
     DEFAULT,
     Release { kubernetes: KubernetesVersion::new(38, 0, Stage::Candidate(0)), etcd: "3.7.5" },
 ];
