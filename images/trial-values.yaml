@@ -2,6 +2,9 @@
 
 # The components start one after another, so slow probes would add up.
 readinessProbePeriodSeconds: 1
+# The kind cluster has one node, which further etcd members would share.
+etcd:
+  pod: {spreadOverNodes: None}
 apiServer:
   service: {type: NodePort, nodePort: 30443}
   certSANs: [127.0.0.1]

@@ -20,7 +20,7 @@ use time::format_description::well_known::Rfc3339;
 const TIMEOUT: Duration = Duration::from_secs(900);
 const VALUES: [&str; 4] = [
     // A single etcd member waits 5 minutes before each restart of a CA rotation.
-    "--set=etcd.replicas=3,etcd.storage.size=1Gi",
+    "--set=etcd.replicas=3,etcd.pod.spreadOverNodes=None,etcd.storage.size=1Gi",
     // The preset saves memory at the cost of CPU time.
     "--set=apiServer.extraEnv=null,etcd.extraEnv=null",
     "--set=certificateAuthority.rotation.certificateAuthorityOverlap=30s",

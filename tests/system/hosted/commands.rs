@@ -61,7 +61,7 @@ demo wait --timeout 6m
 async fn the_commands_work_with_a_release() {
     let settings = [
         "--set=etcd.replicas=1,apiServer.replicas=1,controllerManager.replicas=1,scheduler.replicas=1",
-        "--set=certificateAuthority.replicas=1,konnectivity.enabled=false",
+        "--set=certificateAuthority.replicas=1,konnectivity.enabled=false,etcd.pod.spreadOverNodes=None",
     ];
     with_release_on(TestNodes::shared(1).await, &settings, 6, async |_, tenant| {
         let shell = Shell::new(tenant).with_environment(vec![("XDG_STATE_HOME", String::new())]);

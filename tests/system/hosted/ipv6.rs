@@ -17,7 +17,7 @@ async fn the_default_subnets_and_ipv6_subnets_work() {
     let all_ipv6 = [
         &*small,
         "--set=network.serviceSubnets={fd01::/108},network.podSubnets={fd02::/56}",
-        "--set=etcd.replicas=3,hibernation.after=1h",
+        "--set=etcd.replicas=3,etcd.pod.spreadOverNodes=None,hibernation.after=1h",
     ];
     for (namespace, values, pods) in [("plain", &[&*small][..], PODS), ("ipv6", &all_ipv6[..], PODS + 2)] {
         let tenant = Tenant::new(&nodes.cluster.kubeconfig(), namespace).await;

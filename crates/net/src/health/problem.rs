@@ -88,8 +88,8 @@ pub enum Reason {
     EtcdJoinBlocked,
     /// A downgrade of etcd is enabled. Until it ends, a member that loses its data cannot rejoin.
     EtcdDowngradeEnabled,
-    /// The failure of one node would cost etcd its quorum. This is only a notice if all Pods of the
-    /// control plane are on that node, or if `spreadOverNodes` is `None` for etcd.
+    /// The failure of one node would cost etcd its quorum. This is only a notice if
+    /// `spreadOverNodes` is `None` for etcd.
     EtcdMembersShareNode,
     /// An etcd member needs a defragmentation that has failed or cannot finish.
     DefragmentationFailed,

@@ -197,7 +197,7 @@ impl Side {
         };
         cluster.load_images_into(self.node, &build.images()).await?;
         let required = [
-            format!(r"pods.nodeSelector.kubernetes\.io/hostname={node}"),
+            format!(r"pods.nodeSelector.kubernetes\.io/hostname={node},etcd.pod.spreadOverNodes=None"),
             format!("etcd.storage.size=1Gi,etcd.quota=512Mi,etcd.metricsPort={ETCD_METRICS_PORT}"),
         ];
         let values: Vec<&str> =

@@ -85,8 +85,7 @@ async fn on_one_machine(plan: &Plan, options: &Options) -> Outcome {
 }
 
 async fn nodes_for(plan: &Plan, options: &Options, older: Option<PathBuf>) -> TestNodes {
-    // More nodes would only cost CPU time.
-    let count = if plan.values.get("etcd.replicas") == Some(&json!(1)) { 1 } else { 3 };
+    let count = node_count(plan);
     let stays_in_namespace = plan.events().all(|event| match event {
         Event::Fault(fault) => matches!(fault, Fault::FillDatabase),
         Event::Change(change) => !matches!(change, Change::Drain),
@@ -104,6 +103,11 @@ async fn nodes_for(plan: &Plan, options: &Options, older: Option<PathBuf>) -> Te
     .await
 }
 
+/// With one etcd member, more nodes would only cost CPU time.
+fn node_count(plan: &Plan) -> u8 {
+    if plan.values.get("etcd.replicas") == Some(&json!(1)) { 1 } else { 3 }
+}
+
 async fn in_pods(plan: &Plan, options: &Options) -> Outcome {
     let mut all = short_rotations();
     all.extend(values(json!({
@@ -118,6 +122,9 @@ async fn in_pods(plan: &Plan, options: &Options) -> Outcome {
     if let Some(directory) = &older {
         let versions = ComponentVersions::of(directory).await.unwrap();
         all.extend(values(json!({"kubernetesVersion": versions.kubernetes, "etcd.version": versions.etcd})));
+    }
+    if node_count(plan) == 1 {
+        all.extend(values(json!({"etcd.pod.spreadOverNodes": "None"})));
     }
     let nodes = nodes_for(plan, options, older).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;

@@ -41,10 +41,12 @@ impl Demo {
         };
 
         options.progress("installing the chart, starting two workers");
+        let mut values = values_for_workers();
+        values.extend((options.nodes < 3).then(|| "etcd.pod.spreadOverNodes=None".to_owned()));
         let install = format!(
             "helm -n tenant install demo CHART --create-namespace --wait --timeout=8m --set '{}'
              helm -n tenant get values demo --output yaml > demo.yaml",
-            values_for_workers().join(",")
+            values.join(",")
         );
         let (tools, image_cache) = (self.worker_tools.clone(), options.image_cache.clone());
         let machines = WorkerOptions { tools, image_cache, api_port: free_port(None)? };

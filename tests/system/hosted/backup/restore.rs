@@ -246,7 +246,8 @@ async fn the_migration_guide_imports_a_kubeadm_cluster() {
     let release = Release::new(&tenant, &helm, "demo", &[]);
     let guide = std::fs::read_to_string(repository_root().join("docs/how-to").join(PAGE)).unwrap();
     let values = guide.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
-    let operator = Operator::new(&release, &tenant).with_install_arguments(&set(SMALL).join(" "));
+    let arguments = [set(SMALL), set(["etcd.pod.spreadOverNodes=None"])].concat().join(" ");
+    let operator = Operator::new(&release, &tenant).with_install_arguments(&arguments);
     base_fs::write_private(&operator.directory().join("demo.yaml"), values.as_bytes()).unwrap();
     for name in ["pki", "snapshot.db"] {
         std::os::unix::fs::symlink(old.file(name), operator.directory().join(name)).unwrap();

@@ -20,7 +20,10 @@ const ROTATION_TIMEOUT: Duration = Duration::from_secs(600);
 async fn nodes_survive_a_ca_rotation() {
     let nodes = TestNodes::shared(1).await;
     // A single etcd member waits 5 minutes before each restart.
-    let values = ["etcd.replicas=3", "certificateAuthority.rotation.certificateAuthorityOverlap=30s"];
+    let values = [
+        "etcd.replicas=3,etcd.pod.spreadOverNodes=None",
+        "certificateAuthority.rotation.certificateAuthorityOverlap=30s",
+    ];
     let values = [QUICK_SHUTDOWN, values];
     with_workers(&nodes, &values.concat(), async |workers| {
         workers.join_all().await;

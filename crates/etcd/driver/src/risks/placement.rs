@@ -9,8 +9,8 @@ use net::management_api::PodExt as _;
 /// `pods` are all Pods of the release. Reports nothing unless all `members` are ready, because only
 /// then is the remedy safe.
 pub(super) fn check(members: &[String], leader: &str, pods: &[Pod]) -> Option<Problem> {
-    let serving = || pods.iter().filter(|pod| pod.is_in_service());
-    let ready: Vec<&Pod> = serving().filter(|pod| members.iter().any(|name| name == name_of(pod))).collect();
+    let serving = pods.iter().filter(|pod| pod.is_in_service());
+    let ready: Vec<&Pod> = serving.filter(|pod| members.iter().any(|name| name == name_of(pod))).collect();
     let tolerated = tolerated_losses(members.len());
     if tolerated == 0 || ready.len() < members.len() {
         return None;
@@ -26,11 +26,10 @@ pub(super) fn check(members: &[String], leader: &str, pods: &[Pod]) -> Option<Pr
     let remedy = format!(
         "provide a node without a member, and run `kubectl -n {namespace} delete pod/{name}`; if its volume is \
          local to the node, run `kubectl -n {namespace} delete pvc/data-{name} pod/{name}` instead; to accept \
-         the risk, set etcd.pod.spreadOverNodes=None"
+         the risk, as in a cluster with one or two nodes, set etcd.pod.spreadOverNodes=None"
     );
     let mut problem = Problem::new(Reason::EtcdMembersShareNode, message, remedy);
-    // A namespace cannot read Nodes, so only a Pod can show that there is another one.
-    if serving().all(|other| node_of(other) == Some(node)) || !asks_for_spreading(pod) {
+    if !asks_for_spreading(pod) {
         problem.effect = Effect::Notice;
     }
     Some(problem)
@@ -80,10 +79,9 @@ mod tests {
             let problem = check(&members, leader, &pods);
             prop_assert_eq!(problem.is_some(), nodes.len() >= 3 && nodes.iter().any(is_needed));
             if let Some(problem) = problem {
-                let named = members.iter().position(|name| problem.remedy.contains(name)).unwrap();
+                let named = members.iter().position(|name| problem.remedy.contains(&format!("pvc/data-{name}"))).unwrap();
                 prop_assert!(is_needed(&nodes[named]) && members[named] != *leader);
-                let has_other_node = nodes.iter().any(|node| *node != api_node);
-                prop_assert_eq!(problem.effect == Effect::Degraded, has_other_node && is_spread);
+                prop_assert_eq!(problem.effect == Effect::Degraded, is_spread);
             }
             pods[0].status = None;
             prop_assert_eq!(check(&members, leader, &pods), None);
