@@ -9,7 +9,6 @@ etcd:
     requests: {cpu: "1", memory: 4Gi}
     limits: {memory: 32Gi}
 apiServer:
-  listConcurrencyShares: 32
   replicas: 3
   resources:
     requests: {cpu: "2", memory: 3Gi}

@@ -19,7 +19,6 @@ etcd:
   # Helm replaces lists, so repeat these variables if you set your own `extraEnv`.
   extraEnv: &go-runtime [{name: GOGC, value: "25"}, {name: GOMAXPROCS, value: "1"}]
 apiServer:
-  listConcurrencyShares: 1
   replicas: 1
   shutdown:
     delay: 1s

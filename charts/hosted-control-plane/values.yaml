@@ -557,11 +557,12 @@ apiServer:
   # @change safe
   anonymousIssuerDiscovery: false
   # -- Concurrency shares of the two priority levels that limit the list requests of ServiceAccounts
-  # and of users. One share admits about 2.5 small lists at once. Raise it together with the memory
-  # limit. 0 removes both levels. See docs/how-to/configure-components.md.
+  # and of users. One share admits about 2.5 small lists at once. 0 turns the limit off. With a limit,
+  # a slow webhook or aggregated API can block other clients' lists. See
+  # docs/how-to/configure-components.md.
   # @schema {minimum: 0, maximum: 255}
   # @change safe
-  listConcurrencyShares: 8
+  listConcurrencyShares: 0
   # Encryption of objects in etcd. See docs/how-to/encrypt-data.md.
   encryption:
     # -- Resources to encrypt in addition to Secrets, each written as `resource` or `resource.group`,

@@ -12,7 +12,6 @@ mod hibernation;
 mod installations;
 mod joining;
 mod keys;
-mod list_burst;
 mod pause;
 mod queue;
 mod tools;
@@ -54,7 +53,6 @@ fn step(name: &str) -> Step {
         "scale_etcd" => Step::Default(|plane| Box::pin(etcd::scale(plane))),
         "rotate_keys" => Step::Default(|plane| Box::pin(keys::rotate(plane))),
         "slow_disk" => Step::Default(|plane| Box::pin(etcd::slow_down_the_leader(plane))),
-        "list_burst" => Step::Own(|cluster| Box::pin(list_burst::throttle(cluster))),
         "hibernate" => Step::Own(|cluster| Box::pin(hibernation::sleep_and_wake(cluster))),
         "autoscaler" => Step::Own(|cluster| Box::pin(autoscaler::scale_and_pause(cluster))),
         "manifests" => Step::Own(|cluster| Box::pin(tools::manifests(cluster))),

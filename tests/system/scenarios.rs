@@ -4,7 +4,6 @@
 pub(crate) mod ca_rotation;
 pub(crate) mod hibernation;
 pub(crate) mod key_rotation;
-pub(crate) mod list_burst;
 pub(crate) mod plans;
 pub(crate) mod postgresql;
 pub(crate) mod vendor_files;

@@ -108,6 +108,12 @@ impl Installation {
     pub(crate) fn more_memory(&self, component: Component, has_limit: bool) -> String {
         let value = |kind| format!("{}.resources.{kind}.memory", component.descriptor().values_key);
         match (self, has_limit) {
+            (Self::Release { is_custom: false, .. }, true) if component == Component::KubeApiserver => {
+                format!(
+                    "raise {}; if bursts of lists take the memory, limit them with apiServer.listConcurrencyShares",
+                    value("limits")
+                )
+            }
             (Self::Local { .. }, true) => {
                 "raise the memory limit of the container or systemd unit that runs `pilothouse up`".to_owned()
             }

@@ -50,7 +50,7 @@ async fn the_allowed_data_fits_the_small_preset_and_a_lower_limit_warns() {
         })
         .await;
         println!("{problem:?}");
-        assert_eq!(problem.remedy, "raise apiServer.resources.limits.memory");
+        assert!(problem.remedy.starts_with("raise apiServer.resources.limits.memory;"), "{problem:?}");
         assert_eq!(plane.document(&server).await.unwrap().restarts, 0);
         assert_eq!(plane.pods_of(KubeApiserver).await[0].restarts, 0);
     }))

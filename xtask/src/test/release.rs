@@ -25,7 +25,6 @@ const CLAIMS: &[(&str, &str)] = &[
     ("scale_etcd", "scale etcd"),
     ("rotate_keys", "rotate keys"),
     ("slow_disk", "An etcd leader with a slow disk hands over"),
-    ("list_burst", "one client's burst of lists is throttled"),
     ("hibernate", "hibernate until their next request"),
     ("autoscaler", "autoscalers"),
     ("manifests", "vendors' manifests"),

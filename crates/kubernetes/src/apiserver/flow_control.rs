@@ -82,7 +82,7 @@ fn notice(client: &str) -> Problem {
     Problem::new(
         Reason::ClientsThrottled,
         format!("flow control has recently delayed or rejected requests, mostly of {client}"),
-        "make the client use watches or send fewer requests at once; for lists, you can also raise \
-         apiServer.listConcurrencyShares together with the memory limit",
+        "make the client use watches or send fewer requests at once; if you have set \
+         apiServer.listConcurrencyShares, raise or remove it",
     )
 }

@@ -55,7 +55,8 @@ impl Overload {
                 Reason::APIServerOverloaded,
                 format!("the API server is overloaded and responds slowly: {cause}"),
                 "reduce the load, or raise the CPU and memory in apiServer.resources, or apiServer.replicas; \
-                 if apiServer.extraEnv sets GOMAXPROCS, raise that too",
+                 if apiServer.extraEnv sets GOMAXPROCS, raise that too; if lists cause the load, limit \
+                 them with apiServer.listConcurrencyShares",
             )
         })
     }

@@ -17,9 +17,6 @@ use crate::sample::Sample;
 use crate::timeout::with_timeout;
 use crate::usage::{self, Process, Usage};
 
-/// kubeadm adds no priority levels.
-const UPSTREAM_FLOW_CONTROL: &str = "--set=apiServer.listConcurrencyShares=0";
-
 /// Each part has its own tables, and leaves the others as they are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
@@ -159,7 +156,7 @@ async fn measure_rounds(arguments: &Arguments, workload: &Workload) -> Result<Re
 
 async fn measure_bare(workload: &Workload) -> Result<Measurement> {
     // The template's data is kept, so that both sides have the same add-ons.
-    let template = LocalPlane::ready(&[workload.replicas, &[UPSTREAM_FLOW_CONTROL]].concat()).await;
+    let template = LocalPlane::ready(workload.replicas).await;
     let mut bare = Bare::from_template(template).await?;
     bare.start_in_order().await?;
     Box::pin(measure("bare", workload, bare.server(), &bare.superuser(), &bare.processes())).await

@@ -25,7 +25,7 @@ samples:
   - set: {apiServer.replicas: 1}
   - set: {apiServer.replicas: 3}
   - set: {apiServer.anonymousIssuerDiscovery: true}
-  - set: {apiServer.listConcurrencyShares: 0}
+  - set: {apiServer.listConcurrencyShares: 8}
   - set: {apiServer.shutdown.delay: 4s, apiServer.shutdown.watchGracePeriod: 3s, apiServer.shutdown.sendRetryAfter: true}
   - set: {apiServer.minRestartDelay: 2s}
   - set: {apiServer.goawayChance: 0.01}

@@ -7,17 +7,20 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use net::health::Reason;
 use serde_json::{from_value, json};
 use test_harness::hosted::api_server_metrics;
-use test_harness::{LocalPlane, client, eventually, repository_root};
+use test_harness::{LocalPlane, client, create_token, eventually, repository_root};
 use tokio::time::{interval, sleep, timeout};
 
-use crate::scenarios::list_burst::{ACCOUNT, NAMESPACE, SEATS, create_reader, current_lists};
-
+const NAMESPACE: &str = "shop";
+const ACCOUNT: &str = "busy-reader";
+/// One share of 600 seats.
+const SEATS: u32 = 3;
 /// More than the 300 requests that one client can queue.
 const READERS: usize = 350;
 /// A kubelet's timeout for the renewal of its Lease.
@@ -30,7 +33,9 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_burst_of_lists_is_throttled_and_others_keep_their_leases() {
     let preset = repository_root().join("charts/hosted-control-plane/values-small.yaml");
-    let plane = LocalPlane::ready(&["--values", preset.to_str().unwrap()]).await;
+    let plane =
+        LocalPlane::ready(&["--values", preset.to_str().unwrap(), "--set=apiServer.listConcurrencyShares=1"])
+            .await;
     let admin = client(&plane.kubeconfig()).await;
     let list = prepare_list(&plane, &admin).await;
     let send = async || list.try_clone().unwrap().send().await.unwrap();
@@ -90,7 +95,7 @@ async fn others_are_served(plane: &LocalPlane, admin: &Client) {
     let (mut ticks, mut peak) = (interval(Duration::from_secs(1)), 0);
     for sample in 0..SAMPLES {
         ticks.tick().await;
-        peak = peak.max(current_lists(&api_server_metrics(admin).await, "executing"));
+        peak = peak.max(current_lists(&api_server_metrics(admin).await));
         assert!(peak <= SEATS, "{peak} lists ran at once");
         let renewal = Patch::Merge(json!({"spec": {"leaseTransitions": sample}}));
         timeout(REQUEST_TIMEOUT, leases.patch("worker", &patch, &renewal)).await.unwrap().unwrap();
@@ -107,4 +112,31 @@ async fn impersonate(plane: &LocalPlane, user: &str, group: &str) -> Client {
     config.auth_info.impersonate_groups = Some(vec![group.to_owned()]);
     config.default_retry = false;
     Client::try_from(config).unwrap()
+}
+
+/// Creates the ServiceAccount and 4 MB of ConfigMaps. Returns its token.
+async fn create_reader(admin: &Client) -> String {
+    let (token, post) = (create_token(admin, NAMESPACE, ACCOUNT).await, PostParams::default());
+    let binding = json!({
+        "metadata": {"name": ACCOUNT},
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view"},
+        "subjects": [{"kind": "Group", "name": "system:serviceaccounts"}],
+    });
+    let bindings = Api::<RoleBinding>::namespaced(admin.clone(), NAMESPACE);
+    bindings.create(&post, &from_value(binding).unwrap()).await.unwrap();
+    let maps = Api::<ConfigMap>::namespaced(admin.clone(), NAMESPACE);
+    for _ in 0..8 {
+        let map = json!({"metadata": {"generateName": "data-"}, "data": {"text": "x".repeat(500_000)}});
+        maps.create(&post, &from_value(map).unwrap()).await.unwrap();
+    }
+    token
+}
+
+/// Counts the running lists in the priority level for ServiceAccounts.
+fn current_lists(metrics: &str) -> u32 {
+    let prefix = "apiserver_flowcontrol_current_executing_requests{";
+    metrics
+        .lines()
+        .find(|line| line.starts_with(prefix) && line.contains("pilothouse-service-account-lists"))
+        .map_or(0, |line| line.rsplit_once(' ').unwrap().1.parse().unwrap())
 }

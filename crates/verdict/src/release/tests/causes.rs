@@ -103,7 +103,8 @@ fn a_killed_container_is_out_of_memory_only_on_the_kubelets_evidence() {
     };
     let problem = restarted("OOMKilled", 137, "01:51").unwrap();
     assert_eq!(problem.message, "container kube-apiserver ran out of memory with a limit of 1Gi");
-    assert_eq!(problem.remedy, "raise apiServer.resources.limits.memory");
+    assert!(problem.remedy.starts_with("raise apiServer.resources.limits.memory;"), "{problem:?}");
+    assert!(problem.remedy.ends_with("apiServer.listConcurrencyShares"), "{problem:?}");
     assert_eq!(restarted("OOMKilled", 137, "01:50"), None);
     assert_eq!(restarted("OOMKilled", 1, "01:51"), None);
     assert_eq!(restarted("Error", 137, "01:51"), None);
