@@ -63,6 +63,8 @@ pub(crate) struct Child {
     pub(crate) removed: Cell<bool>,
     /// Whether the shutdown is delayed because the member is leaving the cluster.
     pub(crate) leaving: Cell<bool>,
+    /// Set when a restart for a higher quota must no longer wait for other members.
+    pub(crate) interrupts_quorum: Cell<bool>,
     /// The exit status and the error, once the process has exited.
     pub(crate) exit: RefCell<String>,
 }

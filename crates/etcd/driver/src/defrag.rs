@@ -1,6 +1,6 @@
 //! The leader's background task that manages database space (`docs/design/etcd.md#defragmentation`). It
 //! compacts the history, defragments one member at a time and clears the NOSPACE alarm. It also reports
-//! the CORRUPT alarm.
+//! the CORRUPT alarm. On every member of a full cluster, it applies a higher quota.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,16 +10,19 @@ use std::time::Duration;
 use base_telemetry::error_chain;
 use etcd_api::{Alarms, EtcdError, MemberClient, MemberStatus, URGENT_DEFRAGMENTATION};
 use etcd_planner::{
-    DatabaseSpace, DefragmentationAction, Defragmenter, ListedMember, MemberId, MemberSpace, SpaceView,
+    DatabaseSpace, DefragmentationAction, Defragmenter, ListedMember, MemberId, MemberSpace, QuotaPlanner,
+    QuotaRestart, QuotaView, SpaceView,
 };
-use net::health::{ALARM_DETAIL, Problem, Reason};
+use net::health::{ALARM_DETAIL, Problem, Reason, State};
 use supervisor_runtime::{RestartRequester, container_memory_limit};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::child::Child;
-use crate::cluster::{KnownMember, REQUEST_TIMEOUT, display_name};
+use crate::cluster::objects::template_quota;
+use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, display_name};
 use crate::member::Member;
+use crate::membership::shutdown::local_state;
 use crate::status_line::StatusLine;
 use crate::volume::MIB;
 
@@ -29,6 +32,8 @@ const ALARM_INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often sizes are checked while a member needs defragmenting.
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the StatefulSet is checked for a higher quota during an alarm.
+const QUOTA_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of watch streams from which a member counts as serving an API server. An API server
 /// opens dozens of watch streams. A backup opens one, and can wait.
 const MIN_API_SERVER_STREAMS: u32 = 5;
@@ -59,6 +64,8 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartR
         planner: Defragmenter::new(policy),
         check_interval: policy.map(|policy| IDLE_INTERVAL.min(policy.stable_period)),
         next_check: now,
+        quota: QuotaPlanner::default(),
+        next_quota_check: now,
         status: line("defragmentation", "defragmentation"),
         no_space: line(ALARM_DETAIL, "etcd exceeded its quota and rejects writes")
             .warning()
@@ -90,6 +97,8 @@ struct SpaceManager<'a> {
     /// `None` if members are defragmented only after the quota is exceeded.
     check_interval: Option<Duration>,
     next_check: Instant,
+    quota: QuotaPlanner,
+    next_quota_check: Instant,
     status: StatusLine,
     /// Shares its key with `corrupt`. At most one of the two is set.
     no_space: StatusLine,
@@ -154,6 +163,11 @@ impl SpaceManager<'_> {
         let etcd = self.member.etcd.grpc().await?;
         let status = etcd.status(REQUEST_TIMEOUT).await?;
         self.report_interruption(status.used_bytes).await;
+        if !status.has_errors {
+            self.quota = QuotaPlanner::default();
+        } else if Box::pin(self.raise_quota(&etcd, &status)).await.is_some() {
+            return Ok(());
+        }
         if !status.is_leader() {
             self.planner.observe_follower(status.member, status.database_bytes, self.started.elapsed());
             self.reset();
@@ -229,6 +243,31 @@ impl SpaceManager<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Requests a restart with the template's quota, if etcd is full and that quota is higher.
+    async fn raise_quota(&mut self, etcd: &MemberClient, status: &MemberStatus) -> Option<QuotaRestart> {
+        let (member, child) = (self.member, self.child);
+        let set =
+            member.desired.set().filter(|_| child.serves() && Instant::now() >= self.next_quota_check)?;
+        self.next_quota_check = Instant::now() + QUOTA_INTERVAL;
+        let alarms = etcd.alarms(REQUEST_TIMEOUT).await.ok()?;
+        let is_stopping = member.status.document().state == State::Draining;
+        if alarms.no_space.is_empty() || !alarms.corrupt.is_empty() || is_stopping {
+            return None;
+        }
+        let (Lookup::Included, Some(object)) = member.desired.refresh_from(set).await else { return None };
+        let (running, desired) = (status.quota_bytes?, template_quota(&object)?.0);
+        let (local, peers) = tokio::join!(local_state(member, child), member.peers.states());
+        let data_deleted = child.health.borrow().data_deleted;
+        let view = QuotaView { running, desired, data_deleted, local, peers };
+        let restart = self.quota.plan(&view, self.started.elapsed())?;
+        member.quota.set(desired);
+        child.interrupts_quorum.set(restart == QuotaRestart::InterruptsQuorum);
+        // Keeps a defragmentation from starting while etcd stops.
+        self.planner.reset();
+        self.restarts.request(&format!("raising the quota of a full etcd to {} MiB", desired / MIB));
+        Some(restart)
     }
 
     /// Publishes whether an interrupted defragmentation forbids the next one.

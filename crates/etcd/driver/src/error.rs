@@ -21,4 +21,21 @@ pub(crate) enum StepError {
     NoQuorum,
     #[error("the rejoin lock is held by {0}")]
     LockHeld(String),
+    #[error("cannot take the rejoin lock: {0}")]
+    Lock(EtcdError),
+}
+
+impl StepError {
+    /// What the next attempt needs, phrased to follow "waiting for".
+    pub(crate) fn waiting_for(&self) -> &'static str {
+        match self {
+            Self::Volume(_) => "a usable data volume",
+            Self::Record(_) => "the cluster record",
+            Self::Etcd(_) => "etcd to accept a change of its members",
+            Self::Management(_) => "the management cluster",
+            Self::NoQuorum => "a quorum of the other members",
+            Self::LockHeld(_) => "another member to finish joining",
+            Self::Lock(_) => "etcd to accept writes, so that this member can join",
+        }
+    }
 }

@@ -42,6 +42,8 @@ pub(crate) struct Member {
     pub(crate) last_record: RefCell<Option<ClusterRecord>>,
     /// Acquired before a rejoining etcd starts, and released once that etcd is a voter.
     pub(crate) rejoin_lock: RefCell<Option<RejoinLock>>,
+    /// The quota for the next start, in bytes. A full cluster can raise it above the configured one.
+    pub(crate) quota: Cell<u64>,
     /// The version of the etcd binary, once it is known.
     pub(crate) version: Cell<Option<supervisor_flags::Release>>,
     /// The origin of the times in `disk` and `handover`.
@@ -73,6 +75,7 @@ impl Member {
             desired,
             last_record: RefCell::default(),
             rejoin_lock: RefCell::default(),
+            quota: Cell::new(config.etcd.quota.0),
             version: Cell::default(),
             started: Instant::now(),
             disk: Cell::default(),

@@ -211,7 +211,7 @@ impl Rollout<'_> {
         // The next Pod checks the version on the volume, which follows etcd's status with a delay.
         let stored = member.volume.blocking(VolumeFiles::cluster_version).await.ok().flatten();
         let version = stored.or_else(|| cluster_version(&status));
-        let rejection = quota_rejection(&object, member.config.etcd.quota.0, status.database_bytes)
+        let rejection = quota_rejection(&object, member.quota.get(), status.database_bytes)
             .or_else(|| version_rejection(&object, version));
         self.rejection_problem.set(rejection.clone());
         let update = if rejection.is_some() {

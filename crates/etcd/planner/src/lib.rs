@@ -14,6 +14,7 @@ mod preconditions;
 #[cfg(test)]
 mod proptest_config;
 pub mod quorum;
+mod quota;
 pub mod recovery;
 mod rollout;
 mod scale_down;
@@ -38,6 +39,7 @@ pub use observation::{
     Quorum, Record, RecordEntry, Volume,
 };
 pub use preconditions::{ShutdownStep, needs_disk_space, plan_shutdown_step};
+pub use quota::{QuotaPlanner, QuotaRestart, QuotaView};
 pub use rollout::{
     EvictionReason, EvictionTarget, PodState, RolloutMember, RolloutPlan, RolloutPlanner, RolloutView,
 };

@@ -8,17 +8,17 @@ use test_harness::chart::read_chart_file;
 use test_harness::hosted::{Release, TestNodes, create_secrets, node_of, read_secrets, with_release_on};
 use test_harness::{binary, eventually, with_slow_polling};
 
-use super::TIMEOUT;
+use super::{TIMEOUT, full};
 use crate::hosted::shell::{Shell, guide_blocks};
 
 const CHART: &str = "charts/hosted-control-plane";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_guide_grows_the_small_preset_and_moves_its_member() {
+async fn the_guide_grows_a_full_small_preset_and_moves_its_member() {
     let [set_size, apply, replace_volume, scale_down, expand] =
         guide_blocks::<5>("grow-a-control-plane.md", "sh").map(|block| block.replace("CHART", CHART));
     let small = Release::values_file("values-small.yaml");
-    let values = [small.as_str(), "--set=etcd.storage.size=2Gi,etcd.quota=256Mi"];
+    let values = [small.as_str(), "--set=etcd.storage.size=2Gi,etcd.quota=100Mi"];
     let test = with_release_on(TestNodes::shared(3).await, &values, 7, async |plane, tenant| {
         let shell = Shell::new(tenant);
         let tool = std::path::absolute(binary("pilothouse")).unwrap();
@@ -36,6 +36,7 @@ async fn the_guide_grows_the_small_preset_and_moves_its_member() {
         let claims = async || tenant.kubectl(&["get", "pvc", fields]).await.unwrap();
 
         create_secrets(plane.hosted).await;
+        Box::pin(full::fill(plane)).await;
         let old = plane.pods_of(Etcd).await.remove(0);
         let target = node_of(&old) % 3 + 1;
         let mut file = read_chart_file(CHART, "values-ha.yaml").unwrap();
@@ -53,6 +54,8 @@ async fn the_guide_grows_the_small_preset_and_moves_its_member() {
         run(&set_size).await;
         assert_eq!(plane.uids_of(Etcd).await, [old.uid].into());
 
+        let rejection = full::write(plane).await.unwrap_err();
+        assert!(rejection.contains("database space exceeded"), "{rejection}");
         run(&apply).await;
         run(&replace_volume).await;
         assert_eq!(claims().await.trim(), "10Gi 10Gi 10Gi");
@@ -66,10 +69,7 @@ async fn the_guide_grows_the_small_preset_and_moves_its_member() {
         let pid = plane.upstream(&members[0]).unwrap();
         let flags = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap();
         assert!(flags.contains("--quota-backend-bytes=2147483648"), "{flags}");
-        eventually("the API responds", TIMEOUT, async || {
-            plane.hosted.kubectl(1, &["get", "--raw=/readyz"]).await
-        })
-        .await;
+        eventually("the API accepts writes", TIMEOUT, async || full::write(plane).await).await;
         read_secrets(plane.hosted).await;
     });
     with_slow_polling(Box::pin(test)).await;

@@ -95,7 +95,7 @@ impl Start {
             initial_cluster_state: self.state,
             client_tls: tls(Profile::EtcdServer, Authority::Etcd),
             peer_tls: tls(Profile::EtcdPeer, Authority::EtcdPeer),
-            quota_backend_bytes: Some(member.config.etcd.quota.0),
+            quota_backend_bytes: Some(member.quota.get()),
         }
     }
 

@@ -87,6 +87,7 @@ pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progres
                 ShutdownStep::Stop => return,
                 ShutdownStep::Recheck => {}
                 ShutdownStep::WaitForFollowers => progress.waiting("the followers to stop first", None),
+                ShutdownStep::WaitForQuorum(_) if child.interrupts_quorum.get() => return,
                 ShutdownStep::WaitForQuorum(detail) => {
                     progress.waiting("enough other members to keep etcd's quorum", Some(&detail));
                 }
@@ -119,7 +120,7 @@ pub(crate) async fn confirm_new_leader(member: &Member, me: Option<MemberId>) {
     }
 }
 
-async fn local_state(member: &Member, child: &Child) -> LocalState {
+pub(crate) async fn local_state(member: &Member, child: &Child) -> LocalState {
     let listed = Box::pin(async { member.etcd.grpc().await?.member_list(MEMBER_LIST_TIMEOUT).await });
     let status = Box::pin(async { member.etcd.grpc().await?.status(MEMBER_LIST_TIMEOUT).await });
     let (listed, status) = tokio::join!(listed, status);

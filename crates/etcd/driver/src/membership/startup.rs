@@ -73,7 +73,7 @@ pub(crate) async fn plan_start(
             }
             Ok(Outcome::AwaitRestore(why)) => waiter.wait("a restore".to_owned(), why).await,
             Ok(Outcome::Fail(error)) => return Err(error),
-            Err(error) => waiter.wait("the next startup step".to_owned(), error_chain(&error)).await,
+            Err(error) => waiter.wait(error.waiting_for().to_owned(), error_chain(&error)).await,
         }
     }
 }
@@ -321,7 +321,7 @@ async fn acquire_rejoin_lock(member: &Member) -> Result<(), StepError> {
         return Err(StepError::NoQuorum);
     }
     let client = MemberClient::balanced(&endpoints, member.peers.tls()).await?;
-    match Box::pin(RejoinLock::try_acquire(client, &member.name)).await? {
+    match Box::pin(RejoinLock::try_acquire(client, &member.name)).await.map_err(StepError::Lock)? {
         LockAttempt::Acquired(lock) => {
             member.rejoin_lock.replace(Some(lock));
             Ok(())

@@ -165,7 +165,7 @@ impl<'a> Builder<'a> {
         let keys = found.clone().unwrap_or(configured);
         let mut check_objects =
             Box::pin(async move { inspect(context, settings?.as_ref(), found.as_ref(), client).await });
-        let quota = self.member.config.etcd.quota.0;
+        let quota = self.member.quota.get();
         match self.source {
             Source::OwnData => {}
             // The API is down, so the data is defragmented only if etcd would reject writes.
@@ -193,7 +193,7 @@ impl<'a> Builder<'a> {
     /// Checks the quota. A file with more than `defragment_above` bytes is defragmented first, because it
     /// also holds the values that the log and the new encryption have replaced.
     async fn check_size(&self, defragment_above: u64) -> Result<(), BuildError> {
-        let (client, quota) = (self.client(), self.member.config.etcd.quota.0);
+        let (client, quota) = (self.client(), self.member.quota.get());
         let mut status = client.status(REQUEST_TIMEOUT).await?;
         if status.database_bytes > defragment_above {
             // The history can be most of the file, and needs no space in the defragmented copy.

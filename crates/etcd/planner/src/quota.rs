@@ -1,0 +1,60 @@
+//! Decides when a member of a full cluster restarts with a higher quota
+//! (`docs/design/etcd.md#higher-quota`). No I/O.
+
+use std::time::Duration;
+
+use crate::quorum::tolerated_losses;
+use crate::{LocalState, PeerState, check_restart};
+
+/// How long a restart waits for the members that the quorum needs. It outlasts the replacement of a Pod.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What a member observes during a NOSPACE alarm.
+#[derive(Debug, Clone)]
+pub struct QuotaView {
+    /// The quota of the running etcd, in bytes.
+    pub running: u64,
+    /// The quota in the Pod template, in bytes.
+    pub desired: u64,
+    /// Whether etcd runs on deleted files, which a restart would lose.
+    pub data_deleted: bool,
+    /// The local member.
+    pub local: LocalState,
+    /// The other desired members.
+    pub peers: Vec<PeerState>,
+}
+
+/// How etcd restarts in its Pod.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QuotaRestart {
+    /// Like any planned restart.
+    Planned,
+    /// Without waiting for other members. Reads stop too until etcd is back.
+    InterruptsQuorum,
+}
+
+/// Plans that restart. Create a new planner for each alarm.
+#[derive(Debug, Default)]
+pub struct QuotaPlanner {
+    blocked_since: Option<Duration>,
+}
+
+impl QuotaPlanner {
+    /// Returns the restart that is due. `now` is the time on any monotonic clock.
+    pub fn plan(&mut self, view: &QuotaView, now: Duration) -> Option<QuotaRestart> {
+        let since = self.blocked_since.take().unwrap_or(now);
+        if view.desired <= view.running || view.data_deleted {
+            return None;
+        }
+        if check_restart(view.local, &view.peers).is_ok() {
+            return Some(QuotaRestart::Planned);
+        }
+        self.blocked_since = Some(since);
+        // No member can join during the alarm, so one or two voters would wait in vain.
+        (tolerated_losses(view.local.voters) == 0 || now.saturating_sub(since) >= QUORUM_TIMEOUT)
+            .then_some(QuotaRestart::InterruptsQuorum)
+    }
+}
+
+#[cfg(test)]
+mod tests;
