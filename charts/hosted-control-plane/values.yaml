@@ -312,7 +312,7 @@ etcd:
   # @schema {is: size}
   # @reset access rule
   # @change conditional. Must stay above the size of the database.
-  quota: 2Gi
+  quota: 1Gi
   # etcd's database file only shrinks when it is defragmented. Members are defragmented one at a
   # time, the leader last.
   defragmentation:
@@ -384,7 +384,7 @@ etcd:
   # @change safe
   resources:
     requests: {cpu: 100m, memory: 192Mi}
-    limits: {memory: 8Gi}
+    limits: {memory: 4Gi}
   # -- Additional arguments for etcd, each written as `--flag=value`.
   # @schema {items: {type: string, pattern: '^--'}}
   # @change safe
@@ -657,13 +657,13 @@ apiServer:
   # @schema {type: number, minimum: 0, maximum: 0.02}
   # @change safe
   goawayChance: 0.001
-  # -- Resources of the kube-apiserver container. The memory limit should be six times
-  # `etcd.quota`. GOMEMLIMIT is set to 90% of the limit.
+  # -- Resources of the kube-apiserver container. The memory limit must grow with the stored
+  # objects. GOMEMLIMIT is set to 90% of the limit.
   # @schema {like: etcd.resources}
   # @change safe
   resources:
     requests: {cpu: 250m, memory: 768Mi}
-    limits: {memory: 12Gi}
+    limits: {memory: 4Gi}
   # -- Additional arguments for kube-apiserver, each written as `--flag=value`. Tenants can read them
   # at `/flagz`, so do not include credentials.
   # @schema {like: etcd.extraArgs}
@@ -698,13 +698,13 @@ controllerManager:
   # @schema {like: etcd.image}
   # @change safe
   supervisorImage: {repository: "", tag: "", digest: ""}
-  # -- Resources of the kube-controller-manager container. The memory limit should be twice
-  # `etcd.quota`. GOMEMLIMIT is set to 90% of the limit.
+  # -- Resources of the kube-controller-manager container. The memory limit must grow with the
+  # stored objects. GOMEMLIMIT is set to 90% of the limit.
   # @schema {like: etcd.resources}
   # @change safe
   resources:
     requests: {cpu: 100m, memory: 224Mi}
-    limits: {memory: 4Gi}
+    limits: {memory: 1Gi}
   # -- Additional arguments for kube-controller-manager, each written as `--flag=value`.
   # @schema {like: etcd.extraArgs}
   # @reset secrecy flags
@@ -737,13 +737,13 @@ scheduler:
   # @schema {like: etcd.image}
   # @change safe
   supervisorImage: {repository: "", tag: "", digest: ""}
-  # -- Resources of the kube-scheduler container. The memory limit should equal
-  # `etcd.quota`. GOMEMLIMIT is set to 90% of the limit.
+  # -- Resources of the kube-scheduler container. The memory limit must grow with the number of
+  # Pods. GOMEMLIMIT is set to 90% of the limit.
   # @schema {like: etcd.resources}
   # @change safe
   resources:
     requests: {cpu: 50m, memory: 176Mi}
-    limits: {memory: 2Gi}
+    limits: {memory: 512Mi}
   # -- Additional arguments for kube-scheduler, each written as `--flag=value`. If you pass
   # `--config`, the file must set `clientConnection.kubeconfig` to
   # `/run/pilothouse/configuration/kubeconfig`. Also set `qps: 100` and `burst: 200` there, or the
@@ -895,7 +895,7 @@ konnectivity:
   # @change safe
   resources:
     requests: {cpu: 10m, memory: 32Mi}
-    limits: {memory: 512Mi}
+    limits: {memory: 256Mi}
   # -- Additional arguments for the konnectivity server, each written as `--flag=value`.
   # @schema {like: etcd.extraArgs}
   # @change safe

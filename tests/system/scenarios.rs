@@ -6,4 +6,5 @@ pub(crate) mod hibernation;
 pub(crate) mod key_rotation;
 pub(crate) mod plans;
 pub(crate) mod postgresql;
+pub(crate) mod quotas;
 pub(crate) mod vendor_files;

@@ -61,7 +61,7 @@ tests:
     asserts:
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=etcd=/)]
-          pattern: '"quota":"2Gi"'
+          pattern: '"quota":"1Gi"'
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=etcd=/)]
           pattern: '"maxShutdownDelay":"85s"'

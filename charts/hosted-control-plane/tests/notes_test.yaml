@@ -30,7 +30,7 @@ tests:
   - it: warns if etcd's memory is less than four times its quota
     set: {etcd.quota: 4Gi}
     asserts:
-      - matchRegexRaw: {pattern: "WARNING: etcd's memory limit \\(8Gi\\) may be too low"}
+      - matchRegexRaw: {pattern: "WARNING: etcd's memory limit \\(4Gi\\) may be too low"}
   - it: has a small preset whose memory holds its quota
     values: [../values-small.yaml]
     asserts: [{notMatchRegexRaw: {pattern: "may be too low"}}]

@@ -268,7 +268,7 @@ invalid:
     - {etcd.external.prefix: /a}
     - {etcd.external.secretName: client}
     - {etcd.external: *external, etcd.replicas: 1, up: *etcd-client}
-    - {etcd.external: *external, etcd.quota: 1Gi, up: *etcd-client}
+    - {etcd.external: *external, etcd.quota: 2Gi, up: *etcd-client}
     - {etcd.external: *external, etcd.defragmentation.enabled: false, up: *etcd-client}
     - {etcd.external: *external, etcd.updateSettleTime: 9s, up: *etcd-client}
     - {etcd.external: *external, etcd.supervision.maxCrashes: 1, up: *etcd-client}

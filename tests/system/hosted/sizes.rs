@@ -1,4 +1,5 @@
-//! Fills the small preset with the data that `docs/how-to/size-the-control-plane.md` allows.
+//! Fills the small preset with the data that `docs/how-to/size-the-control-plane.md` allows, and
+//! rolls the default size within its quota.
 
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ use net::health::Reason;
 use serde_json::{Value, json};
 use test_harness::hosted::{HostedPlane, Release, TestNodes, api_server_metrics, with_release_on};
 use test_harness::{Status, eventually, memory_mib};
+
+use crate::scenarios::quotas::namespace_limits;
 
 const TIMEOUT: Duration = Duration::from_secs(240);
 /// An eighth of the preset's quota.
@@ -53,6 +56,26 @@ async fn the_allowed_data_fits_the_small_preset_and_a_lower_limit_warns() {
         assert!(problem.remedy.starts_with("raise apiServer.resources.limits.memory;"), "{problem:?}");
         assert_eq!(plane.document(&server).await.unwrap().restarts, 0);
         assert_eq!(plane.pods_of(KubeApiserver).await[0].restarts, 0);
+    }))
+    .await;
+}
+
+/// Terminating Pods also count toward a quota, and only real nodes have them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollout_of_all_default_pods_finishes_within_the_quota() {
+    Box::pin(with_release_on(TestNodes::shared(3).await, &[], 14, async |plane, tenant| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        serde_json::to_writer(&file, &namespace_limits("default")).unwrap();
+        let create = ["create", "--namespace=tenant", "--filename", file.path().to_str().unwrap()];
+        plane.cluster.kubectl(create).await.unwrap();
+        tenant.kubectl(&["wait", "quota/guide", "--for=jsonpath={.status.used}"]).await.unwrap();
+        plane.release.change(&["--set=pods.labels.rolled=again"]).await;
+        plane.release.wait().await.unwrap();
+        plane.until_healthy(TIMEOUT).await;
+        assert_eq!(
+            tenant.kubectl(&["get", "pods", "--selector=!rolled", "--output=name"]).await.unwrap(),
+            ""
+        );
     }))
     .await;
 }

@@ -25,7 +25,7 @@ pub(super) async fn new_tenant(cluster: &ManagementCluster) -> Tenant {
     Tenant::new(&cluster.kubeconfig(), "tenant").await
 }
 
-/// Installs `values-ha.yaml`, which is the default with one node for each replica.
+/// Installs `values-ha.yaml`, which has the default replicas, each on its own node.
 pub(super) async fn with_default(
     cluster: &ManagementCluster,
     is_previous_version: bool,

@@ -10,7 +10,7 @@
   {{- /* Helm gives templates neither values.yaml nor values.schema.json, so this repeats their defaults. */}}
   {{- $defaults := dict
         "replicas" 3
-        "quota" "2Gi"
+        "quota" "1Gi"
         "storage" (dict "size" "10Gi")
         "defragmentation" (dict "enabled" true "minFreeBytes" "100Mi" "minFreePercent" 50 "settleTime" "30s")
         "updateSettleTime" "15s"

@@ -165,7 +165,6 @@ fn is_implied(component: Component, flag: &str, value: &str, cluster: &Value) ->
         "service-cluster-ip-range" => cluster["networking"]["serviceSubnet"] == value,
         "cluster-cidr" => cluster["networking"]["podSubnet"] == value,
         "request-timeout" => ["60s", "1m", "1m0s"].contains(&value),
-        "quota-backend-bytes" => value == "2147483648",
         "leader-elect-resource-lock" => value == "leases",
         "leader-elect-resource-namespace" => value == "kube-system",
         "leader-elect-resource-name" => value == component.to_string(),

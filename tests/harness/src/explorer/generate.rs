@@ -71,6 +71,8 @@ impl Plan {
         generator.plan.older_versions = true;
         generator.plan.values =
             preset(include_str!("../../../../charts/hosted-control-plane/values-ha.yaml"));
+        // The preset's quota does not fit the explorer's small volumes.
+        generator.plan.values.remove(QUOTA);
         let mut changes =
             vec![Change::UpgradeEtcd, Change::UpgradeKubernetes, Change::AbortRollout, Change::Drain];
         changes.extend(WITH_CHILD.map(Change::Restart));
