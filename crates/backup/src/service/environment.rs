@@ -75,6 +75,6 @@ pub(crate) enum Watched {
 pub(crate) struct Transaction {
     pub(crate) revision: i64,
     pub(crate) changes: Vec<Change>,
-    /// False if the changes only renew Leases.
+    /// False if the changes only renew Leases or affect Events.
     pub(crate) is_urgent: bool,
 }

@@ -204,7 +204,7 @@ impl Watch<'_> {
             let mut transaction =
                 same.unwrap_or(Transaction { revision, changes: Vec::new(), is_urgent: false });
             // A delete has the version 0.
-            transaction.is_urgent |= !is_heartbeat(member, pair, &mut self.keys).await;
+            transaction.is_urgent |= !is_transient(member, pair, &mut self.keys).await;
             transaction.changes.push(change(member, event.event_type(), pair, &mut self.leases).await?);
             transactions.push(transaction);
         }
@@ -213,16 +213,16 @@ impl Watch<'_> {
     }
 }
 
-/// Returns whether an event only renews a Lease. In case of doubt it does not, so it is stored sooner.
+/// Returns whether a change only renews a Lease or affects an Event. In case of doubt, it is stored sooner.
 ///
 /// A watch can begin before the API servers have written anything. `keys` is therefore looked up at the
-/// first event that is a heartbeat under some prefix.
-async fn is_heartbeat(member: &Connection, pair: &KeyValue, keys: &mut Option<KeySpace>) -> bool {
-    let is_heartbeat_in = |keys: &KeySpace| keys.is_heartbeat(pair.key(), pair.version());
-    if keys.is_none() && KeySpace::candidates(pair.key()).iter().any(is_heartbeat_in) {
+/// first change that is transient under some prefix.
+async fn is_transient(member: &Connection, pair: &KeyValue, keys: &mut Option<KeySpace>) -> bool {
+    let is_transient_in = |keys: &KeySpace| keys.is_transient(pair.key(), pair.version());
+    if keys.is_none() && KeySpace::candidates(pair.key()).iter().any(is_transient_in) {
         *keys = Box::pin(member.client.find_key_space(&KeySpace::default())).await.ok().flatten();
     }
-    keys.as_ref().is_some_and(is_heartbeat_in)
+    keys.as_ref().is_some_and(is_transient_in)
 }
 
 /// Converts an event. An event names its lease, but not the lease's lifetime.

@@ -16,15 +16,15 @@ use crate::service::clock::Moment;
 use crate::service::witness::Witness;
 use crate::store::{Revision, SealedSegment, SegmentBuilder};
 
-/// How long renewals of Leases may wait. An idle control plane renews some every 2 s, and
+/// How long Events and renewals of Leases may wait. Even an idle control plane has some every 2 s, and
 /// storing each batch would cost over a million uploads a month.
-const HEARTBEAT_DELAY: Duration = Duration::seconds(60);
+const TRANSIENT_DELAY: Duration = Duration::seconds(60);
 
 /// When the oldest changes of a segment happened.
 #[derive(Debug, Clone, Copy)]
 struct Oldest {
     any: Moment,
-    /// The oldest change that is not a heartbeat.
+    /// The oldest change that is not transient.
     urgent: Option<Moment>,
 }
 
@@ -174,7 +174,7 @@ impl Log {
         if name.first <= self.flush_to {
             return Some(oldest.any);
         }
-        let latest = oldest.any + HEARTBEAT_DELAY.max(max_delay);
+        let latest = oldest.any + TRANSIENT_DELAY.max(max_delay);
         Some(oldest.urgent.map_or(latest, |urgent| latest.min(urgent + max_delay)))
     }
 
@@ -212,7 +212,7 @@ impl Log {
         self.sealed.iter().map(|(segment, _)| segment.content.len()).sum()
     }
 
-    /// The age of the oldest change that may be missing from the store, excluding heartbeats.
+    /// The age of the oldest change that may be missing from the store, excluding transient ones.
     pub(crate) fn rpo(&self, now: Moment) -> Duration {
         let waiting = self.sealed.iter().map(|(_, oldest)| oldest).chain(&self.open_oldest);
         let unseen = self.is_behind.then_some(self.complete_at);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn heartbeats_wait_a_minute_unless_another_change_follows() {
+    fn transient_changes_wait_a_minute_unless_another_change_follows() {
         let (second, mut log) = (Duration::seconds, Log::new(Some(1), Witness::default(), Duration::ZERO));
         log.confirm();
         log.etcd_has(1, second(0));

@@ -120,11 +120,12 @@ impl KeySpace {
         built_in.into_iter().chain(custom).map(|path| self.key(&path)).collect()
     }
 
-    /// Returns whether a put only renews a Lease. `version` counts the writes since the key was created.
+    /// Returns whether a change renews a Lease, or writes or deletes an Event. `version` counts the writes
+    /// since the key was created.
     #[must_use]
-    pub fn is_heartbeat(&self, key: &[u8], version: i64) -> bool {
+    pub fn is_transient(&self, key: &[u8], version: i64) -> bool {
         let is_lease = |path: &[u8]| HEARTBEATS.iter().any(|it| path.starts_with(it.as_bytes()));
-        version > 1 && self.path(key).is_some_and(is_lease)
+        self.path(key).is_some_and(|path| path.starts_with(b"events/") || (version > 1 && is_lease(path)))
     }
 }
 

@@ -124,10 +124,12 @@ fn plain_text_and_a_local_key_under_a_kms_need_a_rotation() {
 
 proptest! {
     #[test]
-    fn the_prefix_does_not_affect_resources_and_heartbeats(prefix in "(/{0,2}[a-z][a-z.]{0,3}){0,3}/?") {
+    fn the_prefix_does_not_affect_resources_and_transient_changes(prefix in "(/{0,2}[a-z][a-z.]{0,3}){0,3}/?") {
         let keys = KeySpace::new(&prefix);
         for (path, name, listed, end) in [
             ("configmaps/leases/a.b", "configmaps", "configmaps", "configmaps0"),
+            ("events/a/b", "events", "events", "events0"),
+            ("events.io/events/a", "events.events.io", "events.events.io", "events.io/events0"),
             ("minions/a", "nodes", "nodes", "minions0"),
             ("services/endpoints/a/b", "endpoints", "endpoints", "services/endpoints0"),
             ("leases/a/b", "leases", "leases.coordination.k8s.io", "leases0"),
@@ -137,8 +139,10 @@ proptest! {
             prop_assert_eq!(keys.resource(key.as_bytes()), Some(resource));
             prop_assert!(keys.directories(listed).iter().any(|it| key.starts_with(it)));
             prop_assert!(KeySpace::candidates(key.as_bytes()).contains(&keys));
-            prop_assert_eq!(keys.is_heartbeat(key.as_bytes(), 2), name == "leases");
-            prop_assert!(!keys.is_heartbeat(key.as_bytes(), 1));
+            prop_assert_eq!(keys.is_transient(key.as_bytes(), 2), name == "leases" || name == "events");
+            for deleted_or_created in [0, 1] {
+                prop_assert_eq!(keys.is_transient(key.as_bytes(), deleted_or_created), name == "events");
+            }
         }
     }
 
