@@ -62,7 +62,7 @@ impl ControlPlaneStatus {
         authorities.filter_map(InstanceStatus::admin_number).fold(self.requested.admin_kubeconfig, u64::max)
     }
 
-    /// Returns the number of nodes, and how many of them are ready and reachable.
+    /// Returns the number of nodes, and how many of them are ready and send heartbeats.
     #[must_use]
     pub fn nodes(&self) -> Option<NodeCount> {
         self.instances.iter().find_map(|it| it.reachable_nodes)

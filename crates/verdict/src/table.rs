@@ -123,7 +123,7 @@ fn notes(status: &ControlPlaneStatus, width: usize) -> String {
     let agents = status.agents().filter(|_| !status.is_asleep());
     if let Some(nodes) = status.nodes().filter(|nodes| nodes.total > 0) {
         let agents = agents.map(|it| format!(" Konnectivity agents: {it} connected.")).unwrap_or_default();
-        notes.push(format!("Nodes: {} of {} ready and reachable.{agents}", nodes.ready, nodes.total));
+        notes.push(format!("Nodes: {} of {} ready.{agents}", nodes.ready, nodes.total));
     }
     for instance in status.instances.iter().filter(|it| it.ready && it.is_in(State::Running)) {
         if instance.component == Component::EtcdBackup {

@@ -30,7 +30,7 @@ async fn the_guard_holds_after_a_start_during_the_outage_and_then_ends() {
         until_degraded(Reason::NodesUnreachable, &text).await;
         let (_, status) = plane.status_text().await;
         assert!(status.starts_with("Degraded (NodesUnreachable)"), "{status}");
-        assert!(status.contains("Nodes: 0 of 2 ready and reachable"), "{status}");
+        assert!(status.contains("Nodes: 0 of 2 ready."), "{status}");
     }
     assert_eq!(get(admin, "/api/v1/nodes/a").await["status"]["conditions"][0]["status"], "True");
     for path in ["/api/v1/nodes/a", "/api/v1/nodes/b"] {
