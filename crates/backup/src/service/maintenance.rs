@@ -14,7 +14,7 @@ use crate::service::error::Error;
 use crate::service::session::Session;
 use crate::service::state::{Service, Task, signed};
 use crate::service::verify::Verifier;
-use crate::store::{ANCESTOR_PREFIX, Segment, SegmentBuilder, retention};
+use crate::store::{ANCESTOR_PREFIX, Segment, SegmentBuilder, StoreError, retention};
 
 /// How often the clocks are compared, and how often the store's is read while they disagree.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
@@ -86,12 +86,23 @@ async fn verify(service: &Service, session: &Session, round: u64, since: OffsetD
 async fn prune(service: &Service, session: &Session, cutoff: Option<OffsetDateTime>) -> Result<(), Error> {
     let _exclusive = session.deletions.lock().await;
     let verifier = &mut Verifier::new(service, session)?;
-    let replaced = delete_replaced(verifier).await;
+    let abandoned = retention::abandoned(&session.timeline.borrow());
+    let replaced =
+        allow_lock(delete_merged(verifier).await).and(allow_lock(delete(verifier, &abandoned).await));
     let Some(cutoff) = cutoff else { return replaced };
     replaced.and(delete_expired(verifier, cutoff).await).and(delete_predecessors(verifier, cutoff).await)
 }
 
-async fn delete_replaced(verifier: &mut Verifier<'_>) -> Result<(), Error> {
+/// A bucket may lock young objects, so a failed delete counts only for an object that has expired.
+fn allow_lock(result: Result<(), Error>) -> Result<(), Error> {
+    let Err(Error::Store(error @ StoreError::Request { action: "delete", .. })) = result else {
+        return result;
+    };
+    tracing::info!(%error, "keeping replaced objects, which the bucket may have locked");
+    Ok(())
+}
+
+async fn delete_merged(verifier: &mut Verifier<'_>) -> Result<(), Error> {
     let timeline = &verifier.session.timeline;
     let covers: Vec<_> = timeline.borrow().covers().filter(|(_, covered)| !covered.is_empty()).collect();
     // These were merged one round ago, so a restore that had planned with them has finished.
@@ -100,8 +111,7 @@ async fn delete_replaced(verifier: &mut Verifier<'_>) -> Result<(), Error> {
             delete(verifier, &covered.iter().map(|segment| segment.name.path()).collect::<Vec<_>>()).await?;
         }
     }
-    let abandoned = retention::abandoned(&timeline.borrow());
-    delete(verifier, &abandoned).await
+    Ok(())
 }
 
 async fn delete_expired(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime) -> Result<(), Error> {

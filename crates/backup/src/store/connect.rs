@@ -81,7 +81,9 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Open
     // The bucket is set last, because a Secret may name another one.
     match provider {
         Provider::S3 => {
-            prefixed(with_s3_bucket(configure!(AmazonS3Builder::from_env()), bucket)?.build(), prefix)
+            // Objects are deleted one at a time, and some servers lack `DeleteObjects`.
+            let builder = configure!(AmazonS3Builder::from_env()).with_disable_bulk_delete(true);
+            prefixed(with_s3_bucket(builder, bucket)?.build(), prefix)
         }
         Provider::Google => prefixed(
             configure!(GoogleCloudStorageBuilder::from_env()).with_bucket_name(bucket).build(),

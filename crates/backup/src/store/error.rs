@@ -13,7 +13,7 @@ pub enum StoreError {
     /// No known data key authenticates a timeline.
     #[error(
         "the backup is not encrypted to this age identity, or all its key bundles are lost; use an identity \
-         whose public key was a backup recipient (timeline {object})"
+         whose public key was a backup recipient, or recover deleted object versions (timeline {object})"
     )]
     NoKey { object: String },
     /// A timeline that cannot be authenticated may hold the latest state.
@@ -83,6 +83,8 @@ impl StoreError {
             DENIED
         } else if mentions(&["invalid peer certificate"]) {
             "the server's certificate is not trusted; provide its CA"
+        } else if mentions(&["400 Bad Request", "incorrectly configured region"]) {
+            "the store rejects the request; check the URL's options, such as region and checksum_algorithm"
         } else {
             "check that the store is available"
         };

@@ -37,7 +37,6 @@ impl Provider {
                 "region",
                 "virtual_hosted_style_request",
                 "checksum_algorithm",
-                "disable_bulk_delete",
                 "server_side_encryption",
                 "sse_kms_key_id",
             ],

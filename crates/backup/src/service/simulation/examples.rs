@@ -28,8 +28,6 @@ fn after(steps: &[Step]) -> (BackupStatus, Vec<Timeline>) {
 #[test]
 fn every_missing_permission_is_reported_and_stops_only_what_needs_it() {
     for (fault, stores, merges) in [
-        (Fault::DenyDelete, true, true),
-        (Fault::AppendOnly, true, true),
         (Fault::DenyMultipart, true, true),
         (Fault::DenyList, true, true),
         (Fault::DenyRead, true, false),
@@ -41,6 +39,32 @@ fn every_missing_permission_is_reported_and_stops_only_what_needs_it() {
         let segments = timelines[0].chain(11).len();
         assert_eq!((1..6).contains(&segments), merges, "{fault:?}: {segments}");
     }
+}
+
+#[test]
+fn a_denied_delete_is_reported_once_an_object_has_expired() {
+    for fault in [Fault::DenyDelete, Fault::AppendOnly] {
+        let steps = [Store(Some(fault)), Idle(100), Work(60), Idle(150), Check];
+        let (status, timelines) = after(&steps);
+        assert!(status.failure.is_none() && status.rpo_seconds < 1.0, "{status:?}");
+        assert!((1..6).contains(&timelines[0].chain(11).len()), "segments are merged");
+        let (status, _) = after(&[&steps[..], &[Idle(600)]].concat());
+        assert!(status.failure.is_some_and(|it| it.contains("access was denied")), "{fault:?}");
+    }
+}
+
+#[test]
+fn a_lock_that_is_shorter_than_the_retention_is_no_failure() {
+    super::simulate(0, &[Work(10), Store(Some(Fault::LockYoung(480)))], async |world| {
+        for _ in 0..120 {
+            world.write(false);
+            tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+            let status = world.writers[0].registry.document().backup.unwrap();
+            assert_eq!((status.failure, status.verification_failure), (None, None));
+        }
+        let timeline = world.cluster.store.copy().catalog().await.unwrap().timelines.remove(0);
+        assert!(timeline.bases.len() <= 4 && timeline.segments.iter().all(|it| it.name.last > 40));
+    });
 }
 
 #[test]

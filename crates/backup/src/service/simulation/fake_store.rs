@@ -42,6 +42,8 @@ pub(super) enum Fault {
     DenyDelete,
     /// Denies deletes and overwrites, like an immutable container.
     AppendOnly,
+    /// Denies the delete of an object for this many seconds after its last write.
+    LockYoung(i64),
     /// Stores each object, and then reports an error.
     LoseResponses,
 }
@@ -195,8 +197,17 @@ impl ObjectStore for FakeStore {
     }
 
     fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        let store = self.clone();
+        let unlocked = paths.map(move |path| {
+            let (path, state) = (path?, store.state());
+            let age = state.modified.get(&path).map(|time| (store.clock.now() - *time).whole_seconds());
+            match (state.fault, age) {
+                (Some(Fault::LockYoung(seconds)), Some(age)) if age < seconds => Err(error("403 Forbidden")),
+                _ => Ok(path),
+            }
+        });
         match self.check(&[Fault::DenyDelete, Fault::AppendOnly]) {
-            Ok(()) => self.objects.delete_stream(paths),
+            Ok(()) => self.objects.delete_stream(unlocked.boxed()),
             Err(error) => stream::iter([Err(error)]).boxed(),
         }
     }
