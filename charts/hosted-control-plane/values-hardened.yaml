@@ -1,7 +1,7 @@
 # Settings that the CIS Kubernetes Benchmark asks for beyond the chart's defaults.
 # docs/reference/cis-benchmark.md has the result of each check.
 #
-# Helm replaces lists. If you set `apiServer.extraArgs` yourself, repeat these arguments.
+# Helm replaces lists. If you set `extraArgs` yourself, repeat these arguments.
 
 apiServer:
   audit:
@@ -27,3 +27,6 @@ apiServer:
     # Otherwise the token of a Pod is accepted for a year. Clients must read their token file again.
     - --service-account-extend-token-expiration=false
     - --enable-admission-plugins=AlwaysPullImages,DenyServiceExternalIPs
+controllerManager:
+  extraArgs:
+    - --terminated-pod-gc-threshold=1000

@@ -9,6 +9,7 @@ mod documentation;
 mod formats;
 pub(crate) mod images;
 mod import_values;
+mod kubeadm;
 mod objects;
 mod settings;
 mod sizes;

@@ -65,6 +65,13 @@ impl KubeadmControlPlane {
         plane
     }
 
+    /// Returns the commands of these static Pods with kubeadm's defaults, without starting them.
+    pub async fn default_commands<const N: usize>(names: [&str; N]) -> [Vec<String>; N] {
+        let directory = TempDir::with_prefix("pilothouse-kubeadm-").expect("a temporary directory");
+        generate(directory.path(), 6443, "").await;
+        names.map(|name| manifest_command(directory.path(), name))
+    }
+
     /// A file below what is `/etc/kubernetes` on a real machine, such as `pki` or `admin.conf`.
     #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
@@ -124,7 +131,7 @@ etcd: {{local: {{dataDir: {at}/etcd}}}}
         &["certs", "all"][..],
         &["kubeconfig", "all", "--kubeconfig-dir", &at],
         // Only a dry run writes manifests anywhere but into /etc/kubernetes.
-        &["control-plane", "apiserver", "--dry-run"],
+        &["control-plane", "all", "--dry-run"],
         &["etcd", "local", "--dry-run"],
     ] {
         let kubeadm = Spawn::new(worker_tool("kubeadm")).environment("KUBEADM_INIT_DRYRUN_DIR", &manifests);
@@ -133,12 +140,16 @@ etcd: {{local: {{dataDir: {at}/etcd}}}}
     }
 }
 
-/// Starts the command of a static Pod, with `overrides` in place of the flags of the same names.
-fn run_manifest(root: &Path, name: &str, overrides: &[String]) -> Child {
+fn manifest_command(root: &Path, name: &str) -> Vec<String> {
     let manifest =
         std::fs::read_to_string(root.join(format!("manifests/{name}.yaml"))).expect("the manifest");
     let pod: Pod = serde_saphyr::from_str(&manifest).expect("a Pod");
-    let command = pod.spec.expect("a spec").containers.remove(0).command.expect("a command");
+    pod.spec.expect("a spec").containers.remove(0).command.expect("a command")
+}
+
+/// Starts the command of a static Pod, with `overrides` in place of the flags of the same names.
+fn run_manifest(root: &Path, name: &str, overrides: &[String]) -> Child {
+    let command = manifest_command(root, name);
     let is_kept = |flag: &&String| overrides.iter().all(|it| it.split('=').next() != flag.split('=').next());
     Spawn::new(component(name))
         .arguments(command[1..].iter().filter(is_kept).chain(overrides))

@@ -22,6 +22,7 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("smoke::", &[DebugBinaries]),
     ("chart::", &[DebugBinaries, Helm, Helm3]),
     ("chart::alerts::", &[Prometheus]),
+    ("chart::kubeadm::the_page", &[Kubeadm]),
     ("local::", &[StaticBinaries, FaultTools]),
     ("local::authority_in_cluster::", &[FakeClock]),
     ("local::backup::bad_input::", &[EveryStore]),

@@ -262,8 +262,7 @@ fn outbound(arguments: &mut Arguments, flags: &ApiserverFlags) {
         .file("kubelet-client-certificate", &flags.kubelet_client_certificate)
         .file("kubelet-client-key", &flags.kubelet_client_key)
         .file("kubelet-certificate-authority", &flags.kubelet_authority)
-        // A hosted API server can rarely resolve the hostnames of nodes.
-        .set("kubelet-preferred-address-types", "InternalIP,ExternalIP,InternalDNS,ExternalDNS,Hostname");
+        .set("kubelet-preferred-address-types", "InternalIP,ExternalIP,Hostname");
 }
 
 /// Formats a duration for a Go flag, without loss of precision.

@@ -62,8 +62,6 @@ pub fn kube_controller_manager(
         .file("service-account-private-key-file", &flags.service_account_key)
         .file("cluster-signing-cert-file", &flags.cluster_signing_certificate)
         .file("cluster-signing-key-file", &flags.cluster_signing_key)
-        // CIS 1.3.1. Upstream keeps 12,500, which would fill a small etcd and the API servers' caches.
-        .set("terminated-pod-gc-threshold", 1000)
         .set("controllers", "*,bootstrapsigner,tokencleaner");
     if !flags.pod_subnets.is_empty() {
         arguments.set("allocate-node-cidrs", true).set("cluster-cidr", flags.pod_subnets.join(","));
