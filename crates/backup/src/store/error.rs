@@ -38,6 +38,12 @@ pub enum StoreError {
 
 const DENIED: &str = "access was denied; check the credentials and their permissions";
 const INVALID_NAME: &str = "an object that is no part of the backup has an invalid name; delete it";
+const NO_CREDENTIALS: &str = "no credentials were found, and the cloud's metadata service provided none; \
+    set credentialsSecret or workload identity, or give the command --credentials or variables such as \
+    AWS_ACCESS_KEY_ID";
+/// The metadata services of AWS, Google and Azure. `object_store` asks them if it has no credentials.
+const METADATA_PATHS: [&str; 4] =
+    ["/latest/api/token", "/latest/meta-data/iam/", "/computeMetadata/v1/", "/metadata/identity/oauth2/"];
 
 impl StoreError {
     /// The path in its timeline of the object that is missing or damaged.
@@ -75,6 +81,8 @@ impl StoreError {
         let mentions = |words: &[&str]| words.iter().any(|word| reason.contains(word));
         let remedy = if matches!(error, object_store::Error::InvalidPath { .. }) {
             INVALID_NAME
+        } else if mentions(&METADATA_PATHS) {
+            NO_CREDENTIALS
         } else if mentions(&["NoSuchBucket", "ContainerNotFound", "bucket does not exist"]) {
             "the bucket does not exist; create it or correct the URL"
         } else if matches!(error, object_store::Error::NotFound { .. }) && action == "read" {

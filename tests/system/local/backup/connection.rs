@@ -50,6 +50,21 @@ async fn virtual_hosted_requests_reach_the_bucket_or_fail() {
 }
 
 #[tokio::test]
+async fn missing_credentials_are_named() {
+    for url in ["s3://backups/a?region=eu-west-1", "gs://backups/a", "az://backups/a?account_name=a"] {
+        let backups = Backups::at(url.to_owned());
+        // The closed port keeps the requests away from this machine's metadata service.
+        let spawn = Spawn::new("/usr/bin/env")
+            .arguments(["--ignore-environment", "ALL_PROXY=http://127.0.0.1:1"])
+            .arguments([binary("pilothouse")])
+            .arguments(["backup", "list", "--store-url", url, "--identity"])
+            .arguments([backups.identity_file()]);
+        let (_code, output) = output_of(spawn, TIMEOUT).await;
+        assert!(output.contains("no credentials were found"), "{url}: {output}");
+    }
+}
+
+#[tokio::test]
 async fn the_url_takes_precedence_over_the_credentials() {
     let minio = Minio::start().await;
     let backups = Backups::at(minio.url("a"));
