@@ -203,6 +203,7 @@ where
     E: From<RuntimeError>,
     F: AsyncFnOnce(Signals) -> Result<T, E>,
 {
+    base_process::use_builtin_name_services();
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(RuntimeError::Process)?;
     let result = LocalSet::new().block_on(&runtime, async move {
