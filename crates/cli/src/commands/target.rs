@@ -152,7 +152,10 @@ fn flag(name: &str, value: Option<impl AsRef<Path>>) -> String {
 
 /// Starts a command line that reaches the release's namespace from any shell.
 pub(crate) fn management_kubectl(to: &Connection) -> String {
-    let (files, context) =
-        (shell_quote(to.source.files.as_ref()), flag("--context", to.source.context.as_ref()));
-    format!("KUBECONFIG={files} kubectl{context}{}", flag("--namespace", Some(&to.namespace)))
+    let files = match to.source.files.as_str() {
+        "" => String::new(),
+        files => format!("KUBECONFIG={} ", shell_quote(files.as_ref())),
+    };
+    let context = flag("--context", to.source.context.as_ref());
+    format!("{files}kubectl{context}{}", flag("--namespace", Some(&to.namespace)))
 }

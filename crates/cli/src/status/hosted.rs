@@ -3,6 +3,7 @@
 mod access;
 mod control_plane;
 mod error;
+mod proxy;
 mod statusz;
 
 pub(crate) use access::describe as describe_kube_error;

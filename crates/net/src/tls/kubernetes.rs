@@ -7,7 +7,7 @@ use base_names::timings::Keepalive;
 use http_body_util::Limited;
 use hyper_timeout::TimeoutConnector;
 use hyper_util::client::legacy::Client as HttpClient;
-use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::{Connection, HttpConnector};
 use hyper_util::rt::TokioExecutor;
 use kube::client::{Body, ConfigExt as _};
 use kube::config::{AuthInfo, Config};
@@ -124,16 +124,25 @@ pub fn client_with_keepalive(
     configuration: &Config,
     user_timeout: Option<Duration>,
 ) -> kube::Result<kube::Client> {
-    install_provider();
-    let authentication = configuration.auth_layer()?;
-
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_keepalive(Some(Duration::from_secs(Keepalive::API_CLIENT.idle_seconds.into())));
     tcp.set_keepalive_interval(Some(Duration::from_secs(1)));
     tcp.set_keepalive_retries(Some(Keepalive::API_CLIENT.timeout_seconds));
     tcp.set_tcp_user_timeout(user_timeout);
+    client_with_connector(configuration, tcp)
+}
 
+/// Like [`client_with_keepalive`], but `tcp` opens the connections, for example through a proxy.
+pub fn client_with_connector<C>(configuration: &Config, tcp: C) -> kube::Result<kube::Client>
+where
+    C: tower::Service<http::Uri> + Clone + Send + Sync + 'static,
+    C::Response: Connection + hyper::rt::Read + hyper::rt::Write + Send + Unpin,
+    C::Future: Send,
+    C::Error: Into<tower::BoxError>,
+{
+    install_provider();
+    let authentication = configuration.auth_layer()?;
     let mut connector = TimeoutConnector::new(configuration.rustls_https_connector_with_connector(tcp)?);
     connector.set_connect_timeout(configuration.connect_timeout);
     connector.set_read_timeout(configuration.read_timeout);

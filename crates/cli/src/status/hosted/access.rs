@@ -1,6 +1,4 @@
-//! Selects a hosted control plane and builds a client from the user's kubeconfig.
-//!
-//! In-cluster credentials and proxy environment variables are not used.
+//! Selects a hosted control plane, and connects to its management cluster like kubectl does.
 
 use std::ffi::OsStr;
 use std::fmt;
@@ -9,10 +7,18 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use base_names::is_dns_label;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
+use hyper_util::client::proxy::matcher::Matcher;
 use kube::Client;
+use kube::client::ConfigExt as _;
 use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
+use net::tls::{client_with_connector, client_with_keepalive};
 
 use crate::status::hosted::error::{HostedError, KubeMessage};
+use crate::status::hosted::proxy;
+
+const SOCKS_PORT: u16 = 1080;
 
 /// Identifies a hosted control plane and how to reach its management cluster. `Access<()>` selects
 /// no release.
@@ -58,9 +64,9 @@ pub(crate) struct Connection {
 ///
 /// `pilothouse env` stores this next to the hosted cluster's kubeconfig. Unlike an environment
 /// variable, it has no effect once the user has set `KUBECONFIG` to something else.
-#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct KubeconfigSource {
-    /// A value for `KUBECONFIG`, with absolute paths.
+    /// A value for `KUBECONFIG`, with absolute paths. Empty for a Pod's `ServiceAccount`.
     pub(crate) files: String,
     /// The name of the context.
     pub(crate) context: Option<String>,
@@ -136,33 +142,16 @@ impl<R> Access<R> {
         }
     }
 
-    /// Reads the kubeconfig and runs its credential plugin, if any. Sends no request.
+    /// Reads the kubeconfig and runs its credential plugin, if any. Without a kubeconfig, uses the Pod's
+    /// `ServiceAccount`. Sends no request.
     pub(crate) async fn connect(&self) -> Result<Connection, HostedError> {
-        let unusable =
-            |message: String| HostedError::Kubeconfig { origin: self.origin(), source: KubeMessage(message) };
-        let KubeconfigSource { files, context } = self.source();
-        let read = match &self.kubeconfig {
-            Some(path) => Kubeconfig::read_from(path),
-            None => read_listed(files.as_ref()),
-        };
-        let mut kubeconfig = read.map_err(|error| match error {
-            KubeconfigError::ReadConfig(source, path) if source.kind() == std::io::ErrorKind::NotFound => {
-                HostedError::NoKubeconfig { path }
+        let (mut configuration, proxy, source) = match self.read_kubeconfig().await {
+            Err(missing @ HostedError::NoKubeconfig { .. })
+                if self.kubeconfig.is_none() && self.context.is_none() =>
+            {
+                (Config::incluster().map_err(|_not_in_a_pod| missing)?, None, KubeconfigSource::default())
             }
-            error => unusable(error.to_string()),
-        })?;
-        kubeconfig.current_context = context.or(kubeconfig.current_context);
-        let proxy = self.proxy(&kubeconfig);
-        let context = self.context.clone().or_else(|| kubeconfig.current_context.clone());
-        let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
-        let configuration = Config::from_custom_kubeconfig(kubeconfig, &options).await;
-        let mut configuration = configuration.map_err(|error| unusable(error.to_string()))?;
-        configuration.proxy_url = match proxy {
-            Some(proxy) => {
-                Some(proxy.parse().map_err(|error| unusable(format!("proxy-url {proxy}: {error}")))?)
-            }
-            // kube would use HTTPS_PROXY for every server and ignore NO_PROXY.
-            None => None,
+            read => read?,
         };
         configuration.connect_timeout = Some(self.timeout);
         // A followed log can be silent for any time.
@@ -174,21 +163,36 @@ impl<R> Access<R> {
             Some(namespace) => namespace.to_string(),
             None => configuration.default_namespace.clone(),
         };
-        let client = if configuration.proxy_url.is_some() {
-            // TCP keepalive would only reach the proxy.
-            Client::try_from(configuration)
-        } else {
+        let variable = |name: &str| std::env::var(name).ok();
+        let client = match proxy.or_else(|| proxy::from_environment(&configuration.cluster_url, variable)) {
+            Some(proxy) => proxied_client(&configuration, &proxy)?,
             // A user timeout would end an upload to a Pod that is slow to read.
-            net::tls::client_with_keepalive(&configuration, None)
+            None => client_with_keepalive(&configuration, None),
         };
-        let client = client.map_err(|error| unusable(describe(&error)))?;
-        let server = server.trim_end_matches('/').to_owned();
-        Ok(Connection {
-            client,
-            server,
-            namespace,
-            source: KubeconfigSource { files, context: options.context },
-        })
+        let client = client.map_err(|error| self.unusable(describe(&error)))?;
+        Ok(Connection { client, server: server.trim_end_matches('/').to_owned(), namespace, source })
+    }
+
+    /// Returns the selected context's configuration, its `proxy-url` and its source.
+    async fn read_kubeconfig(&self) -> Result<(Config, Option<String>, KubeconfigSource), HostedError> {
+        let KubeconfigSource { files, context } = self.source();
+        let read = match &self.kubeconfig {
+            Some(path) => Kubeconfig::read_from(path),
+            None => read_listed(files.as_ref()),
+        };
+        let mut kubeconfig = read.map_err(|error| match error {
+            KubeconfigError::ReadConfig(source, path) if source.kind() == std::io::ErrorKind::NotFound => {
+                HostedError::NoKubeconfig { path }
+            }
+            error => self.unusable(error.to_string()),
+        })?;
+        kubeconfig.current_context = context.or(kubeconfig.current_context);
+        let proxy = self.proxy(&kubeconfig);
+        let context = self.context.clone().or_else(|| kubeconfig.current_context.clone());
+        let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
+        let configuration = Config::from_custom_kubeconfig(kubeconfig, &options).await;
+        let configuration = configuration.map_err(|error| self.unusable(error.to_string()))?;
+        Ok((configuration, proxy, KubeconfigSource { files, context: options.context }))
     }
 
     /// Returns the `proxy-url` of the selected cluster.
@@ -199,12 +203,45 @@ impl<R> Access<R> {
         cluster.cluster.as_ref()?.proxy_url.clone().filter(|proxy| !proxy.is_empty())
     }
 
-    fn origin(&self) -> String {
+    fn unusable(&self, message: String) -> HostedError {
         let file = match &self.kubeconfig {
             Some(path) => format!("the kubeconfig {}", path.display()),
             None => "the default kubeconfig".to_owned(),
         };
-        self.context.as_ref().map_or(file.clone(), |context| format!("{file} with context {context}"))
+        let origin =
+            self.context.as_ref().map_or(file.clone(), |context| format!("{file} with context {context}"));
+        HostedError::Kubeconfig { origin, source: KubeMessage(message) }
+    }
+}
+
+/// Builds a client that sends all requests through `proxy`, including exec and port forwarding.
+fn proxied_client(configuration: &Config, proxy: &str) -> Result<kube::Result<Client>, HostedError> {
+    let parsed = Matcher::builder().all(proxy).build().intercept(&configuration.cluster_url);
+    let proxy = parsed.ok_or(HostedError::Proxy)?;
+    // TCP keepalive would only reach the proxy.
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    match proxy.uri().scheme_str() {
+        Some("http" | "https") => {
+            Ok(configuration.rustls_https_connector_with_connector(tcp).and_then(|tcp| {
+                let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
+                if let Some(header) = proxy.basic_auth() {
+                    tunnel = tunnel.with_auth(header.clone());
+                }
+                client_with_connector(configuration, tunnel)
+            }))
+        }
+        // As in Go, the proxy resolves the server's name with both schemes.
+        Some("socks5" | "socks5h") => {
+            let (host, port) = (proxy.uri().host().unwrap_or_default(), proxy.uri().port_u16());
+            let address = format!("socks5://{host}:{}", port.unwrap_or(SOCKS_PORT));
+            let mut socks = SocksV5::new(address.parse().map_err(|_| HostedError::Proxy)?, tcp);
+            if let Some((user, password)) = proxy.raw_auth() {
+                socks = socks.with_auth(user.to_owned(), password.to_owned());
+            }
+            Ok(client_with_connector(configuration, socks))
+        }
+        _ => Err(HostedError::Proxy),
     }
 }
 

@@ -27,6 +27,9 @@ pub(crate) enum HostedError {
         /// The cause.
         source: KubeMessage,
     },
+    /// The proxy's URL is unusable. The message omits it, because it may contain a password.
+    #[error("cannot use the proxy; set proxy-url or HTTPS_PROXY to an http://, https:// or socks5:// URL")]
+    Proxy,
     /// A request to the management cluster failed.
     #[error("cannot {action} at the management cluster's API server {server}")]
     Call {
