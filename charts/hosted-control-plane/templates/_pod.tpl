@@ -45,6 +45,14 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
   {{- include "pilothouse.withPodValues" (dict "metadata" $metadata "pod" $pod) }}
 {{- end }}
 
+{{/* The source of a volume with one file, which holds the Pod's annotation pilothouse.io/NAME. With a
+     ConfigMap, a restarted old Pod would read new content that no Pod has tried
+     (docs/design/settings.md#files). Argument: dict with name and path. */}}
+{{- define "pilothouse.annotationFile" -}}
+downwardAPI:
+  items: [{path: {{ .path }}, fieldRef: {fieldPath: "metadata.annotations['pilothouse.io/{{ .name }}']"}}]
+{{- end }}
+
 {{/* A Pod's metadata with the user's labels and annotations. The test Pod uses it too.
      Argument: dict with metadata and pod (the Pod's values). */}}
 {{- define "pilothouse.withPodValues" }}

@@ -1,5 +1,5 @@
 suite: API server
-templates: [apiserver/deployment.yaml, apiserver/services.yaml, apiserver/configuration.yaml]
+templates: [apiserver/deployment.yaml, apiserver/services.yaml]
 release: {name: demo}
 tests:
   - it: derives the grace period from the shutdown settings
@@ -101,24 +101,19 @@ tests:
             downwardAPI:
               items: [{path: policy.json, fieldRef: {fieldPath: "metadata.annotations['pilothouse.io/audit-policy']"}}]
       - contains: {path: "spec.template.spec.containers[0].args", content: --audit-log-path=-}
-  - it: does not restart when authenticators change
+  - it: keeps the authenticators in the Pod template
     template: apiserver/deployment.yaml
     set:
       apiServer.jwtAuthenticators:
         - issuer: {url: https://login.example.com, audiences: [any]}
           claimMappings: {username: {claim: sub, prefix: ""}}
     asserts:
-      - equal:
-          path: spec.template.metadata.annotations
-          value:
-            backup.velero.io/backup-volumes-excludes: runtime
-            cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: supervisor
+      - matchRegex:
+          path: 'spec.template.metadata.annotations["pilothouse.io/jwt-authenticators"]'
+          pattern: '"prefix":"".*login.example.com'
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
           pattern: '"jwtAuthenticatorsFile":"/etc/pilothouse/authentication/jwt.json"'
-  - it: has no authentication ConfigMap by default
-    template: apiserver/configuration.yaml
-    asserts: [{hasDocuments: {count: 0}}]
   - it: rolls out one Pod at a time
     template: apiserver/deployment.yaml
     asserts:

@@ -134,6 +134,17 @@ fn changing_a_whole_section_rolls_only_its_component() -> Result<()> {
     Ok(())
 }
 
+/// A restarted old Pod would read new content that no Pod has tried (`docs/design/settings.md#files`).
+#[test]
+fn no_workload_mounts_a_config_map_of_the_chart() -> Result<()> {
+    let rendered = Rendered::of(CHART, &[EVERY_MUTABLE_VALUE], &[])?;
+    for component in Component::ALL {
+        let pod = rendered.pod(&ReleaseObjects::of("demo").component(component))?.to_string();
+        assert!(!pod.contains(r#""configMap":{"name":"demo-"#), "{pod}");
+    }
+    Ok(())
+}
+
 #[test]
 fn a_value_rolls_exactly_the_components_that_read_it() -> Result<()> {
     use Component::{

@@ -66,9 +66,24 @@ async fn the_guides_for_the_plugin_oidc_and_a_public_certificate_work() {
         values["apiServer"]["jwtAuthenticators"][0]["issuer"][key] = authenticator["issuer"][key].clone();
     }
     write("demo.yaml", &values.to_string());
-    run(&[bind, upgrade, kubeconfig].concat()).await;
+    run(&[bind, upgrade.clone(), kubeconfig].concat()).await;
     let output = until_logged_in(&log_in).await;
     assert!(output.contains("oidc:jane"), "{output}");
+
+    // kube-apiserver rejects a second audience without `audienceMatchPolicy`.
+    let issuer = "/apiServer/jwtAuthenticators/0/issuer";
+    values.pointer_mut(issuer).unwrap()["audiences"] = json!(["kubernetes", "dashboard"]);
+    write("demo.yaml", &values.to_string());
+    let serving = release.pods().await.into_iter().find(|pod| pod.name.contains("-kube-apiserver-"));
+    run(upgrade.lines().next().unwrap()).await;
+    let problem = release.wait().await.unwrap_err();
+    println!("{problem}");
+    assert!(problem.contains("audienceMatchPolicy"), "{problem}");
+    // The replacement of the old Pod has the old authenticators.
+    cluster.tenant.kubectl(&["delete", "pod", &serving.unwrap().name]).await.unwrap();
+    until_logged_in(&log_in).await;
+    // The next upgrade applies the correction.
+    values.pointer_mut(issuer).unwrap()["audienceMatchPolicy"] = json!("MatchAny");
 
     let [store, upgrade, switch] = guide_blocks("serve-a-public-certificate.md", "sh");
     let [added] = guide_blocks("serve-a-public-certificate.md", "yaml");
@@ -77,6 +92,7 @@ async fn the_guides_for_the_plugin_oidc_and_a_public_certificate_work() {
     write("demo.yaml", &values.to_string());
     run(&[store, upgrade].concat()).await;
     until_logged_in(&switch).await;
+    provider.check_audience(&cluster.api, "dashboard", "other").await;
     // The other host names still have a certificate of the cluster's CA.
     cluster.until("get namespaces").await;
     nodes.finish().await;

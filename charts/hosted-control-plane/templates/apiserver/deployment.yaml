@@ -1,15 +1,15 @@
-{{- $release := include "pilothouse.release" . }}
 {{- $api := .Values.apiServer }}
 {{- $kms := $api.encryption.kms }}
 {{- $annotations := dict }}
 {{- $direct := $api.directEgress | default list }}
 {{- if $api.audit.enabled }}
-  {{- /* The policy is a Pod annotation, so each Pod keeps the policy it was created with. With a
-         ConfigMap, a restarted old API server would read the new policy, which may be invalid. */}}
   {{- $policy := dict
         "apiVersion" "audit.k8s.io/v1" "kind" "Policy"
         "omitStages" $api.audit.omitStages "rules" $api.audit.rules }}
   {{- $_ := set $annotations "pilothouse.io/audit-policy" (toJson $policy) }}
+{{- end }}
+{{- with $api.jwtAuthenticators }}
+  {{- $_ := set $annotations "pilothouse.io/jwt-authenticators" (toJson .) }}
 {{- end }}
 {{- $image := include "pilothouse.kubernetesImage" (dict "root" $ "image" $api.image "name" "kube-apiserver") }}
 {{- /* kube-apiserver does not use NET_BIND_SERVICE, but the upstream image sets it on the binary
@@ -101,7 +101,7 @@ spec:
         {{- end }}
         {{- if $api.jwtAuthenticators }}
         - name: authentication
-          configMap: {name: {{ $release }}-authentication}
+          {{- include "pilothouse.annotationFile" (dict "name" "jwt-authenticators" "path" "jwt.json") | nindent 10 }}
         {{- end }}
         {{- if ne $kms.mode "Disabled" }}
         - name: kms
@@ -109,8 +109,7 @@ spec:
         {{- end }}
         {{- if $api.audit.enabled }}
         - name: audit
-          downwardAPI:
-            items: [{path: policy.json, fieldRef: {fieldPath: "metadata.annotations['pilothouse.io/audit-policy']"}}]
+          {{- include "pilothouse.annotationFile" (dict "name" "audit-policy" "path" "policy.json") | nindent 10 }}
         {{- end }}
 {{- end }}
 

@@ -1,4 +1,5 @@
-{{- if and .Values.backup.url .Values.backup.caBundle }}
+{{- /* A restore needs this CA to check the store of new backups for later work. */}}
+{{- if and .Values.restore.url .Values.backup.url .Values.backup.caBundle }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

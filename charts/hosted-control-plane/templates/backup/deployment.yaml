@@ -1,11 +1,13 @@
 {{- $values := .Values.backup }}
 {{- if $values.url }}
-{{- $release := include "pilothouse.release" . }}
 {{- $isDirectory := regexMatch "^(file://)?/" $values.url }}
 {{- $image := include "pilothouse.pilothouseImage" (dict "root" $ "image" $values.image "name" "etcd-backup") }}
 {{- $component := dict
       "root" $ "name" "etcd-backup" "values" $values
       "image" $image "binary" "etcd-backup" "uid" 10009 "service" true "volumeGroup" $isDirectory }}
+{{- with $values.caBundle }}
+  {{- $_ := set $component "annotations" (dict "pilothouse.io/store-ca" .) }}
+{{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -50,7 +52,7 @@ spec:
             - {name: health, containerPort: 8686}
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
-            {{- /* Both are read again after a failed request, so a change needs no restart. */}}
+            {{- /* The credentials are read again after a failed request, so a change needs no restart. */}}
             {{- if $values.credentialsSecret }}
             - {name: store-credentials, mountPath: /var/run/secrets/backup, readOnly: true}
             {{- end }}
@@ -65,7 +67,7 @@ spec:
         {{- end }}
         {{- if $values.caBundle }}
         - name: store-ca
-          configMap: {name: {{ $release }}-backup-ca}
+          {{- include "pilothouse.annotationFile" (dict "name" "store-ca" "path" "ca.crt") | nindent 10 }}
         {{- end }}
 {{- end }}
 

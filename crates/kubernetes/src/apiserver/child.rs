@@ -7,7 +7,7 @@ use net::health::StatusRegistry;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::apiserver::admission::Admission;
-use crate::apiserver::config_files::{ConfigFiles, FileHashes};
+use crate::apiserver::config_files::{ConfigFiles, EncryptionVersion};
 use crate::apiserver::deprecated_apis::ScrapeSchedule;
 use crate::apiserver::etcd_read::EtcdCluster;
 use crate::apiserver::health::Probes;
@@ -56,7 +56,7 @@ impl Child {
 /// Identifies the files that a running child reloads, and that a frozen one would miss.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Inputs {
-    configuration: FileHashes,
+    encryption: EncryptionVersion,
     /// The validity period of each certificate.
     certificates: Vec<[i64; 2]>,
 }
@@ -67,6 +67,6 @@ impl Inputs {
         let certificates = registry.document().certificates;
         let periods =
             certificates.iter().map(|it| [it.not_before.unix_timestamp(), it.not_after.unix_timestamp()]);
-        Self { configuration: config_files.files(), certificates: periods.collect() }
+        Self { encryption: config_files.version(), certificates: periods.collect() }
     }
 }

@@ -136,12 +136,7 @@ impl Apiserver {
                 first_start: FirstStart::new(etcd.quorum.clone(), &context.instance),
             },
             monitors: Monitors {
-                loaded: ReloadTracker::new(
-                    &base,
-                    front_proxy.clone(),
-                    context.registry.clone(),
-                    context.events.clone(),
-                ),
+                loaded: ReloadTracker::new(&base, front_proxy.clone(), context.registry.clone()),
                 missing_keys: MissingKeys::default(),
                 deprecated: DeprecatedApis::new(&base, front_proxy.clone(), &context),
                 flow_control: FlowControl::start(&base, front_proxy.clone(), context.registry.clone()),
@@ -282,7 +277,7 @@ impl Supervised for Apiserver {
         self.checks.first_start.wait_for_lock(cluster, progress).await;
         // The keys may have changed during the waits.
         self.config_files.refresh_or_report(&self.context.registry);
-        self.monitors.loaded.child_starts(&self.config_files.files());
+        self.monitors.loaded.child_starts(&self.config_files.version());
         self.monitors.missing_keys.child_starts(self.etcd.quorum.clone(), self.context.clone());
         self.child.replace(Some(Rc::new(self.new_child(cluster, version))));
         let direct = direct_hosts(&self.etcd.quorum.endpoints, self.configuration.listen_address.ip());
@@ -299,7 +294,7 @@ impl Supervised for Apiserver {
             return Health { alive: absent.clone(), ready: absent };
         };
         self.config_files.refresh_or_report(&self.context.registry);
-        self.monitors.loaded.poll(self.config_files.files());
+        self.monitors.loaded.poll(self.config_files.version());
         if self.etcd.has_replaced(child.cluster) {
             // The child's caches may hold objects that the new cluster never had, at revisions that
             // the new cluster will reuse.

@@ -1,8 +1,8 @@
-//! Generates kube-apiserver's authentication and encryption configuration and keeps both current.
-//! kube-apiserver reloads them itself. If a source is invalid, the last good file stays in place.
+//! Generates kube-apiserver's authentication configuration once, and keeps its encryption configuration
+//! current. kube-apiserver reloads the keys itself. If they are invalid, the last good file stays in place.
 
 use std::cell::RefCell;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use base_fs::{FileError, read_limited, read_private, write_private};
 use net::health::{Problem, Reason, StatusRegistry};
@@ -71,22 +71,16 @@ pub(crate) struct ConfigFiles {
     settings: FileSettings,
     authentication: PathBuf,
     encryption: PathBuf,
-    written: RefCell<Written>,
+    /// `None` until both files exist.
+    written: RefCell<Option<EncryptionVersion>>,
 }
 
+/// Identifies the content of the encryption configuration.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-struct Written {
-    authentication: Vec<u8>,
-    encryption: Vec<u8>,
-    /// The generation of the keys in `encryption`.
-    generation: u64,
-}
-
-/// SHA-256 of both files, in hexadecimal, and the generation of the encryption keys.
-#[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(crate) struct FileHashes {
-    pub(crate) authentication: String,
-    pub(crate) encryption: String,
+pub(crate) struct EncryptionVersion {
+    /// SHA-256 of the file, in hexadecimal.
+    pub(crate) hash: String,
+    /// The generation of its keys.
     pub(crate) generation: u64,
 }
 
@@ -102,27 +96,26 @@ impl ConfigFiles {
         }
     }
 
-    /// Rewrites the files whose content has changed. Blocking is acceptable, because they are small
-    /// and on a memory-backed volume.
+    /// Writes both files at the first call, and later only changed keys. Blocking is acceptable, because
+    /// the files are small and on a memory-backed volume.
     pub(crate) fn refresh(&self) -> Result<(), RenderError> {
-        let authentication = pretty(&self.render_authentication()?);
+        let mut written = self.written.borrow_mut();
+        if written.is_none() {
+            write_private(&self.authentication, &pretty(&self.render_authentication()?))?;
+        }
         let (generation, encryption) = self.render_encryption()?;
         let encryption = pretty(&encryption);
-        let mut written = self.written.borrow_mut();
-        replace_if_new(&self.authentication, authentication, &mut written.authentication)?;
-        replace_if_new(&self.encryption, encryption, &mut written.encryption)?;
-        written.generation = generation;
+        let hash = sha256_hex(&encryption);
+        if written.as_ref().is_none_or(|it| it.hash != hash) {
+            write_private(&self.encryption, &encryption)?;
+        }
+        *written = Some(EncryptionVersion { hash, generation });
         Ok(())
     }
 
-    /// Returns the hashes of the files as last written.
-    pub(crate) fn files(&self) -> FileHashes {
-        let written = self.written.borrow();
-        FileHashes {
-            authentication: sha256_hex(&written.authentication),
-            encryption: sha256_hex(&written.encryption),
-            generation: written.generation,
-        }
+    /// Returns the version that was last written.
+    pub(crate) fn version(&self) -> EncryptionVersion {
+        self.written.borrow().clone().unwrap_or_default()
     }
 
     fn generation(&self) -> Result<u64, RenderError> {
@@ -171,14 +164,6 @@ impl ConfigFiles {
 
 fn pretty(value: &serde_json::Value) -> Vec<u8> {
     format!("{value:#}\n").into_bytes()
-}
-
-fn replace_if_new(path: &Path, wanted: Vec<u8>, written: &mut Vec<u8>) -> Result<(), FileError> {
-    if *written != wanted {
-        write_private(path, &wanted)?;
-        *written = wanted;
-    }
-    Ok(())
 }
 
 impl From<RenderError> for PrepareError {
@@ -242,8 +227,7 @@ mod tests {
         assert_eq!(registry.document().problems[0].reason, Reason::ConfigurationNotLoaded);
         assert_eq!(read(), two_keys);
         assert!(config_files.refresh().is_err());
-        let files = config_files.files();
-        assert_eq!((files.generation, files.encryption), (1, sha256_hex(&two_keys)));
+        assert_eq!(config_files.version(), EncryptionVersion { hash: sha256_hex(&two_keys), generation: 1 });
     }
 
     #[test]

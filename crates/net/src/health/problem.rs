@@ -109,7 +109,7 @@ pub enum Reason {
     RequestsDenied,
     /// No replica of a controller manager or the scheduler leads.
     NoLeader,
-    /// An API server still uses its previous authenticators or encryption keys.
+    /// An API server still uses its previous encryption keys.
     ConfigurationNotLoaded,
     /// A Secret or record of the control plane cannot be read or written.
     StateNotStored,

@@ -1,8 +1,4 @@
 //! Reinstalls the control plane with Helm 3 and all options, alongside two other releases.
-//!
-//! Other checks run concurrently with the minute-long wait for a configuration reload.
-
-use std::collections::BTreeSet;
 
 use management_cluster::ManagementCluster;
 use serde_json::json;
@@ -63,43 +59,26 @@ pub(crate) async fn with_all_options(
     let kept = hosted.kubectl(3, &["get", "namespace", KEPT, "--output=name"]).await;
     assert_eq!(kept.unwrap().trim(), format!("namespace/{KEPT}"), "the same cluster with the same data");
     provider.check_audience(&hosted, "harbour", "quay").await;
-    let pods = uids(&release).await;
-    let changed = json!([provider.authenticator("quay")]);
-    release.upgrade(&chart(), &[&format!("--set-json=apiServer.jwtAuthenticators={changed}")]).await;
-    println!("{:.1?}: the provider's tokens are accepted; changing the audience", started.elapsed());
 
-    let meanwhile = async {
-        gitops::may_take_over(tenant, helm, "demo", &settings).await;
-        audit::follows_the_rules(tenant, &release, &hosted).await;
-        tokens::check_issuers(&hosted, KEPT, ISSUERS, token).await;
-        platform.works(cluster).await;
-        example.until_ready(custom_chart::PODS, READY_TIMEOUT).await;
-        // Check this before the isolation test causes denials with these Pods' tokens.
-        for release in [&platform.release(), &example] {
-            assert_no_denials(cluster, release);
-        }
-        // Two share a namespace, the third has its own.
-        let all = [(tenant, &release), (tenant, &platform.release()), (&neighbor, &example)];
-        isolation::check(cluster, &all).await;
-        custom_chart::its_api_works(cluster, &neighbor, &example).await;
-        missing_dependencies::are_reported(&neighbor, &neighbor_helm).await;
-        println!("{:.1?}: the concurrent checks are complete", started.elapsed());
-    };
-    Box::pin(async { tokio::join!(provider.check_audience(&hosted, "quay", "harbour"), meanwhile) }).await;
-    println!("{:.1?}: only the new audience is accepted", started.elapsed());
-    assert_eq!(uids(&release).await, pods, "changing authenticators must not replace a Pod");
+    gitops::may_take_over(tenant, helm, "demo", &settings).await;
+    audit::follows_the_rules(tenant, &release, &hosted).await;
+    tokens::check_issuers(&hosted, KEPT, ISSUERS, token).await;
+    platform.works(cluster).await;
+    example.until_ready(custom_chart::PODS, READY_TIMEOUT).await;
+    // Check this before the isolation test causes denials with these Pods' tokens.
+    for release in [&platform.release(), &example] {
+        assert_no_denials(cluster, release);
+    }
+    // Two share a namespace, the third has its own.
+    let all = [(tenant, &release), (tenant, &platform.release()), (&neighbor, &example)];
+    isolation::check(cluster, &all).await;
+    custom_chart::its_api_works(cluster, &neighbor, &example).await;
+    missing_dependencies::are_reported(&neighbor, &neighbor_helm).await;
     for pod in release.pods().await {
-        assert_eq!(
-            pod.restarts, 0,
-            "neither the reinstall nor new authenticators may restart a container: {pod:?}"
-        );
+        assert_eq!(pod.restarts, 0, "the reinstall must not restart a container: {pod:?}");
     }
 
     platform.remove().await;
     release.uninstall().await;
     println!("{:.1?}: uninstalled", started.elapsed());
-}
-
-async fn uids(release: &Release<'_>) -> BTreeSet<String> {
-    release.pods().await.into_iter().map(|pod| pod.uid).collect()
 }

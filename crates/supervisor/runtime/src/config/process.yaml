@@ -113,7 +113,7 @@ advertise:
   reservedNames: []
 
 apiServer:
-  # -- JSON file with the list `apiServer.jwtAuthenticators`. Changes apply without a restart.
+  # -- JSON file with the list `apiServer.jwtAuthenticators`. The supervisor reads it once.
   jwtAuthenticatorsFile: ""
 
 backup:
