@@ -4,8 +4,7 @@
 # the cluster whose control plane this chart runs. Durations are written like 30s, 5m, 1h30m or 7d.
 #
 # `@change` says what a change, a removal or a rollback of the value does to a running cluster. See
-# docs/reference/values.md for the classes. `@reset` says what a return to the default would lose,
-# and which check prevents that. A `safe` value loses nothing.
+# docs/reference/values.md for the classes.
 #
 # For maintainers: `cargo xtask chart generate` builds values.schema.json and
 # docs/reference/values.md from the comments in this file. See xtask/src/chart/annotated.rs.
@@ -22,7 +21,6 @@ global: {imageRegistry: "", imagePullSecrets: []}
 
 # -- Name of the control plane, used as the prefix of all object names. Must be a DNS label of at
 # most 30 characters. Defaults to the release name.
-# @reset data rule
 # @change fixed. A new name would be a new, empty control plane.
 nameOverride: ""
 
@@ -37,14 +35,12 @@ commonLabels: {}
 # Cloud providers name load balancers and routes by it, so it must be unique in your cloud account.
 # Keep it when you move or restore the control plane. Defaults to the control plane's name and a
 # hash of that name and the namespace.
-# @reset access rule
 # @change conditional. Fixed while a cloud controller manager runs.
 clusterName: ""
 
 # -- Version of kube-apiserver, kube-controller-manager and kube-scheduler: 1.35.x to 1.38.x, or
 # a pre-release such as 1.38.0-rc.0. Defaults to 1.37.2.
 # @schema {is: version}
-# @reset nothing
 # @change one-way. Raise it by one minor version at a time. You can go back only if you set
 #   `emulatedVersion` in the same change. If the value is empty and the default is a newer minor
 #   version, `helm upgrade` fails.
@@ -54,7 +50,6 @@ kubernetesVersion: ""
 # a minor upgrade. Set it to your previous `kubernetesVersion`, such as 1.36.3, and clear it to finish
 # the upgrade. Must be one minor version below `kubernetesVersion`. See docs/how-to/upgrade.md.
 # @schema {is: version}
-# @reset nothing
 # @change one-way. Clearing it finishes the upgrade.
 emulatedVersion: ""
 
@@ -73,7 +68,7 @@ acceptedChanges: []
 # -- Keep the cluster's state on uninstall, so that a reinstall under the same name reuses it.
 # The state is etcd's volumes, the CA and key Secrets, and the ConfigMaps `<release>-*-record`.
 # Reinstall with at least as many `etcd.replicas` as before, or etcd has no quorum.
-# @reset data enabled
+# @schema {notNull: true}
 # @change conditional. Turning it off needs consent.
 keepStateOnUninstall: true
 
@@ -108,18 +103,15 @@ images:
 network:
   # -- CIDRs for Service IPs: one, or one per IP family.
   # @schema {items: {is: cidr}, minItems: 1, maxItems: 2}
-  # @reset access rule
   # @change fixed. The only allowed change is to add a second IP family.
   serviceSubnets: [10.96.0.0/16]
   # -- CIDRs from which each node gets its Pod CIDR. One must have the IP family of the first
   # Service subnet. An empty list disables Pod CIDR allocation.
   # @schema {items: {is: cidr}, maxItems: 2}
-  # @reset access rule
   # @change conditional. Must contain the Pod CIDRs of all nodes, or be empty.
   podSubnets: [10.244.0.0/16]
   # -- DNS domain of the hosted cluster.
   # @schema {is: domain}
-  # @reset access rule
   # @change conditional. Fixed while the cluster has nodes.
   dnsDomain: cluster.local
 
@@ -187,8 +179,7 @@ pods:
   # @change safe
   spreadOverZones: ScheduleAnyway
   # -- Runtime class of the Pods.
-  # @reset secrecy custom
-  # @change conditional. Returning to the default needs consent.
+  # @change safe
   runtimeClassName: ""
   # -- Additional volumes, in the format of a Pod spec.
   # @schema {items: {type: object}}
@@ -206,7 +197,6 @@ pods:
 
 # -- Leave the Pods' user ID, group ID and `fsGroup` to the platform, as OpenShift's `restricted-v2`
 # requires. The Pods do not start unless the platform assigns a user ID and an `fsGroup`.
-# @reset data rule
 # @change fixed. Another user ID cannot use etcd's data.
 platformAssignedIDs: false
 
@@ -253,21 +243,18 @@ listenAddress: 0.0.0.0
 etcd:
   # -- Number of etcd members: 1, 3 or 5. Three members tolerate one failure, and five tolerate two.
   # @schema {enum: [1, 3, 5]}
-  # @reset data rule
   # @change conditional. To scale down, a majority of the remaining members must be ready.
   replicas: 3
   # Use an existing etcd cluster instead of running one. See docs/how-to/use-an-external-etcd.md.
   external:
     # -- Client URLs of the members, each as `https://HOST:PORT`. Setting them turns external etcd on.
     # @schema {maxItems: 9, items: {is: memberURL}}
-    # @reset data rule
     # @change conditional. Must lead to the same data. A release cannot switch between its own and
     #   an external etcd.
     endpoints: []
     # -- Prefix of this control plane's keys, such as `/tenant-a`. Defaults to `/registry`. With any
     # other prefix, the API servers do not compact etcd.
     # @schema {pattern: '^(/[-_A-Za-z0-9]{1,127})?$'}
-    # @reset data rule
     # @change fixed. The data would not move.
     prefix: ""
     # -- Secret with the client certificate: `tls.crt`, `tls.key` and `ca.crt`.
@@ -276,7 +263,6 @@ etcd:
     secretName: ""
   # -- Version of etcd: 3.6.x or 3.7.x. Defaults to 3.7.5.
   # @schema {is: version}
-  # @reset nothing
   # @change one-way. To return to an older minor version, follow the guide "Downgrade etcd". If the
   #   value is empty and the default is a newer minor version, `helm upgrade` fails.
   version: ""
@@ -299,18 +285,15 @@ etcd:
   storage:
     # -- Size of each member's volume.
     # @schema {is: size}
-    # @reset nothing
     # @change fixed. To enlarge the volumes, follow docs/how-to/grow-a-control-plane.md.
     size: 10Gi
     # -- Storage class of the volumes. Defaults to the management cluster's default class.
-    # @reset nothing
-    # @change fixed. Restore a backup into a new release to change it.
+    # @change fixed. To replace the volumes, follow docs/how-to/grow-a-control-plane.md.
     className: ""
   # -- Database size at which etcd rejects writes. At most 80% of `etcd.storage.size`, and at least
   # 400Mi less than that size. Stay below 40% of the volume to leave space for defragmenting a full
   # database.
   # @schema {is: size}
-  # @reset access rule
   # @change conditional. Must stay above the size of the database.
   quota: 1Gi
   # etcd's database file only shrinks when it is defragmented. Members are defragmented one at a
@@ -418,12 +401,10 @@ apiServer:
   service:
     # -- Type of the Service that exposes the API servers: ClusterIP, NodePort or LoadBalancer.
     # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
-    # @reset access rule
     # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     type: ClusterIP
     # -- Port of the Service and of its load balancer.
     # @schema {minimum: 1, maximum: 65535}
-    # @reset access rule
     # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     port: 6443
     # -- Allow a LoadBalancer Service with port 6443 on k3s, whose own API has that port. Set this only
@@ -437,33 +418,27 @@ apiServer:
     # -- IP families of the Service, for example `[IPv6, IPv4]`. Defaults to the management cluster's
     # default.
     # @schema {items: {enum: [IPv4, IPv6]}, maxItems: 2, uniqueItems: true}
-    # @reset nothing
     # @change one-way. Kubernetes rejects a change of the first entry.
     ipFamilies: []
     # -- Additional ports of the Service, in the format of a Service spec, for example for a sidecar.
     # They accept the same clients as the API.
     # @schema {items: {type: object, required: [name, port]}}
-    # @reset access custom
-    # @change conditional. Returning to the default needs consent.
+    # @change safe
     additionalPorts: []
     # -- Annotations for the Service, for example to configure a load balancer.
     # @schema {open: string}
-    # @reset secrecy entries
-    # @change conditional. Removing an entry needs consent.
+    # @change conditional. Removing all entries needs consent.
     annotations: {}
     # -- Load balancer class. Requires type LoadBalancer.
-    # @reset secrecy custom
     # @change conditional. Kubernetes rejects a change while the Service has a load balancer.
     loadBalancerClass: ""
     # -- Client CIDRs that the load balancer allows. Requires type LoadBalancer.
     # @schema {items: {is: cidr}}
-    # @reset secrecy entries
-    # @change conditional. Removing an entry needs consent.
+    # @change conditional. Removing all entries needs consent.
     loadBalancerSourceRanges: []
     # -- Node port of the Service. Required for type NodePort. For type LoadBalancer, 0 lets
     # Kubernetes choose a port.
     # @schema {minimum: 0, maximum: 65535}
-    # @reset access rule
     # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     nodePort: 0
     # -- External traffic policy of the Service: Cluster or Local. Local preserves client IPs.
@@ -477,7 +452,6 @@ apiServer:
   # certificates. The kubeconfig uses the first entry. The port defaults to 443 with a
   # TLSRoute or Ingress, and otherwise to the Service's node port or port.
   # @schema {items: {is: externalAddress}}
-  # @reset access rule
   # @change conditional. Rejected if a node would lose the API address that it uses.
   externalAddresses: []
   # -- IPs or host names that become the endpoints of the hosted cluster's `kubernetes` Service, each
@@ -487,18 +461,15 @@ apiServer:
   # With a TLSRoute or Ingress, Pods need this value, `addons.apiServerProxy` or a Service of type
   # LoadBalancer. They use the first of these that is set.
   # @schema {like: apiServer.externalAddresses}
-  # @reset access custom
-  # @change conditional. Returning to the default needs consent.
+  # @change safe
   endpointAddresses: []
   # Expose the host names in `externalAddresses` through a Gateway. See docs/how-to/expose-the-api.md.
   tlsRoute:
     # -- Create Gateway API TLSRoutes for the API servers and for konnectivity.
-    # @reset access rule
     # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     enabled: false
     # -- Gateways with a TLS listener in Passthrough mode, in the format of a route's `parentRefs`.
     # @schema {items: {type: object, required: [name]}}
-    # @reset access rule
     # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     parentRefs: []
     # -- Additional labels for the TLSRoutes.
@@ -507,17 +478,14 @@ apiServer:
     labels: {}
     # -- Annotations for the TLSRoutes.
     # @schema {open: string}
-    # @reset secrecy entries
-    # @change conditional. Removing an entry needs consent.
+    # @change safe
     annotations: {}
   # Expose the host names in `externalAddresses` through an Ingress controller that passes TLS through.
   ingress:
     # -- Create Ingresses for the API servers and for konnectivity.
-    # @reset access rule
     # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     enabled: false
     # -- Ingress class. Defaults to the management cluster's default class.
-    # @reset secrecy custom
     # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     className: ""
     # -- Additional labels for the Ingresses.
@@ -527,28 +495,24 @@ apiServer:
     # -- Annotations for the Ingresses. They must make your controller pass TLS through. An empty
     # string removes the default annotation.
     # @schema {open: string}
-    # @reset secrecy entries
-    # @change conditional. Removing an entry needs consent.
+    # @change safe
     annotations: {nginx.ingress.kubernetes.io/ssl-passthrough: "true"}
   # -- Destinations that the API servers dial directly instead of through konnectivity, each as
   # `HOST:PORT` with the host written as in its URL. List your audit, authentication and authorization
   # webhooks and your tracing collector. A tenant's webhooks can reach these destinations too. JWT
   # issuers need no entry.
   # @schema {items: {is: urlHostPort}}
-  # @reset secrecy custom
-  # @change conditional. Returning to the default needs consent.
+  # @change safe
   directEgress: []
   # -- Additional host names and IPs for the API servers' serving certificates. A name can be a
   # wildcard such as `*.example.com`.
   # @schema {items: {is: certificateName}}
-  # @reset access rule
   # @change conditional. Rejected if a node would lose the API address that it uses.
   certSANs: []
   # -- Accepted issuers of ServiceAccount tokens. New tokens use the first issuer. Its discovery
   # document names `<issuer>/openid/v1/jwks` as `jwks_uri`, unless `extraArgs` has
   # `--service-account-jwks-uri`.
   # @schema {items: {type: string, pattern: '^[^,]+$'}, minItems: 1, uniqueItems: true}
-  # @reset access rule
   # @change conditional. Keep the current first issuer in the list. To replace it, put the new
   #   issuer first, and remove the old one 25 hours later.
   serviceAccountIssuers: [https://kubernetes.default.svc]
@@ -568,21 +532,18 @@ apiServer:
     # -- Resources to encrypt in addition to Secrets, each written as `resource` or `resource.group`,
     # for example `configmaps`.
     # @schema {items: {type: string, pattern: '^[a-z0-9][-a-z0-9]*(\.[a-z0-9][-a-z0-9]*)*$'}}
-    # @reset secrecy entries
     # @change conditional. With a KMS plugin, change it only in the mode `DecryptOnly`. Rotate the
-    #   encryption key in a later change.
+    #   encryption key in a later change. Removing all entries needs consent.
     resources: []
     kms:
       # -- Use of a KMS v2 plugin: `Disabled`, `DecryptOnly` or `Encrypt`. Run the plugin as a
       # sidecar in `apiServer.pod.initContainers`, with the volume `kms` mounted at `/run/kms`.
       # @schema {enum: [Disabled, DecryptOnly, Encrypt]}
-      # @reset data rule
       # @change conditional. Change it one step at a time. `Disabled` is rejected while an object
       #   needs the plugin.
       mode: Disabled
       # -- Name of the provider. It is stored with each object.
       # @schema {pattern: '^[^:]+$'}
-      # @reset data rule
       # @change conditional. Fixed while an object needs the plugin.
       name: kms
       # -- Path of the plugin's Unix socket.
@@ -594,22 +555,19 @@ apiServer:
       # @change safe
       timeout: 3s
   # -- JWT (OIDC) authenticators, in the format of the `jwt` list of an AuthenticationConfiguration.
-  # Changes apply without a restart. If kube-apiserver rejects the list, an Event reports the error.
+  # A change replaces the API servers' Pods. If kube-apiserver rejects the list, the old Pods stay.
   # @schema {items: {type: object, required: [issuer, claimMappings]}}
-  # @reset access custom
-  # @change conditional. Returning to the default needs consent.
+  # @change safe
   jwtAuthenticators: []
   audit:
     # -- Write an audit log to the API servers' stdout.
-    # @reset data custom
-    # @change conditional. Returning to the default needs consent.
+    # @change conditional. Turning it off needs consent.
     enabled: false
     # -- Rules of the audit policy (audit.k8s.io/v1). The default logs the metadata of all requests
     # except probes and Lease renewals. See docs/how-to/configure-components.md.
     # @schema {minItems: 1, items: {
     #   type: object, required: [level], properties: {level: {enum: [None, Metadata, Request, RequestResponse]}}}}
-    # @reset data custom
-    # @change conditional. Returning to the default needs consent.
+    # @change safe
     rules:
       - {level: None, nonResourceURLs: [/healthz*, /livez*, /readyz*, /version]}
       - {level: None, users: ["pilothouse:apiserver-supervisor"], nonResourceURLs: [
@@ -667,10 +625,8 @@ apiServer:
   # -- Additional arguments for kube-apiserver, each written as `--flag=value`. Tenants can read them
   # at `/flagz`, so do not include credentials.
   # @schema {like: etcd.extraArgs}
-  # @reset secrecy flags
   # @change conditional. `--etcd-prefix` is fixed, and so are the resources in
-  #   `--etcd-servers-overrides`, except Events. `--api-audiences` must keep one audience. Removing
-  #   a flag for authentication, authorization, admission, auditing or TLS needs consent.
+  #   `--etcd-servers-overrides`, except Events. `--api-audiences` must keep one audience.
   extraArgs: []
   # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
@@ -707,9 +663,7 @@ controllerManager:
     limits: {memory: 1Gi}
   # -- Additional arguments for kube-controller-manager, each written as `--flag=value`.
   # @schema {like: etcd.extraArgs}
-  # @reset secrecy flags
-  # @change conditional. Removing `--controllers`, or a flag for signing or TLS, needs consent. Other
-  #   flags are safe.
+  # @change safe
   extraArgs: []
   # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
@@ -801,7 +755,6 @@ cloudControllerManager:
     limits: {memory: 512Mi}
   # -- Additional arguments for cloud-controller-manager, each written as `--flag=value`.
   # @schema {like: etcd.extraArgs}
-  # @reset access rule
   # @change conditional. `--cluster-name` is fixed. Other flags are safe.
   extraArgs: []
   # -- Additional environment variables, in the format of a container spec.
@@ -823,7 +776,6 @@ konnectivity:
   # -- Send the API servers' outgoing connections through the hosted cluster's nodes. If false, the API
   # servers need a route to the nodes and Pods, and the hosted cluster's administrators can make the
   # API servers connect to any address in the management network.
-  # @reset nothing
   # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
   enabled: true
   # -- Number of konnectivity servers. Each agent connects to all of them.
@@ -848,7 +800,6 @@ konnectivity:
   # API's first endpoint address or external address. Otherwise it defaults to the Service's load
   # balancer or cluster IP.
   # @schema {is: externalAddress}
-  # @reset access rule
   # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
   externalAddress: ""
   service:
@@ -856,19 +807,16 @@ konnectivity:
     # otherwise to `apiServer.service.type`. If it is empty, agents share the API's load balancer
     # where that is possible. See docs/how-to/expose-the-api.md.
     # @schema {enum: ["", ClusterIP, NodePort, LoadBalancer]}
-    # @reset access rule
     # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     type: ""
     # -- Port of the Service and of its load balancer.
     # @schema {minimum: 1, maximum: 65535}
-    # @reset access rule
     # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     port: 8132
     # -- Node port of the Service. For type NodePort, 0 selects the port after
     # `apiServer.service.nodePort`, such as 30444 after 30443. For type LoadBalancer, 0 lets
     # Kubernetes choose a port.
     # @schema {minimum: 0, maximum: 65535}
-    # @reset access rule
     # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     nodePort: 0
     # -- Additional labels for the Service.
@@ -877,17 +825,14 @@ konnectivity:
     labels: {}
     # -- Annotations for the Service. The load balancer must not use source IP affinity.
     # @schema {open: string}
-    # @reset secrecy entries
-    # @change conditional. Removing an entry needs consent.
+    # @change conditional. Removing all entries needs consent.
     annotations: {}
     # -- Load balancer class. Defaults to that of the API servers.
-    # @reset secrecy custom
     # @change conditional. Kubernetes rejects a change while the Service has a load balancer.
     loadBalancerClass: ""
     # -- Client CIDRs that the load balancer allows. Defaults to those of the API servers.
     # @schema {items: {is: cidr}}
-    # @reset secrecy entries
-    # @change conditional. Removing an entry needs consent.
+    # @change conditional. Removing all entries needs consent.
     loadBalancerSourceRanges: []
   # -- Resources of the konnectivity container. GOMEMLIMIT is set to 90% of the
   # memory limit.
@@ -956,53 +901,45 @@ certificateAuthority:
     # -- Sequence number of the key that signs ServiceAccount tokens. Increase it by one to rotate
     # the key.
     # @schema {minimum: 1, maximum: 1000000}
-    # @reset nothing
     # @change one-way. A lower number has no effect.
     serviceAccountKey: 1
     # -- Time that a new ServiceAccount key is published before it signs tokens. This lets external
     # verifiers refresh their copy of `/openid/v1/jwks`. Defaults to 2h if you use a custom issuer,
     # and to 0s otherwise. You can change it during a rotation.
     # @schema {is: duration}
-    # @reset access longer
-    # @change conditional. A shorter time needs consent.
+    # @change one-way. A shorter time can advance a running rotation.
     serviceAccountKeyNotice: ""
     # -- Time that the old ServiceAccount key stays trusted after it stops signing. Set it to at
     # least the lifetime of your tokens. The kubelet renews a Pod's token within 24 hours.
     # @schema {is: duration}
-    # @reset access longer
     # @change one-way. A shorter time can finish a running rotation.
     serviceAccountKeyOverlap: 25h
     # -- Sequence number of the key that encrypts Secrets in etcd. Increase it by one to rotate the
     # key and re-encrypt all Secrets.
     # @schema {minimum: 1, maximum: 1000000}
-    # @reset nothing
     # @change one-way. A lower number has no effect.
     encryptionKey: 1
     # -- Minimum time that a retired encryption key still decrypts, so that earlier snapshots of etcd
     # stay usable. The first rotation that ends after this time deletes the key. Defaults to 30d with
     # an external etcd, and to 0s otherwise.
     # @schema {is: duration}
-    # @reset data duration
     # @change one-way. A shorter time lets the next rotation delete more keys, and needs consent.
     encryptionKeyRetention: ""
     # -- Sequence number of the CAs: cluster, etcd, etcd peer, front proxy and internal. Increase it by
     # one to rotate all five. You must update external kubeconfigs and nodes during
     # `certificateAuthorityOverlap`.
     # @schema {minimum: 1, maximum: 1000000}
-    # @reset nothing
     # @change one-way. A lower number has no effect.
     certificateAuthorities: 1
     # -- Time for you to update external clients during a CA rotation. The rotation waits this long
     # twice: before the new CAs start signing, and before the old CAs are removed. You can change it
     # during a rotation.
     # @schema {is: duration}
-    # @reset access longer
     # @change one-way. A shorter time can finish a running rotation.
     certificateAuthorityOverlap: 7d
     # -- Sequence number of the admin kubeconfig. Increase it to revoke all earlier admin
     # kubeconfigs within seconds.
     # @schema {minimum: 1, maximum: 1000000}
-    # @reset secrecy rule
     # @change one-way. A lower number has no effect.
     adminKubeconfig: 1
   tokenReview:
@@ -1060,7 +997,6 @@ nodes:
   # -- Address at which nodes reach the API servers, as `HOST:PORT`. The host must be in
   # `apiServer.externalAddresses` or `apiServer.certSANs`. Defaults to the address in the kubeconfig.
   # @schema {is: hostPort}
-  # @reset access rule
   # @change conditional. A node keeps the address with which it joined, so the values must still
   #   serve that address.
   joinAddress: ""
@@ -1069,29 +1005,24 @@ nodes:
   # @schema {open: true, properties: {apiVersion: false, kind: false,
   #   kubeReserved: &reserved {type: [object, "null"], additionalProperties: {is: quantity, or: [null]}},
   #   systemReserved: *reserved}}
-  # @reset secrecy custom
-  # @change conditional. Returning to the default needs consent.
+  # @change safe
   kubeletConfiguration: {}
   servingCertificates:
     # -- Approve a kubelet's serving certificate if it has only the node's own names and addresses.
     # `kubectl logs` and `kubectl exec` need this certificate.
-    # @reset secrecy custom
-    # @change conditional. Returning to the default needs consent.
+    # @change safe
     approve: true
     # -- Approve only IP addresses in these ranges. An empty list allows all addresses.
     # @schema {items: {is: cidr}}
-    # @reset secrecy custom
-    # @change conditional. Returning to the default needs consent.
+    # @change conditional. Removing all entries needs consent.
     allowedCIDRs: []
     # -- Approve only DNS names in these domains, for example `nodes.example.com`. A node name
     # without dots is always allowed. An empty list allows all names.
     # @schema {items: {is: domain}}
-    # @reset secrecy custom
-    # @change conditional. Returning to the default needs consent.
+    # @change conditional. Removing all entries needs consent.
     allowedDNSSuffixes: []
   # -- Make a CA rotation wait until every node has the new CA. If false, the rotation does not
   # wait, and nodes that still use the old CA lose access.
-  # @reset nothing
   # @change one-way. `false` can finish a running CA rotation.
   delayCARotation: true
   # -- Longest time to keep Nodes ready while all of them have lost the API, or its address fails, so
@@ -1173,7 +1104,6 @@ addons:
     # -- A third host name that leads to the router, with an optional `:port` that defaults to the
     # API's. Enables the proxy.
     # @schema {like: konnectivity.externalAddress}
-    # @reset access rule
     # @change conditional. A change that can cut off nodes needs an entry in `acceptedChanges`.
     externalAddress: ""
     # -- IP at which the proxy listens on every node, on port 6443. Nothing else in the nodes'
@@ -1233,8 +1163,7 @@ manifests: []
 #     type: object, required: [clusterRole], additionalProperties: false, properties: {
 #       clusterRole: {type: string, pattern: '^[A-Za-z0-9][-A-Za-z0-9_.:]{0,199}$'},
 #       namespace: {is: dnsLabel}}}}}}
-# @reset access entries
-# @change one-way. Removing an entry revokes its kubeconfig, and needs consent.
+# @change one-way. Removing an entry revokes its kubeconfig.
 kubeconfigs: {}
 
 # Get nodes from Cluster API. See docs/how-to/use-cluster-api.md.
@@ -1268,15 +1197,12 @@ backup:
   # `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX?account_name=NAME`, or a directory that you mount
   # with `backup.pod`. An S3 URL takes `?region=NAME&endpoint=URL`.
   # @schema {is: store, notNull: true}
-  # @reset data rule
   # @change conditional. Ending the backup needs an entry in `acceptedChanges`.
   url: ""
   # -- age public keys, from `age-keygen`. Any one of the matching private keys (identities) can
   # restore the cluster. Keep the identities outside the management cluster.
   # @schema {items: {is: recipient}}
-  # @reset access entries
-  # @change one-way. A restore of an earlier time still needs the earlier identity. Removing a
-  #   recipient needs consent.
+  # @change one-way. A restore of an earlier time still needs the earlier identity.
   recipients: []
   # -- Secret whose keys are named like the provider's environment variables, such as
   # `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Leave it empty for workload identity.
@@ -1291,8 +1217,7 @@ backup:
   # @change safe
   caBundle: ""
   # -- How far back you can restore. The newest full snapshot is always kept.
-  # @schema {is: positiveDuration}
-  # @reset data duration
+  # @schema {is: positiveDuration, notNull: true}
   # @change one-way. A shorter time deletes the older backups, and needs consent.
   retention: 7d
   # -- Longest time between two bases (full snapshots).
@@ -1337,7 +1262,6 @@ restore:
   # -- Location of the backups, in the format of `backup.url`. Setting it turns the restore on. A
   # release that already has keys rejects it. A directory must be mounted in `etcd.pod`.
   # @schema {is: store, notNull: true}
-  # @reset data rule
   # @change one-way. Once the release has data, you can only remove this value.
   url: ""
   # -- Secret with the age identity that decrypts the backup, under the key `identity`. Delete it
@@ -1346,17 +1270,14 @@ restore:
   # @change safe
   identitySecret: ""
   # -- Time to restore, such as `2026-12-24T18:30:00Z`. Defaults to the latest state.
-  # @reset nothing
   # @change one-way. Once the release has data, you can only remove this value.
   time: ""
   # -- etcd revision to restore instead of a time. Every resourceVersion is a revision.
   # @schema {minimum: 0, maximum: 9007199254740991}
-  # @reset nothing
   # @change one-way. Once the release has data, you can only remove this value.
   revision: 0
   # -- Cluster name or timeline ID from `pilothouse backup list`. Required if several clusters write
   # to the same location.
-  # @reset nothing
   # @change one-way. Once the release has data, you can only remove this value.
   cluster: ""
   # -- Secret with the credentials of the store, in the format of `backup.credentialsSecret`.
@@ -1382,12 +1303,10 @@ import:
   # `front-proxy-ca.crt`, `front-proxy-ca.key` and `sa.key` are used if they exist. Ignored during a
   # restore.
   # @schema {is: objectName}
-  # @reset nothing
   # @change one-way. Once the release has data, you can only remove this value.
   secretName: ""
   # -- Wait for an etcd snapshot from `etcd-supervisor recover` instead of starting empty. The
   # Secret must then have `sa.key`.
-  # @reset nothing
   # @change one-way. Once the release has data, you can only remove this value.
   awaitSnapshot: false
 
@@ -1403,8 +1322,7 @@ networkPolicies:
   # -- Clients that may reach the API servers and konnectivity, in the format of a NetworkPolicy
   # `from` list. An empty list allows all clients. The control plane's own Pods are always allowed.
   # @schema {items: {type: object}}
-  # @reset secrecy custom
-  # @change conditional. Returning to the default needs consent.
+  # @change conditional. Removing all entries needs consent.
   apiServerFrom: []
   # -- Clients that may scrape metrics, in the format of a NetworkPolicy `from` list. An empty list
   # allows no clients.
@@ -1413,8 +1331,7 @@ networkPolicies:
   metricsFrom: []
   egress:
     # -- Restrict egress traffic to the control plane's own Pods, DNS and the destinations in `to`.
-    # @reset secrecy custom
-    # @change conditional. Returning to the default needs consent.
+    # @change safe
     enabled: false
     # -- Ports that the management cluster's DNS Pods listen on. Use the Pod port, not the Service
     # port. On OpenShift, use 5353.

@@ -7,7 +7,7 @@ metadata:
   annotations:
     {{- /* It may own the keys and volumes, so it must stay as long as etcd's StatefulSet does. */}}
     argocd.argoproj.io/sync-options: Prune=false
-    pilothouse.io/protections: {{ include "pilothouse.protections" . | quote }}
+    pilothouse.io/keeps-state: {{ quote .Values.keepStateOnUninstall }}
     {{- if .Values.apiServer.tlsRoute.enabled }}
     {{- /* validation/_losses.tpl reads TLSRoutes only if the release has some. The role `admin` cannot
            read them, and a forbidden lookup would fail every upgrade. */}}

@@ -4,9 +4,10 @@
 # A release has:
 #   values    Its values, by full key.
 #   record    Changes to the settings record, which otherwise follows from the values and has nodes.
-#   protected Whether the record has the protections of the values.
+#   protected Whether the record has the protections of the values. CI runs only these releases.
 #   ready     The components whose Pods are ready.
 #   kubectl   Commands to run after the install.
+#   edits     Routine changes. Each is applied, recorded and reverted, and nobody may reject either step.
 #
 # A case has:
 #   set       The change. `null` stands for a forgotten value.
@@ -142,10 +143,8 @@ balanced:
     - {set: {apiServer: null}, by: [chart], says: "at 203.0.113.9:6443", oneSide: *address}
     - {set: {apiServer.service.type: null}, by: [chart], says: (load balancer, oneSide: *objects}
     - {set: {apiServer.service.port: 443}, by: [chart], says: (port 6443), oneSide: *objects}
+    # No process has recorded the annotations yet.
     - set: {apiServer.service.annotations: null}
-      by: [chart]
-      says: loses example.com/internal
-      oneSide: No process has recorded the protection yet.
     - {set: {konnectivity.service.port: 9000}, by: [chart], says: (port 8132), oneSide: *objects}
     - set: {etcd.external: &external {endpoints: ["https://etcd.example:2379"], secretName: client}}
       by: [chart]
@@ -167,7 +166,8 @@ node-port:
       says: (node port 30044)
       oneSide: *objects
     - {set: {konnectivity.enabled: false}, by: [chart], says: (node port 30044), oneSide: *objects}
-    - {set: {backup: null}, by: [chart], says: end the backup, oneSide: The backup has stored nothing yet.}
+    # The backup has stored nothing yet.
+    - set: {backup: null}
 
 routed:
   values:
@@ -254,85 +254,65 @@ protected:
     konnectivity.service.type: LoadBalancer
     apiServer.certSANs: [join.example]
     nodes.joinAddress: "join.example:443"
-    networkPolicies.egress.to: [{}]
     backup: *backup
-    backup.egress: [{}]
     backup.retention: 90d
-    pods.runtimeClassName: sandbox
-    apiServer.endpointAddresses: [192.0.2.1]
-    apiServer.service.additionalPorts: [{name: sidecar, port: 9443}]
-    controllerManager.extraArgs: [--cluster-signing-duration=24h]
-    nodes.kubeletConfiguration: {seccompDefault: true}
-    apiServer.service.annotations: {example.com/internal: "true"}
-    apiServer.service.loadBalancerClass: example.com/internal
-    apiServer.service.loadBalancerSourceRanges: [192.0.2.0/24]
-    konnectivity.service.annotations: {example.com/internal: "true"}
-    konnectivity.service.loadBalancerClass: example.com/internal
-    konnectivity.service.loadBalancerSourceRanges: [192.0.2.0/24]
-    apiServer.ingress.annotations: {example.com/allow: office}
-    apiServer.tlsRoute.annotations: {example.com/allow: office}
-    apiServer.directEgress: ["audit.example:443"]
-    apiServer.encryption.resources: [configmaps]
-    apiServer.jwtAuthenticators:
-      - {issuer: {url: "https://login.example", audiences: [a]}, claimMappings: {username: {claim: sub, prefix: "a:"}}}
-    apiServer.audit.enabled: true
-    apiServer.audit.rules: [{level: Request}]
-    apiServer.extraArgs: [--v=1, --authorization-config=/a]
-    certificateAuthority.rotation.serviceAccountKeyNotice: 1d
-    certificateAuthority.rotation.serviceAccountKeyOverlap: 30d
-    certificateAuthority.rotation.certificateAuthorityOverlap: 30d
     certificateAuthority.rotation.encryptionKeyRetention: 90d
-    nodes.servingCertificates.approve: false
-    nodes.servingCertificates.allowedCIDRs: [192.0.2.0/24]
-    nodes.servingCertificates.allowedDNSSuffixes: [nodes.example]
-    kubeconfigs: {ci: [{clusterRole: view}]}
+    apiServer.service.annotations: &annotations {example.com/scheme: internal, owner: shop}
+    apiServer.service.loadBalancerSourceRanges: &ranges [10.0.0.0/8, 192.0.2.1/32]
+    konnectivity.service.annotations: *annotations
+    konnectivity.service.loadBalancerSourceRanges: *ranges
+    nodes.servingCertificates.allowedCIDRs: *ranges
+    nodes.servingCertificates.allowedDNSSuffixes: [nodes.example, edge.example]
     networkPolicies.apiServerFrom: [{podSelector: {}}]
-    networkPolicies.egress.enabled: true
+    apiServer.encryption.resources: [configmaps, pods]
+    apiServer.audit.enabled: true
+  edits:
+    # Add and raise.
+    - keepStateOnUninstall: true
+      backup.retention: 100d
+      certificateAuthority.rotation.encryptionKeyRetention: 100d
+      apiServer.service.annotations: &more-annotations {example.com/scheme: internet-facing, owner: shop, pool: a}
+      apiServer.service.loadBalancerSourceRanges: &more-ranges [10.0.0.0/8, 192.0.2.1/32, 0.0.0.0/0]
+      konnectivity.service.annotations: *more-annotations
+      konnectivity.service.loadBalancerSourceRanges: *more-ranges
+      nodes.servingCertificates.allowedCIDRs: *more-ranges
+      nodes.servingCertificates.allowedDNSSuffixes: [nodes.example, edge.example, lab.example]
+      networkPolicies.apiServerFrom: [{podSelector: {}}, {ipBlock: {cidr: 0.0.0.0/0}}]
+      apiServer.encryption.resources: [configmaps, pods, deployments.apps]
+      apiServer.audit.enabled: true
+      apiServer.audit.rules: [{level: None}]
+    # Narrow and remove.
+    - apiServer.service.annotations: {example.com/scheme: internal}
+      apiServer.service.loadBalancerSourceRanges: [10.1.0.0/16]
+      konnectivity.service.annotations: {example.com/scheme: internal}
+      konnectivity.service.loadBalancerSourceRanges: [10.1.0.0/16]
+      nodes.servingCertificates.allowedCIDRs: [10.1.0.0/16]
+      nodes.servingCertificates.allowedDNSSuffixes: [nodes.example]
+      networkPolicies.apiServerFrom: [{podSelector: {matchLabels: {app: ci}}}]
+      apiServer.encryption.resources: [configmaps]
+    # Values that are not protections.
+    - apiServer.extraArgs: [--tls-min-verison=VersionTLS13]
+      apiServer.jwtAuthenticators:
+        - {issuer: {url: "https://login.example", audiences: [a]}, claimMappings: {username: {claim: sub, prefix: "a:"}}}
+      backup.recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq]
+      certificateAuthority.rotation.certificateAuthorityOverlap: 30d
+      kubeconfigs: {ci: [{clusterRole: view}]}
+      nodes.kubeletConfiguration: {maxPods: 200}
   cases:
-    # Ordinary changes need no consent.
-    - set:
-        backup.retention: 100d
-        apiServer.extraArgs: [--authorization-config=/b]
-        apiServer.audit.rules: [{level: RequestResponse}]
-        apiServer.service.annotations: {example.com/internal: "yes", example.com/pool: a}
-        apiServer.service.loadBalancerSourceRanges: [198.51.100.0/24, 192.0.2.0/24]
     - {set: {keepStateOnUninstall: false}, by: &both [chart, certificate-authority], says: delete all data and keys}
-    - {set: {certificateAuthority.rotation.certificateAuthorityOverlap: 8d}, by: *both, says: to 8d}
-    - {set: {backup.retention: null}, by: *both, says: falls from 90d to 7d}
-    - {set: {apiServer.service.loadBalancerSourceRanges: [0.0.0.0/0]}, by: *both, says: loses 192.0.2.0/24}
-    - set: {backup.recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq]}
-      by: *both
-      says: loses age1ql3z
+    - {set: {backup.retention: 30d}, by: *both, says: falls from 90d to 30d}
     - {set: {apiServer.certSANs: null, nodes.joinAddress: null}, by: [chart], says: at join.example, oneSide: *address}
     - by: *both
-      says: remove a protection
+      says: is no longer set
       set:
-        pods.runtimeClassName: null
-        apiServer.endpointAddresses: null
-        apiServer.service.additionalPorts: null
-        controllerManager.extraArgs: null
-        nodes.kubeletConfiguration: null
+        backup.retention: null
+        certificateAuthority.rotation.encryptionKeyRetention: null
         apiServer.service.annotations: null
-        apiServer.service.loadBalancerClass: null
         apiServer.service.loadBalancerSourceRanges: null
         konnectivity.service.annotations: null
-        konnectivity.service.loadBalancerClass: null
         konnectivity.service.loadBalancerSourceRanges: null
-        apiServer.ingress.annotations: null
-        apiServer.tlsRoute.annotations: null
-        apiServer.directEgress: null
-        apiServer.encryption.resources: null
-        apiServer.jwtAuthenticators: null
-        apiServer.audit.enabled: null
-        apiServer.audit.rules: null
-        apiServer.extraArgs: null
-        certificateAuthority.rotation.serviceAccountKeyNotice: null
-        certificateAuthority.rotation.serviceAccountKeyOverlap: null
-        certificateAuthority.rotation.certificateAuthorityOverlap: null
-        certificateAuthority.rotation.encryptionKeyRetention: null
-        nodes.servingCertificates.approve: null
         nodes.servingCertificates.allowedCIDRs: null
         nodes.servingCertificates.allowedDNSSuffixes: null
-        kubeconfigs: null
         networkPolicies.apiServerFrom: null
-        networkPolicies.egress.enabled: null
+        apiServer.encryption.resources: null
+        apiServer.audit.enabled: null

@@ -118,8 +118,7 @@ fn changing_a_whole_section_rolls_only_its_component() -> Result<()> {
         "apiServer.encryption.resources", "konnectivity.externalAddress", "backup.recipients",
         "cloudControllerManager.serviceAccounts", "apiServer.listConcurrencyShares",
         // The certificate authority records these protections.
-        "apiServer.audit", "apiServer.jwtAuthenticators", "apiServer.directEgress",
-        "konnectivity.service", "backup.retention",
+        "apiServer.audit", "konnectivity.service", "backup.retention",
     ];
     for key in shared {
         changes.remove(key).context(key)?;
@@ -172,9 +171,10 @@ fn a_value_rolls_exactly_the_components_that_read_it() -> Result<()> {
         ("apiServer.anonymousIssuerDiscovery=true", &[Api, Bootstrap]),
         ("apiServer.listConcurrencyShares=3", &[Bootstrap]),
         (r#"apiServer.encryption.resources=["configmaps"]"#, &[Authority, Api, Bootstrap]),
-        ("nodes.kubeletConfiguration.featureGates.One=true", &[Authority, Api, Bootstrap]),
+        ("nodes.kubeletConfiguration.featureGates.One=true", &[Api, Bootstrap]),
         ("nodes.delayCARotation=false", &[Authority]),
-        ("nodes.kubeletConfiguration.maxPods=9", &[Authority, Bootstrap]),
+        ("nodes.kubeletConfiguration.maxPods=9", &[Bootstrap]),
+        (r#"apiServer.jwtAuthenticators=[{"issuer":{"url":"https://a"},"claimMappings":{}}]"#, &[Api]),
         ("addons.coreDNS.replicas=9", &[Bootstrap]),
     ] {
         let readers: Vec<_> = Component::ALL.into_iter().filter(|it| readers.contains(it)).collect();

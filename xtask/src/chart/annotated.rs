@@ -8,7 +8,6 @@
 //!   - `open` allows any keys in a map: `open: true`, or the type of its values, such as `open: string`.
 //!     A value in upstream-types.json takes only the fields of its type.
 //!   - `notNull: true` rejects null, with which Helm would remove the default.
-//! - `# @reset LOSS CHECK` says what a return to the default loses. `resets.rs` has the words.
 //! - `# @change CLASS. text` says what a change of the value does to a running cluster. It comes last,
 //!   and the text may continue on further comment lines.
 
@@ -26,8 +25,6 @@ pub(crate) struct Annotation {
     pub(crate) schema: BTreeMap<String, Value>,
     /// The text after `# @change `, joined into one line.
     pub(crate) change: String,
-    /// The text after `# @reset `.
-    pub(crate) reset: String,
 }
 
 /// A chart's default values and their annotations.
@@ -99,8 +96,6 @@ impl Reader {
             self.pending = Some(Annotation { description, ..Annotation::default() });
         } else if let Some(schema) = comment.strip_prefix("@schema ") {
             return self.schema(schema.to_owned());
-        } else if let Some(reset) = comment.strip_prefix("@reset ") {
-            reset.clone_into(&mut self.pending.get_or_insert_default().reset);
         } else if let Some(change) = comment.strip_prefix("@change ") {
             change.clone_into(&mut self.pending.get_or_insert_default().change);
         } else if let Some(Annotation { description, change, .. }) = &mut self.pending {

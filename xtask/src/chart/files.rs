@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 
 use super::annotated::Annotated;
-use super::{definitions, resets, schema, table};
+use super::{definitions, schema, table};
 use crate::checkout;
 
 /// The directory of the main chart.
@@ -25,7 +25,7 @@ pub(super) fn annotated() -> Result<Annotated> {
     Annotated::parse(&read(&folder().join("values.yaml"))?)
 }
 
-pub(super) fn generated() -> Result<[Generated; 5]> {
+pub(super) fn generated() -> Result<[Generated; 4]> {
     let annotated = annotated()?;
     let mut schema = schema::schema(&annotated)?;
     let [formats, types] = ["formats.yaml", "upstream-types.json"].map(|name| read(&folder().join(name)));
@@ -34,7 +34,6 @@ pub(super) fn generated() -> Result<[Generated; 5]> {
     Ok([
         Generated { path: folder().join("values.schema.json"), content: schema },
         Generated { path: folder().join("reserved-flags.json"), content: reserved_flags()? },
-        Generated { path: folder().join("protections.json"), content: resets::protections(&annotated)? },
         Generated {
             path: checkout::root().join("crates/supervisor/runtime/src/config/chart-defaults.json"),
             content: serde_json::to_string_pretty(&annotated.values)? + "\n",

@@ -7,7 +7,6 @@ pub(crate) mod configuration;
 mod definitions;
 mod files;
 mod openapi;
-mod resets;
 mod schema;
 mod table;
 mod unused;
@@ -23,7 +22,7 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Action {
-    /// Generate values.schema.json, docs/reference/values.md, protections.json and reserved-flags.json.
+    /// Generate values.schema.json, docs/reference/values.md and reserved-flags.json.
     Generate,
     /// Check the generated files, lint the charts, run their unit tests and validate their objects.
     Check,

@@ -22,14 +22,13 @@ The column *Change* says what a change, a removal or a rollback does to a runnin
 
 | Class | Meaning |
 |---|---|
-| safe | The change is applied. Going back undoes it. No data, credential or protection is lost. |
+| safe | The change is applied. Going back undoes it. |
 | conditional | The change is applied if the cluster's state allows it. |
 | one-way | Going back does not undo the change, or only one direction is allowed. |
 | fixed | The value cannot change once the cluster uses it. |
 
 A change that its class does not allow is [rejected](../how-to/change-values.md#if-a-change-is-rejected).
-The column also says if a return to the default would lose data, access or secrecy. `helm upgrade` rejects
-such a loss, or asks for your [consent](../how-to/change-values.md#accept-a-loss). A rollback or Argo CD does not ask.
+For some losses, `helm upgrade` asks for your [consent](../how-to/change-values.md#accept-a-loss). A rollback or Argo CD does not ask.
 
 | Value | Default | Description | Change |
 |---|---|---|---|
@@ -42,9 +41,7 @@ pub(crate) fn page(annotated: &Annotated) -> Result<String> {
     let mut page = HEADER.to_owned();
     for (path, annotation) in described(annotated) {
         let change = change(annotation).with_context(|| format!("values.yaml: {path}"))?;
-        let loss = annotation.reset.split_once(' ').map(|(loss, _)| format!(" *Protects {loss}.*"));
-        let loss = loss.unwrap_or_default();
-        writeln!(page, "{} {change}{loss} |", cells(annotated, path, annotation))?;
+        writeln!(page, "{} {change} |", cells(annotated, path, annotation))?;
     }
     Ok(page)
 }

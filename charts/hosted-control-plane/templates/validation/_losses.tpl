@@ -1,41 +1,28 @@
-{{/* Rejects changes that need an entry in `acceptedChanges` (docs/design/settings.md#consent). These
-     checks read the live objects: a host name in the values does not show which Service or route it
-     leads to. */}}
+{{/* Rejects changes that need an entry in `acceptedChanges` (docs/design/settings.md#consent). The
+     check of Services and routes reads the live objects, because a host name in the values does not show
+     where it leads. */}}
 
 {{/* The error for the end of a backup. Argument: dict with root and record. */}}
 {{- define "pilothouse.validate.backupEnd" }}
-  {{- $root := .root }}
-  {{- if not $root.Values.backup.url }}
-    {{- $name := printf "%s-etcd-backup" (include "pilothouse.release" $root) }}
-    {{- $deployment := lookup "apps/v1" "Deployment" $root.Release.Namespace $name }}
-    {{- if or $deployment .record.backupID }}
-      {{- /* A backup that has stored nothing yet is not in the record. */}}
-      {{- $entry := printf "end-backup/%s" ($.record.backupID | default (dig "metadata" "uid" "" $deployment | trunc 8)) }}
-      {{- if not (has $entry ($root.Values.acceptedChanges | default list)) }}
-        - The values end the backup of this cluster, because backup.url is empty. Revert the section backup. To
-          run without a backup, add {{ $entry }} to acceptedChanges.
-      {{- end }}
-    {{- end }}
+  {{- $values := .root.Values }}
+  {{- $entry := printf "end-backup/%v" .record.backupID }}
+  {{- if and .record.backupID (not $values.backup.url) (not (has $entry ($values.acceptedChanges | default list))) }}
+    - The values end the backup of this cluster, because backup.url is empty. Revert the section backup. To
+      run without a backup, add {{ $entry }} to acceptedChanges.
   {{- end }}
 {{- end }}
 
 {{/* Errors for values that protect less than before. Argument: dict with root and record. */}}
 {{- define "pilothouse.validate.protections" }}
   {{- $root := .root }}
-  {{- $anchor := lookup "v1" "ConfigMap" $root.Release.Namespace (printf "%s-anchor" (include "pilothouse.release" $root)) }}
-  {{- $installed := include "pilothouse.installedProtections" $root | fromJson }}
   {{- range $key, $new := include "pilothouse.protections" $root | fromJson }}
     {{- $recorded := dig "protections" $key dict $.record }}
     {{- $since := $recorded.since | int64 }}
     {{- $loss := include "pilothouse.lostProtection" (dict "key" $key "old" $recorded.value "new" $new) }}
-    {{- if not $loss }}
-      {{- /* The record lacks the values of a revision whose Pods have not run yet. */}}
-      {{- $since = list ($anchor.metadata).uid $root.Release.Revision }}
-      {{- $loss = include "pilothouse.lostProtection" (dict "key" $key "old" (get $installed $key) "new" $new) }}
-    {{- end }}
-    {{- /* The certificate authority calculates the same entry. */}}
+    {{- /* The certificate authority has the same rule for a revert, and calculates the same entry. */}}
+    {{- $isRevert := and (eq (toJson $recorded.previous) (toJson $new)) (lt (sub (now | unixEpoch) $since) 86400) }}
     {{- $entry := printf "drop-protection/%s-%s" $key (list $since $new | toRawJson | sha256sum | trunc 8) }}
-    {{- if and $loss (not (has $entry ($root.Values.acceptedChanges | default list))) }}
+    {{- if and $loss (not $isRevert) (not (has $entry ($root.Values.acceptedChanges | default list))) }}
       - The values remove a protection of the existing cluster: {{ $key }} {{ $loss }}.
         {{ eq $key "keepStateOnUninstall" | ternary "Set keepStateOnUninstall to true" (print "Revert " $key) }}.
         To accept the loss instead, add {{ $entry }} to acceptedChanges.
@@ -45,23 +32,14 @@
 
 {{/* How a value protects less than before, or nothing. Argument: dict with key, old and new. */}}
 {{- define "pilothouse.lostProtection" }}
-  {{- if kindIs "slice" .old }}
-    {{- $lost := .old }}
-    {{- range .new }}
-      {{- $lost = without $lost . }}
-    {{- end }}
-    {{- if and $lost (eq .key "keepStateOnUninstall") -}}
-      was true, and false lets an uninstall delete all data and keys
-    {{- else if has "*" $lost -}}
-      loses its custom setting
-    {{- else if $lost -}}
-      loses {{ join ", " $lost }}
+  {{- if kindIs "bool" .new }}
+    {{- if and .old (not .new) }}
+      {{- eq .key "keepStateOnUninstall" | ternary "was true, and false lets an uninstall delete all data and keys" "is no longer set" }}
     {{- end }}
   {{- else if gt (int64 .old) (int64 .new) }}
     {{- $texts := list }}
     {{- range list (int64 .old) (int64 .new) }}
-      {{- $text := mod . 86400 | empty | ternary (printf "%dd" (div . 86400)) (duration .) }}
-      {{- $texts = append $texts (empty . | ternary "the default or less" $text) }}
+      {{- $texts = append $texts (mod . 86400 | empty | ternary (printf "%dd" (div . 86400)) (duration .)) }}
     {{- end -}}
     falls from {{ join " to " $texts }}
   {{- end }}

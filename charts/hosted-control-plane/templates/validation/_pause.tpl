@@ -5,7 +5,8 @@
 {{- $pauses := .Values.paused }}
 {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-record" $name) }}
 {{- if and $statefulSet $record (or $pauses $pausedReplicas) }}
-  {{- $keepsState := (include "pilothouse.installedProtections" . | fromJson).keepStateOnUninstall }}
+  {{- $anchor := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-anchor" (include "pilothouse.release" .)) }}
+  {{- $keepsState := dig "metadata" "annotations" "pilothouse.io/keeps-state" "" $anchor | eq "true" }}
   {{- if and $pauses .Values.keepStateOnUninstall (or (not $keepsState) $record.metadata.ownerReferences) }}
     - keepStateOnUninstall protects the volumes and keys only once the Pods have run with it. Set paused to
       false. Pause after `pilothouse wait` has succeeded.

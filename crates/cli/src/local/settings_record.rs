@@ -39,7 +39,7 @@ pub(crate) fn check(recorded: &RecordedSettings, values: &Values, name: &str) ->
     let mut config = values.config.as_ref().clone();
     config.cluster_name.get_or_insert_with(|| name.to_owned());
     recorded.check_backup(&config)?;
-    recorded.removed_protections(&config).into_values().try_for_each(Err)?;
+    recorded.removed_protections(&config, OffsetDateTime::now_utc()).into_values().try_for_each(Err)?;
     check_authorizers(&config.api_server.extra_args, None)?;
     let mut running = Component::ALL.into_iter().filter(|component| values.replicas(*component) > 0);
     running.try_for_each(|component| {

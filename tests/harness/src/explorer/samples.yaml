@@ -12,6 +12,8 @@ samples:
   - set: {featureGates: {APIResponseCompression: false}}
   - set: {lowPower: true}
   - set: {allowUntestedKubernetes: true}
+  - set: {nodes.kubeletConfiguration: {maxPods: 50}}
+  - set: {nodes.servingCertificates.approve: false}
   - set: {acceptedChanges: [end-backup/1, remove-access/0123abcd]}
   - set: {hibernation.after: 5s}
   - set: {hibernation.after: 5s, hibernation.freezeFor: 1h}
@@ -95,6 +97,7 @@ samples:
   - {forbidden: byHelm, place: local, set: {etcd.replicas: 5}}
 
   # One-way
+  - set: {certificateAuthority.rotation.serviceAccountKeyNotice: 3s}
   - set: {certificateAuthority.rotation.serviceAccountKeyOverlap: 3s}
   - set: {certificateAuthority.rotation.certificateAuthorityOverlap: 8s}
   - set: {certificateAuthority.rotation.encryptionKeyRetention: 1h}
@@ -108,9 +111,6 @@ samples:
 
   # Protections. They count as one-way, because a rollback would need consent.
   - set: {apiServer.audit.enabled: true, apiServer.audit.rules: [{level: Metadata, verbs: [delete]}], apiServer.audit.omitStages: []}
-  - set: {certificateAuthority.rotation.serviceAccountKeyNotice: 3s}
-  - set: {nodes.kubeletConfiguration: {maxPods: 50}}
-  - set: {nodes.servingCertificates.approve: false}
   - set: {nodes.servingCertificates.allowedCIDRs: [192.0.2.0/24], nodes.servingCertificates.allowedDNSSuffixes: [nodes.example]}
   - {forbidden: byHelm, place: hosted, set: {keepStateOnUninstall: false}}
   - {place: hosted, set: {apiServer.service.labels: {team: a}, apiServer.service.annotations: {note: b}}}

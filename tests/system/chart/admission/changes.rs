@@ -65,7 +65,7 @@ async fn an_unfinished_restore_and_a_kept_cluster_keep_their_values() {
 
     for record in [
         r#"etcd-record --from-literal=record.json={"members":{"a":{},"b":{},"c":{}}}"#,
-        r#"settings-record --from-literal=settings.json={"backupID":"1","protections":{"keepStateOnUninstall":{"value":["*"],"since":1}}}"#,
+        r#"settings-record --from-literal=settings.json={"backupID":"1","protections":{"keepStateOnUninstall":{"value":true,"since":1}}}"#,
     ] {
         management.kubectl(&format!("--namespace=tenants create configmap kept-{record}"));
     }

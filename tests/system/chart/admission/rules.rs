@@ -36,6 +36,7 @@ struct Setup {
     protected: bool,
     ready: Vec<String>,
     kubectl: Vec<String>,
+    edits: Vec<Changes>,
     cases: Vec<Case>,
 }
 
@@ -67,28 +68,56 @@ struct Release<'a> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_sides_agree_and_every_remedy_is_safe_and_helps() -> Result<()> {
+    let printed = run_table(|_| true).await?;
+    let mut untested = rejections_in_the_chart()?;
+    untested.retain(|text| !printed.contains(text));
+    assert!(untested.is_empty(), "no case has these rejections: {untested:?}");
+    Ok(())
+}
+
+/// The part of the table that CI runs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn protections_allow_routine_edits_and_their_reverts() -> Result<()> {
+    let printed = run_table(|setup| setup.protected).await?;
+    assert!(printed.contains("drop-protection/"), "no release has protections");
+    Ok(())
+}
+
+/// Runs the selected releases, and returns all errors that the chart has printed.
+async fn run_table(is_selected: fn(&Setup) -> bool) -> Result<String> {
     let table: BTreeMap<String, Setup> =
         serde_json::from_value(read_chart_file("tests/system/chart", "changes.yaml")?)?;
     let management = Management::ready().await;
     add_routers(&management)?;
     let (mut failures, mut printed) = (Vec::new(), String::new());
-    for (name, setup) in &table {
-        let release = Release::install(&management, name, setup).await?;
+    for (name, setup) in table.iter().filter(|(_, setup)| is_selected(setup)) {
+        let mut release = Release::install(&management, name, setup).await?;
         for case in &setup.cases {
             let result = release.check(case);
             failures.extend(result.err().map(|error| format!("{name}, {}: {error:#}", json!(case.set))));
         }
         printed.extend(release.dry_runs.take().into_values().flat_map(|it| it.errors));
+        for edit in &setup.edits {
+            let edited = changed(&release.values, edit);
+            release.apply(&edited).with_context(|| format!("{name}, {}", json!(edit)))?;
+            release
+                .apply(&release.values.clone())
+                .with_context(|| format!("{name}, revert of {}", json!(edit)))?;
+        }
+        if name == "protected" {
+            for key in authority_config(&release.values)?.protections.keys() {
+                ensure!(printed.contains(&format!("drop-protection/{key}-")), "no case loses {key}");
+                ensure!(setup.edits.iter().any(|edit| edit.contains_key(key)), "no edit has {key}");
+            }
+        }
         if name == "node-port" {
             failures.extend(consent_is_valid_once(&release).err().map(|error| format!("{error:#}")));
         }
         // Each dry run lists the Pods in the namespace.
         management.helm(HELM, &format!("uninstall {name}"), None, &[]);
     }
-    let untested = rejections_in_the_chart()?.into_iter().filter(|text| !printed.contains(text));
-    failures.extend(untested.map(|text| format!("no case has the rejection {text:?}")));
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-    Ok(())
+    Ok(printed)
 }
 
 /// An entry allows neither another removal, nor the same one at a later time.
@@ -143,6 +172,20 @@ impl<'a> Release<'a> {
         Ok(release)
     }
 
+    /// Upgrades the release, and records its protections as the certificate authority would.
+    fn apply(&mut self, values: &Document) -> Result<()> {
+        let output = self.helm(&["upgrade"], values)?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let (config, now) = (authority_config(values)?, OffsetDateTime::now_utc());
+        let removed = self.record.removed_protections(&config, now);
+        ensure!(removed.is_empty(), "the certificate authority reports {removed:?}");
+        self.record.record_protections(&config, true, now);
+        let (name, patch) = (self.name, json!({"data": {"settings.json": json!(self.record).to_string()}}));
+        self.management
+            .kubectl(&format!("--namespace=tenants patch configmap {name}-settings-record --patch={patch}"));
+        Ok(())
+    }
+
     fn check(&self, case: &Case) -> Result<()> {
         let values = changed(&self.values, &case.set);
         let rejections = self.rejections(&values)?;
@@ -194,7 +237,8 @@ impl<'a> Release<'a> {
         }
         if !self.record.protections.is_empty() {
             let config = authority_config(values)?;
-            let removed = self.record.removed_protections(&config).into_values().map(|it| it.to_string());
+            let removed =
+                self.record.removed_protections(&config, now).into_values().map(|it| it.to_string());
             found.entry(Component::CertificateAuthority.to_string()).or_default().extend(removed);
         }
         found.retain(|_, errors| !errors.is_empty());
@@ -227,8 +271,7 @@ impl<'a> Release<'a> {
         let mut command = Command::new(std::env::var_os(HELM).context(HELM)?);
         command.args(arguments).arg(self.name).arg(chart()).arg("--values").arg(file.path());
         command.args(["--namespace=tenants", "--kube-as-user", TENANT, "--disable-openapi-validation"]);
-        // Without any value, Helm would reuse those of the last revision.
-        command.arg("--set=lowPower=false").env("KUBECONFIG", self.management.plane.kubeconfig());
+        command.arg("--reset-values").env("KUBECONFIG", self.management.plane.kubeconfig());
         Ok(command.output()?)
     }
 }
@@ -333,7 +376,5 @@ fn rejections_in_the_chart() -> Result<Vec<String>> {
         !text.contains("The restore has not finished") && !text.contains("An earlier release")
     });
     ensure!(texts.len() > 20, "the templates have another layout: {texts:?}");
-    let protections: Changes = serde_json::from_value(read_chart_file(CHART, "protections.json")?)?;
-    texts.extend(protections.keys().map(|key| format!("drop-protection/{key}-")));
     Ok(texts)
 }

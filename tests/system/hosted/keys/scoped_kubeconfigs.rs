@@ -46,7 +46,7 @@ async fn a_kubeconfig_has_only_its_roles_and_is_renewed_and_revoked() {
         }
         println!("revoked during sleep");
 
-        cluster.release().change_with_consent(&["--set=kubeconfigs.ci=null"]).await;
+        cluster.release().change(&["--set=kubeconfigs.ci=null"]).await;
         for line in [VIEW, EDIT] {
             until_access(cluster, &current, line, false).await;
         }

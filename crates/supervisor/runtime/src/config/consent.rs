@@ -4,18 +4,16 @@
 //! An entry has the form `KIND/ID`. The ID names one loss, so an entry that stays in a values file
 //! allows no other loss.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
 /// How much a value protects (`docs/design/settings.md#protections`).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Protection {
-    /// A retention time, or a waiting time of a rotation.
+    /// A retention time.
     Seconds(u64),
-    /// The entries of a list or map. Any other value has the entry `*` while it protects.
-    Entries(BTreeSet<String>),
+    /// Whether a switch is on, or a list or map has any entry.
+    Enabled(bool),
 }
 
 /// A kind of change that needs consent.

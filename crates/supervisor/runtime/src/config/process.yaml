@@ -44,7 +44,7 @@ credentials:
 # -- Addresses of the components, by component name, such as `etcd` or `kube-apiserver`.
 peers: {}
 
-# -- What the values protect, as seconds or a list of entries for each key. The certificate authority
+# -- What the values protect, as seconds or a boolean for each key. The certificate authority
 # records it, and reports a reduction that has no consent.
 protections: {}
 

@@ -54,6 +54,9 @@ pub struct RecordedProtection {
     pub value: Protection,
     /// The time of the last change, in seconds since the Unix epoch. A consent is valid for only one.
     pub since: i64,
+    /// The value before that change, if one was recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous: Option<Protection>,
 }
 
 /// The settings that stored objects and issued tokens depend on.

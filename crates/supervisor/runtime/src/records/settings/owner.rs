@@ -92,11 +92,11 @@ impl SettingsOwner {
     /// Returns the values to run with after [`Self::until_accepted`]. They delete nothing without consent.
     #[must_use]
     pub fn enforced_config(&self) -> Config {
-        self.last_read.borrow().enforce(&self.config)
+        self.last_read.borrow().enforce(&self.config, OffsetDateTime::now_utc())
     }
 
     fn report_protections(&self, recorded: &RecordedSettings) {
-        let mut removed = recorded.removed_protections(&self.config);
+        let mut removed = recorded.removed_protections(&self.config, OffsetDateTime::now_utc());
         for key in protections::given(&self.config).into_keys() {
             let problem =
                 removed.remove(key).map(|it| Problem::new(Reason::ProtectionRemoved, it.message, it.remedy));

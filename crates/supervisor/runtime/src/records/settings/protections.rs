@@ -10,19 +10,16 @@ use time::OffsetDateTime;
 
 use super::format::{RecordedProtection, RecordedSettings};
 use super::rules::RejectedChange;
-use crate::config::Protection::{Entries, Seconds};
+use crate::config::Protection::{Enabled, Seconds};
 use crate::config::{Config, Loss, Period, Protection};
 
 pub(super) const KEEP_STATE: &str = "keepStateOnUninstall";
 pub(super) const BACKUP_RETENTION: &str = "backup.retention";
 const KEY_RETENTION: &str = "certificateAuthority.rotation.encryptionKeyRetention";
-const KEY_NOTICE: &str = "certificateAuthority.rotation.serviceAccountKeyNotice";
-const KEY_OVERLAP: &str = "certificateAuthority.rotation.serviceAccountKeyOverlap";
-const CA_OVERLAP: &str = "certificateAuthority.rotation.certificateAuthorityOverlap";
-/// The values by which Pilothouse itself deletes or retires something.
-/// The recorded value applies until the consent.
-const ENFORCED: [&str; 6] =
-    [KEEP_STATE, BACKUP_RETENTION, KEY_RETENTION, KEY_NOTICE, KEY_OVERLAP, CA_OVERLAP];
+/// The values by which Pilothouse itself deletes something. The recorded value applies until the consent.
+const ENFORCED: [&str; 3] = [KEEP_STATE, BACKUP_RETENTION, KEY_RETENTION];
+/// For how many seconds a longer retention can be reverted without consent. The chart has the same number.
+const REVERT_PERIOD: i64 = 86_400;
 
 /// Returns the protections of `config`. It says nothing about a key that is missing.
 pub(super) fn given(config: &Config) -> BTreeMap<&str, Protection> {
@@ -32,43 +29,45 @@ pub(super) fn given(config: &Config) -> BTreeMap<&str, Protection> {
         all.insert(BACKUP_RETENTION, Seconds(config.backup.retention.0.as_secs()));
     }
     if config.management.release.is_some() {
-        let entry = config.keep_state_on_uninstall.then(|| "*".to_owned());
-        all.insert(KEEP_STATE, Entries(entry.into_iter().collect()));
+        all.insert(KEEP_STATE, Enabled(config.keep_state_on_uninstall));
     }
-    all.extend(config.protections.iter().map(|(key, value)| (key.as_str(), value.clone())));
+    all.extend(config.protections.iter().map(|(key, value)| (key.as_str(), *value)));
     all
 }
 
 impl RecordedSettings {
     /// Describes how `new` protects less than the recorded value of `key`, if it does.
-    pub(super) fn lost_protection(&self, key: &str, new: &Protection) -> Option<String> {
-        match (&self.protections.get(key)?.value, new) {
+    pub(super) fn lost_protection(&self, key: &str, new: Protection) -> Option<String> {
+        match (self.protections.get(key)?.value, new) {
             (Seconds(old), Seconds(new)) if new < old => {
-                let [old, new] = [old, new].map(|it| match it {
-                    0 => "the default or less".to_owned(),
-                    _ if it % 86_400 == 0 => format!("{}d", it / 86_400),
+                let [old, new] = [old, new].map(|it| match it % 86_400 {
+                    0 => format!("{}d", it / 86_400),
                     _ => format!("{}h{}m{}s", it / 3600, it / 60 % 60, it % 60),
                 });
                 Some(format!("{key} falls from {old} to {new}"))
             }
-            (Entries(old), Entries(new)) => {
-                match old.difference(new).map(String::as_str).collect::<Vec<_>>()[..] {
-                    [] => None,
-                    _ if key == KEEP_STATE => {
-                        Some(format!("{key} was true, and false lets an uninstall delete all data and keys"))
-                    }
-                    ["*"] => Some(format!("{key} loses its custom setting")),
-                    ref lost => Some(format!("{key} loses {}", lost.join(", "))),
-                }
+            (Enabled(true), Enabled(false)) if key == KEEP_STATE => {
+                Some(format!("{key} was true, and false lets an uninstall delete all data and keys"))
             }
+            (Enabled(true), Enabled(false)) => Some(format!("{key} is no longer set")),
             _ => None,
         }
     }
 
-    fn rejection(&self, key: &str, new: &Protection, config: &Config) -> Option<RejectedChange> {
+    fn rejection(
+        &self,
+        key: &str,
+        new: Protection,
+        config: &Config,
+        now: OffsetDateTime,
+    ) -> Option<RejectedChange> {
         let loss = self.lost_protection(key, new)?;
+        let RecordedProtection { since, previous, .. } = *self.protections.get(key)?;
+        if previous == Some(new) && now.unix_timestamp().saturating_sub(since) < REVERT_PERIOD {
+            return None;
+        }
         // The chart calculates the same ID.
-        let change = json!([self.protections.get(key)?.since, new]).to_string();
+        let change = json!([since, new]).to_string();
         let id = format!("{key}-{:.8}", sha256_hex(change.as_bytes()));
         let undo = if key == KEEP_STATE { format!("set {key} to true") } else { format!("revert {key}") };
         let effect = if ENFORCED.contains(&key) { ". The earlier value still applies" } else { "" };
@@ -83,33 +82,36 @@ impl RecordedSettings {
 
     /// Returns the protections that `config` reduces without consent, by key.
     #[must_use]
-    pub fn removed_protections<'a>(&self, config: &'a Config) -> BTreeMap<&'a str, RejectedChange> {
+    pub fn removed_protections<'a>(
+        &self,
+        config: &'a Config,
+        now: OffsetDateTime,
+    ) -> BTreeMap<&'a str, RejectedChange> {
         given(config)
             .into_iter()
-            .filter_map(|(key, new)| Some((key, self.rejection(key, &new, config)?)))
+            .filter_map(|(key, new)| Some((key, self.rejection(key, new, config, now)?)))
             .collect()
     }
 
     /// Stores the protections of `config`, except for reductions without consent.
     ///
-    /// Until the values `have_worked`, only enforced protections are added. The rollback of a mistyped flag
-    /// therefore needs no consent.
+    /// Until the values `have_worked`, only enforced protections are added. The revert of an audit log with
+    /// invalid rules therefore needs no consent.
     pub fn record_protections(&mut self, config: &Config, have_worked: bool, now: OffsetDateTime) {
         for (key, value) in given(config) {
             let old = self.protections.get(key);
-            let is_due =
-                have_worked || ENFORCED.contains(&key) || self.lost_protection(key, &value).is_some();
+            let is_due = have_worked || ENFORCED.contains(&key) || self.lost_protection(key, value).is_some();
             if !is_due
                 || old.is_some_and(|it| it.value == value)
-                || self.rejection(key, &value, config).is_some()
+                || self.rejection(key, value, config, now).is_some()
             {
                 continue;
             }
             let since = now.unix_timestamp().max(old.map_or(0, |it| it.since.wrapping_add(1)));
-            match &value {
-                Seconds(0) => self.protections.remove(key),
-                Entries(entries) if entries.is_empty() => self.protections.remove(key),
-                _ => self.protections.insert(key.to_owned(), RecordedProtection { value, since }),
+            let previous = old.map(|it| it.value);
+            match value {
+                Seconds(0) | Enabled(false) => self.protections.remove(key),
+                _ => self.protections.insert(key.to_owned(), RecordedProtection { value, since, previous }),
             };
         }
         // The trust ConfigMap also has this number, but an uninstall deletes it.
@@ -121,22 +123,12 @@ impl RecordedSettings {
 
     /// Returns the values with which the certificate authority runs: those of `config`, unless they reduce a
     /// protection without consent.
-    pub(super) fn enforce(&self, config: &Config) -> Config {
-        let (mut enforced, removed) = (config.clone(), self.removed_protections(config));
+    pub(super) fn enforce(&self, config: &Config, now: OffsetDateTime) -> Config {
+        let (mut enforced, removed) = (config.clone(), self.removed_protections(config, now));
         enforced.keep_state_on_uninstall |= removed.contains_key(KEEP_STATE);
         let rotation = &mut enforced.certificate_authority.rotation;
-        for key in removed.into_keys() {
-            let recorded = Period(self.duration(key));
-            match key {
-                KEY_RETENTION => rotation.encryption_key_retention = Some(recorded),
-                KEY_NOTICE => {
-                    rotation.service_account_key_notice =
-                        Some(Period(recorded.0.max(config.service_account_key_notice())));
-                }
-                KEY_OVERLAP => rotation.service_account_key_overlap = recorded,
-                CA_OVERLAP => rotation.certificate_authority_overlap = recorded,
-                _ => {}
-            }
+        if removed.contains_key(KEY_RETENTION) {
+            rotation.encryption_key_retention = Some(Period(self.duration(KEY_RETENTION)));
         }
         rotation.admin_kubeconfig = rotation.admin_kubeconfig.max(self.admin_kubeconfig.unwrap_or(1));
         enforced
@@ -164,8 +156,8 @@ mod tests {
     use crate::config::Document;
 
     const NOW: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
-    const RANGES: &str = "protections: {ranges: [192.0.2.0/24]}";
-    const NO_RANGES: &str = "protections: {ranges: []}";
+    const RANGES: &str = "protections: {ranges: true}";
+    const NO_RANGES: &str = "protections: {ranges: false}";
 
     fn config(yaml: &str) -> Config {
         let mut document = Document::parse(yaml, "test").unwrap();
@@ -188,28 +180,25 @@ mod tests {
     fn a_revocation_outlives_its_value() {
         let mut record = record_of("certificateAuthority: {rotation: {adminKubeconfig: 3}}", false);
         record.record_protections(&config("{}"), true, NOW);
-        assert_eq!(record.enforce(&config("{}")).certificate_authority.rotation.admin_kubeconfig, 3);
+        assert_eq!(record.enforce(&config("{}"), NOW).certificate_authority.rotation.admin_kubeconfig, 3);
     }
 
     #[test]
-    fn a_rotation_keeps_its_recorded_times() {
-        let times = |it: u64| {
-            json!({"protections": {KEY_NOTICE: it, KEY_OVERLAP: 2 * it, CA_OVERLAP: 3 * it}}).to_string()
-        };
-        let enforced = record_of(&times(1_000_000), false).enforce(&config(&times(0)));
-        let rotation = &enforced.certificate_authority.rotation;
-        let found = [
-            enforced.service_account_key_notice(),
-            rotation.service_account_key_overlap.0,
-            rotation.certificate_authority_overlap.0,
-        ];
-        assert_eq!(found.map(|it| it.as_secs()), [1_000_000, 2_000_000, 3_000_000]);
+    fn a_longer_retention_can_be_reverted_for_a_day() {
+        let days = |count: u8| config(&format!("backup: {{retention: {count}d}}"));
+        let mut record = record_of("backup: {retention: 30d}", true);
+        record.record_protections(&days(90), true, NOW);
+        for (given, hours_later, kept) in [(30, 23, 30), (30, 25, 90), (7, 1, 90)] {
+            let mut record = record.clone();
+            record.record_protections(&days(given), true, NOW + Duration::from_hours(hours_later));
+            assert_eq!(record.backup_retention(), Duration::from_hours(kept * 24));
+        }
     }
 
     #[test]
     fn values_that_have_never_worked_can_be_rolled_back() {
         let removed =
-            |have_worked| record_of(RANGES, have_worked).removed_protections(&config(NO_RANGES)).len();
+            |have_worked| record_of(RANGES, have_worked).removed_protections(&config(NO_RANGES), NOW).len();
         assert_eq!([false, true].map(removed), [0, 1]);
     }
 
@@ -218,11 +207,11 @@ mod tests {
         let record = record_of(&format!("{RANGES}\nbackup: {{retention: 90d}}"), true);
         let mut values = config(&format!("{NO_RANGES}\nkeepStateOnUninstall: false"));
         let rejected = record.clone().check_restore(&values, NOW).unwrap_err();
-        assert!(rejected.message.ends_with("backup: ranges loses 192.0.2.0/24"), "{rejected}");
+        assert!(rejected.message.ends_with("backup: ranges is no longer set"), "{rejected}");
         values.accepted_changes.0.push(entry(&rejected));
         let restored = record.check_restore(&values, NOW).unwrap();
         assert_eq!(restored.backup_retention(), Duration::from_hours(90 * 24));
-        assert!(restored.removed_protections(&values).into_keys().eq([BACKUP_RETENTION]));
+        assert!(restored.removed_protections(&values, NOW).into_keys().eq([BACKUP_RETENTION]));
     }
 
     proptest! {
@@ -235,21 +224,22 @@ mod tests {
         ) {
             let (mut values, mut record) = (config("{}"), RecordedSettings::default());
             let (mut longest, mut is_kept) = (Duration::ZERO, false);
-            for (minute, (hours, keeps, consents)) in (0..).zip(steps) {
+            for (step, (hours, keeps, consents)) in (0..).zip(steps) {
+                let now = NOW + time::Duration::seconds(step * REVERT_PERIOD);
                 let time = Duration::from_hours(hours);
                 values.backup.retention = Period(time);
                 values.certificate_authority.rotation.encryption_key_retention = Some(Period(time));
                 values.keep_state_on_uninstall = keeps;
                 if consents {
-                    let entries: Vec<_> = record.removed_protections(&values).values().map(entry).collect();
+                    let entries: Vec<_> = record.removed_protections(&values, now).values().map(entry).collect();
                     values.accepted_changes.0.extend(entries);
                 }
                 (longest, is_kept) = if consents { (time, keeps) } else { (longest.max(time), is_kept || keeps) };
-                let enforced = record.enforce(&values);
+                let enforced = record.enforce(&values, now);
                 prop_assert_eq!((enforced.encryption_key_retention(), enforced.keep_state_on_uninstall), (longest, is_kept));
-                record.record_protections(&values, false, NOW + Duration::from_mins(minute));
+                record.record_protections(&values, false, now);
                 prop_assert_eq!(record.backup_retention(), longest);
-                prop_assert_eq!(record.removed_protections(&values).is_empty(), (time, keeps) == (longest, is_kept));
+                prop_assert_eq!(record.removed_protections(&values, now).is_empty(), (time, keeps) == (longest, is_kept));
             }
         }
     }

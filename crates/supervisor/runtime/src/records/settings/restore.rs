@@ -203,7 +203,7 @@ impl Review {
         given.remove(BACKUP_RETENTION);
         let (keys, losses): (Vec<_>, Vec<_>) = given
             .iter()
-            .filter_map(|(key, new)| Some((*key, self.record.lost_protection(key, new)?)))
+            .filter_map(|(key, new)| Some((*key, self.record.lost_protection(key, *new)?)))
             .unzip();
         let times: Vec<_> = keys.iter().map(|key| self.record.protections[*key].since).collect();
         let id = format!("protections-{:.8}", sha256_hex(json!([losses, times]).to_string().as_bytes()));

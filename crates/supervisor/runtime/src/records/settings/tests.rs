@@ -52,7 +52,7 @@ fn format_1_is_stable_and_a_newer_format_is_rejected() {
             },
         },
         "cloudClusterName": "demo", "backupID": "1800000000", "adminKubeconfig": 2,
-        "protections": {"a": {"value": 60, "since": 1}, "b": {"value": ["*"], "since": 2}},
+        "protections": {"a": {"value": 60, "since": 1, "previous": 30}, "b": {"value": true, "since": 2}},
     });
     for sample in [sample, json!({})] {
         let record = RecordedSettings::parse(sample.to_string().as_bytes()).unwrap();
