@@ -4,7 +4,7 @@ release: {name: demo, namespace: tenants}
 tests:
   - it: suggests an upgrade command with a values file
     asserts:
-      - matchRegexRaw: {pattern: "helm upgrade demo CHART --namespace tenants --version [^ ]+ -f demo.yaml"}
+      - matchRegexRaw: {pattern: "helm upgrade demo CHART --namespace tenants --version [^ ]+ --reset-values -f demo.yaml"}
   - it: explains how to watch, connect and test
     asserts:
       - matchRegexRaw: {pattern: "pilothouse status --namespace tenants --release demo --watch"}

@@ -152,7 +152,9 @@ impl Installation {
         if problem.reason == Reason::ChangeRejected {
             problem.remedy += match self {
                 Self::Local { .. } => "; `pilothouse up` applies values when it starts",
-                Self::Release { is_custom: false, .. } => "; `helm rollback` restores the previous values",
+                Self::Release { is_custom: false, .. } => {
+                    "; `helm rollback` to the last working revision undoes the change"
+                }
                 Self::Release { is_custom: true, .. } => {
                     "; your chart passes values as the container's arguments, and extraArgs after --"
                 }

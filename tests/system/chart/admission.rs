@@ -5,6 +5,7 @@
 mod changes;
 mod quotas;
 mod rules;
+mod undo;
 
 use std::fs::File;
 use std::io::Write as _;

@@ -18,7 +18,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
                 findings.push(Finding::at(
                     path,
                     index + 1,
-                    "set the value in demo.yaml, and pass it with -f",
+                    "set the value in demo.yaml, and pass it with -f; an upgrade also needs --reset-values",
                 ));
             }
         }
@@ -40,6 +40,7 @@ fn bypasses_the_file(line: &str) -> bool {
         command.contains("reuse-values")
             || (changes_release && command.contains("--set"))
             || (changes_release && has("CHART") && !has("-f") && !has("--values"))
+            || (changes_release && has("upgrade") && has("-f") && !has("--reset-values"))
             || scales
     })
 }
@@ -51,7 +52,8 @@ mod tests {
     #[test]
     fn only_commands_that_bypass_the_values_file_are_reported() {
         for (text, count) in [
-            ("helm -n tenant upgrade demo CHART -f demo.yaml", 0),
+            ("helm -n tenant upgrade demo CHART --reset-values -f demo.yaml", 0),
+            ("helm -n tenant upgrade demo CHART -f demo.yaml", 1),
             ("Run `helm upgrade`, or `pilothouse up --set a=b`.", 0),
             ("helm upgrade demo CHART --reset-then-reuse-values -f more.yaml", 1),
             ("helm install demo CHART -f demo.yaml \\\n  --set a=b", 1),

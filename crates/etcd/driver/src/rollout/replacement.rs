@@ -39,7 +39,7 @@ impl Obstacle {
 
     /// Returns the problem to report after the member has `waited` for the Job `job`.
     pub(super) fn problem(&self, namespace: &str, job: &str, waited: Duration) -> Option<Problem> {
-        let undo = "correct the value, or undo the change with `helm rollback`";
+        let undo = "correct the value, or run `helm rollback` to the last working revision";
         let no_room = "if one etcd Pod fits but two do not, set etcd.preflight=false";
         let remedy = match self {
             Self::Failed(_) => return Some(Problem::rejected(&self.status())),
