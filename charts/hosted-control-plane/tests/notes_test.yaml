@@ -17,9 +17,9 @@ tests:
     asserts:
       - matchRegexRaw: {pattern: "etcd's volumes, the CA and key Secrets"}
       - matchRegexRaw:
-          pattern: "delete persistentvolumeclaims --selector app.kubernetes.io/instance=demo,app.kubernetes.io/component=etcd"
+          pattern: "--for=delete configmap/demo-anchor &&\n.* delete persistentvolumeclaims --selector app.kubernetes.io/instance=demo,app.kubernetes.io/component=etcd"
       - matchRegexRaw:
-          pattern: "delete secrets demo-ca-cluster demo-ca-etcd demo-ca-etcd-peer demo-ca-front-proxy demo-ca-internal demo-keys-service-account demo-keys-encryption\n"
+          pattern: "delete secrets demo-ca-cluster demo-ca-etcd demo-ca-etcd-peer demo-ca-front-proxy demo-ca-internal demo-keys-service-account demo-keys-encryption --ignore-not-found &&\n"
       - matchRegexRaw: {pattern: "delete configmap demo-etcd-record demo-settings-record demo-version-record\n"}
       - matchRegexRaw: {pattern: "Reinstall with etcd.replicas=3 or more"}
       - notMatchRegexRaw: {pattern: "WARNING"}
@@ -41,7 +41,7 @@ tests:
     set: {keepStateOnUninstall: false}
     asserts:
       - matchRegexRaw:
-          pattern: "delete persistentvolumeclaims --selector app.kubernetes.io/instance=demo,app.kubernetes.io/component=etcd\n"
+          pattern: "--for=delete configmap/demo-anchor &&\n.* delete persistentvolumeclaims --selector app.kubernetes.io/instance=demo,app.kubernetes.io/component=etcd\n"
       - notMatchRegexRaw: {pattern: "delete secrets"}
   - it: waits for the load balancer's address
     set: {apiServer.service.type: LoadBalancer}

@@ -11,7 +11,7 @@
 //! | `membership` | Bootstraps, joins and leaves the cluster. Promotes and removes members. |
 //! | `recovery`, `defrag`, `health` | Disaster recovery, defragmentation, and probes. |
 //! | `member`, `child` | State that lasts as long as the supervisor, and state of one etcd process. |
-//! | `volume`, `configuration`, `error`, `preflight`, `snapshot`, `status_line` | Files, settings and helpers. |
+//! | `volume`, `configuration`, `error`, `preflight`, `snapshot`, `remedy`, `status_line` | Files, settings and helpers. |
 //! | `cluster`, `record` | The desired members, clients for them, and the cluster record. |
 
 mod child;
@@ -26,6 +26,7 @@ mod membership;
 mod preflight;
 pub mod record;
 mod recovery;
+mod remedy;
 mod risks;
 mod rollout;
 mod snapshot;

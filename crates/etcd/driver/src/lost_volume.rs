@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use crate::child::Child;
 use crate::cluster::{KnownMember, REQUEST_TIMEOUT, count_voters};
 use crate::member::Member;
+use crate::remedy::replace_volume;
 use crate::status_line::ProblemGuard;
 
 /// The time between checks for a lost volume. Kubernetes deletes a Pod at least 40 s after its
@@ -90,14 +91,13 @@ impl Absent {
         let Some(pod) = find::<Pod>(api, name).await? else { return Ok(None) };
         let (timeout, now) = (member.config.etcd.lost_volume_timeout.0, self.since.elapsed());
         self.evidence.borrow_mut().observe(placement(&pod), now);
-        let verdict = self.evidence.borrow().verdict(serving, voters, timeout, now);
+        let verdict = self.evidence.borrow().verdict(serving.len(), voters, timeout, now);
         let claim = format!("data-{name}");
         Ok(match verdict {
             VolumeVerdict::Keep => None,
             VolumeVerdict::Unproven => Some(format!(
-                "{name} waits for the node with its volume; if that node will not return, run: \
-                 kubectl -n {} delete pvc/{claim} pod/{name}",
-                api.namespace()
+                "{name} waits for the node with its volume; if that node will not return, run: {}",
+                replace_volume(api.namespace(), name, &serving)
             )),
             VolumeVerdict::Wait => Some(format!(
                 "the node with the volume of {name} is gone; the member gets a new volume after {}s \
@@ -116,14 +116,15 @@ impl Absent {
     }
 }
 
-/// Counts the serving voters other than `absent`, and all voters. `None` unless this member leads.
-async fn serving_voters(member: &Member, absent: &str) -> Option<(usize, usize)> {
+/// Lists the serving voters other than `absent`, and counts all voters. `None` unless this member leads.
+async fn serving_voters(member: &Member, absent: &str) -> Option<(Vec<String>, usize)> {
     let etcd = member.etcd.grpc().await.ok()?;
     let listed = etcd.quorum(REQUEST_TIMEOUT).await.ok()?.members;
     let votes = |known: &KnownMember| listed.iter().any(|listed| known.is(listed) && !listed.learner);
     let mut others = member.desired.others();
     others.retain(|known| known.name != absent && votes(known));
-    let serving = 1 + member.peers.serving_among(others).await.len();
+    let mut serving = vec![member.name.clone()];
+    serving.extend(member.peers.serving_among(others).await);
     etcd.confirm_leadership(REQUEST_TIMEOUT).await.then(|| (serving, count_voters(&listed)))
 }
 

@@ -11,7 +11,7 @@ use test_harness::hosted::{HostedPlane, Release, Tenant, TestNodes, node_of, wit
 use test_harness::{Status, eventually, with_slow_polling};
 
 use super::TIMEOUT;
-use crate::hosted::node_failure::pod_on;
+use crate::hosted::shell::{Shell, guide_blocks};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_spread_without_zones_and_a_shared_node_is_reported() {
@@ -26,9 +26,10 @@ async fn members_are_spread_without_zones_and_a_shared_node_is_reported() {
         assert_eq!((nodes_of(plane, Etcd).await, nodes_of(plane, CertificateAuthority).await), (3, 2));
 
         // The volumes are local, so a member leaves a cordoned node only with a new claim.
-        let member = pod_on(plane, Etcd, 3).await.name;
-        plane.cluster.kubectl(["cordon", "node-3"]).await.unwrap();
-        tenant.kubectl(&["delete", &format!("pvc/data-{member}"), &format!("pod/{member}")]).await.unwrap();
+        let [move_members, _policy] = guide_blocks("prepare-a-platform.md", "sh");
+        let admin = vec![("KUBECONFIG", plane.cluster.kubeconfig().display().to_string())];
+        let shell = Shell::new(tenant).with_environment(admin);
+        Box::pin(shell.run(&["sh"], &move_members.replace("NODE", "node-3"))).await;
         let remedy = eventually("the status reports the shared node", TIMEOUT, async || {
             let verdict = Status::of(plane.release, tenant.kubeconfig()).await.verdict;
             let is_degraded = verdict.is_degraded_by(EtcdMembersShareNode, "2 of 3");
@@ -40,7 +41,7 @@ async fn members_are_spread_without_zones_and_a_shared_node_is_reported() {
 
         plane.uncordon(3).await;
         let command = remedy.split('`').find(|part| part.contains("pvc/")).unwrap();
-        tenant.kubectl(&command.split(' ').skip(1).collect::<Vec<_>>()).await.unwrap();
+        Box::pin(Shell::new(tenant).run(&["sh"], command)).await;
         plane.until_healthy(TIMEOUT).await;
         assert_eq!(nodes_of(plane, Etcd).await, 3);
         eventually("the control plane is healthy", TIMEOUT, async || {

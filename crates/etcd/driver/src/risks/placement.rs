@@ -6,6 +6,8 @@ use k8s_openapi::api::core::v1::Pod;
 use net::health::{Effect, Problem, Reason};
 use net::management_api::PodExt as _;
 
+use crate::remedy::replace_volume;
+
 /// `pods` are all Pods of the release. Reports nothing unless all `members` are ready, because only
 /// then is the remedy safe.
 pub(super) fn check(members: &[String], leader: &str, pods: &[Pod]) -> Option<Problem> {
@@ -23,9 +25,10 @@ pub(super) fn check(members: &[String], leader: &str, pods: &[Pod]) -> Option<Pr
         count_with(pod),
         members.len()
     );
+    let replace = replace_volume(namespace, name, members);
     let remedy = format!(
         "provide a node without a member, and run `kubectl -n {namespace} delete pod/{name}`; if its volume is \
-         local to the node, run `kubectl -n {namespace} delete pvc/data-{name} pod/{name}` instead; to accept \
+         local to the node, run `{replace}` instead; to accept \
          the risk, as in a cluster with one or two nodes, set etcd.pod.spreadOverNodes=None"
     );
     let mut problem = Problem::new(Reason::EtcdMembersShareNode, message, remedy);
@@ -81,6 +84,8 @@ mod tests {
             if let Some(problem) = problem {
                 let named = members.iter().position(|name| problem.remedy.contains(&format!("pvc/data-{name}"))).unwrap();
                 prop_assert!(is_needed(&nodes[named]) && members[named] != *leader);
+                let guard = problem.remedy.split_once("=Ready").unwrap().1.split_once("&&").unwrap().0;
+                prop_assert!(members.iter().all(|name| guard.contains(name) == (*name != members[named])));
                 prop_assert_eq!(problem.effect == Effect::Degraded, is_spread);
             }
             pods[0].status = None;
