@@ -14,6 +14,7 @@ mod compatibility;
 mod demo;
 pub(crate) mod etcd;
 mod explorer;
+mod first_install;
 pub(crate) mod flux;
 pub(crate) mod hibernation;
 mod http_proxy;

@@ -5,6 +5,7 @@
 //! `pilothouse` commands. This module adds what depends on the installation.
 
 use base_names::Component;
+use base_names::labels::{CHART, INSTANCE, NAME};
 use net::health::{Problem, Reason};
 
 /// The commands that act on one control plane. Without flags, they select the default local one.
@@ -47,6 +48,8 @@ pub enum Cause {
     PodRejected,
     /// No node can take the Pod.
     Unschedulable,
+    /// A claim of the Pod gets no volume.
+    NoVolume,
     /// The scheduler, the kubelet or an init container is preparing the Pod.
     Preparing,
     /// An image cannot be pulled.
@@ -80,7 +83,12 @@ impl Installation {
                 "change the quota or admission policy in the message, or give the Pod what it requires, for \
                  example in {resources}"
             ),
-            Cause::Unschedulable => format!(
+            Cause::NoVolume if component == Component::Etcd => format!(
+                "if this lasts, read the claim's Events with `{kubectl} describe pvc data-{name}`, and set {} \
+                 to a StorageClass that can provide the volume",
+                self.setting("etcd.storage.className".to_owned(), "the claim's storageClassName")
+            ),
+            Cause::Unschedulable | Cause::NoVolume => format!(
                 "add the capacity or volume that the message names, or correct {resources} or {}",
                 self.setting(
                     format!("the values under `pods` and `{section}.pod`"),
@@ -102,6 +110,19 @@ impl Installation {
                 format!("if this lasts, read the instance's log with `pilothouse logs {name}`")
             }
         }
+    }
+
+    /// Returns how to stop the old Pods that fill a quota (`docs/design/settings.md#first-install`).
+    pub(crate) fn free_quota(&self) -> Option<String> {
+        let Self::Release { name, is_custom: false, .. } = self else { return None };
+        let kubectl = self.kubectl();
+        let selector = format!("-l {NAME}={CHART},{INSTANCE}={name}");
+        // The StatefulSet controller does not watch quotas, and waits up to 17 minutes between attempts.
+        Some(format!(
+            "; if you have lowered the resources and old Pods still fill the quota, restart all Pods with \
+             `{kubectl} delete replicasets --cascade=foreground {selector} && \
+             {kubectl} rollout restart statefulsets {selector}`"
+        ))
     }
 
     /// Returns the remedy for an out-of-memory kill. Without a limit, the whole machine was out of memory.

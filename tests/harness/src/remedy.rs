@@ -17,6 +17,12 @@ pub fn offered_values(rejection: &str) -> Option<&str> {
     Some(rejection.rsplit_once(" as a file")?.0.rsplit_once("save ")?.1)
 }
 
+/// Returns the command with which the chart offers to correct a control plane without data.
+#[must_use]
+pub fn offered_command(rejection: &str) -> Option<&str> {
+    rejection.split_once("apply the values again: ")?.1.lines().next()
+}
+
 /// Returns the errors in the output of a Helm command that the chart has rejected.
 #[must_use]
 pub fn chart_errors(output: &str) -> Vec<&str> {

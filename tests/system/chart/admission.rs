@@ -4,6 +4,7 @@
 
 mod changes;
 mod quotas;
+mod first_install;
 mod rules;
 mod undo;
 
@@ -229,29 +230,6 @@ async fn repeated_syncs_keep_what_the_processes_wrote() {
         assert_eq!((etcd("replicas").as_str(), etcd("template")), ("0", template));
         assert_eq!(sync(false), first, "{mode}");
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn storage_cannot_change() {
-    let management = Management::ready().await;
-    let kubectl = |line: &str| management.kubectl(&format!("--namespace=tenants {line}"));
-    let small = [chart().join("values-small.yaml")];
-    let helm = |line: &str| management.helm(HELM, line, Some(&chart()), &small);
-    let assert_rejected = |release: &str, setting: &str, expected: &str| {
-        let mut command = Command::new(std::env::var_os(HELM).expect("the path of Helm is set"));
-        command.args(["upgrade", release]).arg(chart()).arg("-f").arg(&small[0]);
-        command.args([setting, "--namespace=tenants"]).env("KUBECONFIG", management.plane.kubeconfig());
-        let errors = String::from_utf8(command.output().expect("it starts").stderr).expect("text");
-        assert!(errors.contains(expected), "{setting}: {errors}");
-    };
-
-    helm("install volume");
-    management.pods("volume", 7 + 1).await;
-    assert_rejected("volume", "--set=etcd.storage.className=fast", r#"Set etcd.storage.className to """#);
-    assert_rejected("volume", "--set=etcd.storage.size=3Gi", "cannot change from 2Gi to 3Gi");
-    helm("upgrade volume --set=etcd.storage.size=2048Mi");
-    kubectl("delete statefulset volume-etcd --cascade=orphan");
-    assert_rejected("volume", "--set=etcd.storage.size=3Gi", "data-volume-etcd-0 has only 2Gi");
 }
 
 /// Runs the commands of the `helm test` Pod against a control plane that is still starting, and

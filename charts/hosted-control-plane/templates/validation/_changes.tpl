@@ -48,6 +48,10 @@
         {{- include "pilothouse.changeError" (dict
               "key" "nameOverride" "from" (get $labels "app.kubernetes.io/instance") "to" $release
               "reason" "a new name is a new, empty control plane") }}
+        {{- $old := get $labels "app.kubernetes.io/instance" }}
+        {{- $selector := printf "app.kubernetes.io/instance=%s,app.kubernetes.io/component in (anchor,fixed-values)" $old }}
+        {{- include "pilothouse.correction" (dict
+              "root" $root "release" $old "objects" (printf "configmap --selector '%s'" $selector)) }}
       {{- end }}
     {{- end }}
   {{- end }}
@@ -90,10 +94,15 @@
     {{- $mode = "own" }}
   {{- end }}
   {{- $wantsExternal := (.Values.etcd.external).endpoints }}
+  {{- $correction := dict
+        "root" . "release" (include "pilothouse.release" .)
+        "objects" (printf "configmap/%s-mode-is-fixed statefulset/%[1]s" $name) }}
   {{- if and (eq $mode "own") $wantsExternal }}
     - This release has its own etcd, and its data would not move. Revert etcd.external, or install a new release.
+    {{- include "pilothouse.correction" $correction }}
   {{- else if and (eq $mode "external") (not $wantsExternal) }}
-    - This release has its data in an external etcd. Revert etcd.external, or install a new release.
+    - This release stores its data in an external etcd. Revert etcd.external, or install a new release.
+    {{- include "pilothouse.correction" $correction }}
   {{- else if and $record $statefulSet }}
     {{- $hasAssignedIDs := not (dig "spec" "template" "spec" "securityContext" "runAsUser" 0 $statefulSet) }}
     {{- $wantsAssignedIDs := not (empty .Values.platformAssignedIDs) }}

@@ -44,12 +44,15 @@
   {{- $name := printf "%s-etcd" (include "pilothouse.release" .) }}
   {{- $statefulSet := lookup "apps/v1" "StatefulSet" $namespace $name }}
   {{- $claimTemplate := dig "spec" "volumeClaimTemplates" list $statefulSet | first }}
-  {{- if $claimTemplate }}
+  {{- $unused := include "pilothouse.validate.unusedStorage" (dict "root" . "statefulSet" $statefulSet) }}
+  {{- if $unused }}
+    {{- $unused }}
+  {{- else if $claimTemplate }}
     {{- $class := $claimTemplate.spec.storageClassName | default "" }}
     {{- $wantedClass := $storage.className | default "" }}
     {{- if ne $class $wantedClass }}
       - etcd.storage.className cannot change from {{ quote $class }} to {{ quote $wantedClass }}. Set
-        etcd.storage.className to {{ quote $class }}. To change it, restore a backup into a new release.
+        etcd.storage.className to {{ quote $class }}, or follow {{ $guide }}.
     {{- end }}
     {{- $size := $claimTemplate.spec.resources.requests.storage }}
     {{- if ne (include "pilothouse.bytes" $size | int64) $bytes }}
@@ -70,6 +73,9 @@
             etcd.storage.size to {{ $size }}
             {{- with include "pilothouse.smallerQuota" (dict "size" $size "quota" $quota) }} and etcd.quota to {{ . }}{{ end }}.
             To enlarge the volumes afterward, follow {{ $guide }}.
+            {{- if include "pilothouse.noDataCheck" (dict "root" $ "release" (include "pilothouse.release" $)) }}
+              If the claim is from an install that never worked, follow "Uninstall" in docs/how-to/install.md instead.
+            {{- end }}
         {{- end }}
       {{- end }}
     {{- end }}

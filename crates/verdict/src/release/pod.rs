@@ -22,6 +22,9 @@ use crate::row::{InstanceStatus, RowState};
 
 /// How long a Pod may outlast its grace period. A kubelet confirms a termination within seconds.
 const DELETION_MARGIN: Duration = Duration::seconds(30);
+/// What the scheduler says without a storage class, without a free volume, and without a provisioner.
+const NO_VOLUME: [&str; 3] =
+    ["unbound immediate PersistentVolumeClaims", "available persistent volumes", "binding volumes"];
 
 pub(super) fn row(
     pod: &Pod,
@@ -143,8 +146,13 @@ fn unscheduled(pod: &Pod) -> Option<PodState> {
     let scheduled = pod.condition("PodScheduled");
     let state = scheduled.and_then(|condition| condition.reason.clone());
     let reason = scheduled.and_then(|condition| condition.message.clone());
+    let cause = match (&state, &reason) {
+        (None, _) => Cause::Preparing,
+        (_, Some(message)) if NO_VOLUME.iter().any(|it| message.contains(it)) => Cause::NoVolume,
+        _ => Cause::Unschedulable,
+    };
     Some(PodState::new(
-        if state.is_some() { Cause::Unschedulable } else { Cause::Preparing },
+        cause,
         state.map_or(RowState::Pending, RowState::Kubernetes),
         reason.unwrap_or_else(|| "not scheduled yet".to_owned()),
         scheduled.and_then(since),

@@ -60,12 +60,25 @@ pub(super) fn of_instance(
     } else if instance.cause == Cause::Rollout || is_part_of_rollout(instance, status, now) {
         problems.push(Problem::new(Reason::RollingOut, instance.explanation(), ""));
     } else {
-        let remedy = more_memory.unwrap_or_else(|| {
+        let mut remedy = more_memory.unwrap_or_else(|| {
             status.installation.remedy(instance.cause, &instance.name, instance.component)
         });
+        // This command would interrupt an API that works.
+        if may_exceed_quota(instance) && status.ready(Component::KubeApiserver) == 0 {
+            remedy.extend(status.installation.free_quota());
+        }
         problems.push(Problem::new(Reason::InstanceNotReady, instance.explanation(), remedy));
     }
     problems
+}
+
+fn may_exceed_quota(instance: &InstanceStatus) -> bool {
+    match instance.cause {
+        Cause::PodRejected => instance.reason.contains("exceeded quota"),
+        // A StatefulSet does not report why a Pod is missing.
+        Cause::Missing => instance.component == Component::Etcd,
+        _ => false,
+    }
 }
 
 fn has_working_api_server(status: &ControlPlaneStatus) -> bool {

@@ -10,11 +10,12 @@ use test_harness::remedy::offered_consent;
 
 use super::{HELM, HELM_3, Management, TENANT, chart};
 
-const EXTERNAL: &str = "etcd.external.endpoints={https://etcd.example:2379},etcd.external.secretName=client";
+pub(super) const EXTERNAL: &str =
+    "etcd.external.endpoints={https://etcd.example:2379},etcd.external.secretName=client";
 
 impl Management {
     /// Runs Helm as the tenant. Returns its stderr, which is empty if Helm has no objection.
-    fn objection(&self, helm: &str, line: &str, chart: &Path) -> String {
+    pub(super) fn objection(&self, helm: &str, line: &str, chart: &Path) -> String {
         let mut command = Command::new(std::env::var_os(helm).expect("the path of Helm is set"));
         command.args(line.split(' ')).arg(chart).args(["--namespace=tenants", "--kube-as-user", TENANT]);
         let output = command.env("KUBECONFIG", self.plane.kubeconfig()).output().expect("it starts");

@@ -62,6 +62,33 @@ fn a_quota_is_the_cause_of_a_stuck_rollout_or_install() {
 }
 
 #[test]
+fn old_pods_are_stopped_for_a_quota_only_while_the_api_is_down() {
+    let mut cluster = Cluster::healthy();
+    cluster.deployments[0]["status"]["updatedReplicas"] = json!(0);
+    cluster.deployments[0]["status"]["conditions"] =
+        json!([{"type": "ReplicaFailure", "status": "True", "message": "exceeded quota: memory"}]);
+    assert!(!find(&cluster.status(), Reason::InstanceNotReady).unwrap().remedy.contains("delete"));
+    cluster.pods.retain(|name, _| !name.starts_with("demo-kube-apiserver"));
+    assert_remedy(&cluster.status(), Reason::InstanceNotReady, "delete replicasets");
+}
+
+#[test]
+fn only_a_claim_without_a_volume_needs_another_storage_class() {
+    for (message, expected) in [
+        ("pod has unbound immediate PersistentVolumeClaims", "etcd.storage.className"),
+        ("3 node(s) didn't find available persistent volumes to bind", "etcd.storage.className"),
+        ("3 node(s) didn't match PersistentVolume's node affinity", "`etcd.pod`"),
+    ] {
+        let mut cluster = Cluster::healthy();
+        let condition =
+            json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message});
+        cluster.silence("demo-etcd-1", json!({"conditions": [condition]}));
+        cluster.pods.get_mut("demo-etcd-1").unwrap()["spec"]["nodeName"].take();
+        assert_remedy(&cluster.status(), Reason::InstanceNotReady, expected);
+    }
+}
+
+#[test]
 fn a_resume_needs_no_repair_unless_it_fails_or_is_stuck() {
     for (minutes, crashed, expected) in [(0, false, "is starting"), (0, true, "follow"), (2, false, "follow")]
     {
