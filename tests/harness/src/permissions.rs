@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 
 /// Objects are created by server-side apply (`create` and `patch`) and replaced by `update`.
 const MANAGE: &[&str] = &["create", "get", "patch", "update"];
+/// With `OwnerReferencesPermissionEnforcement`, changing an object's owner also needs `delete`.
+const OWN: &[&str] = &["create", "delete", "get", "patch", "update"];
 
 /// One rule of a Role, with sorted names and verbs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,7 +77,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
         permissions.push(Permission::new("", "pods", Vec::new(), &["get"]));
     }
     let settings_record: &[&str] = match component {
-        Component::CertificateAuthority => MANAGE,
+        Component::CertificateAuthority => OWN,
         Component::KubeApiserver | Component::ClusterBootstrap | Component::EtcdBackup => &["get", "update"],
         Component::Etcd | Component::KubeControllerManager | Component::CloudControllerManager => &["get"],
         _ => &[],
@@ -102,7 +104,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
         permissions.push(Permission::new("", "pods", members.clone(), &["delete"]));
         let claims = members.iter().map(|member| format!("data-{member}")).collect();
         let verbs: &[&str] =
-            if component == Component::Etcd { &["get", "delete"] } else { &["get", "patch"] };
+            if component == Component::Etcd { &["get", "delete"] } else { &["get", "delete", "patch"] };
         permissions.push(Permission::new("", "persistentvolumeclaims", claims, verbs));
     }
     if component == Component::Etcd {
@@ -121,14 +123,14 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
 /// The permission that the certificate-authority also needs with `podMonitor.enabled`.
 #[must_use]
 pub fn metrics_client_permission(objects: &ReleaseObjects) -> Permission {
-    Permission::new("", "secrets", vec![objects.metrics_client()], &[MANAGE, &["watch"]].concat())
+    Permission::new("", "secrets", vec![objects.metrics_client()], &[OWN, &["watch"]].concat())
 }
 
 /// The permission that a component also needs for one entry of `kubeconfigs`.
 #[must_use]
 pub fn kubeconfig_permission(component: Component, secret: String) -> Option<Permission> {
     let verbs = match component {
-        Component::CertificateAuthority => MANAGE,
+        Component::CertificateAuthority => OWN,
         Component::ClusterBootstrap => &["get"],
         _ => return None,
     };
@@ -144,12 +146,15 @@ fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {
     let secrets = [authorities.as_slice(), &keys, &[objects.kubeconfig()]].concat();
     let accounts = Vec::from(Component::ALL.map(|component| objects.component(component)));
     vec![
-        Permission::new("", "secrets", secrets, MANAGE),
+        Permission::new("", "secrets", secrets, OWN),
         Permission::new("", "secrets", watched, &["watch"]),
-        Permission::config_maps(vec![objects.trust()], &[MANAGE, &["watch"]].concat()),
+        Permission::config_maps(vec![objects.trust()], &[OWN, &["watch"]].concat()),
         Permission::config_maps(vec![objects.anchor()], &["get"]),
         // Sets the owner references that decide whether the records survive an uninstall.
-        Permission::config_maps(vec![objects.cluster_record(), objects.version_record()], &["get", "update"]),
+        Permission::config_maps(
+            vec![objects.cluster_record(), objects.version_record()],
+            &["get", "delete", "update"],
+        ),
         // Callers' Pod names are not known in advance, and rotations query every Pod for its keys.
         Permission::new("", "pods", Vec::new(), &["get", "list"]),
         Permission::new("", "pods/eviction", Vec::new(), &["create"]),

@@ -20,6 +20,7 @@ cluster-bootstrap:
   - {resource: configmaps, names: [trust], verbs: [get, watch]}
   - {resource: services, names: [kube-apiserver], verbs: [get, watch]}
 certificate-authority:
+  # On OpenShift, changing an object's owner needs `delete`.
   - resource: secrets
     names:
       - ca-cluster
@@ -30,12 +31,12 @@ certificate-authority:
       - keys-service-account
       - keys-encryption
       - kubeconfig
-    verbs: [get, create, patch, update]
+    verbs: [get, create, delete, patch, update]
   # A change to the first key Secret triggers a check of all key Secrets.
   - {resource: secrets, names: [ca-cluster, kubeconfig], verbs: [watch]}
-  - {resource: configmaps, names: [trust], verbs: [get, create, patch, update, watch]}
+  - {resource: configmaps, names: [trust], verbs: [get, create, delete, patch, update, watch]}
   - {resource: configmaps, names: [anchor], verbs: [get]}
-  - {resource: configmaps, names: [etcd-record, version-record], verbs: [get, update]}
+  - {resource: configmaps, names: [etcd-record, version-record], verbs: [get, delete, update]}
   - {resource: services, names: [kube-apiserver], verbs: [get, watch]}
   - {resource: serviceaccounts, names: [certificate-authority, etcd, kube-apiserver, cluster-bootstrap], verbs: [get]}
   # Pods are read to authenticate callers, and listed to track a rotation.

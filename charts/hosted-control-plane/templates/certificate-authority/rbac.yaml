@@ -1,4 +1,6 @@
-{{- /* The built-in `admin` role has all these permissions, so a namespace admin can install the chart. */}}
+{{- /* The built-in `admin` role has all these permissions, so a namespace admin can install the chart.
+       The certificate authority deletes only Pods. It has `delete` on the objects whose owner it changes, because
+       OpenShift requires that (docs/design/management-cluster.md#portable-defaults). */}}
 {{- $release := include "pilothouse.release" . }}
 {{- $component := dict "root" $ "name" "certificate-authority" }}
 {{ include "pilothouse.serviceAccount" $component }}
@@ -19,7 +21,7 @@ rules:
       - {{ $release }}-keys-service-account
       - {{ $release }}-keys-encryption
       - {{ $release }}-kubeconfig
-    verbs: [get, create, patch, update]
+    verbs: [get, create, delete, patch, update]
   # A change to the first key Secret triggers a check of all key Secrets.
   - apiGroups: [""]
     resources: [secrets]
@@ -28,7 +30,7 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ $release }}-trust]
-    verbs: [get, create, patch, update, watch]
+    verbs: [get, create, delete, patch, update, watch]
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ $release }}-anchor]
@@ -36,11 +38,11 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ $release }}-etcd-record, {{ $release }}-version-record]
-    verbs: [get, update]
+    verbs: [get, delete, update]
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ $release }}-settings-record]
-    verbs: [get, create, patch, update]
+    verbs: [get, create, delete, patch, update]
   - apiGroups: [""]
     resources: [serviceaccounts]
     resourceNames:
@@ -79,7 +81,7 @@ rules:
       {{- range $ordinal := until 5 }}
       - data-{{ $release }}-etcd-{{ $ordinal }}
       {{- end }}
-    verbs: [get, patch]
+    verbs: [get, delete, patch]
   {{- end }}
   {{- $konnectivityReplicas := .Values.konnectivity.enabled | ternary .Values.konnectivity.replicas 0 }}
   {{- $hasReplicas := or (include "pilothouse.hasSeveralApiServers" .) (gt (int $konnectivityReplicas) 1) }}
@@ -93,7 +95,7 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [{{ $release }}-metrics-client]
-    verbs: [get, create, patch, update, watch]
+    verbs: [get, create, delete, patch, update, watch]
   {{- end }}
   {{- $kubeconfigs := include "pilothouse.kubeconfigs" . | fromJson }}
   {{- if or $kubeconfigs .Values.clusterAPI.enabled }}
@@ -106,7 +108,7 @@ rules:
       {{- if .Values.clusterAPI.enabled }}
       - {{ $release }}-ca
       {{- end }}
-    verbs: [get, create, patch, update, watch]
+    verbs: [get, create, delete, patch, update, watch]
   {{- end }}
   {{- /* The source of the keys. A backup has the imported keys, so a restore ignores `import`. */}}
   {{- if .Values.restore.url }}

@@ -67,7 +67,9 @@ fn specification(
 
 fn control_plane(layout: &Layout, options: &Options, record: &Record) -> ServiceSpecification {
     let (members, replicas) = options.control_plane;
-    let (mut api_server, mut controller_manager) = (Vec::new(), Vec::new());
+    // OpenShift enables this plugin.
+    let mut api_server = vec!["--enable-admission-plugins=OwnerReferencesPermissionEnforcement".to_owned()];
+    let mut controller_manager = Vec::new();
     if let Some(monitor) = options.node_monitor {
         let toleration = monitor.toleration.as_secs();
         controller_manager.extend([

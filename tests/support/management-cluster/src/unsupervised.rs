@@ -84,6 +84,7 @@ pub(crate) fn services(kubernetes: &Path, layout: &Layout, record: &Record) -> V
             &format!("service-cluster-ip-range={}", Family::V4.service_subnet()),
             "service-account-issuer=https://kubernetes.default.svc.cluster.local",
             "authorization-mode=RBAC",
+            "enable-admission-plugins=OwnerReferencesPermissionEnforcement",
             "kubelet-preferred-address-types=InternalIP",
         ],
         &[
