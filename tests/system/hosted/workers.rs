@@ -60,6 +60,36 @@ async fn two_workers_behind_nat_run_workloads() {
     .await;
 }
 
+/// The API servers learn of new konnectivity servers through DNS, which caches for 30 s.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollout_of_the_tunnel_fails_no_request() {
+    let nodes = TestNodes::shared(1).await;
+    with_workers(&nodes, &[], async |workers| {
+        workers.join_all().await;
+        let path = format!("--raw=/api/v1/nodes/{}/proxy/healthz", workers.machines[0].name());
+        workers.until(&["get", &path]).await;
+        let mut sent = 0;
+        let requests = async {
+            let mut pace = tokio::time::interval(Duration::from_millis(500));
+            loop {
+                pace.tick().await;
+                sent += 1;
+                if let Err(error) = workers.kubectl(&["get", &path, "--request-timeout=10s"]).await {
+                    return error;
+                }
+            }
+        };
+        tokio::select! {
+            error = Box::pin(requests) => panic!("{error}"),
+            () = Box::pin(workers.plane.roll(Component::Konnectivity, WORKER_TIMEOUT)) => {}
+        }
+        workers.kubectl(&["get", &path]).await.unwrap();
+        println!("none of {sent} requests failed");
+    })
+    .await;
+    nodes.finish().await;
+}
+
 /// The conformance tests in which the API server connects to a kubelet or a Pod.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: builds e2e.test"]

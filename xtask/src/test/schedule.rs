@@ -76,6 +76,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("hosted::sizes::the_allowed", SharedCluster(1)),
     ("hosted::takeover::", SharedCluster(1)),
     ("hosted::user_access::", SharedCluster(1)),
+    ("hosted::workers::a_rollout", SharedCluster(1)),
     ("hosted::workers::ca_rotation::", SharedCluster(1)),
     ("hosted::workers::upstream_tests", SharedCluster(1)),
     ("hosted::backup::recovery::", SharedCluster(3)),

@@ -37,7 +37,7 @@ spec:
 ---
 {{- /* Resolves to all replicas, ready or not. API server supervisors use it to coordinate
        restarts. Controllers use it and check readiness themselves, because cluster DNS caches a
-       negative answer for the Service above for 5 s after the first replica is ready. */}}
+       negative answer for the Service above for up to 30 s after the first replica is ready. */}}
 apiVersion: v1
 kind: Service
 metadata:

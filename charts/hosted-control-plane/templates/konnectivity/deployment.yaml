@@ -12,6 +12,7 @@ metadata:
   {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
 spec:
   replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $values.replicas) }}
+  minReadySeconds: {{ include "pilothouse.dnsCacheTime" . }}
   {{- /* All new servers start together, so that a tunnel does not first move to another old server. */}}
   {{- include "pilothouse.rollout" (dict "maxSurge" "100%") | nindent 2 }}
   selector:

@@ -110,10 +110,10 @@ fn cluster_dns(family: Family) -> [Value; 6] {
 
 fn corefile() -> String {
     // A port above 1024 needs no capability. The cache keeps answers and missing names for the TTL of
-    // 5 s, as in clusters with CoreDNS's defaults.
+    // 30 s, as on AKS.
     format!(
         ".:1053 {{\n  errors\n  health :8080\n  ready :8181\n  kubernetes {CLUSTER_DOMAIN} in-addr.arpa ip6.arpa {{\n    \
-         pods insecure\n    ttl 5\n  }}\n  cache 30\n  loadbalance\n}}\n"
+         pods insecure\n    ttl 30\n  }}\n  cache 30\n  loadbalance\n}}\n"
     )
 }
 
