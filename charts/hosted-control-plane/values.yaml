@@ -150,9 +150,10 @@ pods:
   # sidecar or capturing traffic. The components already use mutual TLS, and need to reach Pods that
   # are not ready.
   # @change safe
-  excludeFromServiceMesh: false
-  # -- Node selector for the Pods. To move a single etcd member away from the node or zone of its
-  # volume, follow docs/how-to/grow-a-control-plane.md.
+  excludeFromServiceMesh: true
+  # -- Node selector for the Pods. The chart also requires Linux, and an architecture of the released
+  # images unless you set `kubernetes.io/arch` here. To move a single etcd member away from the node or
+  # zone of its volume, follow docs/how-to/grow-a-control-plane.md.
   # @schema {open: string}
   # @change safe
   nodeSelector: {}

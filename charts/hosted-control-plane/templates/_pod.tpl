@@ -148,6 +148,25 @@ topologySpreadConstraints:
   {{- set $affinity "podAntiAffinity" (set $antiAffinity $field $terms) | toYaml }}
 {{- end }}
 
+{{/* The Pod's affinity, limited to the architectures that a released chart lists in architectures.json, as
+     YAML. Argument: dict with root and pod (the Pod's values). */}}
+{{- define "pilothouse.affinityWithArchitectures" }}
+  {{- $affinity := .pod.affinity | default dict | deepCopy }}
+  {{- $architectures := .root.Files.Get "architectures.json" | default "[]" | fromJsonArray }}
+  {{- if and $architectures (not (hasKey (.pod.nodeSelector | default dict) "kubernetes.io/arch")) }}
+    {{- $expression := dict "key" "kubernetes.io/arch" "operator" "In" "values" $architectures }}
+    {{- $nodeAffinity := $affinity.nodeAffinity | default dict }}
+    {{- $field := "requiredDuringSchedulingIgnoredDuringExecution" }}
+    {{- /* A node has to match only one term, so every term needs the expression. */}}
+    {{- $terms := (get $nodeAffinity $field | default dict).nodeSelectorTerms | default (list dict) }}
+    {{- range $term := $terms }}
+      {{- $_ := set $term "matchExpressions" (append ($term.matchExpressions | default list) $expression) }}
+    {{- end }}
+    {{- $_ := set $affinity "nodeAffinity" (set $nodeAffinity $field (dict "nodeSelectorTerms" $terms)) }}
+  {{- end }}
+  {{- toYaml $affinity }}
+{{- end }}
+
 {{/* The fields of a Pod spec that the test Pod has too: security context, pull Secrets and scheduling.
      Argument: dict with root, pod (the Pod's values), uid, volumeGroup and the chart's own tolerations. */}}
 {{- define "pilothouse.commonPodSpec" -}}
@@ -180,11 +199,9 @@ priorityClassName: {{ . | quote }}
 {{- with $pod.runtimeClassName }}
 runtimeClassName: {{ . | quote }}
 {{- end }}
-{{- with $pod.nodeSelector }}
 nodeSelector:
-  {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- with $pod.affinity }}
+  {{- merge (dict "kubernetes.io/os" "linux") ($pod.nodeSelector | default dict) | toYaml | nindent 2 }}
+{{- with include "pilothouse.affinityWithArchitectures" . | fromYaml }}
 affinity:
   {{- toYaml . | nindent 2 }}
 {{- end }}

@@ -29,8 +29,8 @@ tests:
     template: etcd/statefulset.yaml
     set: {pods.annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: logs}}
     asserts:
-      - equal:
+      - isSubset:
           path: spec.template.metadata.annotations
-          value:
+          content:
             backup.velero.io/backup-volumes-excludes: runtime
             cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: "supervisor,logs"

@@ -53,7 +53,7 @@ tests:
       - equal: {path: spec.template.metadata.labels.a, value: own}
       - equal: {path: spec.template.metadata.labels.b, value: all}
       - equal: {path: spec.template.spec.priorityClassName, value: own}
-      - equal: {path: spec.template.spec.nodeSelector, value: {a: all}}
+      - equal: {path: spec.template.spec.nodeSelector, value: {a: all, kubernetes.io/os: linux}}
       - lengthEqual: {path: spec.template.spec.tolerations, count: 3}
       - lengthEqual: {path: spec.template.spec.topologySpreadConstraints, count: 1}
   - it: prefers different zones without a constraint, and keeps the user's terms
@@ -100,7 +100,7 @@ tests:
     documentIndex: 1
     asserts:
       - notExists: {path: spec.tolerations}
-      - notExists: {path: spec.nodeSelector}
+      - equal: {path: spec.nodeSelector, value: {kubernetes.io/os: linux}}
       - notExists: {path: spec.affinity}
       - notExists: {path: spec.priorityClassName}
       - notExists: {path: spec.runtimeClassName}
@@ -115,7 +115,7 @@ tests:
         priorityClassName: system-cluster-critical
         runtimeClassName: gvisor
     asserts:
-      - equal: {path: spec.nodeSelector, value: {pool: control-planes}}
+      - equal: {path: spec.nodeSelector, value: {pool: control-planes, kubernetes.io/os: linux}}
       - equal: {path: spec.tolerations, value: [{key: control-planes, operator: Exists}]}
       - equal: {path: spec.affinity, value: {podAffinity: {}}}
       - equal: {path: spec.priorityClassName, value: system-cluster-critical}

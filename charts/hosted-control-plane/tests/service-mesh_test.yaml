@@ -7,7 +7,7 @@ templates:
   - scheduler/deployment.yaml
 release: {name: demo}
 set:
-  pods: {excludeFromServiceMesh: true, labels: {team: a}, annotations: {note: b}}
+  pods: {labels: {team: a}, annotations: {note: b}}
 tests:
   - it: excludes the components
     templates: [etcd/statefulset.yaml, apiserver/deployment.yaml, cluster-bootstrap/deployment.yaml]
@@ -23,7 +23,7 @@ tests:
       - isSubset: {path: metadata.labels, content: {sidecar.istio.io/inject: "false", team: a}}
       - isSubset: {path: metadata.annotations, content: {linkerd.io/inject: disabled, note: b, helm.sh/hook: test}}
       - contains: {path: "spec.initContainers[1].env", content: {name: NO_PROXY, value: "*"}}
-  - it: leaves Pods alone by default
+  - it: leaves Pods alone on request
     template: scheduler/deployment.yaml
     set: {pods.excludeFromServiceMesh: false}
     asserts:

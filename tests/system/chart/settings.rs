@@ -21,7 +21,7 @@ fn values(component: Component) -> Value {
         "pod": {
             "labels": {"example.com/label": name},
             "annotations": {"example.com/annotation": name},
-            "nodeSelector": {"example.com/pool": name},
+            "nodeSelector": {"example.com/pool": name, "kubernetes.io/os": "linux"},
             "affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": []}},
             "tolerations": [{"key": name, "operator": "Exists"}],
             "priorityClassName": name,

@@ -25,7 +25,7 @@ async fn internal_traffic_ignores_an_unreachable_proxy() {
     ]);
     let proxies = COMPONENTS.map(|component| format!("--set-json={component}.extraEnv={environment}"));
     let small = Release::values_file("values-small.yaml");
-    let mut values = vec![small.as_str(), "--set=etcd.replicas=3", "--set=pods.excludeFromServiceMesh=true"];
+    let mut values = vec![small.as_str(), "--set=etcd.replicas=3"];
     values.extend(proxies.iter().map(String::as_str));
     with_release_on(TestNodes::shared(3).await, &values, PODS, async |plane, _| {
         let reported = plane.release.test().await;

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::Arguments;
 use super::archive::write_text;
+use crate::architecture::Architecture;
 use crate::components;
 use crate::images::DEFAULT_REPOSITORY;
 use crate::{checkout, program, requirements};
@@ -28,13 +29,14 @@ pub(super) fn helm() -> Result<PathBuf> {
 
 /// Writes the chart's package to `output` and returns its path. `digests` are by image name.
 ///
-/// The digests go into a file of the chart instead of its values, because `helm upgrade
+/// The digests and architectures go into files of the chart instead of its values, because `helm upgrade
 /// --reuse-values` would otherwise keep the images of the previous release.
 pub(super) fn package(
     helm: &Path,
     arguments: &Arguments,
     version: &str,
     digests: &BTreeMap<String, String>,
+    architectures: &[Architecture],
     work: &Path,
     output: &Path,
 ) -> Result<PathBuf> {
@@ -45,6 +47,8 @@ pub(super) fn package(
     let values = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     write_text(&path, &released_values(&values, &arguments.registry, arguments.source_url.as_deref())?)?;
     write_text(&chart.join("digests.json"), &serde_json::to_string_pretty(digests)?)?;
+    let architectures: Vec<_> = architectures.iter().map(|it| it.name()).collect();
+    write_text(&chart.join("architectures.json"), &serde_json::to_string(&architectures)?)?;
     let mut command = program::program(helm);
     command.arg("package").arg(&chart).args(["--version", version, "--app-version", version]);
     program::output(command.arg("--destination").arg(output))?;

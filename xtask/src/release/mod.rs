@@ -40,7 +40,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
 
     let mut archives = BTreeMap::<String, Vec<PathBuf>>::new();
-    for architecture in architectures {
+    for &architecture in &architectures {
         let directory = work.path().join(architecture.name());
         let built = images::for_release(&arguments.registry, &arguments.profile, architecture, &directory)?;
         if arguments.check_sizes {
@@ -66,7 +66,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         eprintln!("Pushing {reference}");
         digests.insert(name, images::push(&archives, &reference, arguments.plain_http, work.path())?);
     }
-    let package = chart::package(&helm, arguments, version, &digests, work.path(), &output)?;
+    let package = chart::package(&helm, arguments, version, &digests, &architectures, work.path(), &output)?;
     let chart_digest = chart::push(&helm, &package, arguments)?;
     digests.insert(chart::NAME.to_owned(), chart_digest);
 

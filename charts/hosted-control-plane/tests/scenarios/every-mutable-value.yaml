@@ -18,7 +18,7 @@ commonLabels: {example.com/cost-center: "42"}
 pods:
   labels: {team: harbor}
   annotations: {example.com/contact: harbor}
-  excludeFromServiceMesh: true
+  excludeFromServiceMesh: false
   nodeSelector: {kubernetes.io/os: linux}
   affinity:
     nodeAffinity:

@@ -55,7 +55,7 @@ samples:
   - {place: hosted, set: {images.pullPolicy: Never}}
   - {place: hosted, set: {commonLabels: {cost-center: a}}}
   - {place: hosted, set: {pods.labels: {team: a}}}
-  - {place: hosted, set: {pods.annotations: {note: b}, pods.excludeFromServiceMesh: true}}
+  - {place: hosted, set: {pods.annotations: {note: b}, pods.excludeFromServiceMesh: false}}
   - {place: hosted, set: {pods.nodeSelector: {kubernetes.io/os: linux}, pods.tolerations: [{key: dedicated, operator: Exists}]}}
   - {place: hosted, set: {serviceAccountAnnotations: {note: c}}}
   - {place: hosted, set: {nodeFailureToleration: 45s}}
