@@ -11,6 +11,7 @@ pub(crate) mod images;
 mod import_values;
 mod kubeadm;
 mod objects;
+mod platforms;
 mod settings;
 mod sizes;
 mod validation;

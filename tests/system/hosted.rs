@@ -35,7 +35,7 @@ mod rollouts;
 mod routes;
 mod self_healing;
 mod services;
-mod shell;
+pub(crate) mod shell;
 mod sizes;
 pub(crate) mod standalone;
 mod takeover;
