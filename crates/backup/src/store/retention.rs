@@ -49,7 +49,9 @@ pub(crate) fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) ->
     let checkpoints = timeline.checkpoints.iter().filter(|it| it.revision < base.name.start);
     paths.extend(checkpoints.map(Checkpoint::path));
     let keys = timeline.bundle_at(base.name.start);
-    paths.extend(timeline.bundles.iter().filter(|it| Some(*it) < keys).flat_map(BundleName::copies));
+    // The daily copy of a bundle has an old revision, but a bucket may still lock it as a young object.
+    let bundles = timeline.bundles.iter().take_while(|it| Some(*it) < keys && it.time <= cutoff);
+    paths.extend(bundles.flat_map(BundleName::copies));
     for (path, _) in timeline.damaged.iter().filter(|(_, revision)| *revision <= base.name.start) {
         // Until a later bundle covers the base, a marker keeps restores from using older keys.
         if keys.is_some() || !matches!(ObjectName::parse(path), Some(ObjectName::Bundle(_))) {
