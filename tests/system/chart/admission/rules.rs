@@ -151,7 +151,7 @@ impl<'a> Release<'a> {
             record.record_protections(&authority_config(&values)?, true, OffsetDateTime::now_utc());
         }
         let release = Self { management, name, values, record, dry_runs: RefCell::default() };
-        let output = release.helm(&["install"], &release.values)?;
+        let output = release.helm(&["upgrade", "--install"], &release.values)?;
         ensure!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
         let text = json!(release.record);
         kubectl(&format!("create configmap {name}-settings-record --from-literal=settings.json={text}"));

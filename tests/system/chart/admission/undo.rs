@@ -34,6 +34,8 @@ async fn the_guide_undoes_a_change_with_an_empty_file_and_after_a_failed_upgrade
             std::fs::write(directory.path().join("demo.yaml"), values)?;
             let mut command = Command::new(std::env::var_os(helm).context(helm)?);
             command.args(line.split(' ')).args(["--namespace=tenants", "--kube-as-user", TENANT]);
+            // This saves time, and the API server validates the objects anyway.
+            command.args(line.contains("CHART").then_some("--disable-openapi-validation"));
             let output =
                 command.env("KUBECONFIG", management.plane.kubeconfig()).current_dir(&directory).output()?;
             assert_eq!(output.status.success(), succeeds, "{helm} {line}: {output:?}");
