@@ -30,6 +30,7 @@ mod older_nodes;
 mod oldest_cluster;
 mod platform;
 mod readme;
+mod remote_access;
 mod resize;
 mod rollouts;
 mod routes;

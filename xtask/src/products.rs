@@ -13,15 +13,15 @@ use crate::architecture::Architecture;
 use crate::cargo_metadata::{Package, Workspace};
 use crate::{checkout, program};
 
-/// The only binary that runs on the user's machine and has no image.
-const CLI: &str = "pilothouse";
+/// The only binary that is no part of a control plane.
+pub(crate) const CLI: &str = "pilothouse";
 /// The tool that starts test nodes. It runs inside the nodes too, so it has to be static.
 pub(crate) const MANAGEMENT_CLUSTER: &str = "management-cluster";
 /// The cargo profile of the static build that tests use: optimized, but without LTO.
 pub(crate) const TEST_PROFILE: &str = "ci";
 
-/// The packages whose binaries run in Pods.
-pub(crate) fn in_pods(workspace: &Workspace) -> impl Iterator<Item = &Package> {
+/// The packages whose binaries run in a control plane's Pods.
+fn in_pods(workspace: &Workspace) -> impl Iterator<Item = &Package> {
     workspace.products().filter(|package| package.name != CLI)
 }
 
@@ -74,9 +74,9 @@ pub(crate) fn release_build(workspace: &Workspace) -> Command {
     cargo_build("release", workspace.products().map(|package| package.name.as_str()))
 }
 
-/// Builds the static binaries for the images.
+/// Builds the static binaries of a control plane.
 ///
-/// Packages in one cargo command share the features of their dependencies. Release images are
+/// Packages in one cargo command share the features of their dependencies. These binaries are
 /// therefore built without the CLI. The test profile includes the CLI to save a second build.
 pub(crate) fn image_build(workspace: &Workspace, profile: &str, architecture: Architecture) -> Command {
     cross_build(workspace, profile, architecture, in_pods(workspace).map(|package| package.name.as_str()))

@@ -29,12 +29,16 @@ pub(crate) enum Need {
     Routes,
     /// Tools that inject disk, network and clock faults.
     Faults,
+    /// An HTTP proxy and a SOCKS proxy.
+    Proxies,
     /// Prometheus and promtool.
     Prometheus,
     /// Tools that run an emulated machine.
     Emulator,
     /// A PostgreSQL server.
     Postgresql,
+    /// Tools that download the libraries of another distribution.
+    OtherLibraries,
     /// An image registry.
     Registry,
     /// Tools that Cilium uses to enforce network policies.
@@ -58,8 +62,8 @@ const PACKAGES: &[Package] = &[
     },
     Package {
         name: "runc",
-        purpose: "container runtime for buildah and the test nodes",
-        needs: &[Need::Images, Need::Nodes],
+        purpose: "container runtime of the test nodes",
+        needs: &[Need::Nodes],
         is_installed: || find("runc").is_some(),
     },
     Package {
@@ -153,6 +157,18 @@ const PACKAGES: &[Package] = &[
         is_installed: || find("prometheus").is_some() && find("promtool").is_some(),
     },
     Package {
+        name: "tinyproxy-bin",
+        purpose: "the HTTP proxy in front of a management cluster",
+        needs: &[Need::Proxies],
+        is_installed: || find("tinyproxy").is_some(),
+    },
+    Package {
+        name: "microsocks",
+        purpose: "the SOCKS proxy in front of a management cluster",
+        needs: &[Need::Proxies],
+        is_installed: || find("microsocks").is_some(),
+    },
+    Package {
         name: "postgresql",
         purpose: "the database behind kine",
         needs: &[Need::Postgresql],
@@ -163,6 +179,18 @@ const PACKAGES: &[Package] = &[
         purpose: "the registry that a test release is pushed to",
         needs: &[Need::Registry],
         is_installed: || find("docker-registry").is_some(),
+    },
+    Package {
+        name: "mmdebstrap",
+        purpose: "downloads the libraries of Debian 13",
+        needs: &[Need::OtherLibraries],
+        is_installed: || find("mmdebstrap").is_some(),
+    },
+    Package {
+        name: "debian-archive-keyring",
+        purpose: "verifies the libraries of Debian 13",
+        needs: &[Need::OtherLibraries],
+        is_installed: || Path::new("/usr/share/keyrings/debian-archive-keyring.gpg").exists(),
     },
     Package {
         name: "clang-19",

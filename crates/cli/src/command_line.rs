@@ -135,6 +135,10 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             };
             interruptible(signals, run, None).await
         }
+        Action::Idle => {
+            signals.stop_requested().await;
+            Ok(SUCCESS)
+        }
         Action::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut CommandLine::command(), "pilothouse", &mut script);

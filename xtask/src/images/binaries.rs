@@ -9,7 +9,6 @@ use anyhow::{Context, Result};
 use super::static_binary;
 use crate::architecture::Architecture;
 use crate::cargo_metadata::{Package, Workspace};
-use crate::products;
 
 /// Checks each binary in `directory` and adds it to `context`. Returns each package with the size
 /// of its binary in bytes.
@@ -27,7 +26,7 @@ pub(super) fn prepare_context<'a>(
         add_to_context(&binary, &package.name, architecture, context)?;
         Ok((package, bytes.len() as u64))
     };
-    products::in_pods(workspace).map(prepare).collect()
+    workspace.products().map(prepare).collect()
 }
 
 /// Creates the image's root filesystem: the binary, and a link to it named `entrypoint`.

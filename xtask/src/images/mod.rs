@@ -1,4 +1,4 @@
-//! `cargo xtask images`: builds one OCI archive for each binary that runs in Pods.
+//! `cargo xtask images`: builds one OCI archive for each binary.
 
 mod binaries;
 mod builder;
@@ -18,7 +18,7 @@ use crate::cargo_metadata::{Package, Workspace};
 use crate::requirements::{self, Need};
 use crate::{products, program};
 
-/// The documented maximum size of an uncompressed image, in bytes.
+/// The documented maximum size of a component's uncompressed image, in bytes.
 const MAX_IMAGE_BYTES: u64 = 20_000_000;
 /// The default of the chart's `images.pilothouse`. Nobody else can publish images under this name.
 pub(crate) const DEFAULT_REPOSITORY: &str = "localhost/pilothouse";
@@ -104,6 +104,7 @@ fn build_all(arguments: &Arguments) -> Result<(Vec<Image>, PathBuf)> {
         None => default_output(&workspace),
     };
     program::run(&mut products::image_build(&workspace, &arguments.profile, architecture))?;
+    program::run(&mut products::cli_build(&workspace, &arguments.profile, architecture))?;
     let directory = workspace.target_directory.join(architecture.target()).join(&arguments.profile);
     let binaries = binaries::prepare_context(&workspace, &directory, architecture, &output.join("context"))?;
     let images = build(arguments, architecture, &commit, &binaries, &output)?;
@@ -198,8 +199,11 @@ fn table(images: &[Image]) -> String {
 /// Fails if an image exceeds the limit. The size depends on the C compiler, so only our own releases
 /// are checked.
 pub(crate) fn check_sizes(images: &[Image]) -> Result<()> {
-    let too_large: Vec<_> =
-        images.iter().filter(|it| it.size > MAX_IMAGE_BYTES).map(|it| it.name.as_str()).collect();
+    let too_large: Vec<_> = images
+        .iter()
+        .filter(|it| it.name != products::CLI && it.size > MAX_IMAGE_BYTES)
+        .map(|it| it.name.as_str())
+        .collect();
     if !too_large.is_empty() {
         bail!("images are too large: {} (limit {} MB)", too_large.join(", "), MAX_IMAGE_BYTES / 1_000_000);
     }

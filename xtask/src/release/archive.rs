@@ -10,10 +10,10 @@ use sha2::{Digest as _, Sha256};
 use crate::architecture::Architecture;
 use crate::cargo_metadata::Workspace;
 use crate::images::SourceCommit;
-use crate::{checkout, products, program};
+use crate::{checkout, program};
 
 /// Writes `pilothouse-VERSION-linux-ARCHITECTURE.tar.gz`. It holds one folder with all binaries,
-/// because `pilothouse up` looks for the supervisors next to itself. The supervisors must be built.
+/// because `pilothouse up` looks for the supervisors next to itself. The binaries must be built.
 pub(super) fn write(
     workspace: &Workspace,
     version: &str,
@@ -22,7 +22,6 @@ pub(super) fn write(
     commit: &SourceCommit,
     output: &Path,
 ) -> Result<()> {
-    program::run(&mut products::cli_build(workspace, profile, architecture))?;
     let name = format!("pilothouse-{version}-linux-{}", architecture.name());
     let mut tar = program::program("tar");
     tar.args(["--create", "--gzip", "--file"]).arg(output.join(format!("{name}.tar.gz")));

@@ -1,15 +1,16 @@
 //! What system tests need besides their own executable, and which test needs what.
 
-use std::env;
+use std::path::PathBuf;
 use std::process::Command;
+use std::{env, fs};
 
 use anyhow::Result;
 
 use self::Fixture::{
     ArgoCd, Calico, CertManager, Cilium, ClusterApi, DebugBinaries, Emulator, EveryStore, FakeClock,
     FaultTools, Flux, Helm, Helm3, Kine, Kubeadm, Minio, NextVersion, NodeTools, Nodes, OlderEtcd,
-    OlderNodes, OlderVersions, OldestCluster, PreviousBuild, PreviousServers, PreviousVersion, Prometheus,
-    Registry, Routers, StaticBinaries, UpstreamTests, Workers,
+    OlderNodes, OlderVersions, OldestCluster, OtherLibraries, PreviousBuild, PreviousServers,
+    PreviousVersion, Prometheus, Proxies, Registry, Routers, StaticBinaries, UpstreamTests, Workers,
 };
 use super::{previous, routes, stores};
 use crate::cargo_metadata::Workspace;
@@ -68,6 +69,8 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::older_nodes::", &[OlderVersions, OlderNodes]),
     ("hosted::oldest_cluster::", &[OldestCluster]),
     ("hosted::readme::", &[Registry, Workers]),
+    ("hosted::readme::a_release", &[OtherLibraries]),
+    ("hosted::remote_access::", &[Minio, Proxies]),
     ("hosted::routes::", &[Routers, Workers]),
     ("hosted::services::", &[Helm3]),
     ("hosted::standalone::cert_manager::", &[CertManager]),
@@ -149,6 +152,9 @@ pub(crate) enum Fixture {
     /// kine and PostgreSQL.
     Kine,
     Registry,
+    Proxies,
+    /// An archive with the glibc and the name service modules of Debian 13.
+    OtherLibraries,
     /// An emulated machine, in which the whole test executable runs.
     Emulator,
 }
@@ -178,6 +184,8 @@ impl Fixture {
             Cilium => &[Need::Policies],
             Kine => &[Need::Postgresql],
             Registry => &[Need::Registry],
+            Proxies => &[Need::Proxies],
+            OtherLibraries => &[Need::OtherLibraries],
             Emulator => &[Need::Emulator],
             _ => &[],
         }
@@ -260,11 +268,24 @@ impl Fixture {
                 command.env("CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER", runner);
                 command.env("PILOTHOUSE_KERNEL", checkout::cache_directory()?.join("debian-kernel"));
             }
+            OtherLibraries => _ = command.env("PILOTHOUSE_OTHER_LIBRARIES", ensure_other_libraries()?),
             // These are system packages, which tests find on the PATH.
-            Prometheus | FaultTools | Registry => {}
+            Prometheus | FaultTools | Registry | Proxies => {}
         }
         Ok(())
     }
+}
+
+fn ensure_other_libraries() -> Result<PathBuf> {
+    let archive = checkout::cache_directory()?.join("debian-13-libraries.tar");
+    if !archive.exists() {
+        let partial = archive.with_extension("partial.tar");
+        let mut download = program::program("mmdebstrap");
+        download.args(["--variant=extract", "--include=libnss-myhostname,libnss-systemd", "trixie"]);
+        program::output(download.arg(&partial))?;
+        fs::rename(partial, &archive)?;
+    }
+    Ok(archive)
 }
 
 /// Builds the static binaries and tells `command` where they and the upstream binaries are.
@@ -287,7 +308,7 @@ mod tests {
             }
             let (module, test) = prefix.rsplit_once("::").unwrap();
             let file = checkout::root().join(format!("tests/system/{}.rs", module.replace("::", "/")));
-            let source = std::fs::read_to_string(file);
+            let source = fs::read_to_string(file);
             source.is_ok_and(|source| test.is_empty() || source.contains(&format!("fn {test}")))
         };
         let scheduled = crate::test::schedule::TABLE.iter().map(|(prefix, _)| *prefix);
@@ -316,7 +337,7 @@ mod tests {
 
     #[test]
     fn the_tests_of_ci_need_nothing_from_conda_forge() {
-        let script = std::fs::read_to_string(checkout::root().join(".ci/run")).unwrap();
+        let script = fs::read_to_string(checkout::root().join(".ci/run")).unwrap();
         let is_test = |word: &&str| word.starts_with("local::") || word.starts_with("hosted::");
         let tests: Vec<_> = script.split_whitespace().filter(is_test).collect();
         assert_eq!(tests.len(), 3, "{tests:?}");

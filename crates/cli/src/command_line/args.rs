@@ -195,6 +195,9 @@ pub(crate) enum Action {
     /// `$PILOTHOUSE_CACHE/downloads`, by default `~/.cache/pilothouse/downloads`. Downloads use the
     /// proxy in `HTTPS_PROXY`, if it is set.
     Download(DownloadArguments),
+    /// Wait for a signal, to keep a Pod running for `kubectl exec`
+    #[command(hide = true)]
+    Idle,
     /// Print a shell completion script
     ///
     /// For bash, run `source <(pilothouse completion bash)`.
