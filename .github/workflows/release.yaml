@@ -51,7 +51,7 @@ jobs:
           rustup toolchain install
           rustup target add aarch64-unknown-linux-gnu
           sudo apt-get update
-          sudo apt-get install --yes buildah runc skopeo g++-aarch64-linux-gnu
+          sudo apt-get install --yes --no-remove buildah skopeo g++-aarch64-linux-gnu
       - name: Check that the tag is the version of the workspace
         run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid --package pilothouse | sed 's/.*[#@]//')"
       - name: Log in to the registry

@@ -2,9 +2,12 @@
 
 use std::env;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
-use crate::requirements;
+use crate::{program, requirements};
+
+/// Before this version, a static binary needs shared libraries to resolve a name. Images have none.
+const MIN_GLIBC: &str = "2.34";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Architecture {
@@ -46,14 +49,42 @@ impl Architecture {
         }
     }
 
-    /// Fails if a cross linker is needed and missing. Cargo reports a missing Rust target itself.
-    pub(crate) fn ensure_linker(self) -> Result<()> {
-        let (name, linker) = (self.name(), self.linker());
-        let package = linker.trim_end_matches("-gcc").replace('_', "-");
+    fn compiler(self) -> Result<&'static str> {
+        Ok(if self == Self::host()? { "cc" } else { self.linker() })
+    }
+
+    /// Asks the compiler, because a cross compiler has its own C library.
+    pub(crate) fn glibc_version(self) -> Result<String> {
+        let compiler = self.compiler()?;
+        let arguments = ["-dM", "-E", "-include", "features.h", "-x", "c", "/dev/null"];
+        let macros = program::output(program::program(compiler).args(arguments))?;
+        let value = |name: &str| {
+            let prefix = format!("#define {name} ");
+            let found = macros.lines().find_map(|line| line.strip_prefix(&prefix));
+            found.with_context(|| format!("{compiler} does not define {name}: the build needs glibc"))
+        };
+        Ok(format!("{}.{}", value("__GLIBC__")?, value("__GLIBC_MINOR__")?))
+    }
+
+    /// Fails unless this machine can link static binaries, which a build does only at its end.
+    pub(crate) fn ensure_toolchain(self) -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let mut link = program::program("rustc");
+        // With --test, the empty input is a complete program.
+        link.args(["-", "--test", "-Ctarget-feature=+crt-static", "--target", self.target()]);
+        link.arg(format!("-Clinker={}", self.compiler()?)).arg("--out-dir").arg(directory.path());
+        let remedy = if self == Self::host()? {
+            "install the static C library, which is glibc-static on Fedora".to_owned()
+        } else {
+            let package = self.linker().trim_end_matches("-gcc").replace('_', "-");
+            format!("install g++-{package} and run `rustup target add {}`", self.target())
+        };
+        program::output(&mut link)
+            .with_context(|| format!("cannot link a static {} binary: {remedy}", self.name()))?;
+        let glibc = self.glibc_version()?;
         ensure!(
-            self == Self::host()? || requirements::find(linker).is_some(),
-            "the {name} linker {linker} is missing: install g++-{package} and run `rustup target add {}`",
-            self.target()
+            requirements::compare_versions(&glibc, MIN_GLIBC).is_ge(),
+            "images that are built with glibc {glibc} cannot resolve names: build with {MIN_GLIBC} or newer"
         );
         Ok(())
     }

@@ -318,7 +318,8 @@ fn install(missing: &[&Package]) -> Result<()> {
     program::output(program::program("apt-get").args(["update", "--quiet"]))?;
     let mut command = program::program("apt-get");
     command.env("DEBIAN_FRONTEND", "noninteractive");
-    command.args(["install", "--yes", "--quiet", "--no-install-recommends"]).args(names);
+    // Without --no-remove, apt could remove Docker CE to install runc.
+    command.args(["install", "--yes", "--quiet", "--no-remove", "--no-install-recommends"]).args(names);
     program::output(&mut command).map(drop)
 }
 
@@ -342,14 +343,14 @@ mod tests {
 
     #[test]
     fn the_error_ends_with_a_command_that_installs_all_missing_packages() {
-        let error = describe_missing(&packages(&[Need::Images]).collect::<Vec<_>>());
-        assert!(error.ends_with("sudo apt-get install buildah runc"), "{error}");
+        let error = describe_missing(&packages(&[Need::Images, Need::Registry]).collect::<Vec<_>>());
+        assert!(error.ends_with("sudo apt-get install buildah docker-registry"), "{error}");
     }
 
     #[test]
     fn a_need_asks_only_for_its_own_packages() {
         let names = |need| packages(&[need]).map(|package| package.name).collect::<Vec<_>>();
-        assert_eq!(names(Need::Images), ["buildah", "runc"]);
+        assert_eq!(names(Need::Images), ["buildah"]);
         assert!(names(Need::Faults).contains(&"libfaketime"));
         assert!(!names(Need::Faults).contains(&"clang-19"));
     }

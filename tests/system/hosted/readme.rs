@@ -97,24 +97,37 @@ async fn run_release(command: &str, registry: &Registry) -> PathBuf {
     environment.push(("PILOTHOUSE_RELEASE_PROFILE", "ci".to_owned()));
     // Tests do not use the internet.
     environment.push(("PILOTHOUSE_RELEASE_SKIP_IMAGE_CHECK", "true".to_owned()));
+    // Each tool has its own login. A missing one is reported before any image is built.
+    let anonymous = tempfile::tempdir().unwrap();
+    std::fs::write(anonymous.path().join("config.json"), "{}").unwrap();
+    let only_buildah = "REGISTRY_AUTH_FILE=$DOCKER_CONFIG/config.json";
+    for (logins, remedy) in [("", "buildah login"), (only_buildah, "helm registry login")] {
+        let rejected = format!("! env {logins} DOCKER_CONFIG={} {command}", anonymous.path().display());
+        let output = run_in(&repository_root(), &environment, BASH, &rejected).await;
+        assert!(output.contains(remedy) && !output.contains("as archive"), "{output}");
+    }
     let output = run_in(&repository_root(), &environment, BASH, command).await;
     let directory = output.split_once("checksums are in ").and_then(|(_, rest)| rest.split_once(".\n"));
     PathBuf::from(directory.unwrap_or_else(|| panic!("no directory in: {output}")).0)
 }
 
-/// The checksums match, the archived CLI runs, and the SBOMs list what each binary links.
+/// The checksums match, the SBOMs list what each binary links, and the archived CLI runs on the libraries
+/// of another distribution.
 async fn check_files(files: &Path) {
     let unpacked = tempfile::tempdir().unwrap();
     let commands = format!(
         "sha256sum --check --strict SHA256SUMS
          tar --extract --file pilothouse-*.tar.gz --directory {0} --strip-components 1
          {0}/pilothouse --version
+         grep --quiet /team/pilothouse@sha256: digests.txt
          {0}/etcd-supervisor --version
          grep --quiet pkg:cargo/object_store@ etcd-backup-*.cdx.json
          test $(grep --count pkg:cargo/object_store@ etcd-supervisor-*.cdx.json) = 0",
         unpacked.path().display()
     );
     println!("{}", run_in(files, &[], BASH, &commands).await);
+    let binaries = [("BINARIES", unpacked.path().display().to_string())];
+    println!("{}", run_in(files, &binaries, BASH, include_str!("readme/other-libraries.sh")).await);
 }
 
 /// Every Pod runs a released image, and names it by digest.

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::source_commit::SourceCommit;
 use crate::{checkout, program};
@@ -76,27 +76,23 @@ impl Builder {
         Ok(Built { digest, archive_size: size })
     }
 
-    /// Pushes an index of `archives` to the registry in `reference`. Returns the index's digest.
-    pub(super) fn push_index(
-        &self,
-        archives: &[PathBuf],
-        reference: &str,
-        plain_http: bool,
-    ) -> Result<String> {
+    /// Pushes an index of `sources` to the registry in `reference`. Returns the index's digest.
+    pub(super) fn push_index(&self, sources: &[String], reference: &str, plain_http: bool) -> Result<String> {
         const INDEX: &str = "localhost/index";
         program::output(self.buildah("manifest").args(["create", INDEX]))?;
-        for archive in archives {
-            let source = format!("oci-archive:{}", archive.display());
-            program::output(self.buildah("manifest").args(["add", INDEX, &source]))?;
+        for source in sources {
+            program::output(self.buildah("manifest").args(["add", INDEX, source]))?;
         }
-        let mut push = self.buildah("manifest");
-        push.args(["push", "--all"]).args(plain_http.then_some("--tls-verify=false"));
-        self.push(&mut push, INDEX, &format!("docker://{reference}")).with_context(|| {
-            format!(
-                "cannot push {reference}: check the address and your login, and pass --plain-http if the \
-                 registry has no TLS"
-            )
-        })
+        let push = || {
+            let mut push = self.buildah("manifest");
+            push.args(["push", "--all"]).args(plain_http.then_some("--tls-verify=false"));
+            push
+        };
+        let destination = format!("docker://{reference}");
+        // With --digestfile, buildah 1.28 hides every error. The second push uploads no layer again.
+        program::output(push().args(["--quiet", INDEX, &destination]))
+            .and_then(|_| self.push(&mut push(), INDEX, &destination))
+            .with_context(|| format!("cannot push to {reference}"))
     }
 
     /// Reads an image index from its registry. Returns `None` if the registry has no such image.
@@ -116,6 +112,7 @@ impl Builder {
         program::output(command.args(["--quiet", "--digestfile"]).arg(&file).args([source, destination]))?;
         let digest =
             std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
+        ensure!(!digest.is_empty(), "buildah reported no digest: run the command again");
         Ok(digest.trim().to_owned())
     }
 

@@ -82,9 +82,9 @@ pub(crate) fn for_release(
     Ok(build_all(&arguments)?.0)
 }
 
-/// Pushes `archives`, one for each architecture, as one image index. Returns the index's digest.
-pub(crate) fn push(archives: &[PathBuf], reference: &str, plain_http: bool, work: &Path) -> Result<String> {
-    Builder::open(work.join("storage"))?.push_index(archives, reference, plain_http)
+/// Pushes one image per architecture, such as `oci-archive:FILE`, as an index. Returns its digest.
+pub(crate) fn push(sources: &[String], reference: &str, plain_http: bool, work: &Path) -> Result<String> {
+    Builder::open(work.join("storage"))?.push_index(sources, reference, plain_http)
 }
 
 /// Returns the image index of `reference`, or `None` if its registry answers that it has none.
@@ -96,7 +96,7 @@ pub(crate) fn published_index(reference: &str, work: &Path) -> Result<Option<ser
 fn build_all(arguments: &Arguments) -> Result<(Vec<Image>, PathBuf)> {
     requirements::ensure(&[Need::Protoc, Need::Images])?;
     let architecture = arguments.architecture.map_or_else(Architecture::host, Ok)?;
-    architecture.ensure_linker()?;
+    architecture.ensure_toolchain()?;
     let commit = SourceCommit::of_checkout()?;
     let workspace = Workspace::read()?;
     let output = match &arguments.output {

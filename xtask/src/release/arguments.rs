@@ -6,8 +6,8 @@ use crate::architecture::Architecture;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Registry and path to push to, such as registry.example/team. Log in first, for example with
-    /// `docker login`.
+    /// Registry and path to push to, such as registry.example/team. Log in first, with `buildah login`
+    /// and `helm registry login`.
     #[arg(long, value_name = "HOST/PATH", value_parser = registry)]
     pub(super) registry: String,
     /// Architectures, separated by commas. Another architecture needs a cross compiler [default:

@@ -4,6 +4,7 @@
 mod archive;
 mod arguments;
 mod chart;
+mod registry;
 mod sbom;
 mod upstream;
 
@@ -33,13 +34,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if architectures.is_empty() {
         architectures.push(Architecture::host()?);
     }
-    let output = empty_directory(workspace.target_directory.join("dist"))?;
+    architectures.iter().try_for_each(|it| it.ensure_toolchain())?;
     let work = tempfile::tempdir_in(&workspace.target_directory)?;
+    registry::check_push(arguments, workspace.products().map(|it| it.name.as_str()), work.path())?;
+    registry::check_helm_login(&helm, arguments)?;
     if !arguments.skip_image_check {
         upstream::check(&helm, &architectures, work.path())?;
     }
 
-    let mut archives = BTreeMap::<String, Vec<PathBuf>>::new();
+    let output = empty_directory(workspace.target_directory.join("dist"))?;
+    let mut archives = BTreeMap::<String, Vec<String>>::new();
     for &architecture in &architectures {
         let directory = work.path().join(architecture.name());
         let built = images::for_release(&arguments.registry, &arguments.profile, architecture, &directory)?;
@@ -47,7 +51,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             images::check_sizes(&built)?;
         }
         for image in built {
-            archives.entry(image.name).or_default().push(directory.join(image.archive));
+            let source = format!("oci-archive:{}", directory.join(image.archive).display());
+            archives.entry(image.name).or_default().push(source);
         }
         archive::write(&workspace, version, &arguments.profile, architecture, &commit, &output)?;
         let mut trees = BTreeMap::new();

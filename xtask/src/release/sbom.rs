@@ -39,7 +39,7 @@ pub(super) fn of(
     let rustc = program::output(program::program("rustc").arg("--version"))?;
     let rust = rustc.split(' ').nth(1).with_context(|| format!("rustc printed no version: {rustc}"))?;
     components.push(library("generic", "rust-std", rust, "MIT OR Apache-2.0"));
-    components.push(library("generic", "glibc", &glibc_version(architecture)?, "LGPL-2.1-or-later"));
+    components.push(library("generic", "glibc", &architecture.glibc_version()?, "LGPL-2.1-or-later"));
     Ok(json!({
         "bomFormat": "CycloneDX",
         "specVersion": "1.6",
@@ -79,19 +79,6 @@ fn library(ecosystem: &str, name: &str, version: &str, license: &str) -> Value {
         "purl": format!("pkg:{ecosystem}/{name}@{}", version.replace('+', "%2B")),
         "licenses": [{"expression": license}],
     })
-}
-
-/// Asks the compiler, because a cross compiler has its own C library.
-fn glibc_version(architecture: Architecture) -> Result<String> {
-    let compiler = if architecture == Architecture::host()? { "cc" } else { architecture.linker() };
-    let arguments = ["-dM", "-E", "-include", "features.h", "-x", "c", "/dev/null"];
-    let macros = program::output(program::program(compiler).args(arguments))?;
-    let value = |name: &str| {
-        let prefix = format!("#define {name} ");
-        let found = macros.lines().find_map(|line| line.strip_prefix(&prefix));
-        found.with_context(|| format!("{compiler} does not define {name}: the build needs glibc"))
-    };
-    Ok(format!("{}.{}", value("__GLIBC__")?, value("__GLIBC_MINOR__")?))
 }
 
 #[cfg(test)]
