@@ -31,7 +31,7 @@ pub(crate) struct Cluster {
     directory: TempDir,
     pki: Pki,
     /// Arguments of `--set` for every supervisor.
-    settings: Vec<String>,
+    pub(crate) settings: Vec<String>,
     /// The etcd binary of the supervisors that start from now on.
     pub(crate) etcd: PathBuf,
     /// Extra arguments for etcd itself.

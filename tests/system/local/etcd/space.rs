@@ -196,13 +196,13 @@ async fn exceeded_quota_on_full_volumes_is_reported_until_space_is_freed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn corrupt_alarm_is_reported_by_one_member_until_it_is_disarmed() {
-    let cluster = Cluster::healthy(3, &[]).await;
+async fn corrupt_alarm_is_reported_until_the_member_is_replaced_and_the_alarm_disarmed() {
+    let mut cluster = Cluster::healthy(3, &[]).await;
     let mut client = cluster.client_of(0).await;
     let mut damaged = AlarmOptions::new();
     damaged.with_member(u64::from_str_radix(&cluster.member_id(1).await, 16).unwrap());
     // Raise the alarm as etcd's leader does when it finds a mismatch.
-    client.alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(damaged.clone())).await.unwrap();
+    client.alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(damaged)).await.unwrap();
     let alarmed = |it: &&StatusDocument| it.signals.rejects_writes;
     cluster
         .until("one member to report the alarm", SOON, |all| {
@@ -212,9 +212,49 @@ async fn corrupt_alarm_is_reported_by_one_member_until_it_is_disarmed() {
         })
         .await;
     client.put("while", "corrupt", None).await.unwrap_err();
-    client.alarm(AlarmAction::Deactivate, AlarmType::Corrupt, Some(damaged)).await.unwrap();
+
+    // The steps of docs/how-to/manage-etcd-space.md.
+    cluster.lose_volume(1);
+    cluster.start(1);
+    let has_leader_and_waits = |all: &[StatusDocument]| {
+        all.iter().any(leads) && all.iter().any(|it| it.name == "etcd-1" && it.last_observation.is_some())
+    };
+    cluster.until("the empty member to wait", SOON, has_leader_and_waits).await;
+    cluster.etcdctl(0, &["alarm", "disarm"]).await;
+    cluster.until_healthy(SOON).await;
     cluster.until("the alarm to clear", SOON, |all| all.len() == 3 && accepts_writes(all)).await;
     client.put("after", "alarm", None).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_survivor_is_recovered_and_the_others_join_when_it_has_space() {
+    let mut cluster = Cluster::healthy(3, &[]).await;
+    let mut client = cluster.client_of(2).await;
+    client.put("kept", "value", None).await.unwrap();
+    for number in 0..17 {
+        client.put(format!("ballast/{number}"), vec![0; 1 << 20], None).await.unwrap();
+    }
+    // The quota comes after the data, so that no defragmentation can make room.
+    cluster.settings.push("etcd.quota=16Mi".to_owned());
+    cluster.kill_supervisor(2);
+    cluster.start(2);
+    cluster.until_healthy(SOON).await;
+    cluster.client_of(2).await.put("rejected", "value", None).await.unwrap_err();
+    (0..2).for_each(|member| cluster.lose_volume(member));
+    (0..2).for_each(|member| cluster.start(member));
+    cluster
+        .until("the advice to recover", SOON, |all| all.iter().any(|it| reports(it, "recover --lost")))
+        .await;
+    let (code, output) = cluster.recover(2, &["--lost", "etcd-0", "--lost", "etcd-1", "--yes"]).await;
+    assert_eq!(code, 0, "{output}");
+    let waits =
+        |it: &StatusDocument| it.reason.contains("etcd to accept writes") && reports(it, "space exceeded");
+    cluster.until("a member to say why it cannot join", SOON, |all| all.iter().any(waits)).await;
+
+    let everything = DeleteOptions::new().with_prefix();
+    cluster.client_of(2).await.delete("ballast/", Some(everything)).await.unwrap();
+    cluster.until_healthy(3 * SOON).await;
+    assert_eq!(cluster.client_of(0).await.get("kept", None).await.unwrap().count(), 1);
 }
 
 /// Shorter waits between writes are not recorded.

@@ -97,4 +97,15 @@ async fn without_a_trustworthy_record_the_data_decides_the_service_subnet() {
     until_rejected(&plane, "set network.serviceSubnets to [10.100.0.0/16]").await;
     restart(&mut plane, &[SUBNET]).await;
     kubectl(&plane, "--tls-server-name=10.100.0.1 get --raw=/livez").await;
+
+    // "Correct a wrong record" in docs/how-to/change-values.md.
+    until_recorded(&plane, "/apiServer/serviceSubnets", json!(["10.100.0.0/16"])).await;
+    plane.stop().await;
+    let correct = std::fs::read_to_string(record(&plane)).unwrap();
+    let components = format!("--components={}", test_harness::components().display());
+    for (text, expected) in [(correct.replace("10.100.", "10.96."), 2), (correct, 0)] {
+        base_fs::write_private(&record(&plane), text.as_bytes()).unwrap();
+        let (code, _, error) = plane.command(&["up", "--dry-run", &components, SUBNET]).await;
+        assert_eq!(code, expected, "{error}");
+    }
 }
