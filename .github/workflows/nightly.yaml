@@ -15,14 +15,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The skipped tests need cgroup v1 (docs/how-to/release.md#release-from-github).
         arguments:
           - test --suite chart --long
           - test --suite smoke --kubernetes 1.38
-          - test --suite local -- --skip health::slowness::
+          - test --suite local
           - test --suite hosted
-          - test --suite release -- --skip slow_disk
-          - test --suite local --long -- --skip health::slowness::
+          - test --suite release
+          - test --suite local --long
           - test --suite hosted --long -- --ignored
           - explore --duration 1h
           - explore --duration 1h --hosted

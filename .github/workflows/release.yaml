@@ -26,9 +26,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      # The slow disk needs cgroup v1 (docs/how-to/release.md#release-from-github).
       - name: Check the README's claims
-        run: sudo --preserve-env env "PATH=$PATH" cargo --locked xtask test --suite release -- --skip slow_disk
+        run: sudo --preserve-env env "PATH=$PATH" cargo --locked xtask test --suite release
 
   release:
     needs: [ci, trial, claims]

@@ -25,7 +25,7 @@ use test_harness::explorer::check_invariants_around;
 use test_harness::hosted::{HostedPlane, TestNodes, Workers};
 use test_harness::{Backups, older_components, with_slow_polling};
 
-use self::queue::Queue;
+use self::queue::{Queue, SLOW_DISK};
 
 /// A step, by the release that it needs. A step leaves a shared release healthy.
 #[derive(Clone, Copy)]
@@ -52,7 +52,7 @@ fn step(name: &str) -> Step {
         "etcd_rollout" => Step::Default(|plane| Box::pin(etcd::roll(plane))),
         "scale_etcd" => Step::Default(|plane| Box::pin(etcd::scale(plane))),
         "rotate_keys" => Step::Default(|plane| Box::pin(keys::rotate(plane))),
-        "slow_disk" => Step::Default(|plane| Box::pin(etcd::slow_down_the_leader(plane))),
+        SLOW_DISK => Step::Default(|plane| Box::pin(etcd::slow_down_the_leader(plane))),
         "hibernate" => Step::Own(|cluster| Box::pin(hibernation::sleep_and_wake(cluster))),
         "autoscaler" => Step::Own(|cluster| Box::pin(autoscaler::scale_and_pause(cluster))),
         "manifests" => Step::Own(|cluster| Box::pin(tools::manifests(cluster))),
@@ -83,7 +83,7 @@ async fn claims() {
         .await;
         let run = with_slow_polling(Box::pin(run_steps(&nodes.cluster, &mut queue)));
         if AssertUnwindSafe(run).catch_unwind().await.is_err() {
-            failed.push(queue.finish(false));
+            failed.push(queue.finish("failed"));
         }
     }
     assert_eq!(failed, [""; 0], "these steps failed");

@@ -4,6 +4,7 @@
 pub(crate) mod ca_rotation;
 pub(crate) mod hibernation;
 pub(crate) mod key_rotation;
+pub(crate) mod limits;
 pub(crate) mod plans;
 pub(crate) mod postgresql;
 pub(crate) mod quotas;

@@ -45,7 +45,7 @@ impl Disk {
         full
     }
 
-    /// Delays each flush of etcd and its supervisor by 80 to 100% of `flush`. Needs cgroup v1.
+    /// Delays each flush of etcd and its supervisor by 80 to 100% of `flush`.
     pub fn slow(&self, flush: Duration) -> SlowDisk {
         SlowDisk::new(self.device, flush)
     }

@@ -87,7 +87,8 @@ pub use load::{
     assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
 };
 pub use local::{
-    LocalPlane, NetworkFault, PacketDelay, SMALLEST, START_TIMEOUT, in_own_namespaces, pilothouse,
+    LocalPlane, NetworkFault, PacketDelay, SMALLEST, START_TIMEOUT, SmallVolume, in_own_namespaces,
+    pilothouse,
 };
 pub use minio::Minio;
 pub use namespaces::{reexec_in_namespaces, shell};

@@ -20,6 +20,7 @@ use tempfile::TempDir;
 use self::faults::FaultTools;
 pub use self::network_faults::{NetworkFault, in_own_namespaces};
 pub use self::packet_delay::PacketDelay;
+pub use self::small_volume::SmallVolume;
 use crate::change::set_flags;
 use crate::environment::{binary_for, component, components};
 use crate::leftovers::{assert_no_processes_left, processes_of};

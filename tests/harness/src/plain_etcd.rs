@@ -1,4 +1,4 @@
-//! One etcd member without a supervisor, restored from a snapshot with etcdutl.
+//! One etcd member without a supervisor.
 
 use std::path::Path;
 use std::time::Duration;
@@ -29,6 +29,12 @@ impl PlainEtcd {
         let restored =
             capture(&restore.arguments([snapshot]).allow_any_thread(), TIMEOUT).await.expect("etcdutl");
         assert_eq!(restored.exit, ChildExit::Exited(0), "{}", String::from_utf8_lossy(&restored.stderr));
+        Self::start(directory).await
+    }
+
+    /// Starts etcd with `data` in `directory` as its data directory, and waits for a linearizable read.
+    pub async fn start(directory: TempDir) -> Self {
+        let data = format!("--data-dir={}", directory.path().join("data").display());
         let [url, peer] = [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
         let process = Spawn::new(component("etcd"))
             .arguments([&data, "--listen-client-urls", &url, "--advertise-client-urls", &url])

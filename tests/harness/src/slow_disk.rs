@@ -4,7 +4,8 @@
 //! releases them a fixed time later, whatever their size. With a limit on IOPS, the time would depend
 //! on the load, and one large commit could cause an election.
 //!
-//! The file system must be mounted with `nobarrier`, or a flush is delayed twice.
+//! The file system must be mounted with `nobarrier`, or a flush is delayed twice. On cgroup v2, it also
+//! needs [`management_cluster::WITHOUT_CGROUP_WRITEBACK`], and the processes leave their container's group.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,13 +13,14 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use management_cluster::is_cgroup_v2;
 use tokio::time::Instant;
 
-use crate::cgroup::{Cgroup, Origins};
+use crate::cgroup::{Cgroup, Controller, Origins};
 
 /// The smallest limit that the kernel accepts, in bytes per second.
-const HOLD: u32 = 2;
-const UNLIMITED: u32 = 0;
+const HOLD: Option<u32> = Some(2);
+const UNLIMITED: Option<u32> = None;
 /// A group holds its writes for this many turns, and releases them during one more.
 const TURNS: u32 = 5;
 
@@ -35,8 +37,15 @@ impl SlowDisk {
     /// With this delay, no flush completes during a test.
     pub const HUNG: Duration = Duration::from_secs(3_600);
 
+    /// Whether this process can throttle a disk on this machine.
+    #[must_use]
+    pub fn is_available() -> bool {
+        Cgroup::new(Controller::Io).is_ok_and(|group| group.has(limit_file()))
+    }
+
     pub(crate) fn new(device: Device, delay: Duration) -> Self {
-        let groups = (0..=TURNS).map(|_| Cgroup::new("blkio")).collect();
+        let group = |_| Cgroup::new(Controller::Io).expect("this fault needs root and the io controller");
+        let groups = (0..=TURNS).map(group).collect();
         let mut gate = Gate { device, groups, origins: Origins::new() };
         gate.turn();
         let (stop, stopped) = mpsc::channel();
@@ -89,11 +98,19 @@ impl Gate {
         }
     }
 
-    fn limit(&self, group: &Cgroup, bytes_per_second: u32) {
+    fn limit(&self, group: &Cgroup, bytes_per_second: Option<u32>) {
         let (major, minor) = self.device;
-        let rule = format!("{major}:{minor} {bytes_per_second}");
-        group.set("blkio.throttle.write_bps_device", rule).expect("the disk exists");
+        let limit = match (is_cgroup_v2(), bytes_per_second) {
+            (true, Some(limit)) => format!("wbps={limit}"),
+            (true, None) => "wbps=max".to_owned(),
+            (false, limit) => limit.unwrap_or(0).to_string(),
+        };
+        group.set(limit_file(), format!("{major}:{minor} {limit}")).expect("the disk exists");
     }
+}
+
+fn limit_file() -> &'static str {
+    if is_cgroup_v2() { "io.max" } else { "blkio.throttle.write_bps_device" }
 }
 
 /// Returns each etcd that has locked a database on the device, and its parent.

@@ -20,6 +20,12 @@ fn cgroup_of(pid: u32) -> PathBuf {
     Path::new(ROOT).join(read(format!("/proc/{pid}/cgroup")).strip_prefix("0::/").unwrap())
 }
 
+#[test]
+fn faults_take_effect_and_end() {
+    assert!(management_cluster::is_cgroup_v2(), "this test needs cgroup v2");
+    crate::scenarios::limits::faults_take_effect_and_end();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_small_preset_runs_and_a_standby_takes_over_after_an_out_of_memory_kill() {
     assert!(Path::new(ROOT).join("cgroup.controllers").exists(), "this test needs cgroup v2");

@@ -144,8 +144,8 @@ mod tests {
             let is_run = match suite {
                 Suite::Unit | Suite::Smoke => true,
                 Suite::Lint | Suite::Chart => ci.contains("--suite lint,chart "),
-                Suite::Release => nightly.contains("--suite release -- --skip slow_disk\n"),
-                Suite::Local => nightly.contains("--suite local -- --skip health::slowness::\n"),
+                Suite::Release => nightly.contains("--suite release\n"),
+                Suite::Local => nightly.contains("--suite local\n"),
                 Suite::Hosted => nightly.contains("--suite hosted\n"),
             };
             assert!(is_run, "{suite:?}");

@@ -13,6 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
+use self::Outcome::{Failed, Passed, Skipped};
 use super::selection::Test;
 use crate::stopwatch::{Stopwatch, seconds};
 use crate::{checkout, hex, program};
@@ -44,8 +45,17 @@ const PREFIX: &str = "release::";
 #[derive(Deserialize)]
 struct Attempt {
     step: String,
-    passed: bool,
+    result: Outcome,
     seconds: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Outcome {
+    Passed,
+    /// This machine cannot inject the step's fault.
+    Skipped,
+    Failed,
 }
 
 /// The steps, which filters select as they do tests.
@@ -67,7 +77,7 @@ pub(super) fn run(
     let pending = pending(selected, &earlier);
     if pending.len() < selected.len() {
         let count = selected.len() - pending.len();
-        eprintln!("Skipping {count} steps that have passed. To repeat them, delete {}", file.display());
+        eprintln!("Resuming after {count} finished steps. To repeat them, delete {}", file.display());
     }
     let mut has_succeeded = true;
     if !pending.is_empty() {
@@ -80,7 +90,7 @@ pub(super) fn run(
         // A test process that crashes records nothing, and an earlier pass of its step must not count.
         if let Some(step) = pending.get(read(&file)?.len().saturating_sub(earlier.len())) {
             has_succeeded = false;
-            let line = serde_json::json!({"step": step_of(step), "passed": false, "seconds": 0});
+            let line = serde_json::json!({"step": step_of(step), "result": "failed", "seconds": 0});
             let opened = fs::File::options().create(true).append(true).open(&file);
             opened
                 .and_then(|mut it| writeln!(it, "{line}"))
@@ -97,11 +107,12 @@ fn step_of(test: &Test) -> &str {
     test.name.trim_start_matches(PREFIX)
 }
 
-/// The whole suite skips the steps whose last attempt passed. Steps that a filter selects always run.
+/// The whole suite runs only the steps that have failed or not run. Steps that a filter selects always run.
 fn pending(selected: &[Test], attempts: &[Attempt]) -> Vec<Test> {
-    let has_passed =
-        |test: &Test| attempts.iter().rfind(|it| it.step == step_of(test)).is_some_and(|it| it.passed);
-    selected.iter().filter(|test| selected.len() < CLAIMS.len() || !has_passed(test)).cloned().collect()
+    let is_done = |test: &Test| {
+        attempts.iter().rfind(|it| it.step == step_of(test)).is_some_and(|it| it.result != Failed)
+    };
+    selected.iter().filter(|test| selected.len() < CLAIMS.len() || !is_done(test)).cloned().collect()
 }
 
 /// The first `earlier` attempts are from earlier runs. Their failures stay visible, so that repeating a
@@ -119,9 +130,13 @@ fn table(selected: &[Test], attempts: &[Attempt], earlier: usize) -> String {
         };
         let last = &attempts[index];
         let source = if index < earlier { " [earlier run]" } else { "" };
-        let has_failed = attempts[..index].iter().any(|it| it.step == *step && !it.passed);
+        let has_failed = attempts[..index].iter().any(|it| it.step == *step && it.result == Failed);
         let history = if has_failed { " [failed before]" } else { "" };
-        let result = if last.passed { "passed" } else { "FAILED" };
+        let result = match last.result {
+            Passed => "passed",
+            Skipped => "skipped",
+            Failed => "FAILED",
+        };
         rows.push(row(step, result, &time(last.seconds), &format!("{claim}{source}{history}")));
         total += last.seconds;
     }
@@ -157,8 +172,8 @@ fn checkout_hash() -> Result<String> {
 mod tests {
     use super::*;
 
-    fn attempts(results: &[(&str, bool)]) -> Vec<Attempt> {
-        results.iter().map(|&(step, passed)| Attempt { step: step.into(), passed, seconds: 70 }).collect()
+    fn attempts(results: &[(&str, Outcome)]) -> Vec<Attempt> {
+        results.iter().map(|&(step, result)| Attempt { step: step.into(), result, seconds: 70 }).collect()
     }
 
     #[test]
@@ -183,15 +198,22 @@ mod tests {
 
     #[test]
     fn only_the_whole_suite_skips_the_steps_that_have_passed() {
-        let earlier = attempts(&[("upgrade", true), ("lost_volume", true), ("lost_volume", false)]);
+        let earlier = attempts(&[("upgrade", Passed), ("lost_volume", Passed), ("lost_volume", Failed)]);
         assert_eq!(pending(&steps(), &earlier), steps()[1..]);
         assert_eq!(pending(&steps()[..2], &earlier), steps()[..2]);
     }
 
     #[test]
+    fn a_skipped_step_is_shown_and_the_suite_resumes_after_it() {
+        let earlier = attempts(&[("upgrade", Passed), ("lost_volume", Skipped)]);
+        assert_eq!(pending(&steps(), &earlier), steps()[2..]);
+        assert!(table(&steps(), &earlier, 0).contains("lost_volume     skipped"));
+    }
+
+    #[test]
     fn the_table_shows_earlier_results_and_failures() {
         let results =
-            [("upgrade", true), ("lost_volume", false), ("lost_volume", true), ("etcd_rollout", false)];
+            [("upgrade", Passed), ("lost_volume", Failed), ("lost_volume", Passed), ("etcd_rollout", Failed)];
         let expected = "\
 STEP            RESULT         TIME  THE README SAYS
 upgrade         passed         70 s  upgrade Kubernetes [earlier run]

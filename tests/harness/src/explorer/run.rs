@@ -14,9 +14,9 @@ use super::fake_nodes;
 use super::health::{HealthMonitor, LONG_OUTAGE, LONG_SLOWNESS};
 use super::model::{Model, Rejection, UndoKind};
 use super::plan::{Event, Plan, TimedEvent};
-use crate::cgroup::Cgroup;
 use crate::etcd::{check_members_agree, move_leader};
 use crate::plane::find_target;
+use crate::slow_disk::SlowDisk;
 use crate::{
     Backups, CHANGE_TIMEOUT, Change, Fault, Load, LocalPlane, Place, Plane, SETTLE_TIMEOUT, SMALLEST,
     Settled, Values, eventually, values,
@@ -199,8 +199,8 @@ impl<P: Plane> Run<'_, P> {
     async fn apply(&self, event: &Event, load: Option<&Load>) {
         let change = match event {
             Event::Change(change) => change,
-            Event::Fault(Fault::SlowVolume { .. }) if !Cgroup::is_available("blkio") => {
-                return println!("  skipped: a slow disk needs cgroup v1");
+            Event::Fault(Fault::SlowVolume { .. }) if !SlowDisk::is_available() => {
+                return println!("  skipped: this machine cannot throttle a disk");
             }
             Event::Fault(fault @ Fault::SlowVolume { member, lasts, .. }) if *lasts >= LONG_SLOWNESS => {
                 let name = find_target(self.plane, *member, async |replica| Some(replica.name)).await;

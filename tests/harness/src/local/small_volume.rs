@@ -5,6 +5,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use management_cluster::{WITHOUT_CGROUP_WRITEBACK, is_cgroup_v2};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use crate::local::network_faults::run;
@@ -17,7 +18,7 @@ const HOLDER: &str = "size=410m,mode=0700";
 const DATA: &str = "data";
 
 /// The mounted volume. It is unmounted on drop.
-pub(crate) struct SmallVolume {
+pub struct SmallVolume {
     /// The mount point of the tmpfs.
     holder: PathBuf,
     /// The mount point of the whole ext4 file system. The data is in a subdirectory.
@@ -27,8 +28,9 @@ pub(crate) struct SmallVolume {
 }
 
 impl SmallVolume {
-    /// Mounts an empty volume over `data`. Files that are already open stay open.
-    pub(crate) fn over(data: &Path, holder: PathBuf) -> Self {
+    /// Mounts an empty volume over `data`, with its disk in `holder`. Files that are already open stay open.
+    #[must_use]
+    pub fn over(data: &Path, holder: PathBuf) -> Self {
         let nothing = None::<&str>;
         std::fs::create_dir_all(&holder).expect("a directory to mount it on");
         mount(Some("pilothouse-test"), &holder, Some("tmpfs"), MsFlags::empty(), Some(HOLDER))
@@ -39,6 +41,9 @@ impl SmallVolume {
         let text = |path: &Path| path.display().to_string();
         // Reserve no blocks for root, which runs etcd here.
         run(&["mkfs.ext4", "-q", "-m", "0", &text(&disk)], "");
+        if is_cgroup_v2() {
+            run(&[&["tune2fs"], WITHOUT_CGROUP_WRITEBACK, &[&text(&disk)]].concat(), "");
+        }
         // With `-o loop`, the loop device is released with its last mount.
         run(&["mount", "-o", "loop,nobarrier", &text(&disk), &text(&root)], "");
         std::fs::create_dir(root.join(DATA)).expect("a directory for the data");
@@ -57,7 +62,7 @@ impl SmallVolume {
     }
 
     /// See [`Disk::slow`].
-    pub(crate) fn slow(&self, flush: Duration) -> SlowDisk {
+    pub fn slow(&self, flush: Duration) -> SlowDisk {
         self.disk.slow(flush)
     }
 }

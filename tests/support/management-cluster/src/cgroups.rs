@@ -44,7 +44,7 @@ pub(crate) fn make(group: &str) -> Result<()> {
 
 /// Sets the CPU weight of the cluster's existing group.
 pub(crate) fn set_cpu_weight(cluster: &str) -> Result<()> {
-    let (name, per_thread) = if unified() { ("cpu.weight", 100) } else { ("cpu.shares", 1024) };
+    let (name, per_thread) = if is_cgroup_v2() { ("cpu.weight", 100) } else { ("cpu.shares", 1024) };
     let files = hierarchies()?.into_iter().map(|hierarchy| hierarchy.join(of_cluster(cluster)).join(name));
     let weight = (WEIGHT * per_thread).to_string();
     files.filter(|file| file.is_file()).try_for_each(|file| put(&file, weight.as_bytes()))
@@ -58,13 +58,13 @@ fn inherit_controllers(parent: &Path, child: &Path) -> Result<()> {
         if from.is_file() && fs::read_to_string(&to).is_ok_and(|value| value.trim().is_empty()) {
             let value = fs::read(&from).map_err(ClusterError::path("read", &from))?;
             // In v2, an empty value inherits the parent's.
-            if !unified() {
+            if !is_cgroup_v2() {
                 put(&to, &value)?;
             }
         }
     }
     let control = parent.join("cgroup.subtree_control");
-    if unified() && control.is_file() {
+    if is_cgroup_v2() && control.is_file() {
         let offered = parent.join("cgroup.controllers");
         let offered = fs::read_to_string(&offered).map_err(ClusterError::path("read", &offered))?;
         for controller in offered.split_whitespace() {
@@ -117,13 +117,14 @@ fn remove_tree(path: &Path) -> io::Result<()> {
 }
 
 /// Whether the host uses cgroup v2.
-pub(crate) fn unified() -> bool {
+#[must_use]
+pub fn is_cgroup_v2() -> bool {
     Path::new(ROOT).join("cgroup.controllers").is_file()
 }
 
 /// The v2 hierarchy, or each v1 hierarchy. Symbolic links such as `cpu,cpuacct` are skipped.
 fn hierarchies() -> Result<Vec<PathBuf>> {
-    if unified() {
+    if is_cgroup_v2() {
         return Ok(vec![PathBuf::from(ROOT)]);
     }
     let mut found = Vec::new();

@@ -34,6 +34,7 @@ mod volume_disk;
 mod volumes;
 mod worker;
 
+pub use cgroups::is_cgroup_v2;
 pub use cluster::{ManagementCluster, NodeState};
 pub use command::{CommandOutput, kubectl};
 pub use demo::Demo;
@@ -45,5 +46,6 @@ pub use layout::{Family, HOSTED_API, HUB_ADDRESS};
 pub use leftovers::remove as remove_leftovers;
 pub use options::{Binaries, NodeMonitor, Options, default_image_cache, user_directory};
 pub use pods::ContainerProcess;
+pub use volume_disk::WITHOUT_CGROUP_WRITEBACK;
 pub use volumes::{VolumePool, recycle_volumes};
 pub use worker::{Worker, WorkerOptions, values_for_workers};

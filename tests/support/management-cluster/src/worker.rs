@@ -161,7 +161,7 @@ impl Worker {
     /// Runs a `kubeadm join` or `kubeadm upgrade node` command line.
     pub async fn kubeadm(&self, line: &str) -> Result<CommandOutput> {
         // kubeadm accepts cgroup v1 only with this flag.
-        let flag = if cgroups::unified() { "" } else { " --ignore-preflight-errors=SystemVerification" };
+        let flag = if cgroups::is_cgroup_v2() { "" } else { " --ignore-preflight-errors=SystemVerification" };
         self.execute("sh", ["-c", &format!("{}{flag}", line.trim())]).await
     }
 

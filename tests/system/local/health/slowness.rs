@@ -20,6 +20,11 @@ const WRITE_PAUSE: Duration = Duration::from_millis(100);
 const STARVED_MILLICORES: u32 = 2;
 
 #[test]
+fn faults_take_effect_and_end() {
+    crate::scenarios::limits::faults_take_effect_and_end();
+}
+
+#[test]
 fn a_leader_with_a_slow_disk_hands_over_and_a_hung_disk_is_named() {
     on_own_disks(async |plane| {
         let api = client(&plane.kubeconfig()).await;
