@@ -20,7 +20,7 @@ async fn each_size_installs_and_rolls_within_its_quota() {
     let management = Management::ready().await;
     for ((size, files), pods) in SIZES.into_iter().zip([[8, 14], [14, 23], [14, 23], [15, 24]]) {
         let files: Vec<_> = files.iter().map(|file| chart().join(file)).collect();
-        install_and_roll(&management, size, &namespace_limits(size), &files, pods).await;
+        install_and_roll(&management, &format!("size-{size}"), &namespace_limits(size), &files, pods).await;
     }
 
     let guide = guide();
