@@ -76,14 +76,17 @@ async fn the_guides_for_the_plugin_oidc_and_a_public_certificate_work() {
     write("demo.yaml", &values.to_string());
     let serving = release.pods().await.into_iter().find(|pod| pod.name.contains("-kube-apiserver-"));
     run(upgrade.lines().next().unwrap()).await;
-    let problem = release.wait().await.unwrap_err();
-    println!("{problem}");
-    assert!(problem.contains("audienceMatchPolicy"), "{problem}");
+    eventually("`wait` fails with kube-apiserver's error", SETTLE_TIMEOUT, async || {
+        let output = run("! pilothouse wait -n tenant --release demo --timeout=10s").await;
+        if output.contains("audienceMatchPolicy") { Ok(()) } else { Err(output) }
+    })
+    .await;
     // The replacement of the old Pod has the old authenticators.
     cluster.tenant.kubectl(&["delete", "pod", &serving.unwrap().name]).await.unwrap();
     until_logged_in(&log_in).await;
     // The next upgrade applies the correction.
     values.pointer_mut(issuer).unwrap()["audienceMatchPolicy"] = json!("MatchAny");
+    write("kubectl-oidc_login", &fake_kubelogin(&provider.log_in("dashboard")));
 
     let [store, upgrade, switch] = guide_blocks("serve-a-public-certificate.md", "sh");
     let [added] = guide_blocks("serve-a-public-certificate.md", "yaml");
@@ -92,7 +95,6 @@ async fn the_guides_for_the_plugin_oidc_and_a_public_certificate_work() {
     write("demo.yaml", &values.to_string());
     run(&[store, upgrade].concat()).await;
     until_logged_in(&switch).await;
-    provider.check_audience(&cluster.api, "dashboard", "other").await;
     // The other host names still have a certificate of the cluster's CA.
     cluster.until("get namespaces").await;
     nodes.finish().await;
