@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base_names::Component::Etcd;
 use net::health::Reason;
+use serde_json::json;
 use test_harness::chart::ChartCopies;
 use test_harness::hosted::{
     Helm, HostedApi, HostedPlane, Release, Tenant, TestNodes, create_secrets, helm_binary, read_secrets,
@@ -103,6 +104,50 @@ async fn a_deleted_claim_is_reported_and_keeps_its_pod_until_the_data_is_copied(
             let status = Status::of(release, tenant.kubeconfig()).await;
             let has_notice = status.verdict.find(Reason::EtcdMembersShareNode, "3 of 3").is_some();
             if status.code == 0 && has_notice { Ok(()) } else { Err(status.verdict) }
+        })
+        .await;
+        read_secrets(plane.hosted).await;
+    });
+    with_slow_polling(Box::pin(test)).await;
+}
+
+/// Follows "A volume claim is being deleted" in docs/troubleshooting.md.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_administrator_keeps_a_deleted_claims_volume_while_no_member_serves() {
+    let values = [&*Release::values_file("values-small.yaml"), "--set=etcd.preflight=false"];
+    let test = with_release_on(TestNodes::shared(1).await, &values, PODS, async |plane, _| {
+        let kubectl = async |line: &str| {
+            plane
+                .cluster
+                .kubectl(["--namespace=tenant"].into_iter().chain(line.split(' ')))
+                .await
+                .unwrap()
+                .output
+        };
+        create_secrets(plane.hosted).await;
+        let old = plane.pods_of(Etcd).await.remove(0);
+        plane.release.change(&["--set=etcd.image.repository=localhost/does-not-exist"]).await;
+        plane.until_gone(&old, TIMEOUT).await;
+        kubectl("wait pod/demo-etcd-0 --for=create").await;
+        kubectl("wait pod/demo-etcd-0 --for=condition=PodScheduled").await;
+        let volume = kubectl("get pvc/data-demo-etcd-0 -ojsonpath={.spec.volumeName}").await;
+        let policy =
+            kubectl(&format!("get pv/{volume} -ojsonpath={{..persistentVolumeReclaimPolicy}}")).await;
+        kubectl("delete pvc/data-demo-etcd-0 --wait=false").await;
+        plane.release.roll_back().await;
+
+        let patch = async |spec: serde_json::Value| {
+            kubectl(&format!("patch pv/{volume} --type=merge --patch={}", json!({"spec": spec}))).await
+        };
+        patch(json!({"persistentVolumeReclaimPolicy": "Retain"})).await;
+        kubectl("scale statefulset/demo-etcd --replicas=0").await;
+        kubectl("wait pvc/data-demo-etcd-0 --for=delete --timeout=2m").await;
+        patch(json!({"claimRef": {"uid": null, "resourceVersion": null}})).await;
+        kubectl("scale statefulset/demo-etcd --replicas=1").await;
+        plane.until_healthy(TIMEOUT).await;
+        patch(json!({"persistentVolumeReclaimPolicy": policy})).await;
+        eventually("the API responds", TIMEOUT, async || {
+            plane.hosted.kubectl(1, &["get", "--raw=/readyz"]).await
         })
         .await;
         read_secrets(plane.hosted).await;
