@@ -62,11 +62,20 @@ fn paragraphs<'a>(findings: impl IntoIterator<Item = &'a Finding>, width: usize)
         let mut text = wrapped(&format!("{} ({}){place}", problem.effect, problem.reason), "", width);
         text += &wrapped(&problem.message, "  ", width);
         if !problem.remedy.is_empty() {
-            text += &wrapped(&format!("Remedy: {}", problem.remedy), "  ", width);
+            text += &remedy(&problem.remedy, width);
         }
         text
     };
     findings.into_iter().map(paragraph).collect::<Vec<_>>().join("\n")
+}
+
+/// Keeps each command in backticks on one line. A line break could separate a deletion from its check.
+fn remedy(text: &str, width: usize) -> String {
+    // A private-use character.
+    const UNBREAKABLE_SPACE: &str = "\u{e000}";
+    let spaces = [" ", UNBREAKABLE_SPACE].into_iter().cycle();
+    let parts: Vec<_> = text.split('`').zip(spaces).map(|(part, space)| part.replace(' ', space)).collect();
+    wrapped(&format!("Remedy: {}", parts.join("`")), "  ", width).replace(UNBREAKABLE_SPACE, " ")
 }
 
 fn headline(verdict: &Verdict, width: usize) -> String {

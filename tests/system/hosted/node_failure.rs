@@ -73,8 +73,7 @@ async fn a_drained_node_keeps_its_volume(plane: &HostedPlane<'_>, tenant: &Tenan
     let server = pod_on(plane, KubeApiserver, 2).await;
     tenant.kubectl(&["delete", "pod", &member.name, &server.name]).await.unwrap();
     until_waits_for_own_node(tenant, KubeApiserver).await;
-    until_reports(plane, &plane.etcd_leader().await, Reason::EtcdVolumeLost, "if that node will not return")
-        .await;
+    until_reports(plane, &plane.etcd_leader().await, Reason::EtcdVolumeLost, "waits for the node").await;
     plane.uncordon(2).await;
     plane.until_healthy(TIMEOUT).await;
     assert_eq!(claims(tenant).await, before);

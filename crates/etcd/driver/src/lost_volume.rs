@@ -44,6 +44,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
     loop {
         base_wait::next_tick(INTERVAL).await;
         let (mut before, mut lines) = (std::mem::take(&mut absent), Vec::new());
+        let mut remedy = "bring the node back, or let the member start with a new volume".to_owned();
         for peer in member.peers.states().await {
             if peer.intent != PeerIntent::Unknown {
                 continue;
@@ -52,14 +53,13 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
                 .remove(&peer.name)
                 .unwrap_or_else(|| Absent::watch(set.api.clone(), peer.name.clone()));
             if child.leads() && watched.evidence.borrow().has_conflict() {
-                let result = Box::pin(watched.reconcile(&member, &set.api, &peer.name)).await;
+                let result = Box::pin(watched.reconcile(&member, &set.api, &peer.name, &mut remedy)).await;
                 lines.extend(result.unwrap_or_else(|error| {
                     Some(format!("cannot replace the volume of {}: {}", peer.name, error.summary()))
                 }));
             }
             absent.insert(peer.name, watched);
         }
-        let remedy = "bring the node back, or let the member start with a new volume";
         report
             .set((!lines.is_empty()).then(|| Problem::new(Reason::EtcdVolumeLost, lines.join("; "), remedy)));
     }
@@ -79,12 +79,14 @@ impl Absent {
         Self { evidence, since, _watch: watch }
     }
 
-    /// Replaces the volume of the member `name` if the planner says so. Returns a status.
+    /// Replaces the volume of the member `name` if the planner says so. Returns a status, and adds
+    /// the command to `remedy` if the operator must decide.
     async fn reconcile(
         &self,
         member: &Member,
         api: &ManagementApi,
         name: &str,
+        remedy: &mut String,
     ) -> Result<Option<String>, ManagementError> {
         let Some((serving, voters)) = Box::pin(serving_voters(member, name)).await else { return Ok(None) };
         // The watch may have stalled.
@@ -95,10 +97,11 @@ impl Absent {
         let claim = format!("data-{name}");
         Ok(match verdict {
             VolumeVerdict::Keep => None,
-            VolumeVerdict::Unproven => Some(format!(
-                "{name} waits for the node with its volume; if that node will not return, run: {}",
-                replace_volume(api.namespace(), name, &serving)
-            )),
+            VolumeVerdict::Unproven => {
+                let command = replace_volume(api.namespace(), name, &serving);
+                *remedy = format!("{remedy}; if the node of {name} will not return, run `{command}`");
+                Some(format!("{name} waits for the node with its volume"))
+            }
             VolumeVerdict::Wait => Some(format!(
                 "the node with the volume of {name} is gone; the member gets a new volume after {}s \
                  (etcd.lostVolumeTimeout)",

@@ -207,3 +207,10 @@ fn a_narrow_terminal_loses_columns_and_keeps_the_reason() {
         assert!(heading.find("REASON").unwrap() + MIN_REASON_WIDTH <= columns, "{text}");
     }
 }
+
+#[test]
+fn a_command_in_a_remedy_stays_on_one_line() {
+    let command = "`kubectl wait --for=condition=Ready pod/a pod/b && kubectl delete pvc/c pod/c`";
+    let text = remedy(&format!("if the node is gone, run {command} and wait"), 40);
+    assert_eq!(text, format!("  Remedy: if the node is gone, run\n    {command}\n    and wait\n"));
+}
