@@ -17,6 +17,13 @@
     {{- end }}
     {{- $_ := set $protections $key (not (empty $value)) }}
   {{- end }}
+  {{- /* A ClusterIP Service exposes nothing. Its recorded protections stay for the next load balancer. */}}
+  {{- range $section := list "apiServer" "konnectivity" }}
+    {{- if eq ((get $.Values $section).service.type | default $.Values.apiServer.service.type) "ClusterIP" }}
+      {{- $service := print $section ".service." }}
+      {{- $protections = omit $protections (print $service "annotations") (print $service "loadBalancerSourceRanges") }}
+    {{- end }}
+  {{- end }}
   {{- $keyRetention := include "pilothouse.encryptionKeyRetention" . | include "pilothouse.seconds" | int64 }}
   {{- $_ := set $protections "certificateAuthority.rotation.encryptionKeyRetention" $keyRetention }}
   {{- /* Without a backup, its recorded retention stays for the next one. */}}

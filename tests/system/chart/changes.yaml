@@ -316,3 +316,9 @@ protected:
         networkPolicies.apiServerFrom: null
         apiServer.encryption.resources: null
         apiServer.audit.enabled: null
+
+first-exposure:
+  protected: true
+  record: {nodes: null}
+  edits:
+    - apiServer.service: {type: LoadBalancer, annotations: *annotations, loadBalancerSourceRanges: *ranges}
