@@ -6,12 +6,17 @@
      Argument: dict with root and release. */}}
 {{- define "pilothouse.noDataCheck" }}
   {{- /* The cluster record is written before etcd first starts. The version record covers a lost cluster
-         record, but a restore writes it before there is any data. */}}
+         record, but a restore writes it before a claim has a volume. */}}
+  {{- $namespace := .root.Release.Namespace }}
+  {{- $hasVolume := false }}
+  {{- range until 5 }}
+    {{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-etcd-%d" $.release .) }}
+    {{- $hasVolume = or $hasVolume (dig "spec" "volumeName" "" $claim) }}
+  {{- end }}
   {{- $records := list (printf "%s-etcd-record" .release) }}
-  {{- if not .root.Values.restore.url }}
+  {{- if or $hasVolume (not .root.Values.restore.url) }}
     {{- $records = append $records (printf "%s-version-record" .release) }}
   {{- end }}
-  {{- $namespace := .root.Release.Namespace }}
   {{- $hasData := false }}
   {{- range $records }}
     {{- $hasData = or $hasData (lookup "v1" "ConfigMap" $namespace .) }}
@@ -27,7 +32,7 @@
 {{- define "pilothouse.correction" }}
   {{- $kubectl := printf "kubectl -n %s" .root.Release.Namespace }}
   {{- with include "pilothouse.noDataCheck" . }}
-    The control plane has no data yet. To use the new value, run this command and apply the values again:
+    The control plane has no data yet. To use the new value, delete the old objects with this command and apply the values again:
     {{ . }} &&
     {{- with $.claim }}
       {{ $kubectl }} wait --timeout=0 --for='jsonpath={.metadata.uid}={{ .metadata.uid }}' pvc/{{ .metadata.name }} &&

@@ -104,6 +104,12 @@ async fn fixed_values_can_be_corrected_until_there_is_data() {
     }
     assert_eq!(attempts.kubectl(&format!("get {CLAIM} -o=jsonpath={{.metadata.deletionTimestamp}}")), "");
 
+    // Values can keep `restore.url` long after the restore.
+    attempts.bind();
+    let objection =
+        attempts.objection(HELM, &format!("{},restore.url=s3://a,restore.identitySecret=a", changes[0]));
+    assert!(objection.contains("className") && offered_command(&objection).is_none(), "{objection}");
+
     // With data, the error leads to the guide.
     assert!(attempts.objection(HELM, changes[0]).contains("grow-a-control-plane.md"));
     let guide =
