@@ -3,8 +3,8 @@
 //! role. There are no nodes: the `hosted` suite tests that Pods become ready.
 
 mod changes;
-mod quotas;
 mod first_install;
+mod quotas;
 mod rules;
 mod undo;
 
