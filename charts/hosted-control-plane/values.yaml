@@ -1214,7 +1214,7 @@ backup:
   # @schema {like: serviceAccountAnnotations}
   # @change safe
   serviceAccountAnnotations: {}
-  # -- PEM certificates of the store's CA. The public CAs are always trusted.
+  # -- PEM certificates of the store's CA, at most 250 kB. The public CAs are always trusted.
   # @change safe
   caBundle: ""
   # -- How far back you can restore. The newest full snapshot is always kept.
