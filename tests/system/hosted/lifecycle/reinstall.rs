@@ -2,7 +2,7 @@
 
 use management_cluster::ManagementCluster;
 use serde_json::json;
-use test_harness::hosted::{Helm, HostedApi, Release, Tenant, chart, helm_3_binary, helm_binary};
+use test_harness::hosted::{Helm, HostedApi, Release, Tenant, helm_3_binary, helm_binary};
 use test_harness::remedy::offered_consent;
 use tokio::time::Instant;
 
