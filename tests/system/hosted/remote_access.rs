@@ -82,6 +82,7 @@ async fn the_command_works_through_proxies_and_restores_from_a_pod() {
     let list = list.replace("URL", &format!("'{url}'"));
     let commands = format!(
         r#"{start}
+        kubectl wait configmap/demo-version-record --for=create --timeout=2m
         pilothouse backup create --release demo
         time=$(date --utc +%FT%T.%3NZ)
         pilothouse kubeconfig --release demo --ttl 1h > issued
