@@ -28,7 +28,7 @@ fn faults_take_effect_and_end() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_small_preset_runs_and_a_standby_takes_over_after_an_out_of_memory_kill() {
-    assert!(Path::new(ROOT).join("cgroup.controllers").exists(), "this test needs cgroup v2");
+    assert!(management_cluster::is_cgroup_v2(), "this test needs cgroup v2");
     let values = [&*Release::values_file("values-small.yaml"), "--set=scheduler.replicas=2"];
     let test =
         with_release_on(TestNodes::own("v2", |it| it.nodes = 1).await, &values, 8, async |plane, tenant| {

@@ -54,7 +54,7 @@ fn write_bundle(directory: &Path) {
 
 #[tokio::test]
 async fn an_out_of_memory_kill_ends_the_supervisor_too_and_the_next_one_recovers() {
-    assert!(Path::new(ROOT).join("cgroup.controllers").exists(), "this test needs cgroup v2");
+    assert!(management_cluster::is_cgroup_v2(), "this test needs cgroup v2");
     net::tls::install_provider();
     let (bundle, parent) = (tempfile::tempdir().unwrap(), Path::new(ROOT).join("pilothouse-runc"));
     write_bundle(bundle.path());
