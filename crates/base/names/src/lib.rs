@@ -12,12 +12,14 @@ pub mod objects;
 pub mod ports;
 mod resource_name;
 pub mod restore;
+mod serving;
 pub mod timings;
 
 pub use component::{Component, Descriptor, ShutdownStage};
 pub use dns_label::is_dns_label;
 pub use objects::ReleaseObjects;
 pub use resource_name::{InvalidResourceName, ResourceName};
+pub use serving::Serving;
 
 /// kube-apiserver's default for `--etcd-prefix`.
 pub const DEFAULT_ETCD_PREFIX: &str = "/registry";

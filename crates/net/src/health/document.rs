@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use base_names::Component;
+use base_names::{Component, Serving};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
@@ -313,6 +313,9 @@ pub struct Signals {
     /// Whether the child misses its liveness probes while it is running or waiting for a CPU.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub busy: bool,
+    /// How well an API server or an etcd member serves. Omitted for other components.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub serving: Option<Serving>,
     /// Whether an API server has responded slowly in the last few seconds.
     pub slow: bool,
     /// Whether an API server's `/readyz` is pending or fails because of etcd, or an etcd member's read
@@ -454,6 +457,18 @@ impl StatusDocument {
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.ready && !matches!(self.state, State::Asleep | State::Waiting | State::Starting)
+    }
+
+    /// Returns whether the instance serves at least as well as `least`. Unknown signals never count.
+    #[must_use]
+    pub fn serves(&self, least: Serving) -> bool {
+        self.is_serving() && self.signals.are_known() && self.signals.serving.is_none_or(|it| it >= least)
+    }
+
+    /// Returns whether the instance is known to work and to reach etcd's quorum, however slowly.
+    #[must_use]
+    pub fn is_working(&self) -> bool {
+        self.serves(Serving::Slowly)
     }
 
     /// Returns whether the instance is serving, and has recently neither been slow nor failed to read.
