@@ -7,6 +7,7 @@ use etcd_client::{
     AlarmAction, AlarmOptions, AlarmType, Client, CompactionOptions, GetOptions, MemberAddOptions,
     SnapshotStreaming,
 };
+pub use etcd_planner::health::DEFRAGMENT_TIMEOUT;
 use etcd_planner::recovery::Position;
 use etcd_planner::{ClusterId, ListedMember, MemberId, Quorum};
 use net::tls::TlsFiles;
@@ -19,8 +20,6 @@ const PROBE_KEY: &str = "/pilothouse/etcd/probe";
 /// Timeout of a membership change, which waits for a commit. etcd gives up after 7 s (5 s plus two
 /// election timeouts).
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
-/// Timeout of a defragmentation, which blocks the member for about 10 s per gigabyte in use.
-pub const DEFRAGMENT_TIMEOUT: Duration = Duration::from_secs(480);
 /// Timeout for each chunk of a snapshot. The member reads its database from disk sequentially.
 const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// etcd's default quota (`storage.DefaultQuotaBytes`).
@@ -120,6 +119,13 @@ impl MemberClient {
         let mut client = self.client.clone();
         let read = client.get(PROBE_KEY, Some(GetOptions::new().with_count_only()));
         self.request(timeout, "serve a linearizable read", read).await.map(drop)
+    }
+
+    /// Performs a read that needs no quorum. It is the only check of etcd's own `/livez`.
+    pub async fn read_serializable(&self, timeout: Duration) -> Result<(), EtcdError> {
+        let mut client = self.client.clone();
+        let read = client.get(PROBE_KEY, Some(GetOptions::new().with_count_only().with_serializable()));
+        self.request(timeout, "serve a local read", read).await.map(drop)
     }
 
     /// Lists the members as confirmed by a quorum.

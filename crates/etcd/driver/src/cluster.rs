@@ -11,6 +11,6 @@ mod peers;
 pub(crate) use addresses::{Addresses, listen_url};
 pub(crate) use desired::{DesiredMembers, Lookup, count_voters, display_name};
 pub(crate) use desired::{KnownMember, MemberSource, StatefulSetMembers};
-pub(crate) use local::{LivezError, LocalEtcd};
+pub(crate) use local::LocalEtcd;
 pub(crate) use peer_status::{PeerStatus, PeerStatusPublisher};
 pub(crate) use peers::{Peers, REQUEST_TIMEOUT};

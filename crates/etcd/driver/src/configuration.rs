@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use base_names::Component;
+use etcd_planner::health::{LIVENESS_TIMEOUT, STARTUP_TIMEOUT};
 use net::health::ReloadBehavior::{NeedsRestart, OwnClient, Reloads};
 use pki_certificates::{Authority, Profile};
 use supervisor_runtime::config::process::{Location, Replica};
@@ -37,11 +38,6 @@ pub(crate) const CREDENTIALS: Credentials = Credentials {
     shared_keys: &[],
     bundles: &[(Authority::Etcd, NeedsRestart), (Authority::EtcdPeer, NeedsRestart)],
 };
-
-/// How long etcd may take to start. etcd serves nothing until it has read its database or received
-/// a new one from the leader. If it is killed earlier, it starts over. This allows for 8 GiB,
-/// etcd's suggested maximum, at 5 MiB/s.
-pub(crate) const STARTUP_TIMEOUT: Duration = Duration::from_mins(30);
 
 impl EtcdConfiguration {
     pub(crate) fn read(config: &Config) -> Result<Self, ConfigError> {
@@ -89,7 +85,7 @@ impl EtcdConfiguration {
         timings.max_shutdown_delay = Duration::from_secs(85);
         // etcd needs up to 7 s to close client streams and 7 s to transfer leadership.
         timings.shutdown_timeout = Duration::from_secs(25);
-        timings.liveness_timeout = Duration::from_secs(10);
+        timings.liveness_timeout = LIVENESS_TIMEOUT;
         timings.startup_timeout = STARTUP_TIMEOUT;
         policy
     }
@@ -112,6 +108,13 @@ mod tests {
     fn startup_timeout_covers_the_largest_database_on_a_slow_disk() {
         let mib_per_second = 8 * 1024 / EtcdConfiguration::lifecycle().timings.startup_timeout.as_secs();
         assert!(mib_per_second < 5, "{mib_per_second}");
+    }
+
+    /// The lifecycle checks for a busy child after a third of its timeout.
+    #[test]
+    fn a_poll_fits_into_the_probe_timeout() {
+        let timeout = EtcdConfiguration::lifecycle().timings.probe_timeout;
+        assert!((timeout / 3..timeout).contains(&etcd_planner::health::LATE_AFTER));
     }
 
     /// A restart waits as long as it would break the quorum, and the certificate could expire

@@ -259,7 +259,7 @@ impl SpaceManager<'_> {
         let (Lookup::Included, Some(object)) = member.desired.refresh_from(set).await else { return None };
         let (running, desired) = (status.quota_bytes?, template_quota(&object)?.0);
         let (local, peers) = tokio::join!(local_state(member, child), member.peers.states());
-        let data_deleted = child.health.borrow().data_deleted;
+        let data_deleted = child.health().data_deleted();
         let view = QuotaView { running, desired, data_deleted, local, peers };
         let restart = self.quota.plan(&view, self.started.elapsed())?;
         member.quota.set(desired);
@@ -351,9 +351,7 @@ impl SpaceManager<'_> {
                 space.serves = serving.contains(&known.name);
                 space.capacity = supervisor.capacity();
                 space.defragmenting = supervisor.defragmenting;
-                // Moving the clients would make a member with a slower disk the leader.
-                space.has_clients =
-                    supervisor.has_clients && (!supervisor.disk_slow || peer_status.current().disk_slow);
+                space.has_clients = supervisor.has_clients_to_move(&peer_status.current());
             }
         }
         // No member can join while writes are rejected, so a stuck change must not block the fix.

@@ -212,7 +212,7 @@ impl Supervised for EtcdSupervisor {
     }
 
     async fn health(&self) -> Health {
-        Box::pin(health::probe(&self.member, &self.child())).await
+        Box::pin(health::poll(&self.member, &self.child())).await
     }
 
     async fn can_restart(&self) -> RestartCheck {
@@ -222,7 +222,7 @@ impl Supervised for EtcdSupervisor {
     async fn delay_shutdown(&self, progress: &dyn Progress) {
         Box::pin(shutdown::delay(&self.member, &self.child(), progress)).await;
         // A stopping etcd would wait for the read.
-        drop(self.child().late_read.take());
+        drop(self.child().probe.take());
     }
 
     /// Resolves only if a recovery has abandoned the cluster. etcd would then wait up to 14 s for
@@ -257,7 +257,7 @@ impl Supervised for EtcdSupervisor {
     async fn on_exit(&self, exit: ChildExit, stopping: bool) {
         let (member, child) = (&self.member, self.child());
         drop(self.tasks.take());
-        member.status.signal(|it| it.leader = None);
+        member.status.signal(|it| (it.leader, it.serving) = (None, None));
         for key in ["clusterId", "memberId", "learner", "members"] {
             member.status.detail(key, "");
         }

@@ -5,6 +5,7 @@
 mod defragmentation;
 mod disk;
 pub mod encryption;
+pub mod health;
 mod ids;
 mod leadership;
 mod learners;

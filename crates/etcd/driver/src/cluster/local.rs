@@ -1,4 +1,4 @@
-//! Clients for the local etcd: gRPC for reads and status, HTTP for `/livez`, `/metrics` and
+//! Clients for the local etcd: gRPC for reads and status, HTTP for `/metrics` and
 //! `/members`. They are cached, and rebuilt when the certificate or trust bundle changes.
 
 use std::cell::RefCell;
@@ -8,15 +8,11 @@ use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{ListedMember, MemberId};
 use net::tls::{CachedClient, TlsFiles, http_client};
 use serde::Deserialize;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
 
 use super::addresses::{Addresses, local_url};
 
 /// Timeout of each HTTP request.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a request for `/livez` may continue over several probes.
-const LATE_LIVEZ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The gauge that is 1 during a defragmentation (`storage/backend/metrics.go`, since 3.4.18).
 const DEFRAG_METRIC: &str = "etcd_disk_defrag_inflight 1";
 /// A gauge in `storage/mvcc/metrics.go`.
@@ -28,34 +24,14 @@ const CALL_METRICS: [&str; 2] = ["grpc_server_started_total{", "grpc_server_hand
 /// The size limit of an HTTP response. The largest real response is `/metrics`, at about 150 KB.
 const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 
-/// etcd's `/livez` has not passed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum LivezError {
-    #[error(transparent)]
-    Client(#[from] EtcdError),
-    #[error("/livez")]
-    Request(#[from] reqwest::Error),
-    #[error("/livez returned {0}")]
-    Status(u16),
-    #[error("etcd is slow to respond")]
-    Slow,
-}
-
 /// The etcd that this supervisor runs.
 pub(crate) struct LocalEtcd {
     client_url: String,
-    livez_url: String,
     metrics_url: String,
     members_url: String,
     files: TlsFiles,
     peer_files: TlsFiles,
     cached: RefCell<Option<CachedClient<Clients>>>,
-    late_livez: RefCell<Option<PendingLivez>>,
-}
-
-struct PendingLivez {
-    sent: Instant,
-    task: JoinSet<reqwest::Result<reqwest::Response>>,
 }
 
 /// A member in the response of `/members` (`api/membership/member.go`).
@@ -85,13 +61,11 @@ impl LocalEtcd {
     pub(crate) fn new(addresses: Addresses, files: TlsFiles, peer_files: TlsFiles) -> Self {
         Self {
             client_url: local_url(addresses.client),
-            livez_url: format!("{}/livez", local_url(addresses.http)),
             metrics_url: format!("{}/metrics", local_url(addresses.http)),
             members_url: format!("{}/members", local_url(addresses.peer)),
             files,
             peer_files,
             cached: RefCell::new(None),
-            late_livez: RefCell::new(None),
         }
     }
 
@@ -100,24 +74,7 @@ impl LocalEtcd {
         self.clients().await.map(|clients| clients.grpc)
     }
 
-    /// Probes etcd's `/livez`, which needs no quorum once the member has been ready. The next call
-    /// continues an unanswered request, because canceling it would cost etcd a new TLS handshake.
-    pub(crate) async fn livez(&self) -> Result<(), LivezError> {
-        let request = self.clients().await?.http.get(&self.livez_url).timeout(LATE_LIVEZ_TIMEOUT);
-        let earlier = self.late_livez.take().filter(|it| it.sent.elapsed() < LATE_LIVEZ_TIMEOUT);
-        let mut pending = earlier.unwrap_or_else(|| PendingLivez {
-            sent: Instant::now(),
-            task: JoinSet::from_iter([request.send()]),
-        });
-        let Ok(Some(Ok(response))) = timeout(HTTP_TIMEOUT, pending.task.join_next()).await else {
-            self.late_livez.replace(Some(pending));
-            return Err(LivezError::Slow);
-        };
-        let status = response?.status();
-        if status.is_success() { Ok(()) } else { Err(LivezError::Status(status.as_u16())) }
-    }
-
-    /// Whether etcd's metrics report a defragmentation, which blocks all reads and `/livez`.
+    /// Whether etcd's metrics report a defragmentation, which blocks all reads.
     pub(crate) async fn is_defragmenting(&self) -> bool {
         self.metrics().await.is_some_and(|text| text.lines().any(|line| line == DEFRAG_METRIC))
     }

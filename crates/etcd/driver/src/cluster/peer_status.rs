@@ -67,6 +67,18 @@ impl PeerStatus {
         })
     }
 
+    /// Whether this member's defragmentation can slow down a disk that it shares. A copy on a slow or hung
+    /// disk may never end, so it must not hide the faults of other members.
+    pub(crate) fn excuses_slow_flushes(&self) -> bool {
+        self.defragmenting && !self.disk_slow
+    }
+
+    /// Whether this member's clients should move before its defragmentation. That makes it the leader for
+    /// a moment, so its disk must be no slower than that of the current `leader`.
+    pub(crate) fn has_clients_to_move(&self, leader: &Self) -> bool {
+        self.has_clients && (!self.disk_slow || leader.disk_slow)
+    }
+
     /// Describes this member, whose ID is `id`, as a candidate for the leadership.
     pub(crate) fn successor(&self, id: MemberId) -> Successor {
         let flush_time = self.flush_milliseconds.map(Duration::from_millis);

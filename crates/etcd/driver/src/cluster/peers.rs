@@ -53,7 +53,7 @@ impl Peers {
     pub(crate) async fn count_serving(&self, timeout: Duration) -> (usize, usize) {
         let query = move |peer: Peer| async move {
             // A TLS handshake would only add to the load of a member that misses its own reads.
-            if peer.document().await.is_some_and(|it| !it.ready && it.signals.suspects_etcd) {
+            if peer.document().await.is_some_and(|it| !it.is_serving()) {
                 return None;
             }
             Some(peer.connect().await?.quorum(timeout).await.ok()?.voters())
@@ -253,7 +253,7 @@ fn peer_state(name: String, document: Option<&StatusDocument>) -> PeerState {
     // A peer that delays its shutdown is still probed and stays ready. It is unready from the
     // moment SIGTERM is sent, although etcd runs for a few more seconds.
     // A slow peer is ready while its read is late, but may have just frozen.
-    PeerState { name, serves: document.ready && !document.signals.suspects_etcd, intent }
+    PeerState { name, serves: document.is_working(), intent }
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use net::health::{Problem, Reason};
 use tokio::time::{Instant, timeout};
 
 use crate::child::Child;
+use crate::cluster::PeerStatus;
 use crate::member::Member;
 use crate::volume::VolumeFiles;
 
@@ -19,7 +20,7 @@ const HUNG_FLUSH_DURING_COPY: Duration = Duration::from_secs(30);
 
 /// Runs as long as the supervisor, because a hung disk can also keep etcd from starting again.
 pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>>>) {
-    let is_defragmenting = || child.borrow().health.borrow().is_defragmenting();
+    let is_defragmenting = || child.borrow().is_defragmenting();
     let mut disk = DiskMonitor::default();
     loop {
         tokio::select! {
@@ -55,12 +56,11 @@ pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>
     }
 }
 
-/// Whether a copy of the database explains a slow flush. Members can share a disk. A copy on a slow or
-/// hung disk may never end, so it must not hide the faults of other members.
+/// Whether a copy of the database explains a slow flush.
 async fn is_copying_database(member: &Member) -> bool {
     member.peer_status.current().defragmenting
         || member.status.document().signals.recovering
-        || member.peers.supervisor_statuses().await.values().any(|peer| peer.defragmenting && !peer.disk_slow)
+        || member.peers.supervisor_statuses().await.values().any(PeerStatus::excuses_slow_flushes)
 }
 
 fn publish(member: &Member, disk: DiskMonitor) {

@@ -4,14 +4,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use etcd_planner::health::{DIAGNOSIS_INTERVAL, Diagnosis, Files, Observation};
 use supervisor_runtime::RestartRequester;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use super::database_load::DatabaseLoad;
-use super::defrag_progress::DefragProgress;
 use super::replicas::too_few_replicas;
-use crate::child::{Child, Diagnosis};
+use crate::child::Child;
 use crate::cluster::REQUEST_TIMEOUT;
 use crate::member::Member;
 use crate::volume::{VolumeError, VolumeFiles};
@@ -30,9 +29,6 @@ pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>, restarts: Rest
         restarts,
         started: Instant::now(),
         volume_check: None,
-        had_data: false,
-        defrag: DefragProgress::default(),
-        load: DatabaseLoad::default(),
         last_diagnosis: None,
     };
     loop {
@@ -48,9 +44,6 @@ struct Monitor<'a> {
     restarts: RestartRequester,
     started: Instant,
     volume_check: Option<VolumeCheck>,
-    had_data: bool,
-    defrag: DefragProgress,
-    load: DatabaseLoad,
     last_diagnosis: Option<Instant>,
 }
 
@@ -86,7 +79,7 @@ impl VolumeState {
 impl Monitor<'_> {
     /// Detects a deleted data directory. etcd does not notice, and runs on its open files.
     async fn check_volume(&mut self) {
-        let (member, child, now) = (self.member, self.child, self.started.elapsed());
+        let (member, child) = (self.member, self.child);
         let check = self.volume_check.get_or_insert_with(|| {
             let volume = member.volume.clone();
             let result = tokio::task::spawn_blocking(move || VolumeState::read(&volume));
@@ -100,22 +93,20 @@ impl Monitor<'_> {
         if volume.has_recovery_files {
             child.recovery_due.notify_one();
         }
-        self.defrag.observe(volume.defrag_file_modified, now);
-        self.load.observe_file(volume.database_inode, served && child.serves(), now);
-        // A member that served had data, even if it was deleted before any check could see it.
-        self.had_data |= volume.has_data || served;
+        let already_known = child.health().data_deleted();
+        let VolumeState { has_data, defrag_file_modified, database_inode, .. } = volume;
+        child.observe(Observation::Files(Files { served, has_data, defrag_file_modified, database_inode }));
         member.peer_status.update(|status| {
             status.disk_free_bytes = volume.free_bytes;
             status.has_clients |= child.leads();
             status.received_bytes = (!child.has_served()).then_some(volume.received_bytes);
-            if self.had_data {
+            if child.health().had_data() {
                 status.has_data = Some(true);
             }
         });
-        if volume.has_data || !self.had_data {
+        if has_data || !child.health().data_deleted() {
             return;
         }
-        let already_known = std::mem::replace(&mut child.health.borrow_mut().data_deleted, true);
         if already_known {
             // Keep etcd running: it may hold the last copy, or a vote that is needed to replace
             // other members. This waits for the second check, because the deletion may still be
@@ -135,53 +126,35 @@ impl Monitor<'_> {
     /// Queries the peers and etcd, but only while the member does not serve or has lost its data.
     async fn diagnose(&mut self) {
         let (member, child, now) = (self.member, self.child, self.started.elapsed());
-        if child.serves() && !child.health.borrow().data_deleted {
-            self.publish_defragmenting(false);
-            // Otherwise, a hang soon after a defragmentation would be attributed to it.
-            self.defrag = DefragProgress::default();
-            return;
+        if !child.health().needs_diagnosis() {
+            return self.publish_defragmenting(false);
         }
-        if self.last_diagnosis.is_some_and(|at| at.elapsed() < INTERVAL) {
+        if self.last_diagnosis.is_some_and(|at| at.elapsed() < DIAGNOSIS_INTERVAL) {
             return;
         }
         self.last_diagnosis = Some(Instant::now());
         let pid = member.status.document().pid;
         let is_busy = pid.is_some_and(base_process::is_runnable);
-        let ((peers_serving, voters), defragmenting, receiving_data, peer_is_replaced_first) = tokio::join!(
-            member.peers.count_serving(INTERVAL),
-            self.is_defragmenting(is_busy, now),
+        let needs_metrics = child.health().needs_metrics(is_busy, child.now());
+        let ((peers_serving, voters), reports_defragmentation, receiving_data, peer_is_replaced_first) = tokio::join!(
+            member.peers.count_serving(DIAGNOSIS_INTERVAL),
+            async { if needs_metrics { Some(member.etcd.is_defragmenting().await) } else { None } },
             Box::pin(self.is_receiving_data()),
             self.peer_is_replaced_first()
         );
-        let cpu_time = pid.and_then(base_process::cpu_time);
-        let loading_database = self.load.is_active(cpu_time, now);
-        let diagnosis = Diagnosis {
+        child.observe(Observation::Diagnosis(Diagnosis {
             peers_serving,
             voters,
             peer_is_replaced_first,
-            defragmenting,
+            reports_defragmentation,
             receiving_data,
-            loading_database,
-        };
-        child.health.borrow_mut().record_diagnosis(diagnosis);
+            cpu_time: pid.and_then(base_process::cpu_time),
+        }));
         // The membership task may get no status from etcd, or wait for the disk itself.
         member.status.signal(|it| it.leader = it.leader.map(|_| child.leads()));
-        self.publish_defragmenting(defragmenting);
-        if now >= CHECK_REPLICAS_AFTER && !is_busy && !child.health.borrow().may_be_voting() {
-            let remedy = Box::pin(self.check_replicas()).await;
-            child.health.borrow_mut().too_few_replicas = remedy;
-        }
-    }
-
-    /// The temporary file shows progress, and the metrics cover the time that etcd waits for the disk.
-    async fn is_defragmenting(&self, is_busy: bool, now: Duration) -> bool {
-        if self.defrag.is_active(now) {
-            true
-        } else if is_busy {
-            // A request for the metrics would slow etcd down further, so the last result stands.
-            self.member.peer_status.current().defragmenting
-        } else {
-            self.member.etcd.is_defragmenting().await
+        self.publish_defragmenting(child.is_defragmenting());
+        if now >= CHECK_REPLICAS_AFTER && !is_busy && !child.may_be_voting() {
+            child.observe(Observation::TooFewReplicas(Box::pin(self.check_replicas()).await));
         }
     }
 
@@ -196,7 +169,7 @@ impl Monitor<'_> {
 
     /// Whether etcd is alive and still a learner.
     ///
-    /// etcd responds on its peer port from the start. It responds to clients and on `/livez` only
+    /// etcd responds on its peer port from the start. It responds to clients only
     /// once it has all of the leader's data, which can take longer than any other start. The role
     /// is read from the peers, because etcd's own list shows it as a voter until then.
     async fn is_receiving_data(&self) -> bool {
@@ -235,7 +208,7 @@ impl Monitor<'_> {
     /// order is needed because all supervisors notice in the same second, and each sees the others
     /// serve.
     async fn peer_is_replaced_first(&self) -> bool {
-        if !self.child.health.borrow().data_deleted {
+        if !self.child.health().data_deleted() {
             return false;
         }
         let peers = self.member.peers.supervisor_statuses().await;

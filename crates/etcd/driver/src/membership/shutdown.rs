@@ -126,7 +126,7 @@ pub(crate) async fn local_state(member: &Member, child: &Child) -> LocalState {
     let (listed, status) = tokio::join!(listed, status);
     let leads = status.map_or_else(|_| child.leads(), |status| status.is_leader());
     let voters = listed.map_or_else(|_| member.desired.known().len(), |listed| count_voters(&listed));
-    LocalState { serves: child.health.borrow().may_be_voting(), leads, voters }
+    LocalState { serves: child.may_be_voting(), leads, voters }
 }
 
 /// The cluster as a surplus member sees it, or `None` if no member has a quorum.

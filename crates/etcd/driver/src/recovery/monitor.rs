@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
 use base_telemetry::error_chain;
+use etcd_planner::health::STARTUP_TIMEOUT;
 use tokio::time::Instant;
 
 use super::files::Stage;
@@ -12,7 +13,6 @@ use super::requests::{RECOVERY_DETAIL, handle_request, respond};
 use super::state::Recovery;
 use super::view::read_record;
 use crate::child::Child;
-use crate::configuration::STARTUP_TIMEOUT;
 use crate::error::StepError;
 use crate::member::Member;
 use crate::volume::VolumeFiles;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use base_names::environment;
 use base_process::{Child, ChildExit, Spawn, SpawnError, WaitError};
 use etcd_api::{EtcdError, MemberClient};
+use etcd_planner::health::STARTUP_TIMEOUT;
 use nix::sys::signal::Signal;
 use pki_certificates::{Authority, Profile};
 use supervisor_flags::{ArgumentError, EtcdFlags};
@@ -17,7 +18,6 @@ use supervisor_runtime::Context;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{REQUEST_TIMEOUT, listen_url};
-use crate::configuration::STARTUP_TIMEOUT;
 use crate::member::Member;
 use crate::membership::Start;
 

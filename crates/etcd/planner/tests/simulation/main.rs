@@ -2,7 +2,8 @@
 //! interrupted joins and removed members.
 //!
 //! `etcd` models etcd, `supervisor` and `scaling` drive the real planner, `world` holds the faults
-//! and invariants, and `history` generates the cases. `disks` adds slow disks.
+//! and invariants, and `history` generates the cases. `disks` adds slow disks. `faults` is the table
+//! of faults for the health decision.
 
 #![allow(
     clippy::expect_used,
@@ -13,6 +14,7 @@
 
 mod disks;
 mod etcd;
+mod faults;
 mod history;
 #[path = "../../src/proptest_config.rs"]
 mod proptest_config;

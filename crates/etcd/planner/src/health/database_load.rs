@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::configuration::STARTUP_TIMEOUT;
+use super::STARTUP_TIMEOUT;
 
 /// An etcd that uses no CPU time for this long is frozen.
 const MAX_IDLE: Duration = Duration::from_secs(4);
