@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use crate::health::StatusDocument;
-use crate::health::server::{MAX_WAIT, WAIT_QUERY};
+use crate::health::routes::SUMMARY_QUERY;
+use crate::health::server::{HOLD_QUERY, MAX_WAIT, WAIT_QUERY};
 
 /// The maximum response size. A status document has a few KiB, but a Pod's former address may now
 /// belong to any server.
@@ -51,7 +52,21 @@ pub enum HealthClientError {
 impl HealthClient {
     /// Creates a client whose requests time out after `timeout`.
     pub fn new(timeout: Duration) -> Result<Self, HealthClientError> {
-        reqwest::Client::builder()
+        Self::build(reqwest::Client::builder(), timeout)
+    }
+
+    /// Creates a client for [`Self::hold`]. The kernel probes each connection once per `interval`, and
+    /// closes it if one probe gets no response. `timeout` must not exceed `interval`.
+    pub fn with_keepalive(timeout: Duration, interval: Duration) -> Result<Self, HealthClientError> {
+        let builder = reqwest::Client::builder().connect_timeout(timeout).tcp_user_timeout(timeout);
+        Self::build(
+            builder.tcp_keepalive(interval).tcp_keepalive_interval(interval).tcp_keepalive_retries(1),
+            timeout,
+        )
+    }
+
+    fn build(builder: reqwest::ClientBuilder, timeout: Duration) -> Result<Self, HealthClientError> {
+        builder
             // The endpoints are plain HTTP, and a `FROM scratch` image has no system roots to load.
             .tls_certs_only([])
             .timeout(timeout)
@@ -64,7 +79,15 @@ impl HealthClient {
 
     /// Fetches the status document from `endpoint` (`http://host:port`).
     pub async fn status(&self, endpoint: &str) -> Result<StatusDocument, HealthClientError> {
-        let url = url(endpoint, "statusz");
+        self.fetch(url(endpoint, "statusz")).await
+    }
+
+    /// Like [`Self::status`], but without the certificates, CAs and details. Use this for frequent polls.
+    pub async fn summary(&self, endpoint: &str) -> Result<StatusDocument, HealthClientError> {
+        self.fetch(url(endpoint, &format!("statusz?{SUMMARY_QUERY}"))).await
+    }
+
+    async fn fetch(&self, url: String) -> Result<StatusDocument, HealthClientError> {
         let unreachable = |source| HealthClientError::Unreachable { url: url.clone(), source };
         let mut result = self.http.get(&url).send().await.map_err(unreachable)?;
         let mut body = Vec::new();
@@ -101,8 +124,18 @@ impl HealthClient {
     /// Returns when the instance at `endpoint` wakes, or after at most 13 s. It can also return at
     /// once, so the caller must read the status afterward, and limit its rate.
     pub async fn wait_while_asleep(&self, endpoint: &str) {
-        let request = self.http.head(url(endpoint, &format!("livez?{WAIT_QUERY}")));
-        let _any_result = request.timeout(MAX_WAIT + Duration::from_secs(1)).send().await;
+        self.long_poll(endpoint, WAIT_QUERY).await;
+    }
+
+    /// Keeps a request to `endpoint` open for at most 13 s. Returns `false` as soon as it fails. It can
+    /// also succeed at once, so the caller must limit its rate.
+    pub async fn hold(&self, endpoint: &str) -> bool {
+        self.long_poll(endpoint, HOLD_QUERY).await
+    }
+
+    async fn long_poll(&self, endpoint: &str, query: &str) -> bool {
+        let request = self.http.head(url(endpoint, &format!("livez?{query}")));
+        request.timeout(MAX_WAIT + Duration::from_secs(1)).send().await.is_ok()
     }
 
     /// Returns whether `/readyz` at `endpoint` succeeds.

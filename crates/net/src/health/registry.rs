@@ -1,6 +1,7 @@
 //! The status registry, in which the tasks of a process record its status.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -332,7 +333,27 @@ impl StatusRegistry {
     #[must_use]
     pub fn document(&self) -> StatusDocument {
         let inner = self.lock();
-        let mut document = inner.document.clone();
+        Self::complete(&inner, inner.document.clone())
+    }
+
+    /// Like [`Self::document`], but without the certificates, CAs and details, which are most of its size.
+    #[must_use]
+    pub fn summary(&self) -> StatusDocument {
+        let mut inner = self.lock();
+        let all = &mut inner.document;
+        let omitted = (take(&mut all.certificates), take(&mut all.authorities), take(&mut all.details));
+        let summary = all.clone();
+        (all.certificates, all.authorities, all.details) = omitted;
+        Self::complete(&inner, summary)
+    }
+
+    /// Returns the process ID of the child, if one runs.
+    #[must_use]
+    pub fn child_pid(&self) -> Option<u32> {
+        self.lock().document.pid
+    }
+
+    fn complete(inner: &Inner, mut document: StatusDocument) -> StatusDocument {
         document.problems = inner.problems.values().map(Reported::current).collect();
         let (probed_at, max_age) = inner.readiness;
         if document.ready && probed_at.elapsed() > max_age {
@@ -341,7 +362,7 @@ impl StatusRegistry {
         }
         if document.state == State::Asleep || inner.woken_at.is_some_and(|at| at.elapsed() < MAX_WAKE_TIME) {
             let now = OffsetDateTime::now_utc();
-            let valid = document.certificates.iter().try_for_each(|leaf| leaf.check_validity(now));
+            let valid = inner.document.certificates.iter().try_for_each(|leaf| leaf.check_validity(now));
             document.ready = valid.is_ok();
             document.not_ready_reason = valid.err().map(|error| error.to_string()).unwrap_or_default();
         }
@@ -433,6 +454,15 @@ mod tests {
             interval = probed.elapsed();
         }
         interval
+    }
+
+    #[test]
+    fn a_summary_omits_details_and_leaves_them_in_the_registry() {
+        let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
+        let without_details = registry.document();
+        registry.detail("name", "value");
+        assert_eq!(registry.summary(), without_details);
+        assert_eq!(registry.document().details["name"], "value");
     }
 
     #[tokio::test(start_paused = true)]

@@ -7,6 +7,8 @@ use crate::health::document::StatusDocument;
 use crate::health::{ProbeOutcome, StatusRegistry, metrics};
 use crate::http::{Request, Response, respond};
 
+/// The query that selects [`StatusRegistry::summary`].
+pub(crate) const SUMMARY_QUERY: &str = "summary";
 const TEXT: &str = "text/plain; charset=utf-8";
 
 pub(crate) fn route(registry: &StatusRegistry, request: &Request) -> Response {
@@ -18,11 +20,9 @@ pub(crate) fn route(registry: &StatusRegistry, request: &Request) -> Response {
         // `/startupz` equals `/livez`. A startup probe that required readiness would restart a
         // supervisor that is only waiting for a dependency.
         "/livez" | "/startupz" => probe_response("livez", "loop", registry.alive(), query),
-        "/readyz" => probe_response("readyz", "child", readiness(&registry.document()), query),
-        "/statusz" => match serde_json::to_vec_pretty(&registry.document()) {
-            Ok(body) => respond(StatusCode::OK, "application/json", body),
-            Err(error) => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("{error}\n")),
-        },
+        "/readyz" => probe_response("readyz", "child", readiness(&registry.summary()), query),
+        "/statusz" if query == SUMMARY_QUERY => json(serde_json::to_vec(&registry.summary())),
+        "/statusz" => json(serde_json::to_vec_pretty(&registry.document())),
         "/metrics" => match metrics::encode(&registry.document()) {
             Ok(body) => respond(StatusCode::OK, metrics::CONTENT_TYPE, body),
             Err(error) => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("{error}\n")),
@@ -32,6 +32,13 @@ pub(crate) fn route(registry: &StatusRegistry, request: &Request) -> Response {
             TEXT,
             "not found; try /livez, /readyz, /startupz, /statusz or /metrics\n",
         ),
+    }
+}
+
+fn json(body: serde_json::Result<Vec<u8>>) -> Response {
+    match body {
+        Ok(body) => respond(StatusCode::OK, "application/json", body),
+        Err(error) => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("{error}\n")),
     }
 }
 

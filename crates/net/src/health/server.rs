@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::health::StatusRegistry;
@@ -18,6 +19,8 @@ use crate::listener::listen;
 
 /// The query that delays a response while the instance is asleep.
 pub(crate) const WAIT_QUERY: &str = "wait=awake";
+/// The query that delays a response until the server stops.
+pub(crate) const HOLD_QUERY: &str = "wait=stop";
 /// The longest such delay.
 pub(crate) const MAX_WAIT: Duration = Duration::from_secs(12);
 
@@ -63,13 +66,16 @@ impl HealthServer {
         let limits = Limits { body_bytes: 1024, ..Limits::default() };
         // Waiting requests must leave connections for the kubelet's probes.
         let waiting = Rc::new(Semaphore::new(limits.connections / 2));
+        let stopping = stop.clone();
         let handler = move |request: Request| {
-            let (registry, waiting) = (registry.clone(), Rc::clone(&waiting));
+            let (registry, waiting, stop) = (registry.clone(), Rc::clone(&waiting), stopping.clone());
             async move {
-                if request.query.as_deref() == Some(WAIT_QUERY)
-                    && let Ok(_permit) = waiting.try_acquire()
-                {
-                    let _still_asleep = tokio::time::timeout(MAX_WAIT, registry.until_awake()).await;
+                if let Ok(_permit) = waiting.try_acquire() {
+                    let _elapsed = match request.query.as_deref() {
+                        Some(WAIT_QUERY) => timeout(MAX_WAIT, registry.until_awake()).await,
+                        Some(HOLD_QUERY) => timeout(MAX_WAIT, stop.cancelled()).await,
+                        _ => Ok(()),
+                    };
                 }
                 route(&registry, &request)
             }
@@ -84,6 +90,36 @@ mod tests {
 
     use super::*;
     use crate::health::{HealthClient, State};
+
+    #[tokio::test]
+    #[ignore = "needs root"]
+    async fn a_held_request_fails_within_two_keepalive_intervals_of_a_partition() {
+        const INTERVAL: Duration = Duration::from_secs(1);
+        crate::tls::install_provider();
+        nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
+        let set_link = |state| {
+            assert!(
+                std::process::Command::new("ip")
+                    .args(["link", "set", "lo", state])
+                    .status()
+                    .unwrap()
+                    .success()
+            );
+        };
+        set_link("up");
+        let registry = StatusRegistry::new("api", base_names::Component::KubeApiserver, "0");
+        let server = HealthServer::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let url = format!("http://{}", server.address());
+        let client = HealthClient::with_keepalive(INTERVAL * 9 / 10, INTERVAL).unwrap();
+        let test = async {
+            spawn_local(server.serve(registry, CancellationToken::new()));
+            let mut held = std::pin::pin!(client.hold(&url));
+            timeout(Limits::default().read + INTERVAL / 2, &mut held).await.unwrap_err();
+            set_link("down");
+            assert_eq!(timeout(2 * INTERVAL, held).await, Ok(false));
+        };
+        LocalSet::new().run_until(test).await;
+    }
 
     #[tokio::test]
     async fn requests_wait_for_a_wake_and_leave_room_for_probes() {
@@ -105,6 +141,6 @@ mod tests {
             registry.enter(State::Waiting, "a client");
             requests.join_all().await;
         };
-        tokio::time::timeout(MAX_WAIT / 2, LocalSet::new().run_until(test)).await.unwrap();
+        timeout(MAX_WAIT / 2, LocalSet::new().run_until(test)).await.unwrap();
     }
 }
