@@ -1,4 +1,4 @@
-//! Crash-safe file writes, permission checks, file locks and content watches.
+//! Crash-safe file writes, permission checks, file locks and change notifications.
 //!
 //! Files are replaced atomically and synced to disk. All file I/O in this crate is blocking. Other
 //! crates write files only through this one, except for logs and the termination message.
@@ -19,7 +19,7 @@ pub use identity::FileIdentity;
 pub use lock::FileLock;
 pub use read::{ensure_private, read_limited, read_mounted_secret, read_private};
 pub use swap::{create_directory_once, replace_directory};
-pub use watch::ContentWatch;
+pub use watch::{FileChanges, watch_files};
 pub use write::{
     copy_private, create_private_directory, prepare_volume_directory, remove_file, write_private,
     write_public,

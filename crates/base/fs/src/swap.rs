@@ -10,7 +10,7 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
-use crate::write::{create_file, fill, sync_directory};
+use crate::write::{commit, create_file, fill, sync_directory};
 use crate::{FileError, staging};
 
 /// Replaces `path` with a directory (0700) that contains exactly `files` (0600), given as
@@ -27,8 +27,7 @@ pub fn replace_directory(path: &Path, files: &[(String, Vec<u8>)]) -> Result<(),
         _ => Ok(()),
     };
     built?;
-    removed?;
-    sync_directory(staging::parent(path))
+    removed.and(commit(path))
 }
 
 /// Atomically creates a directory (0700) with `files` (0600), unless `path` is a non-empty
@@ -46,7 +45,7 @@ pub fn create_directory_once(path: &Path, files: &[(String, Vec<u8>)]) -> Result
         let _gone = fs::remove_dir_all(&staged);
     }
     created?;
-    sync_directory(staging::parent(path))?;
+    commit(path)?;
     Ok(true)
 }
 

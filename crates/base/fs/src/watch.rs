@@ -1,55 +1,69 @@
-//! Detects changes to a file by polling its content.
+//! Tells the tasks of a process when to read their files again (`docs/design/supervisors.md#files`).
 //!
-//! Unlike inotify, which watches inodes, polling works across atomic replacement, symbolic links
-//! and network file systems.
+//! Each write through this crate is announced at once. [`watch_files`] finds the writes of other
+//! processes.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use sha2::{Digest, Sha256};
+use tokio::sync::watch;
+use tokio::time::Instant;
 
-use crate::read_limited;
+use crate::FileIdentity;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A larger file counts as unreadable, in bytes.
-const LIMIT: u64 = 1024 * 1024;
+/// How often a change is announced without evidence. This covers files that are not watched, and
+/// writes that leave the metadata as it was.
+const RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Watches the content of one file. A file that becomes missing or unreadable counts as changed.
-#[derive(Debug)]
-pub struct ContentWatch {
-    path: PathBuf,
-    seen: Option<[u8; 32]>,
+static CHANGES: LazyLock<watch::Sender<()>> = LazyLock::new(watch::Sender::default);
+
+pub(crate) fn announce_change() {
+    CHANGES.send_replace(());
 }
 
-impl ContentWatch {
-    /// Starts from the current content.
-    #[must_use]
-    pub fn new(path: impl Into<PathBuf>) -> Self {
-        let mut watch = Self { path: path.into(), seen: None };
-        watch.seen = watch.digest();
-        watch
-    }
-
-    /// Waits until the content differs from the last check. Cancel-safe.
-    pub async fn changed(&mut self) {
-        loop {
-            if self.has_changed() {
-                return;
-            }
-            base_wait::next_tick(POLL_INTERVAL).await;
+/// Checks the metadata of `paths` after each `pause`, and announces changes. A process runs this once.
+pub async fn watch_files(paths: Vec<PathBuf>, pause: impl AsyncFn()) -> Infallible {
+    let (mut known, mut resync) = (Vec::new(), Instant::now());
+    loop {
+        let current: Vec<_> = paths.iter().map(|path| FileIdentity::of(path)).collect();
+        if current != known || Instant::now() >= resync {
+            (known, resync) = (current, Instant::now() + RESYNC_INTERVAL);
+            announce_change();
         }
+        pause().await;
+    }
+}
+
+/// Whether any file may have changed since one reader last asked. A new value starts as changed.
+#[derive(Debug, Clone)]
+pub struct FileChanges(watch::Receiver<()>);
+
+impl Default for FileChanges {
+    fn default() -> Self {
+        let mut receiver = CHANGES.subscribe();
+        receiver.mark_changed();
+        Self(receiver)
+    }
+}
+
+impl FileChanges {
+    /// Returns whether there is a change, and clears it. Call this before reading the files.
+    pub fn take(&mut self) -> bool {
+        self.0.borrow_and_update().has_changed()
     }
 
-    /// Returns whether the content differs from the last check.
-    pub fn has_changed(&mut self) -> bool {
-        let now = self.digest();
-        let changed = now != self.seen;
-        self.seen = now;
-        changed
+    /// Waits for a change, and clears it. Cancel-safe.
+    pub async fn changed(&mut self) {
+        let _never_closed = self.0.changed().await;
     }
 
-    fn digest(&self) -> Option<[u8; 32]> {
-        let content = read_limited(&self.path, LIMIT).ok()?;
-        Some(Sha256::digest(content).into())
+    /// Waits for a change or for `pause`. The change remains for [`Self::take`].
+    pub async fn wait_or(&mut self, pause: impl Future<Output = ()>) {
+        tokio::select! {
+            () = self.changed() => self.0.mark_changed(),
+            () = pause => {}
+        }
     }
 }

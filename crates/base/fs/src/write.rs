@@ -36,7 +36,7 @@ pub fn copy_private(path: &Path, source: &mut dyn Read) -> Result<u64, FileError
         let _gone = fs::remove_file(&staged);
     }
     let size = copied?;
-    sync_directory(staging::parent(path)).map(|()| size)
+    commit(path).map(|()| size)
 }
 
 /// Keeps the disk busy during the copy. Linux would otherwise leave gigabytes to the final sync.
@@ -70,7 +70,7 @@ pub fn write_public(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
 /// Removes a file and syncs its directory. Succeeds if the file does not exist.
 pub fn remove_file(path: &Path) -> Result<(), FileError> {
     match fs::remove_file(path) {
-        Ok(()) => sync_directory(staging::parent(path)),
+        Ok(()) => commit(path),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(FileError::io("remove", path, error)),
     }
@@ -120,7 +120,7 @@ fn replace_file(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
         let _gone = fs::remove_file(&staged);
     }
     renamed?;
-    sync_directory(staging::parent(path))
+    commit(path)
 }
 
 /// Creates a new file with exactly `mode`, regardless of the umask.
@@ -133,6 +133,12 @@ pub(crate) fn create_file(path: &Path, mode: u32) -> io::Result<File> {
 pub(crate) fn fill(mut file: &File, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)?;
     file.sync_all()
+}
+
+/// Announces that `path` was replaced or removed, and makes that durable.
+pub(crate) fn commit(path: &Path) -> Result<(), FileError> {
+    crate::watch::announce_change();
+    sync_directory(staging::parent(path))
 }
 
 pub(crate) fn sync_directory(path: &Path) -> Result<(), FileError> {

@@ -1,4 +1,4 @@
-//! Atomic writes under crashes and concurrency, permission checks, locks and watches.
+//! Atomic writes under crashes and concurrency, permission checks and locks.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
@@ -10,11 +10,10 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use base_fs::{
-    ContentWatch, FileError, FileLock, create_directory_once, create_private_directory, read_limited,
-    read_mounted_secret, read_private, replace_directory, write_private, write_public,
+    FileError, FileLock, create_directory_once, create_private_directory, read_limited, read_mounted_secret,
+    read_private, replace_directory, write_private, write_public,
 };
 
 fn mode(path: &Path) -> u32 {
@@ -230,24 +229,6 @@ fn a_lock_names_its_holder_and_is_free_when_dropped() {
         Some(std::process::id()),
         "the longer process ID must be overwritten completely"
     );
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_watch_compares_content_and_ignores_the_inode() {
-    let root = tempfile::tempdir().unwrap();
-    let path = root.path().join("bundle");
-    let mut watch = ContentWatch::new(&path);
-    write_public(&path, b"one").unwrap();
-    watch.changed().await;
-    write_public(&path, b"one").unwrap();
-    assert!(
-        tokio::time::timeout(Duration::from_secs(5), watch.changed()).await.is_err(),
-        "same content, new inode"
-    );
-    write_public(&path, b"two").unwrap();
-    watch.changed().await;
-    fs::remove_file(&path).unwrap();
-    watch.changed().await;
 }
 
 /// Runs itself again in a mount namespace with a 64 KiB tmpfs.

@@ -40,8 +40,10 @@ pub(crate) async fn maintain(
             kubeconfig.store().await;
         }
     };
+    let pause = || base_wait::next_tick(Duration::from_secs(1));
     tokio::select! {
         never = renewer.run(changes) => match never {},
+        never = base_fs::watch_files(renewer.published_files(), pause) => match never {},
         () = follow => {}
     }
 }

@@ -1,10 +1,10 @@
 //! Generates kube-apiserver's authentication configuration once, and keeps its encryption configuration
 //! current. kube-apiserver reloads the keys itself. If they are invalid, the last good file stays in place.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 
-use base_fs::{FileError, read_limited, read_private, write_private};
+use base_fs::{FileChanges, FileError, read_limited, read_private, write_private};
 use net::health::{Problem, Reason, StatusRegistry};
 use pki_certificates::{SharedKeySet, sha256_hex};
 use supervisor_flags::{
@@ -73,6 +73,8 @@ pub(crate) struct ConfigFiles {
     encryption: PathBuf,
     /// `None` until both files exist.
     written: RefCell<Option<EncryptionVersion>>,
+    changes: RefCell<FileChanges>,
+    has_failed: Cell<bool>,
 }
 
 /// Identifies the content of the encryption configuration.
@@ -93,6 +95,8 @@ impl ConfigFiles {
             authentication: paths.configuration(AUTHENTICATION),
             encryption: paths.configuration(ENCRYPTION),
             written: RefCell::default(),
+            changes: RefCell::default(),
+            has_failed: Cell::new(false),
         }
     }
 
@@ -125,13 +129,18 @@ impl ConfigFiles {
     }
 
     /// Like [`Self::refresh`], but reports an error as a problem and keeps the last good files.
+    /// After a success, it does nothing until a file changes.
     pub(crate) fn refresh_or_report(&self, registry: &StatusRegistry) {
+        if !self.changes.borrow_mut().take() && !self.has_failed.get() {
+            return;
+        }
         let problem = self.refresh().err().map(|error| {
             let error = base_telemetry::error_chain(&error);
             let message = format!("cannot update kube-apiserver's configuration files: {error}");
             let remedy = "correct the source; the previous files stay in use";
             Problem::new(Reason::ConfigurationNotLoaded, message, remedy)
         });
+        self.has_failed.set(problem.is_some());
         registry.problem("configurationFiles", problem);
     }
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use base_names::files;
+use base_fs::FileChanges;
 use etcd_planner::encryption::rewritable_objects;
-use pki_certificates::PublishedGenerations;
+use pki_certificates::RuntimeDirectory;
 use supervisor_runtime::Context;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -17,14 +17,13 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) fn start(etcd: EtcdQuorum, context: Context) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::task::spawn_local(async move {
         let registry = &context.registry;
-        let is_requested = || {
-            let published = std::fs::read(context.published.join(files::GENERATIONS)).unwrap_or_default();
-            PublishedGenerations::parse(&published).rewrite_stored.is_some()
-        };
+        let is_requested =
+            || RuntimeDirectory::published_generations(&context.published).rewrite_stored.is_some();
         // An external etcd can deny the request.
         let fallback = context.config.etcd.external.is_enabled().then_some(u32::MAX);
+        let mut files = FileChanges::default();
         loop {
-            registry.next_check(INTERVAL).await;
+            files.changed().await;
             registry.until_awake().await;
             while is_requested() {
                 let objects = Box::pin(measure(&etcd)).await.ok().or(fallback);

@@ -8,11 +8,11 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base_names::files;
+use base_fs::FileChanges;
 use etcd_api::{EtcdPages, etcd_client_without_timeout};
 use etcd_client::{GetOptions, KvClient};
 use etcd_planner::encryption::{DecryptionKeys, KmsPlugin, NeededKey};
-use pki_certificates::{Authority, Profile, PublishedGenerations, sha256_hex};
+use pki_certificates::{Authority, Profile, PublishedGenerations, RuntimeDirectory, sha256_hex};
 use supervisor_runtime::Context;
 use supervisor_runtime::config::Config;
 use supervisor_runtime::config::values::KmsMode;
@@ -61,14 +61,15 @@ pub(crate) fn start(
         };
         let (mut scan, mut subject) = (None, None);
         let (mut kms_key, mut kms_key_due) = (None, Instant::now());
+        let mut files = FileChanges::default();
         loop {
             registry.next_check(POLL_INTERVAL).await;
             registry.until_awake().await;
-            let published = std::fs::read(context.published.join(files::GENERATIONS)).unwrap_or_default();
-            let request = PublishedGenerations::parse(&published);
+            let request = RuntimeDirectory::published_generations(&context.published);
             let Some(generation) = request.rewrite_stored else {
                 subject = None;
                 report("");
+                files.changed().await;
                 continue;
             };
             // A recovery creates another cluster, and can bring old values back.

@@ -2,14 +2,15 @@
 
 pub(crate) mod objects;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
+use base_fs::FileChanges;
 use base_names::files;
 use base_telemetry::error_chain;
 use base_wait::Backoff;
-use net::health::{ProbeOutcome, State, StatusRegistry};
-use pki_certificates::PublishedGenerations;
+use net::health::{ProbeOutcome, SLOW_INTERVAL, State, StatusRegistry};
+use pki_certificates::{PublishedGenerations, RuntimeDirectory};
 use supervisor_runtime::Context;
 use tokio::time::{Instant, sleep};
 
@@ -21,8 +22,7 @@ use crate::bootstrap::rbac::components;
 use crate::bootstrap::reconcile::drift::Drift;
 use crate::bootstrap::reconcile::{Outcome, Reconciler};
 
-/// The shortest pause after a successful round, and the interval at which the inputs are compared.
-/// Drift is repaired within this time.
+/// The shortest pause after a successful round. Drift is repaired within this time.
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 /// Pauses after failed rounds, before jitter. They grow slowly, because the usual cause is an API
 /// server that is starting. When many start at once that takes minutes, and each round costs DNS
@@ -57,10 +57,12 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
         error: "the first round has not finished".to_owned(),
     });
     let cloud = &config.cloud_controller_manager;
+    let (watch, number) = (RefCell::new(FileChanges::default()), Cell::new(None));
     let inputs = async || {
         let addresses = source.addresses().await;
-        let generations = std::fs::read(&generations_file).unwrap_or_default();
-        let admin_kubeconfig = PublishedGenerations::parse(&generations).admin_kubeconfig;
+        if watch.borrow_mut().take() {
+            number.set(RuntimeDirectory::published_generations(published).admin_kubeconfig);
+        }
         let objects = HostedObjects {
             // Without an address the endpoints stay as they are.
             api_server_addresses: addresses.as_ref().cloned().unwrap_or_default(),
@@ -68,16 +70,16 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
             anonymous_issuer_discovery: config.api_server.anonymous_issuer_discovery,
             list_concurrency_shares: config.api_server.list_concurrency_shares,
             cloud_accounts: if cloud.enabled { cloud.service_accounts.clone() } else { Vec::new() },
-            admin_kubeconfig,
-        }
-        .desired();
-        (addresses, admin_kubeconfig, objects)
+            admin_kubeconfig: number.get(),
+        };
+        (addresses, objects)
     };
     let rounds = async {
         let mut pauses = RetryDelays::new();
         let mut bound = None;
         loop {
-            let (addresses, admin_kubeconfig, objects) = inputs().await;
+            let (addresses, applied) = inputs().await;
+            let (admin_kubeconfig, objects) = (applied.admin_kubeconfig, applied.desired());
             let drift = Drift::from_now(reconciler, &objects).await;
             let outcomes = reconciler.round(&objects).await;
             // The stored kubeconfig follows this report, so only the binding itself counts. A round
@@ -109,9 +111,9 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
                     let drift = async { tokio::join!(drift.wait(reconciler), sleep(ROUND_INTERVAL)) };
                     let other_inputs = async {
                         sleep(ROUND_INTERVAL).await;
-                        while matches!(inputs().await, (Ok(_), _, now) if now == objects) {
+                        while matches!(inputs().await, (Ok(_), now) if now == applied) {
                             succeeded(&last, registry, &outcomes);
-                            sleep(ROUND_INTERVAL).await;
+                            base_wait::next_tick(SLOW_INTERVAL).await;
                         }
                     };
                     tokio::select! {

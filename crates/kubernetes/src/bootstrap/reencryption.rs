@@ -9,7 +9,8 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base_names::{ResourceName, files};
+use base_fs::FileChanges;
+use base_names::ResourceName;
 use base_telemetry::error_chain;
 use base_wait::Backoff;
 use http::Method;
@@ -17,7 +18,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ApiResource, ListParams};
 use net::health::StatusRegistry;
 use net::tls::{TlsFiles, kube_cause, kubernetes_client};
-use pki_certificates::PublishedGenerations;
+use pki_certificates::{PublishedGenerations, RuntimeDirectory};
 
 use self::quota::Batch;
 pub(crate) use self::quota::Quota;
@@ -99,7 +100,7 @@ impl Reencryptor {
 
     /// Runs forever. The future can be dropped at any time, and the next process starts a new pass.
     pub(crate) async fn run(&self) {
-        let mut in_progress = None;
+        let (mut in_progress, mut files) = (None, FileChanges::default());
         let mut backoff = Backoff::new(POLL_INTERVAL, MAX_BACKOFF);
         let mut recorded = self.resources.is_empty();
         loop {
@@ -133,8 +134,11 @@ impl Reencryptor {
             } else {
                 self.registry.detail(DETAIL, "");
                 self.report_failure("");
+                if recorded {
+                    files.changed().await;
+                }
             }
-            self.registry.next_check(POLL_INTERVAL).await;
+            base_wait::next_tick(POLL_INTERVAL).await;
         }
     }
 
@@ -163,8 +167,7 @@ impl Reencryptor {
     }
 
     fn requested(&self) -> Option<u64> {
-        let content = std::fs::read(self.published.join(files::GENERATIONS)).ok()?;
-        PublishedGenerations::parse(&content).rewrite_stored
+        RuntimeDirectory::published_generations(&self.published).rewrite_stored
     }
 
     /// Writes the remaining Secrets with a new client, because the certificate may have been

@@ -33,8 +33,11 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(40);
 /// Follows the requests of the certificate authority forever. The future can be dropped at any time.
 pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, registry, .. }: &Context) {
     let (mut removal, mut due) = (Removal::default(), None::<Instant>);
+    let (mut files, mut number) = (base_fs::FileChanges::default(), 0);
     loop {
-        let number = RuntimeDirectory::published_generations(published).retired_authority.unwrap_or(0);
+        if files.take() {
+            number = RuntimeDirectory::published_generations(published).retired_authority.unwrap_or(0);
+        }
         if number > removal.number {
             (removal, due) = (Removal { number, deleted: None }, Some(Instant::now()));
         }

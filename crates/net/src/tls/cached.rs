@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use base_fs::FileIdentity;
+use base_fs::{FileChanges, FileIdentity};
 
 /// A client, and the identities of the files that it was built from.
 #[derive(Debug, Clone)]
@@ -10,21 +10,26 @@ pub struct CachedClient<C> {
     /// The cached client.
     pub client: C,
     made_from: Vec<Option<FileIdentity>>,
+    changes: FileChanges,
 }
 
 impl<C> CachedClient<C> {
     /// Returns `cached` if none of `files` has changed. Otherwise builds a new client with `make`.
+    /// The files are checked only after [`FileChanges`] has reported a change.
     pub async fn or_new<E>(
-        cached: Option<Self>,
+        mut cached: Option<Self>,
         files: &[&Path],
         make: impl AsyncFnOnce() -> Result<C, E>,
     ) -> Result<Self, E> {
+        if let Some(unchanged) = cached.take_if(|it| !it.changes.take()) {
+            return Ok(unchanged);
+        }
         // Record the identities first. A file that is replaced during `make` then triggers a
         // rebuild.
         let made_from: Vec<_> = files.iter().map(|file| FileIdentity::of(file)).collect();
         match cached {
             Some(cached) if cached.made_from == made_from => Ok(cached),
-            _ => Ok(Self { client: make().await?, made_from }),
+            _ => Ok(Self { client: make().await?, made_from, changes: FileChanges::default() }),
         }
     }
 }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base_fs::FileError;
+use base_fs::{FileChanges, FileError};
 use base_wait::{Backoff, CheckResult, Condition, Pace, Progress, wait_for};
 use net::health::{ReloadBehavior, StatusRegistry};
 use time::OffsetDateTime;
@@ -27,7 +27,7 @@ use crate::{
     RenewalDecision, RenewalReason, RequestError, RequiredKeys, RuntimeDirectory, evaluate,
 };
 
-/// How often expiry times and the published bundles are checked.
+/// How often expiry times are checked. A timer for the expiry itself would miss a jump of the clock.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the certificate-authority is polled for changed names and shared keys.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -134,6 +134,14 @@ impl CertificateRenewer {
         &self.bundles
     }
 
+    /// The published files. If another process writes them, pass them to [`base_fs::watch_files`].
+    #[must_use]
+    pub fn published_files(&self) -> Vec<PathBuf> {
+        let directory = &self.configuration.published_trust;
+        let bundles = self.bundles.iter().map(|authority| directory.join(authority.bundle()));
+        bundles.chain([directory.join(base_names::files::GENERATIONS)]).collect()
+    }
+
     /// Waits until all bundles, certificates and shared keys are on disk and usable.
     ///
     /// Files from a previous run are reused, so an instance can restart while the
@@ -212,12 +220,12 @@ impl CertificateRenewer {
         // Delay the first poll to reduce load while the whole control plane is starting.
         let mut next_poll = Instant::now() + FIRST_POLL_DELAY;
         let mut poll_retries = Backoff::new(POLL_RETRY_DELAY, POLL_INTERVAL / 2);
-        let mut no_keys_before = Instant::now();
+        let (mut files, mut is_copied, mut keys_due) = (FileChanges::default(), false, None);
         loop {
-            if self.follow_bundles(&mut changes) {
-                for cert in &mut certificates {
-                    cert.observed = self.store.observe(cert.profile);
-                }
+            if files.take() || !is_copied {
+                is_copied = self.follow_bundles(&mut certificates, &mut changes);
+                self.follow_signers(&mut certificates);
+                keys_due.get_or_insert_with(Instant::now);
             }
             if Instant::now() >= next_poll {
                 let succeeded = self.poll(&mut certificates, &mut changes).await;
@@ -227,10 +235,11 @@ impl CertificateRenewer {
                 next_poll =
                     Instant::now() + if succeeded { POLL_INTERVAL } else { poll_retries.next_delay() };
             }
-            if Instant::now() >= no_keys_before && !self.fetch_published_keys(&mut changes).await {
-                no_keys_before = Instant::now() + POLL_RETRY_DELAY;
+            if keys_due.take_if(|at| *at <= Instant::now()).is_some()
+                && !self.fetch_published_keys(&mut changes).await
+            {
+                keys_due = Some(Instant::now() + POLL_RETRY_DELAY);
             }
-            self.follow_signers(&mut certificates);
             for cert in &mut certificates {
                 let (instance, now) = (&self.configuration.instance, OffsetDateTime::now_utc());
                 if let Some(reason) = cert.due(instance, now) {
@@ -240,20 +249,25 @@ impl CertificateRenewer {
                 }
             }
             changes.deliver();
-            self.status_registry.next_check(CHECK_INTERVAL).await;
+            files.wait_or(self.status_registry.next_check(CHECK_INTERVAL)).await;
         }
     }
 
-    /// Copies newly published bundles. Returns whether any bundle changed.
-    fn follow_bundles(&self, changes: &mut Outbox) -> bool {
-        let mut any = false;
+    /// Copies newly published bundles. Returns whether all copies are current.
+    fn follow_bundles(&self, certificates: &mut [CertificateState], changes: &mut Outbox) -> bool {
+        let mut succeeded = true;
         for authority in &self.bundles {
             match self.store.copy_bundle(*authority, &self.configuration.published_trust) {
                 Ok(false) => {}
                 // The previous copy stays in use until a valid bundle is published.
-                Err(error) => tracing::debug!(%authority, %error, "cannot copy trust bundle"),
+                Err(error) => {
+                    succeeded = false;
+                    tracing::debug!(%authority, %error, "cannot copy trust bundle");
+                }
                 Ok(true) => {
-                    any = true;
+                    for cert in &mut *certificates {
+                        cert.observed = self.store.observe(cert.profile);
+                    }
                     tracing::info!(%authority, "trust bundle updated");
                     let read_by_child =
                         self.configuration.bundles.iter().find(|(known, _)| known == authority);
@@ -263,7 +277,7 @@ impl CertificateRenewer {
                 }
             }
         }
-        any
+        succeeded
     }
 
     /// The subject and usages that a certificate of `profile` needs now.

@@ -11,6 +11,8 @@ use tokio::time::{Instant, sleep};
 
 /// The bound for all API servers together.
 const MAX_REQUESTS_PER_SECOND: f64 = 7.0;
+/// The bound for one supervisor. Reading its credentials once per second takes about 70 calls.
+const MAX_FILE_READS_PER_SECOND: u64 = 15;
 /// The length of one measurement. It includes every probe at least once.
 const WINDOW: Duration = Duration::from_secs(30);
 /// The first window includes the start of the controllers, and a stall restores the short intervals.
@@ -24,11 +26,17 @@ async fn an_idle_control_plane_sends_few_requests_and_notices_a_frozen_api_serve
     let servers = [plane.instance("kube-apiserver-0").await, plane.instance("kube-apiserver-1").await];
     let clients = [client_of(&plane, &servers[0]).await, client_of(&plane, &servers[1]).await];
     eventually("the API servers receive few requests", SETTLE_TIMEOUT, async || {
+        let before = file_reads(&servers[0]);
         let rates = request_rates(&clients).await;
+        let reads = (file_reads(&servers[0]) - before) / WINDOW.as_secs();
         let total: f64 = rates.values().sum();
         println!("{total:.1} requests per second: {rates:#.2?}");
         assert!(rates.keys().any(|labels| labels.contains("readyz")), "probes are not counted");
-        if total <= MAX_REQUESTS_PER_SECOND { Ok(()) } else { Err(total) }
+        if total <= MAX_REQUESTS_PER_SECOND && reads <= MAX_FILE_READS_PER_SECOND {
+            Ok(())
+        } else {
+            Err(format!("{total:.1} requests and {reads} file reads per second"))
+        }
     })
     .await;
 
@@ -38,6 +46,12 @@ async fn an_idle_control_plane_sends_few_requests_and_notices_a_frozen_api_serve
         proxies.filter(|line| line.contains("is unresponsive")).count() == 4
     };
     plane.until("the four controllers avoid the frozen API server", RENEW_DEADLINE, all_have_noticed).await;
+}
+
+/// Counts the supervisor's `read` calls. It reads sockets with `recv`, which does not count.
+fn file_reads(instance: &Instance) -> u64 {
+    let counters = std::fs::read_to_string(format!("/proc/{}/io", instance.supervisor_pid.unwrap())).unwrap();
+    counters.lines().find_map(|line| line.strip_prefix("syscr: ")).unwrap().parse().unwrap()
 }
 
 /// Returns an administrator's client that connects only to `server`.

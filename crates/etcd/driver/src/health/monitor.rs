@@ -64,12 +64,13 @@ struct VolumeState {
 }
 
 impl VolumeState {
-    fn read(volume: &VolumeFiles) -> Result<Self, VolumeError> {
+    /// A member that `serves` is neither receiving nor defragmenting its database.
+    fn read(volume: &VolumeFiles, serves: bool) -> Result<Self, VolumeError> {
         Ok(Self {
             has_data: volume.has_data()?,
             free_bytes: volume.free_bytes(),
-            received_bytes: volume.received_bytes(),
-            defrag_file_modified: volume.defrag_file_modified(),
+            received_bytes: if serves { 0 } else { volume.received_bytes() },
+            defrag_file_modified: if serves { None } else { volume.defrag_file_modified() },
             database_inode: volume.database_inode(),
             has_recovery_files: volume.has_recovery_files(),
         })
@@ -81,9 +82,9 @@ impl Monitor<'_> {
     async fn check_volume(&mut self) {
         let (member, child) = (self.member, self.child);
         let check = self.volume_check.get_or_insert_with(|| {
-            let volume = member.volume.clone();
-            let result = tokio::task::spawn_blocking(move || VolumeState::read(&volume));
-            VolumeCheck { served: child.serves(), result }
+            let (volume, served) = (member.volume.clone(), child.serves());
+            let result = tokio::task::spawn_blocking(move || VolumeState::read(&volume, served));
+            VolumeCheck { served, result }
         });
         // A hung disk must not block the diagnosis, because killing etcd is the only way out.
         let Ok(result) = timeout(INTERVAL, &mut check.result).await else { return };

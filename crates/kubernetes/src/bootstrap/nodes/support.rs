@@ -177,6 +177,17 @@ impl RecordedVersion {
     }
 }
 
+/// The inputs of the objects that can change while the process runs.
+#[derive(PartialEq)]
+struct Variables {
+    version: Release,
+    bundle: String,
+    pod_bundle_hash: String,
+    addresses: [Option<HostPort>; 2],
+    dns_budget_blocks: bool,
+    without_manifest: BTreeSet<String>,
+}
+
 /// What earlier rounds have found.
 #[derive(Default)]
 struct RoundState {
@@ -195,6 +206,7 @@ struct RoundState {
     dns_budget_blocks: bool,
     /// The objects of the last round.
     objects: Vec<Desired>,
+    rendered_from: Option<Variables>,
     /// Whether that round succeeded, and no object has changed since.
     is_applied: bool,
     /// The watches from before that round, until they are started.
@@ -318,6 +330,8 @@ impl NodeSupport {
         self.update_pod_bundle_hash(state).await?;
         self.check_dns_budget(state).await;
 
+        let gates = self.withhold_unknown_gates(version, state).await;
+
         let inputs = NodeObjects {
             cluster_name: &self.cluster_name,
             network: &self.network,
@@ -331,14 +345,24 @@ impl NodeSupport {
             tunnel_address: tunnel_address.clone().unwrap_or_default(),
         };
         let has_cluster_info = inputs.join_address.is_some();
-        let mut objects = inputs.desired();
-        let gates = self.withhold_unknown_gates(version, state).await;
-        for object in objects.iter_mut().filter(|it| it.exists) {
-            object.has_no_manifest = self.settings.manifests.is_empty()
-                || shared.without_manifest.borrow().contains(&object.path());
+        let variables = Some(Variables {
+            version,
+            bundle: state.bundle.clone(),
+            pod_bundle_hash: state.pod_bundle_hash.clone(),
+            addresses: [inputs.join_address.clone(), inputs.tunnel_address.clone()],
+            dns_budget_blocks: state.dns_budget_blocks,
+            without_manifest: shared.without_manifest.borrow().clone(),
+        });
+        if state.rendered_from != variables {
+            let mut objects = inputs.desired();
+            for object in objects.iter_mut().filter(|it| it.exists) {
+                object.has_no_manifest = self.settings.manifests.is_empty()
+                    || shared.without_manifest.borrow().contains(&object.path());
+            }
+            state.is_applied &= state.objects == objects;
+            (state.objects, state.rendered_from) = (objects, variables);
         }
-        if !state.is_applied || state.objects != objects {
-            state.objects = objects;
+        if !state.is_applied {
             apply_objects(reconciler, shared, state, has_cluster_info).await?;
         }
 

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use base_fs::{FileError, read_limited, remove_file, write_private, write_public};
+use base_fs::{FileChanges, FileError, read_limited, remove_file, write_private, write_public};
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition};
 use net::health::{CertificateStatus, ReloadBehavior, StatusRegistry};
@@ -33,7 +33,7 @@ use self::switch::{Switch, only_in};
 use crate::context::{Credentials, Paths};
 use crate::credentials::loaded::bundle_on_disk;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Largest file, in bytes.
 const MAX_FILE_SIZE: u64 = 256 * 1024;
 /// A child that has been unready for this long gets any valid certificates, which may repair it.
@@ -112,27 +112,46 @@ impl FileSource {
         self.inputs.iter().any(|it| it.input.item == item)
     }
 
+    /// Returns the paths of the operator's files.
+    pub(crate) fn sources(&self) -> Vec<PathBuf> {
+        self.inputs.iter().flat_map(|it| it.input.paths.iter().chain(&it.input.optional)).cloned().collect()
+    }
+
     /// Keeps the copies current, and sends each change after it is on disk. Runs until dropped.
     pub(crate) async fn run(&mut self, changes: mpsc::Sender<Change>) -> Infallible {
-        let mut outbox = Outbox::new(changes);
+        let (mut outbox, mut files) = (Outbox::new(changes), FileChanges::default());
         while !self.inputs.is_empty() {
-            base_wait::next_tick(POLL_INTERVAL).await;
-            for Change { what, reload } in self.poll(true) {
-                outbox.put(what, reload);
+            // A rejected file or a switch of CAs also depends on the time and on the child.
+            let is_settled = self.load_by.is_empty() && self.inputs.iter().all(|it| it.is_copied);
+            if is_settled {
+                files.wait_or(self.registry.next_check(POLL_INTERVAL)).await;
+            } else {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            if files.take() || !is_settled {
+                for Change { what, reload } in self.poll(true) {
+                    outbox.put(what, reload);
+                }
+            } else {
+                self.record_readiness();
             }
             outbox.deliver();
         }
         std::future::pending().await
     }
 
-    /// With `debounce`, content counts only when two polls agree, because it may be written in parts.
-    fn poll(&mut self, debounce: bool) -> Vec<Change> {
-        if self.registry.document().ready
+    fn record_readiness(&mut self) {
+        if self.registry.summary().ready
             && self.last_ready.replace(Instant::now()).is_none()
             && let Err(error) = write_private(&self.was_ready, b"")
         {
             tracing::warn!(error = error_chain(&error), "cannot record that the credentials work");
         }
+    }
+
+    /// With `debounce`, content counts only when two polls agree, because it may be written in parts.
+    fn poll(&mut self, debounce: bool) -> Vec<Change> {
+        self.record_readiness();
         let mut changes = Vec::new();
         for index in 0..self.inputs.len() {
             let watched = &mut self.inputs[index];

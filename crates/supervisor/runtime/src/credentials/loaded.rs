@@ -6,6 +6,7 @@ mod keys;
 
 use std::time::Duration;
 
+use base_fs::FileChanges;
 use net::health::StatusRegistry;
 use pki_certificates::Authority;
 
@@ -14,7 +15,7 @@ pub(crate) use self::authorities::bundle_on_disk;
 use self::keys::LoadedKeys;
 use crate::{Credentials, Paths};
 
-/// How often the loaded credentials are checked. This is short compared with a rotation, which
+/// How often the child and its reloads are checked. This is short compared with a rotation, which
 /// takes minutes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -58,16 +59,21 @@ impl Loaded {
         self.authorities.child_starts();
     }
 
-    /// Polls the files forever, also while no child runs.
+    /// Reads the files after each change of them or of the child, forever.
     pub(crate) async fn follow(&self) {
+        let (mut files, mut known) = (FileChanges::default(), None);
         loop {
-            if self.registry.document().pid.is_none() {
-                self.child_starts();
-            } else {
-                self.keys.poll();
-                self.authorities.poll();
+            let child = self.registry.child_pid();
+            if files.take() || child != known || self.authorities.awaits_reload() {
+                if child.is_none() {
+                    self.child_starts();
+                } else {
+                    self.keys.poll();
+                    self.authorities.poll();
+                }
             }
-            self.registry.next_check(POLL_INTERVAL).await;
+            known = child;
+            files.wait_or(self.registry.next_check(POLL_INTERVAL)).await;
         }
     }
 }

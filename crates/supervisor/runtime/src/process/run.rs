@@ -9,7 +9,7 @@ use std::time::Duration;
 use base_names::Component;
 use base_process::Signals;
 use base_wait::{Pace, wait_for};
-use net::health::{HealthClient, HealthServer, Problem, State, StatusRegistry};
+use net::health::{HealthClient, HealthServer, Problem, SLOW_INTERVAL, State, StatusRegistry};
 use net::management_api::PodReference;
 use pki_certificates::{
     Authority, AuthorityClient, CertificateRenewer, Change, Changed, FileRestartLock, RenewerConfig,
@@ -18,6 +18,7 @@ use pki_certificates::{
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::Credentials;
 use crate::config::Config;
@@ -27,7 +28,7 @@ use crate::context::management::{Management, management_access};
 use crate::context::pod_events::PodEvents;
 use crate::context::progress::StatusProgress;
 use crate::context::{ChildBinary, Context, Paths, RestartRequester};
-use crate::credentials::files::FileSource;
+use crate::credentials::files::{FileSource, POLL_INTERVAL};
 use crate::credentials::loaded::Loaded;
 use crate::credentials::trust_mirror::TrustMirror;
 use crate::lifecycle::child::ManagedChild;
@@ -59,6 +60,7 @@ struct Process {
     restart_requests: mpsc::Receiver<RestartReason>,
     renewer: Option<CertificateRenewer>,
     files: FileSource,
+    _file_watch: AbortOnDropHandle<Infallible>,
     mirror: Option<TrustMirror>,
     tasks: JoinSet<()>,
     stop: CancellationToken,
@@ -121,6 +123,7 @@ impl Process {
             settings.bundles.retain(|(authority, _)| !files.provides(Changed::Bundle(*authority)));
             CertificateRenewer::new(settings, registry.clone())
         });
+        let file_watch = watch_files(&files, renewer.as_ref().filter(|_| mirror.is_none()), registry.clone());
         let paths = Paths::new(root.clone());
         let pod = config.instance.pod_uid.clone().map(|uid| PodReference { name: instance.clone(), uid });
         let events = PodEvents::new(pod.map(|pod| (management.clone(), pod)), component);
@@ -140,7 +143,7 @@ impl Process {
             max_shutdown_delay,
             restart_requester,
         };
-        Ok(Self { context, restart_requests, renewer, files, mirror, tasks, stop })
+        Ok(Self { context, restart_requests, renewer, files, _file_watch: file_watch, mirror, tasks, stop })
     }
 
     /// Obtains all credentials. Returns `false` if a shutdown signal arrives first.
@@ -255,6 +258,19 @@ async fn supervise<A: SupervisedComponent>(
         () = restarter.follow(receiver, restart) => Ok(1),
         () = in_use.follow() => Ok(1),
     }
+}
+
+/// Watches the files that other processes write. With a trust mirror, those are only the operator's.
+fn watch_files(
+    files: &FileSource,
+    renewer: Option<&CertificateRenewer>,
+    registry: StatusRegistry,
+) -> AbortOnDropHandle<Infallible> {
+    let mut paths = files.sources();
+    paths.extend(renewer.into_iter().flat_map(CertificateRenewer::published_files));
+    let interval = if paths.is_empty() { SLOW_INTERVAL } else { POLL_INTERVAL };
+    let pause = async move || registry.next_check(interval).await;
+    AbortOnDropHandle::new(tokio::task::spawn_local(base_fs::watch_files(paths, pause)))
 }
 
 /// Keeps the credentials from both sources current.

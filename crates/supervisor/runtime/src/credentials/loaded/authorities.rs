@@ -101,6 +101,11 @@ impl LoadedAuthorities {
         self.publish();
     }
 
+    /// Returns whether the child may still present a certificate from a previous issuer.
+    pub(crate) fn awaits_reload(&self) -> bool {
+        self.issuers.borrow().values().any(|it| it.in_use.len() > 1)
+    }
+
     fn trust(&self, authority: Authority) {
         if let Some(trusted) = bundle_on_disk(&self.paths, authority) {
             self.trusted.borrow_mut().insert(authority, trusted);
@@ -251,11 +256,13 @@ mod tests {
         let mut both = of(&[&one, &two]);
         both.sort_unstable();
         assert_eq!(reported("cluster").signed_by, both);
+        assert!(tracked.awaits_reload());
         tokio::time::advance(RELOAD_INTERVAL).await;
         tracked.poll();
         assert_eq!(reported("cluster").signed_by, both, "the client certificate is reloaded late");
         tracked.child_starts();
         assert_eq!(reported("cluster").signed_by, of(&[&two]));
+        assert!(!tracked.awaits_reload());
         assert_eq!(reported("front-proxy").trusted, of(&[&one, &two]));
 
         publish(Authority::Cluster, &[&one]);
