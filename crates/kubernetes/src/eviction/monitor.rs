@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use base_names::{Component, ReleaseObjects, labels};
 use base_wait::{Backoff, next_tick};
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, try_join_all};
 use k8s_openapi::api::core::v1::Pod;
-use net::health::{HealthClient, HealthClientError, Problem, Reason, SLOW_INTERVAL, StatusRegistry};
+use net::health::{HealthClient, HealthClientError, Problem, Reason, StatusRegistry};
 use net::management_api::{Evicted, ManagementApi, ManagementError, evict, list};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::eviction::observe::{health_url, probe, read_statuses, replica};
@@ -38,6 +39,7 @@ pub struct Monitor {
     /// Only addresses that have responded are monitored. A firewall or a lasting partition therefore
     /// cannot cause the eviction of one replacement after another.
     monitored: RefCell<BTreeSet<IpAddr>>,
+    discovered: Notify,
 }
 
 impl Monitor {
@@ -47,8 +49,16 @@ impl Monitor {
         objects: ReleaseObjects,
         registry: StatusRegistry,
     ) -> Result<Self, HealthClientError> {
-        let client = HealthClient::new(PROBE_TIMEOUT)?;
-        Ok(Self { api, objects, registry, client, started: Instant::now(), monitored: RefCell::default() })
+        let client = HealthClient::with_keepalive(PROBE_TIMEOUT, PROBE_INTERVAL)?;
+        Ok(Self {
+            api,
+            objects,
+            registry,
+            client,
+            started: Instant::now(),
+            monitored: RefCell::default(),
+            discovered: Notify::new(),
+        })
     }
 
     /// Runs until it is dropped.
@@ -70,6 +80,7 @@ impl Monitor {
                     let is_new = !self.monitored.borrow().contains(&address);
                     if is_new && self.client.is_ready(&health_url(address)).await {
                         self.monitored.borrow_mut().insert(address);
+                        self.discovered.notify_one();
                     }
                 }
             }
@@ -82,12 +93,12 @@ impl Monitor {
     async fn monitor(&self) -> Infallible {
         let (mut planner, mut reported) = (Planner::default(), String::new());
         let mut backoff = Backoff::growing(Duration::from_millis(100), LONGEST_RETRY, 2.0);
+        let mut disconnected = None;
         loop {
-            let monitored = self.monitored.borrow().clone();
-            let fails =
-                async |address| (!self.client.is_alive(&health_url(address)).await).then_some(address);
-            let failed: Vec<_> =
-                join_all(monitored.into_iter().map(fails)).await.into_iter().flatten().collect();
+            let failed = match disconnected.take() {
+                Some(address) => vec![address],
+                None => self.unresponsive().await,
+            };
             let status = self
                 .investigate(&failed, &mut planner)
                 .await
@@ -100,12 +111,39 @@ impl Monitor {
             }
             if reported.is_empty() {
                 backoff.reset();
-                let interval =
-                    if self.monitored.borrow().is_empty() { SLOW_INTERVAL } else { PROBE_INTERVAL };
-                next_tick(interval).await;
+                if failed.is_empty() {
+                    disconnected = self.next_disconnect().await;
+                } else {
+                    next_tick(PROBE_INTERVAL).await;
+                }
             } else {
                 tokio::time::sleep(backoff.next_delay()).await;
             }
+        }
+    }
+
+    async fn unresponsive(&self) -> Vec<IpAddr> {
+        let monitored = self.monitored.borrow().clone();
+        let fails = async |address| (!self.client.is_alive(&health_url(address)).await).then_some(address);
+        join_all(monitored.into_iter().map(fails)).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the first address whose connection breaks, or `None` when there is a new address. TCP
+    /// keepalives find a dead node as fast as requests would, and wake neither process.
+    async fn next_disconnect(&self) -> Option<IpAddr> {
+        let monitored = self.monitored.borrow().clone();
+        let hold = async |address| {
+            loop {
+                let earliest = Instant::now() + PROBE_INTERVAL;
+                if !self.client.hold(&health_url(address)).await {
+                    return Err::<(), _>(address);
+                }
+                tokio::time::sleep_until(earliest).await;
+            }
+        };
+        tokio::select! {
+            Err(address) = try_join_all(monitored.into_iter().map(hold)) => Some(address),
+            () = self.discovered.notified() => None,
         }
     }
 
@@ -121,12 +159,14 @@ impl Monitor {
         self.monitored
             .borrow_mut()
             .retain(|it| !failed.contains(it) || all.iter().any(|pod| serves(pod, it)));
-        let is_suspect = |pod: &Replica| failed.iter().any(|address| serves(pod, address));
-        if !all.iter().any(is_suspect) {
+        let has_any = |pod: &Replica, addresses: &[IpAddr]| addresses.iter().any(|it| serves(pod, it));
+        if !all.iter().any(|pod| has_any(pod, failed)) {
             return Ok(String::new());
         }
+        // A connection can break because of one lost packet, and a dead node can have further Pods.
+        let ((), failed) = join(probe(&mut all), self.unresponsive()).await;
+        let is_suspect = |pod: &Replica| has_any(pod, &failed);
         // The statuses come second, so that a Pod has had time to notice that it has lost etcd.
-        probe(&mut all).await;
         let deadline = Instant::now() + ELECTION_TIMEOUT;
         loop {
             read_statuses(&self.client, &mut all).await;
