@@ -225,7 +225,7 @@ lowPower: false
 # -- Period of the readiness probes. API servers are probed every second, unless there is only one,
 # with `lowPower` and hibernation. A longer period saves CPU time on the nodes, but Services, rollouts
 # and disruption budgets learn of a change later. Use 1 if a component has several replicas.
-# Controllers and cluster-bootstrap receive no traffic, so their period is at least 3 seconds.
+# Controllers, cluster-bootstrap, konnectivity and the certificate authority use at least 3 seconds.
 # @schema {minimum: 1, maximum: 10}
 # @change safe
 readinessProbePeriodSeconds: 1

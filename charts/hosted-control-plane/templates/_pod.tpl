@@ -308,10 +308,11 @@ readinessProbe:
   httpGet: {path: /readyz, port: health}
   {{- /* With hibernation, the supervisor holds connections while its only API server starts. */}}
   {{- $routes := and (eq .name "kube-apiserver") (not (and $lowPower (.root.Values.hibernation).after)) }}
-  {{- /* No traffic is routed by the readiness of these components. The new replicas of a controller must
-         still become ready well within the 8 s for which the old leader waits
+  {{- /* These components receive no traffic, or only from clients that retry in the background. The new
+         replicas of a controller must still become ready well within the 8 s for which the old leader waits
          (docs/design/supervisors.md#leader-handover). */}}
-  {{- $unrouted := append (include "pilothouse.componentNames" "leaderElected" | fromYamlArray) "cluster-bootstrap" }}
+  {{- $unrouted := concat (include "pilothouse.componentNames" "leaderElected" | fromYamlArray)
+        (list "cluster-bootstrap" "certificate-authority" "konnectivity") }}
   {{- $period := max (has .name $unrouted | ternary 3 1) .root.Values.readinessProbePeriodSeconds }}
   periodSeconds: {{ $routes | ternary 1 $period }}
   timeoutSeconds: 2

@@ -171,7 +171,13 @@ fn probes_have_no_fixed_delays() -> Result<()> {
                 assert!(main[probe]["initialDelaySeconds"].is_null(), "{scenario}: {name}");
                 assert_eq!(main[probe]["httpGet"]["port"], "health", "{scenario}: {name}");
             }
-            let unrouted = ["-controller-manager", "-scheduler", "-cluster-bootstrap"];
+            let unrouted = [
+                "-controller-manager",
+                "-scheduler",
+                "-cluster-bootstrap",
+                "-certificate-authority",
+                "-konnectivity",
+            ];
             let default = if unrouted.iter().any(|suffix| name.ends_with(suffix)) { 3 } else { 1 };
             let period = if scenario == "small" && !name.ends_with("-kube-apiserver") { 5 } else { default };
             assert_eq!(main["readinessProbe"]["periodSeconds"], period, "{scenario}: {name}");

@@ -65,6 +65,8 @@ impl Service for ClusterBootstrap {
 
     async fn serve(self, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
         let (config, endpoints) = (&context.config, &context.config.advertise.endpoints);
+        // No failover depends on this process.
+        context.registry.set_low_power(true);
         let settings = SettingsCheck::new(&context)?;
         if let Some(settings) = &settings {
             let accepted = settings.until_accepted(Component::ClusterBootstrap, config, &[]);

@@ -180,6 +180,8 @@ async fn close_trust_version(release: &Release, stop: &CancellationToken) -> Inf
 
 async fn report_readiness(release: &Release, registry: &StatusRegistry) -> Infallible {
     loop {
+        // Only a rotation needs frequent checks.
+        registry.set_low_power(!registry.summary().rotations.iter().any(|it| it.in_progress));
         registry.readiness(release.reports.readiness());
         registry.next_check(CHECK_INTERVAL).await;
     }

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use base_names::ports;
 use base_telemetry::error_chain;
-use net::health::{HealthClient, StatusDocument, StatusRegistry};
+use net::health::{HealthClient, SLOW_INTERVAL, StatusDocument, StatusRegistry};
 use net::proxy::{BackendState, Backends, Balancer, DisconnectAfter, LookupError, Resolved, resolve_all};
 use net::tls::{CachedClient, TlsError, TlsFiles, client_configuration};
 use supervisor_runtime::{ReplicaService, RuntimeError};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -35,6 +35,8 @@ const MAX_PARALLEL_ATTEMPTS: usize = 128;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(12);
 /// How often a tunnel through a draining server checks whether another server is serving.
 const REPLACEMENT_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the servers are probed at the full rate after a start, a dial, a drain or a failed probe.
+const ACTIVE_FOR: Duration = Duration::from_secs(30);
 /// A name in every serving certificate. The front-proxy CA signs for no other server.
 const SERVER_NAME: &str = "localhost";
 
@@ -42,6 +44,7 @@ const SERVER_NAME: &str = "localhost";
 pub(super) struct Servers {
     balancer: Balancer,
     draining: Rc<watch::Sender<BTreeSet<SocketAddr>>>,
+    last_activity: watch::Sender<Instant>,
     identity: TlsFiles,
     connector: RefCell<Option<CachedClient<TlsConnector>>>,
     sequence: Cell<usize>,
@@ -54,11 +57,12 @@ impl Servers {
         identity: TlsFiles,
         registry: StatusRegistry,
     ) -> Result<Self, RuntimeError> {
-        let draining = Rc::default();
+        let (draining, last_activity) = (Rc::default(), watch::Sender::new(Instant::now()));
         let probes = Probes {
             supervisors,
             health: HealthClient::new(STATUS_TIMEOUT)?,
             draining: Rc::clone(&draining),
+            last_activity: last_activity.clone(),
             registry: registry.clone(),
         };
         let report = move |line: &str| registry.detail("konnectivityServers", line);
@@ -66,6 +70,7 @@ impl Servers {
         Ok(Self {
             balancer,
             draining,
+            last_activity,
             identity,
             connector: RefCell::default(),
             sequence: Cell::new(0),
@@ -75,6 +80,7 @@ impl Servers {
 
     /// Returns a tunnel to `target` and the server that carries it.
     pub(super) async fn open(&self, target: &str) -> Result<(SocketAddr, TlsStream<TcpStream>), TunnelError> {
+        self.last_activity.send_replace(Instant::now());
         let connector = self.connector().await?;
         let sequence = self.sequence.replace(self.sequence.get().wrapping_add(1));
         let attempt = |number: usize| self.attempt(&connector, sequence.wrapping_add(number), target);
@@ -145,7 +151,9 @@ struct Probes {
     supervisors: Vec<ReplicaService>,
     health: HealthClient,
     registry: StatusRegistry,
+    /// Each open tunnel subscribes to this.
     draining: Rc<watch::Sender<BTreeSet<SocketAddr>>>,
+    last_activity: watch::Sender<Instant>,
 }
 
 impl Backends for Probes {
@@ -168,6 +176,14 @@ impl Backends for Probes {
 
     async fn until_needed(&self) {
         self.registry.until_awake().await;
+        let mut activity = self.last_activity.subscribe();
+        // Without tunnels, nothing can fail over.
+        if self.draining.receiver_count() == 0 && activity.borrow().elapsed() >= ACTIVE_FOR {
+            tokio::select! {
+                () = base_wait::next_tick(SLOW_INTERVAL) => {}
+                _ = activity.changed() => {}
+            }
+        }
     }
 
     async fn probe(
@@ -177,7 +193,11 @@ impl Backends for Probes {
         _: Option<()>,
     ) -> (BackendState, Option<()>) {
         let supervisor = SocketAddr::new(server.ip(), name.port());
-        match self.health.status(&format!("http://{supervisor}")).await {
+        let status = self.health.summary(&format!("http://{supervisor}")).await;
+        if !status.as_ref().is_ok_and(|it| it.is_serving() && !it.signals.draining) {
+            self.last_activity.send_replace(Instant::now());
+        }
+        match status {
             Ok(document) => {
                 let drains = document.signals.draining;
                 self.draining
