@@ -9,7 +9,8 @@
 //! - etcd does not check peer IP addresses against certificates, which cannot list them.
 //!
 //! The API servers also have Pilothouse's encryption configuration. Without one, Kubernetes 1.38
-//! serves GETs from the watch cache, where they can wait for 100 ms.
+//! serves GETs from the watch cache, where they can wait for 100 ms. The controllers have Pilothouse's
+//! client rate limits.
 
 use super::Names;
 
@@ -27,6 +28,8 @@ pub(super) const SCHEDULER_KUBECONFIG: &str = "/etc/kubernetes/scheduler.conf";
 /// The same subnets as the chart's defaults.
 const SERVICE_SUBNET: &str = "10.96.0.0/16";
 const POD_SUBNET: &str = "10.244.0.0/16";
+const CLIENT_QPS: &str = "100";
+const CLIENT_BURST: &str = "200";
 
 pub(super) fn etcd(names: &Names<'_>) -> Vec<String> {
     let members: Vec<String> =
@@ -116,6 +119,8 @@ pub(super) fn kube_controller_manager() -> Vec<String> {
             ("cluster-signing-cert-file", &pki("ca.crt")),
             ("cluster-signing-key-file", &pki("ca.key")),
             ("controllers", "*,bootstrapsigner,tokencleaner"),
+            ("kube-api-burst", CLIENT_BURST),
+            ("kube-api-qps", CLIENT_QPS),
             ("kubeconfig", CONTROLLER_MANAGER_KUBECONFIG),
             ("leader-elect", "true"),
             ("requestheader-client-ca-file", &pki("front-proxy-ca.crt")),
@@ -134,6 +139,8 @@ pub(super) fn kube_scheduler() -> Vec<String> {
             ("authentication-kubeconfig", SCHEDULER_KUBECONFIG),
             ("authorization-kubeconfig", SCHEDULER_KUBECONFIG),
             ("bind-address", "0.0.0.0"),
+            ("kube-api-burst", CLIENT_BURST),
+            ("kube-api-qps", CLIENT_QPS),
             ("kubeconfig", SCHEDULER_KUBECONFIG),
             ("leader-elect", "true"),
         ],

@@ -1,5 +1,6 @@
-//! The baseline's Kubernetes objects. Probes and requests follow kubeadm's static Pods
-//! (cmd/kubeadm/app/util/staticpod/utils.go). Node spreading and storage follow the chart. No I/O.
+//! The baseline's Kubernetes objects. Probes follow kubeadm's static Pods
+//! (cmd/kubeadm/app/util/staticpod/utils.go). CPU requests, node spreading and storage follow the
+//! chart. No I/O.
 
 use base_names::Component;
 use serde_json::{Value, json};
@@ -63,7 +64,7 @@ pub(super) fn all(names: &Names<'_>, images: &Images) -> Vec<Value> {
         startup: "/healthz",
         readiness: None,
         liveness: "/healthz",
-        requests: json!({ "cpu": "200m" }),
+        requests: json!({ "cpu": "100m" }),
         volumes: vec![pki(), kubeconfigs()],
         mounts: vec![mount("pki", PKI_DIRECTORY), kubeconfig(flags::CONTROLLER_MANAGER_KUBECONFIG)],
     };
@@ -75,7 +76,7 @@ pub(super) fn all(names: &Names<'_>, images: &Images) -> Vec<Value> {
         startup: "/livez",
         readiness: Some("/readyz"),
         liveness: "/livez",
-        requests: json!({ "cpu": "100m" }),
+        requests: json!({ "cpu": "50m" }),
         volumes: vec![kubeconfigs()],
         mounts: vec![kubeconfig(flags::SCHEDULER_KUBECONFIG)],
     };
