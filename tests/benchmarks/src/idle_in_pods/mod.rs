@@ -116,12 +116,15 @@ async fn install_and_measure(arguments: &Arguments, sides: &[Side]) -> Result<()
         let tenant = Tenant::new(&cluster.kubeconfig(), &format!("side-{}", side.node)).await;
         tenants.push((Helm::new(helm_binary(), tenant.kubeconfig()), tenant));
     }
-    let mut installed = Vec::new();
+    let mut releases = Vec::new();
     for (side, (helm, tenant)) in sides.iter().zip(&tenants) {
-        let (release, pods) = side.install(cluster, tenant, helm).await?;
-        let took = release.until_ready(pods, TIMEOUT).await;
-        println!("{}: {pods} Pods are ready after {took:.0?}", side.name);
-        installed.push((HostedApi::new(cluster, tenant, &release, TIMEOUT).await, release, pods));
+        releases.push(side.install(cluster, tenant, helm).await?);
+    }
+    let mut installed = Vec::new();
+    for (side, (release, pods)) in sides.iter().zip(releases) {
+        release.until_ready(pods, TIMEOUT).await;
+        println!("{}: {pods} Pods are ready", side.name);
+        installed.push((HostedApi::new(cluster, release.tenant(), &release, TIMEOUT).await, release, pods));
     }
     let planes: Vec<_> = installed
         .iter()
@@ -187,8 +190,8 @@ impl Side {
         helm: &'a Helm,
     ) -> Result<(Release<'a>, usize)> {
         let node = format!("node-{}", self.node);
+        let versions = ComponentVersions::of(&test_harness::components()).await?;
         let Some(build) = &self.build else {
-            let versions = ComponentVersions::of(&test_harness::components()).await?;
             let images = Images::loaded(tenant.administrator(), &versions).await?;
             let prepared = Baseline::prepare(tenant, &images, Some(&node)).await?;
             let release = prepared.release(tenant, helm);
@@ -197,6 +200,8 @@ impl Side {
         };
         cluster.load_images_into(self.node, &build.images()).await?;
         let required = [
+            // Another build's chart can have other defaults.
+            format!("kubernetesVersion={},etcd.version={}", versions.kubernetes, versions.etcd),
             format!(r"pods.nodeSelector.kubernetes\.io/hostname={node},etcd.pod.spreadOverNodes=None"),
             format!("etcd.storage.size=1Gi,etcd.quota=512Mi,etcd.metricsPort={ETCD_METRICS_PORT}"),
         ];

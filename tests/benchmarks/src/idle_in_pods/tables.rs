@@ -55,6 +55,14 @@ impl Cost {
         self.pods.values().chain(self.node.values()).sum()
     }
 
+    fn in_pods(&self) -> f64 {
+        self.pods.values().sum()
+    }
+
+    fn ours(&self) -> f64 {
+        self.pods.iter().filter(|(name, _)| name.ends_with("ours")).fold(0.0, |sum, (_, used)| sum + used)
+    }
+
     fn mean(&self, sum: f64) -> f64 {
         sum / f64::from(self.rounds)
     }
@@ -63,8 +71,9 @@ impl Cost {
 pub(super) fn fill(mut page: Page, sides: &[Cost]) -> Page {
     let mut totals = vec![
         row("**CPU in millicores**", sides, 0, |side| side.mean(side.millicores())),
-        row("Of that, in the Pods", sides, 0, |side| side.mean(side.pods.values().sum())),
+        row("Of that, in the Pods", sides, 0, |side| side.mean(side.in_pods())),
         row("Of that, kubelet and container runtime", sides, 0, |side| side.mean(side.node.values().sum())),
+        row("Millicores of Pilothouse's own processes", sides, 1, |side| side.mean(side.ours())),
         row("Memory of the Pods in MiB", sides, 0, |side| side.mean(side.memory)),
         row("API requests per second", sides, 1, |side| side.mean(side.api.values().sum())),
         row("etcd calls per second", sides, 1, |side| side.mean(side.etcd.values().sum())),
@@ -72,6 +81,7 @@ pub(super) fn fill(mut page: Page, sides: &[Cost]) -> Page {
     for baseline in sides {
         let title = format!("CPU ratio to *{}*", baseline.name);
         totals.push(row(&title, sides, 2, |side| side.millicores() / baseline.millicores()));
+        totals.push(row("The same, only in the Pods", sides, 2, |side| side.in_pods() / baseline.in_pods()));
     }
     let cpu = [breakdown(sides, 1, |side| &side.pods), breakdown(sides, 1, |side| &side.node)].concat();
     for (block, title, rows) in [
