@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::installations::ETCD_METRICS;
 use crate::hosted::etcd::{CHANGED_ANNOTATION, EtcdTest, TIMEOUT};
 
-/// Five times as long as the handover in the disruption benchmark.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
+/// The supervisor waits for up to a minute, and the status can lag.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(100);
 
 pub(super) async fn lose_a_volume(plane: &HostedPlane<'_>) {
     let tenant = plane.release.tenant();

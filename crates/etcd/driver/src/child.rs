@@ -34,7 +34,7 @@ pub(crate) struct Child {
     pub(crate) members: RefCell<Vec<ListedMember>>,
     /// Notifies all waiters when the membership task has updated `status` and `members`.
     pub(crate) observed: Notify,
-    /// Notifies all waiters when etcd starts or stops serving.
+    /// Notifies all waiters when etcd starts or stops serving, or has handed over.
     pub(crate) serving_changed: Notify,
     /// Wakes the recovery task, which is idle while etcd serves.
     pub(crate) recovery_due: Notify,

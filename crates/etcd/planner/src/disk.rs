@@ -6,10 +6,14 @@ use std::time::Duration;
 pub const SLOW_FLUSH: Duration = Duration::from_millis(100);
 /// A disk is hung if one flush takes this long. etcd has failed the write by then.
 pub const HUNG_FLUSH: Duration = Duration::from_secs(10);
-/// How long the median must reach [`SLOW_FLUSH`] until the disk is slow.
-const SLOW_AFTER: Duration = Duration::from_secs(4);
-/// How long the median must be below half of [`SLOW_FLUSH`] until the disk has recovered.
-const RECOVERED_AFTER: Duration = Duration::from_secs(10);
+/// The time between two measurements.
+const INTERVAL: Duration = Duration::from_secs(3);
+/// How long a disk must have been reported as slow until its member hands over. A handover fails writes,
+/// and a slow disk only delays them. With the time to notice the disk and to restart, this is under a minute.
+const LEAVE_AFTER: Duration = Duration::from_secs(40);
+/// A disk is slow after this many slow flushes in a row.
+const SLOW_SAMPLES: usize = 3;
+/// It has recovered after this many flushes in a row below half of [`SLOW_FLUSH`].
 const SAMPLES: usize = 5;
 
 /// The verdict on a disk.
@@ -30,8 +34,8 @@ pub struct DiskMonitor {
     /// The latest comes first.
     flushes: [Duration; SAMPLES],
     state: DiskState,
-    /// Since when the median has contradicted the state.
-    changing_since: Option<Duration>,
+    /// When the disk was last measured in the healthy state.
+    healthy_until: Duration,
 }
 
 impl DiskMonitor {
@@ -39,19 +43,27 @@ impl DiskMonitor {
     pub fn record_flush(&mut self, took: Duration, now: Duration) {
         self.flushes.rotate_right(1);
         self.flushes[0] = took;
-        let (current, next, after) = match self.state {
-            DiskState::Healthy => (DiskState::Healthy, DiskState::Slow, SLOW_AFTER),
-            DiskState::Slow | DiskState::Hung => (DiskState::Slow, DiskState::Healthy, RECOVERED_AFTER),
+        let is_slow = if self.state == DiskState::Healthy {
+            self.healthy_until = now;
+            self.flushes[..SLOW_SAMPLES].iter().all(|it| *it >= SLOW_FLUSH)
+        } else {
+            self.longest_flush() >= SLOW_FLUSH / 2
         };
-        let since = self.changing_since.unwrap_or(now);
-        self.changing_since = self.contradicts(self.median()).then_some(since);
-        let has_changed = self.changing_since.take_if(|since| now.saturating_sub(*since) >= after).is_some();
-        self.state = if has_changed { next } else { current };
+        self.state = if is_slow { DiskState::Slow } else { DiskState::Healthy };
     }
 
     /// Records that the current flush has not finished within [`HUNG_FLUSH`].
     pub fn record_hang(&mut self) {
-        (self.state, self.changing_since) = (DiskState::Hung, None);
+        self.state = DiskState::Hung;
+    }
+
+    /// Whether the disk has been slow for so long that a handover is cheaper than waiting. With a hung
+    /// disk, etcd can neither transfer nor stop, and the others hold an election at once.
+    #[must_use]
+    pub fn is_worth_leaving(&self, now: Duration) -> bool {
+        self.state == DiskState::Slow
+            && self.flush_time() >= SLOW_FLUSH
+            && now >= self.healthy_until + LEAVE_AFTER
     }
 
     /// The current verdict.
@@ -91,15 +103,8 @@ impl DiskMonitor {
     /// The time until the next measurement. A slow disk has no I/O to spare.
     #[must_use]
     pub fn interval(&self) -> Duration {
-        Duration::from_secs(match self.state {
-            _ if self.changing_since.is_some() || self.contradicts(self.flushes[0]) => 1,
-            DiskState::Healthy => 3,
-            DiskState::Slow | DiskState::Hung => 6,
-        })
-    }
-
-    fn contradicts(&self, flush: Duration) -> bool {
-        if self.state == DiskState::Healthy { flush >= SLOW_FLUSH } else { flush < SLOW_FLUSH / 2 }
+        let is_still_slow = self.state != DiskState::Healthy && self.flushes[0] >= SLOW_FLUSH;
+        if is_still_slow { 2 * INTERVAL } else { INTERVAL }
     }
 
     fn median(&self) -> Duration {
@@ -114,7 +119,7 @@ mod tests {
     use super::DiskState::{Healthy, Hung, Slow};
     use super::*;
 
-    /// The states through which `disk` passes with one flush per second.
+    /// The states through which `disk` passes.
     fn states(mut disk: DiskMonitor, milliseconds: &[u64]) -> Vec<DiskState> {
         let mut states = vec![disk.state()];
         for (now, took) in (0..).zip(milliseconds) {
@@ -127,7 +132,7 @@ mod tests {
 
     #[test]
     fn short_bursts_are_ignored() {
-        assert_eq!(states(DiskMonitor::default(), &[900, 900, 900, 900, 2, 2, 2].repeat(20)), [Healthy]);
+        assert_eq!(states(DiskMonitor::default(), &[900, 900, 2].repeat(20)), [Healthy]);
     }
 
     #[test]
@@ -151,7 +156,7 @@ mod tests {
     fn a_hung_disk_needs_time_to_recover() {
         let mut disk = DiskMonitor::default();
         disk.record_hang();
-        assert_eq!(states(disk, &[2; 10]), [Hung, Slow]);
-        assert_eq!(states(disk, &[2; 11]), [Hung, Slow, Healthy]);
+        assert_eq!(states(disk, &[10_000, 2, 2, 2, 2]), [Hung, Slow]);
+        assert_eq!(states(disk, &[10_000, 2, 2, 2, 2, 2]), [Hung, Slow, Healthy]);
     }
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::MemberId;
-use crate::disk::{DiskMonitor, DiskState, SLOW_FLUSH};
+use crate::disk::{DiskMonitor, SLOW_FLUSH};
 use crate::quorum::has_quorum;
 
 /// A disk is much faster than another if it flushes this many times as fast.
@@ -85,11 +85,10 @@ pub struct HandoverPlanner {
 impl HandoverPlanner {
     /// Returns the action to take now. `now` is the time on any monotonic clock.
     pub fn plan(&mut self, view: &HandoverView, now: Duration) -> Option<Handover> {
-        // With a hung disk, etcd can neither transfer nor stop. The others hold an election.
-        let own = view.disk.flush_time();
-        if view.disk.state() != DiskState::Slow || own < SLOW_FLUSH {
+        if !view.disk.is_worth_leaving(now) {
             return None;
         }
+        let own = view.disk.flush_time();
         let is_faster =
             |it: &Successor| !it.disk_slow && it.flush_time.is_some_and(|time| time <= own / MUCH_FASTER);
         let faster: Vec<Successor> = view.candidates.iter().copied().filter(is_faster).collect();

@@ -9,8 +9,9 @@ use crate::Health;
 const MAX_DISAGREEMENT: Duration = Duration::from_secs(30);
 /// An outage that the verdict has to show.
 pub(super) const LONG_OUTAGE: Duration = Duration::from_secs(45);
-/// Within this time, a member with a slow disk has to be reported and must no longer lead.
-pub(super) const LONG_SLOWNESS: Duration = Duration::from_secs(60);
+/// Within this time, a member with a slow disk has to be reported and must no longer lead. The
+/// supervisor waits for up to a minute, and the status can lag.
+pub(super) const LONG_SLOWNESS: Duration = Duration::from_secs(100);
 
 /// Finds a verdict that stays wrong.
 #[derive(Debug, Default)]

@@ -12,7 +12,11 @@ use tokio::time::Instant;
 
 const MEMBERS: [&str; 3] = ["etcd-0", "etcd-1", "etcd-2"];
 const TIMEOUT: Duration = Duration::from_secs(60);
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The supervisor waits for up to a minute.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(70);
+/// Covers the restart of the former leader.
+const AFTER_HANDOVER: Duration = Duration::from_secs(30);
+const SHORT_SPELL: Duration = Duration::from_secs(20);
 /// Longer than the liveness timeout of any child, which is at most 30 s.
 const OBSERVATION: Duration = Duration::from_secs(45);
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
@@ -36,7 +40,7 @@ fn a_leader_with_a_slow_disk_hands_over_and_a_hung_disk_is_named() {
         let afterward = Writer::start(api.clone(), "kube-public", WRITE_PAUSE);
         let is_named = |it: &Verdict| begins_with(it, Reason::EtcdDiskSlow, &first);
         plane.until_verdict("the slow disk is named", TIMEOUT, is_named).await;
-        observe(plane, HANDOVER_TIMEOUT, |Status { verdict, .. }| {
+        observe(plane, AFTER_HANDOVER, |Status { verdict, .. }| {
             assert!(is_named(verdict) && verdict.health != Health::Unavailable, "{verdict:?}");
         })
         .await;
@@ -52,6 +56,25 @@ fn a_leader_with_a_slow_disk_hands_over_and_a_hung_disk_is_named() {
         drop(hung);
         plane.until_ready(TIMEOUT).await;
         throughout.stop_and_check().await;
+    });
+}
+
+#[test]
+fn a_short_spell_of_a_slow_disk_is_named_and_fails_no_write() {
+    on_own_disks(async |plane| {
+        let leader = plane.instance(&leader_other_than(plane, "", TIMEOUT).await).await;
+        let elections = plane.elections().len();
+        let writer = Writer::start(client(&plane.kubeconfig()).await, "default", WRITE_PAUSE);
+        let slow = plane.slow_disk(&leader.name, SlowDisk::THROTTLED);
+        observe(plane, SHORT_SPELL, |_| {}).await;
+        let verdict = plane.status().await.verdict;
+        assert!(begins_with(&verdict, Reason::EtcdDiskSlow, &leader.name), "{verdict:?}");
+        drop(slow);
+        plane.until_verdict("the disk has recovered", TIMEOUT, |it| it.health == Health::Ready).await;
+        let failures = writer.stop_and_check().await.failures;
+        assert!(failures.is_empty(), "{failures:?}");
+        assert_eq!(plane.elections().len(), elections, "the leadership moved");
+        plane.until_ready_without_restarts(&[leader], TIMEOUT).await;
     });
 }
 

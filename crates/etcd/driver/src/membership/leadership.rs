@@ -3,31 +3,31 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use etcd_planner::{
-    DiskState, Handover, HandoverView, ListedMember, MemberId, Successor, successor_at_shutdown,
-};
+use etcd_planner::{Handover, HandoverView, ListedMember, MemberId, Successor, successor_at_shutdown};
 use net::health::State;
 use supervisor_runtime::RestartRequester;
 
 use crate::child::Child;
-use crate::cluster::{PeerStatus, REQUEST_TIMEOUT, count_voters};
+use crate::cluster::{PeerStatus, count_voters};
 use crate::member::Member;
 
-const INTERVAL: Duration = Duration::from_secs(1);
-
-/// Runs until it is dropped. Sends no request while the disk is healthy.
+/// Runs until it is dropped. It acts on the status that the membership task reads, and sends no request
+/// until a handover is due.
 pub(crate) async fn leave_slow_disk(member: Rc<Member>, child: Rc<Child>, restarts: RestartRequester) {
-    let mut last_led = None;
+    let (mut last_led, mut leads) = (None, false);
     loop {
-        member.status.next_check(INTERVAL).await;
-        last_led = child.leads().then(|| member.started.elapsed()).or(last_led);
-        if last_led.is_none() || member.disk.get().state() != DiskState::Slow {
+        child.observed.notified().await;
+        let now = member.started.elapsed();
+        // The member may have led until just before this status.
+        let led = std::mem::replace(&mut leads, child.leads());
+        last_led = (led || leads).then_some(now).or(last_led);
+        if last_led.is_none() || !member.disk.get().is_worth_leaving(now) {
             continue;
         }
         match Box::pin(plan(&member, &child, last_led)).await {
             Some(Handover::Transfer(successor)) => {
                 Box::pin(transfer(&member, successor, "this member's disk is slow")).await;
-                last_led = Some(member.started.elapsed());
+                child.serving_changed.notify_waiters();
             }
             Some(Handover::Restart) => {
                 restarts
@@ -41,9 +41,7 @@ pub(crate) async fn leave_slow_disk(member: Rc<Member>, child: Rc<Child>, restar
 }
 
 async fn plan(member: &Member, child: &Child, last_led: Option<Duration>) -> Option<Handover> {
-    let etcd = member.etcd.grpc().await.ok()?;
-    let listed = etcd.member_list(REQUEST_TIMEOUT).await.ok()?;
-    let leads = etcd.status(REQUEST_TIMEOUT).await.ok()?.is_leader();
+    let listed = child.members.borrow().clone();
     let (candidates, _) = candidates(member, &listed).await;
     let maintenance = child.maintenance.borrow();
     if maintenance.evicting
@@ -53,7 +51,7 @@ async fn plan(member: &Member, child: &Child, last_led: Option<Duration>) -> Opt
         return None;
     }
     let (disk, voters) = (member.disk.get(), count_voters(&listed));
-    let view = HandoverView { disk, leads, last_led, voters, candidates };
+    let view = HandoverView { disk, leads: child.leads(), last_led, voters, candidates };
     member.handover.borrow_mut().plan(&view, member.started.elapsed())
 }
 

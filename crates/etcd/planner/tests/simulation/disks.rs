@@ -136,7 +136,7 @@ proptest! {
     fn leadership_and_clients_leave_a_slow_minority_for_good(phases in phases(), slow in 100..800_u64) {
         let (mut cluster, minority) = (Cluster::new(&phases), tolerated_losses(phases.len()));
         let flush = |slot, _| if slot < minority { slow } else { FAST };
-        cluster.run(15, flush);
+        cluster.run(55, flush);
         prop_assert!(cluster.leader >= minority);
         cluster.run(5, flush);
         prop_assert_eq!(cluster.clients, cluster.leader);
@@ -163,11 +163,11 @@ proptest! {
 
     #[test]
     fn no_member_leads_twice_in_ten_minutes_of_noise(
-        phases in phases(), periods in prop::collection::vec(any::<[bool; 5]>(), 30)
+        phases in phases(), periods in prop::collection::vec(any::<[bool; 5]>(), 10)
     ) {
         let mut cluster = Cluster::new(&phases);
         for is_slow in periods {
-            cluster.run(20, |slot, _| if is_slow[slot] { 400 } else { FAST });
+            cluster.run(60, |slot, _| if is_slow[slot] { 400 } else { FAST });
         }
         prop_assert!(cluster.transfers < phases.len() && cluster.restarts <= cluster.transfers);
     }

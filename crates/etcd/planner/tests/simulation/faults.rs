@@ -103,16 +103,18 @@ proptest! {
     }
 
     #[test]
-    fn a_leaders_disk_that_is_slow_for_20_seconds_is_reported(age in AGE, flush in 150..800_u64) {
+    fn a_leaders_disk_that_is_slow_for_20_seconds_is_only_reported(age in AGE, flush in 150..800_u64) {
         let cluster = &mut Cluster::new(age);
         let [it, ..] = run(cluster, 20_000, slow_leader(flush));
-        assert!(within(it.disk_reported, 13_000) && it.unready.is_none(), "{it:?}");
+        assert!(within(it.disk_reported, 13_000) && it.unready.is_none() && is_left_alone(&it), "{it:?}");
+        assert!(run(cluster, 30_000, [HEALTHY; 3]).iter().all(is_left_alone));
+        assert!(run(cluster, 20_000, slow_leader(flush)).iter().all(is_left_alone), "a second spell");
     }
 
     #[test]
     fn a_leader_whose_disk_stays_slow_hands_over(age in AGE, flush in 150..800_u64) {
         let [it, peers @ ..] = run(&mut Cluster::new(age), 3 * MINUTE, slow_leader(flush));
-        assert!(within(it.transferred, 15_000) && within(it.restarted, 20_000), "{it:?}");
+        assert!(within(it.transferred, 55_000) && within(it.restarted, MINUTE), "{it:?}");
         assert!(it.killed.is_none() && peers.iter().all(is_left_alone), "{it:?} {peers:?}");
     }
 
