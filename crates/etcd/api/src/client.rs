@@ -12,7 +12,7 @@ use etcd_planner::recovery::Position;
 use etcd_planner::{ClusterId, ListedMember, MemberId, Quorum};
 use net::tls::TlsFiles;
 
-use crate::connect::{etcd_client_for_address, etcd_client_without_timeout};
+use crate::connect::{etcd_client_for_address, etcd_client_without_timeout, local_client};
 use crate::error::EtcdError;
 
 /// The key used for linearizable reads. It does not have to exist.
@@ -93,6 +93,14 @@ impl MemberClient {
     /// Creates a client for `endpoint`. It connects on the first request.
     pub async fn new(endpoint: &str, files: &TlsFiles) -> Result<Self, EtcdError> {
         Self::balanced(&[endpoint.to_owned()], files).await
+    }
+
+    /// Like [`Self::new`], for a member on the same machine. Its connection survives any stall.
+    pub async fn local(endpoint: String, files: &TlsFiles) -> Result<Self, EtcdError> {
+        match local_client(&endpoint, files).await {
+            Ok(client) => Ok(Self { client, endpoint }),
+            Err(cause) => Err(EtcdError::Client { endpoint, cause }),
+        }
     }
 
     /// Creates a client for the member at `address`, whose certificate has `name`. Each response must begin

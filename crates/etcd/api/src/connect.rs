@@ -34,6 +34,12 @@ pub async fn etcd_client_for_address(
     connect(&[format!("https://{address}")], tls(files)?.domain_name(name), Some(REQUEST_TIMEOUT)).await
 }
 
+/// A client for an etcd on the same machine. It has no timeouts and sends no pings, because they could
+/// only close a connection to a slow etcd. The kernel closes the connection to a dead one.
+pub(crate) async fn local_client(endpoint: &str, files: &TlsFiles) -> Result<Client, ConnectError> {
+    connect_with(&[endpoint.to_owned()], ConnectOptions::new().with_tls(tls(files)?)).await
+}
+
 fn tls(files: &TlsFiles) -> Result<TlsOptions, ConnectError> {
     let material = files.read()?;
     Ok(TlsOptions::new()
@@ -54,6 +60,10 @@ async fn connect(
     if let Some(limit) = request_timeout {
         options = options.with_timeout(limit);
     }
+    connect_with(endpoints, options).await
+}
+
+async fn connect_with(endpoints: &[String], options: ConnectOptions) -> Result<Client, ConnectError> {
     Client::connect(endpoints, Some(options)).await.map_err(|error| ConnectError::Client {
         endpoints: endpoints.join(","),
         source: describe_error(&error).into(),

@@ -84,6 +84,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartR
             manager.no_space.set(&format!("NOSPACE; cannot clear the alarm yet: {error}"));
         } else {
             tracing::debug!(%error, "failed to check the database sizes");
+            manager.next_check = manager.next_check.max(Instant::now() + ALARM_INTERVAL);
         }
     }
 }
@@ -161,7 +162,12 @@ impl SpaceManager<'_> {
     /// Observes the cluster and carries out at most one action.
     async fn round(&mut self) -> Result<(), EtcdError> {
         let etcd = self.member.etcd.grpc().await?;
-        let status = etcd.status(REQUEST_TIMEOUT).await?;
+        // The membership task's status is recent enough for a follower that has nothing to report.
+        let is_idle = |it: &MemberStatus| {
+            !(it.is_leader() || it.has_errors || self.planner.capacity_matters(space(it)))
+        };
+        let known = self.child.status.borrow().clone().filter(is_idle);
+        let status = if let Some(status) = known { status } else { etcd.status(REQUEST_TIMEOUT).await? };
         self.report_interruption(status.used_bytes).await;
         if !status.has_errors {
             self.quota = QuotaPlanner::default();

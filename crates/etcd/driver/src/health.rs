@@ -7,8 +7,9 @@ mod replicas;
 use std::future::poll_fn;
 use std::rc::Rc;
 
+use base_names::timings::health::READ_TIMEOUT;
 pub(crate) use disk::monitor_disk;
-use etcd_planner::health::{Observation, PROBE_TIMEOUT, Probe};
+use etcd_planner::health::{Observation, Probe};
 pub(crate) use monitor::monitor;
 use net::health::ProbeOutcome;
 use supervisor_runtime::lifecycle::Health;
@@ -48,8 +49,8 @@ pub(crate) async fn poll(member: &Rc<Member>, child: &Child) -> Health {
 async fn read(member: Rc<Member>, probe: Probe) -> Observation {
     let sent = Instant::now();
     let result = match member.etcd.grpc().await {
-        Ok(etcd) if probe == Probe::LocalRead => etcd.read_serializable(PROBE_TIMEOUT).await,
-        Ok(etcd) => etcd.read_linearizable(PROBE_TIMEOUT).await,
+        Ok(etcd) if probe == Probe::LocalRead => etcd.read_serializable(READ_TIMEOUT).await,
+        Ok(etcd) => etcd.read_linearizable(READ_TIMEOUT).await,
         Err(error) => Err(error),
     };
     let result = match result {

@@ -13,11 +13,12 @@ mod tests;
 use std::time::Duration;
 
 use base_names::Serving;
+use base_names::timings::health::{PROBE_INTERVAL, READ_TIMEOUT};
 
 use self::database_load::DatabaseLoad;
 use self::defrag_progress::DefragProgress;
 use self::reads::Reads;
-pub use self::reads::{LATE_AFTER, PROBE_TIMEOUT, Probe};
+pub use self::reads::{LATE_AFTER, Probe};
 use crate::quorum::has_quorum;
 use crate::{DiskMonitor, ELECTION_GRACE_PERIOD};
 
@@ -28,15 +29,18 @@ use crate::{DiskMonitor, ELECTION_GRACE_PERIOD};
 pub const STARTUP_TIMEOUT: Duration = Duration::from_mins(30);
 /// Timeout of a defragmentation, which blocks the member for about 10 s per gigabyte in use.
 pub const DEFRAGMENT_TIMEOUT: Duration = Duration::from_secs(480);
-/// How long [`Decision::alive`] must fail until etcd is killed.
-pub const LIVENESS_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long [`Decision::alive`] must fail until etcd is killed. A member that is only cut off has time
+/// for a quorum read and a local read.
+pub const LIVENESS_TIMEOUT: Duration = READ_TIMEOUT.saturating_mul(2);
 /// How long etcd may hang while no member serves. This is a little longer than kubeadm's probe waits
 /// (8 failures, 10 s apart).
 const HUNG_WITHOUT_QUORUM_AFTER: Duration = Duration::from_secs(100);
-/// The time between two diagnoses.
-pub const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(1);
 /// An older [`Diagnosis`] is ignored.
-const DIAGNOSIS_MAX_AGE: Duration = DIAGNOSIS_INTERVAL.saturating_mul(4);
+const DIAGNOSIS_MAX_AGE: Duration = PROBE_INTERVAL.saturating_mul(4);
+
+// The readiness that a peer reports cannot be outdated for long enough to cause a kill.
+const _: () =
+    assert!(reads::READ_INTERVAL.as_millis() + READ_TIMEOUT.as_millis() < LIVENESS_TIMEOUT.as_millis());
 
 /// An input of [`MemberHealth::observe`].
 #[derive(Debug, Clone)]
@@ -75,6 +79,8 @@ pub struct Diagnosis {
     pub peers_serving: usize,
     /// The number of voters. It can differ from the number of desired members.
     pub voters: usize,
+    /// Whether one of those peers is the leader.
+    pub peer_leads: bool,
     /// Whether a peer has also lost its data directory and is replaced first.
     pub peer_is_replaced_first: bool,
     /// Whether etcd's metrics show a defragmentation. With `None`, the last result stands.
@@ -166,12 +172,10 @@ impl MemberHealth {
         self.last_served().is_some_and(|at| now < at + ELECTION_GRACE_PERIOD) || self.is_defragmenting(now)
     }
 
-    /// Whether a quorum serves without this member. With a hung disk, etcd never learns of the election.
+    /// Whether the peers serve under another leader. With a hung disk, etcd never learns of the election.
     #[must_use]
     pub fn is_left_behind(&self, now: Duration) -> bool {
-        !self.serves()
-            && !self.is_defragmenting(now)
-            && self.recent_diagnosis(now).is_some_and(|found| has_quorum(found.peers_serving, found.voters))
+        !self.serves() && self.recent_diagnosis(now).is_some_and(|found| found.peer_leads)
     }
 
     /// Whether a defragmentation explains why the member is unresponsive, no matter who requested it.
@@ -193,7 +197,7 @@ impl MemberHealth {
         self.data_deleted
     }
 
-    /// Whether the decision needs a [`Diagnosis`] in every [`DIAGNOSIS_INTERVAL`].
+    /// Whether the decision needs a [`Diagnosis`] in every [`PROBE_INTERVAL`].
     #[must_use]
     pub fn needs_diagnosis(&self) -> bool {
         !self.serves() || self.data_deleted
@@ -203,7 +207,10 @@ impl MemberHealth {
     /// disk. The request would slow down an etcd that `is_busy`.
     #[must_use]
     pub fn needs_metrics(&self, is_busy: bool, now: Duration) -> bool {
-        !is_busy && !self.defrag_file.is_active(now)
+        let only_lacks_quorum = self.reads.answers().is_ok()
+            && self.defragmenting_since.is_none()
+            && self.recent_diagnosis(now).is_some_and(|found| found.peers_serving == 0);
+        !(is_busy || only_lacks_quorum || self.defrag_file.is_active(now))
     }
 
     fn record_files(&mut self, files: Files, now: Duration) {

@@ -116,7 +116,7 @@ impl LocalEtcd {
             let endpoint = self.client_url.clone();
             let http = http_client(&self.files.authority, Some(&self.files), HTTP_TIMEOUT)
                 .map_err(|cause| EtcdError::Client { endpoint, cause: cause.into() })?;
-            let grpc = MemberClient::new(&self.client_url, &self.files).await?;
+            let grpc = MemberClient::local(self.client_url.clone(), &self.files).await?;
             Ok(Clients { grpc, http })
         };
         let cached = CachedClient::or_new(cached, &self.files.paths(), make).await?;

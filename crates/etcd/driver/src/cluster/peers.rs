@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_names::timings::health::PROBE_INTERVAL;
 use etcd_api::{MemberClient, MemberStatus};
+use etcd_planner::health::Diagnosis;
 use etcd_planner::recovery::OtherMember;
 use etcd_planner::{LiveView, MemberId, PeerIntent, PeerState, PeerView, PeerVolume, Quorum};
 use net::health::{HealthClient, State, StatusDocument};
@@ -48,18 +50,26 @@ impl Peers {
         LiveView { quorum: quorums.into_iter().flatten().next(), peers }
     }
 
-    /// Returns how many peers have a quorum, and the largest number of voters that any of them
-    /// lists.
-    pub(crate) async fn count_serving(&self, timeout: Duration) -> (usize, usize) {
-        let query = move |peer: Peer| async move {
-            // A TLS handshake would only add to the load of a member that misses its own reads.
-            if peer.document().await.is_some_and(|it| !it.is_serving()) {
-                return None;
+    /// The peers' part of a diagnosis. It comes from their supervisors, so that trouble here adds no load
+    /// to their etcd. Only a leader reports the number of voters, so `known_voters` applies without one.
+    pub(crate) async fn diagnosis(&self, known_voters: usize) -> Diagnosis {
+        let query = async |peer: Peer| {
+            if peer.member.health_url.is_none() {
+                let quorum = peer.connect().await?.quorum(PROBE_INTERVAL).await.ok()?;
+                return Some((Some(quorum.voters()), false));
             }
-            Some(peer.connect().await?.quorum(timeout).await.ok()?.voters())
+            // Unlike for a shutdown, a peer in doubt counts. Otherwise slow peers would never let a hung
+            // member be killed.
+            let signals = peer.document().await.filter(StatusDocument::is_serving)?.signals;
+            Some((signals.voters, signals.leader == Some(true)))
         };
-        let voters = self.query(self.desired.others(), query).await;
-        (voters.len(), voters.into_iter().max().unwrap_or_default())
+        let serving = self.query(self.desired.others(), query).await;
+        Diagnosis {
+            peers_serving: serving.len(),
+            voters: serving.iter().filter_map(|(voters, _)| *voters).max().unwrap_or(known_voters),
+            peer_leads: serving.iter().any(|(_, leads)| *leads),
+            ..Diagnosis::default()
+        }
     }
 
     /// The names of those `members` that serve a linearizable read.

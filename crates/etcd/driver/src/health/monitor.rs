@@ -4,21 +4,23 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use etcd_planner::health::{DIAGNOSIS_INTERVAL, Diagnosis, Files, Observation};
+use base_names::timings::health::PROBE_INTERVAL;
+use etcd_planner::health::{Diagnosis, Files, Observation};
 use supervisor_runtime::RestartRequester;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::replicas::too_few_replicas;
 use crate::child::Child;
-use crate::cluster::REQUEST_TIMEOUT;
+use crate::cluster::{REQUEST_TIMEOUT, count_voters};
 use crate::member::Member;
 use crate::volume::{VolumeError, VolumeFiles};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Used while the member does not serve, because peers may be waiting to learn whether it has data.
+/// Used until the member has served, because peers may be waiting to learn whether it has data.
 const FAST_INTERVAL: Duration = Duration::from_millis(200);
-/// A member that was only waiting for its peers to start has served by this time.
+/// A member that was only waiting for its peers to start has served by this time. Each check costs a
+/// TLS handshake, so it is repeated no sooner.
 const CHECK_REPLICAS_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped.
@@ -27,14 +29,16 @@ pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>, restarts: Rest
         member: &member,
         child: &child,
         restarts,
-        started: Instant::now(),
+        replicas_checked: Instant::now(),
         volume_check: None,
         last_diagnosis: None,
     };
     loop {
         monitor.check_volume().await;
         monitor.diagnose().await;
-        child.pause(member.status.next_check(if child.serves() { INTERVAL } else { FAST_INTERVAL })).await;
+        child
+            .pause(member.status.next_check(if child.has_served() { INTERVAL } else { FAST_INTERVAL }))
+            .await;
     }
 }
 
@@ -42,7 +46,7 @@ struct Monitor<'a> {
     member: &'a Member,
     child: &'a Child,
     restarts: RestartRequester,
-    started: Instant,
+    replicas_checked: Instant,
     volume_check: Option<VolumeCheck>,
     last_diagnosis: Option<Instant>,
 }
@@ -126,35 +130,36 @@ impl Monitor<'_> {
 
     /// Queries the peers and etcd, but only while the member does not serve or has lost its data.
     async fn diagnose(&mut self) {
-        let (member, child, now) = (self.member, self.child, self.started.elapsed());
+        let (member, child) = (self.member, self.child);
         if !child.health().needs_diagnosis() {
             return self.publish_defragmenting(false);
         }
-        if self.last_diagnosis.is_some_and(|at| at.elapsed() < DIAGNOSIS_INTERVAL) {
+        if self.last_diagnosis.is_some_and(|at| at.elapsed() < PROBE_INTERVAL) {
             return;
         }
         self.last_diagnosis = Some(Instant::now());
         let pid = member.status.document().pid;
         let is_busy = pid.is_some_and(base_process::is_runnable);
         let needs_metrics = child.health().needs_metrics(is_busy, child.now());
-        let ((peers_serving, voters), reports_defragmentation, receiving_data, peer_is_replaced_first) = tokio::join!(
-            member.peers.count_serving(DIAGNOSIS_INTERVAL),
+        let voters = count_voters(&child.members.borrow()).max(member.desired.known().len());
+        let (peers, reports_defragmentation, receiving_data, peer_is_replaced_first) = tokio::join!(
+            member.peers.diagnosis(voters),
             async { if needs_metrics { Some(member.etcd.is_defragmenting().await) } else { None } },
             Box::pin(self.is_receiving_data()),
             self.peer_is_replaced_first()
         );
         child.observe(Observation::Diagnosis(Diagnosis {
-            peers_serving,
-            voters,
             peer_is_replaced_first,
             reports_defragmentation,
             receiving_data,
             cpu_time: pid.and_then(base_process::cpu_time),
+            ..peers
         }));
         // The membership task may get no status from etcd, or wait for the disk itself.
         member.status.signal(|it| it.leader = it.leader.map(|_| child.leads()));
         self.publish_defragmenting(child.is_defragmenting());
-        if now >= CHECK_REPLICAS_AFTER && !is_busy && !child.may_be_voting() {
+        if self.replicas_checked.elapsed() >= CHECK_REPLICAS_AFTER && !is_busy && !child.may_be_voting() {
+            self.replicas_checked = Instant::now();
             child.observe(Observation::TooFewReplicas(Box::pin(self.check_replicas()).await));
         }
     }

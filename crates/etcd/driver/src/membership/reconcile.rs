@@ -62,7 +62,6 @@ pub(crate) async fn reconcile(member: Rc<Member>, child: Rc<Child>) {
     loop {
         if let Err(error) = Box::pin(reconciler.round(started.elapsed())).await {
             tracing::debug!(%error, "request to the local etcd failed");
-            reconciler.last_change = Instant::now();
         }
         // Wakes the rollout task, which acts on the status that this round has stored.
         child.observed.notify_waiters();
@@ -91,10 +90,9 @@ struct Reconciler<'a> {
 
 impl Reconciler<'_> {
     fn interval(&mut self) -> Duration {
-        if !self.child.serves() || self.record_checked.is_none() {
+        if self.record_checked.is_none() {
             self.last_change = Instant::now();
-            // A member that has stopped serving may be overloaded.
-            return if self.record_checked.is_some() { INTERVAL } else { FAST_INTERVAL };
+            return FAST_INTERVAL;
         }
         if self.last_change.elapsed() < SETTLE_TIME { INTERVAL } else { IDLE_INTERVAL }
     }
@@ -139,7 +137,8 @@ impl Reconciler<'_> {
                 self.next_list = Instant::now() + FOLLOWER_LIST_INTERVAL;
                 // A difference from etcd's list suggests that the cached desired members are
                 // outdated. Asking the local etcd costs the management cluster no request.
-                if member.desired.pending_change(&etcd.member_list(REQUEST_TIMEOUT).await?).is_some() {
+                self.child.members.replace(etcd.member_list(REQUEST_TIMEOUT).await?);
+                if member.desired.pending_change(&self.child.members.borrow()).is_some() {
                     member.desired.refresh_if_stale(member.record.poll_interval()).await;
                 }
             }
@@ -150,7 +149,7 @@ impl Reconciler<'_> {
 
     fn publish(&mut self, status: &MemberStatus) {
         let before = self.child.status.replace(Some(status.clone()));
-        if status.leader.is_none() || before.is_none_or(|before| before.leader != status.leader) {
+        if before.is_none_or(|before| before.leader != status.leader) {
             self.last_change = Instant::now();
         }
         let registry = &self.member.status;

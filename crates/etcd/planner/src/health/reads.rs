@@ -1,21 +1,22 @@
 //! Chooses the probes of a member, and judges their results (`docs/design/etcd.md#late-reads`).
+//! At most one read is open, and no result shortens the interval.
 
 use std::time::Duration;
 
 use base_names::Serving;
+use base_names::timings::health::READ_TIMEOUT;
 
 use crate::DiskMonitor;
 
-/// A read is late at this age. One poll waits no longer.
+/// A quorum read is late at this age, which is just above etcd's election timeout. One poll waits no longer.
 pub const LATE_AFTER: Duration = Duration::from_millis(1100);
-/// How long a read may continue over several polls.
-pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A member that has served this long without a failure is read from less often.
-const STABLE_AFTER: Duration = Duration::from_secs(10);
-/// The shortest time between two quorum reads, each of which makes all members exchange messages.
-const READ_INTERVAL: Duration = Duration::from_millis(1250);
+/// The shortest time between two quorum reads, each of which makes all members exchange messages. That is
+/// every third poll.
+pub(super) const READ_INTERVAL: Duration = Duration::from_millis(1250);
+/// A read is overdue once it has taken this many times as long as usual.
+const MARGIN: u32 = 4;
 /// A healthy member completes a read within this time.
-const FAST_READ: Duration = Duration::from_millis(250);
+const FAST_READ: Duration = LATE_AFTER.checked_div(MARGIN).unwrap();
 
 /// A request that the decision needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,65 +32,63 @@ pub enum Probe {
 #[derive(Debug, Default)]
 pub(super) struct Reads {
     poll_began: Duration,
-    /// When the open quorum read was sent.
-    open: Option<Duration>,
-    is_local_open: bool,
-    /// Whether this poll may still send a flush or a local read.
-    may_follow_up: bool,
-    /// When the first and the last of the current series of successful reads ended.
-    series: Option<(Duration, Duration)>,
+    /// The open read, and when it was sent.
+    open: Option<(Probe, Duration)>,
+    next_quorum_read: Duration,
+    /// Whether the last read was a quorum read that failed.
+    needs_local_read: bool,
+    /// When the disk is measured if the open read is still unanswered.
+    flush_at: Option<Duration>,
     /// How long the last successful quorum reads took.
     times: [Duration; 8],
     /// The result of the last quorum read that has ended or is overdue.
     quorum: Option<Result<(), String>>,
-    /// The same for local reads, since the member last served.
+    /// The result of the last local read, unless the member has served since or the next one is late.
     local: Option<Result<(), String>>,
     pub(super) last_served: Option<Duration>,
 }
 
 impl Reads {
-    pub(super) fn begin_poll(&mut self, _disk: &DiskMonitor, now: Duration) -> Option<Probe> {
-        (self.poll_began, self.may_follow_up) = (now, true);
-        if self.open.is_some() {
-            return None;
+    pub(super) fn begin_poll(&mut self, disk: &DiskMonitor, now: Duration) -> Option<Probe> {
+        self.poll_began = now;
+        // A starting member is read at each poll, because its first answer ends the start.
+        let is_due = now >= self.next_quorum_read || self.last_served.is_none();
+        if self.open.is_some() || self.needs_local_read || !is_due {
+            return self.continue_poll(disk, now);
         }
-        if self.series.is_some_and(|(first, last)| last >= first + STABLE_AFTER && now < last + READ_INTERVAL)
-        {
-            self.last_served = Some(now);
-            return None;
-        }
-        self.open = Some(now);
+        // The disk may slow down just now. A measurement shows that before the read is late.
+        let is_fast = self.serving() == Serving::Promptly && !disk.explains_late_reads();
+        self.flush_at = is_fast.then_some(now + FAST_READ);
+        self.next_quorum_read = now + READ_INTERVAL;
+        self.open = Some((Probe::QuorumRead, now));
         Some(Probe::QuorumRead)
     }
 
     pub(super) fn continue_poll(&mut self, disk: &DiskMonitor, now: Duration) -> Option<Probe> {
-        if now >= self.poll_began + LATE_AFTER {
-            let patience = self.patience(disk);
-            self.local.take_if(|_| self.is_local_open);
-            if self.open.is_some_and(|sent| now >= sent + patience) {
-                self.quorum = Some(Err(format!("it did not serve a linearizable read within {patience:?}")));
-                self.series = None;
-            } else if self.ready().is_ok() {
-                self.last_served = Some(now);
+        let patience = self.patience(disk);
+        match self.open {
+            Some((Probe::QuorumRead, sent)) if now >= sent + patience => {
+                self.quorum =
+                    Some(Err(format!("it did not serve a linearizable read within {patience:.1?}")));
             }
-            return None;
+            Some((Probe::LocalRead, sent)) if now >= sent + LATE_AFTER => self.local = None,
+            _ if self.ready().is_ok() => self.last_served = Some(now),
+            _ => {}
         }
-        if !std::mem::take(&mut self.may_follow_up) {
-            None
-        } else if self.ready().is_ok() {
-            (self.open.is_some() && !disk.explains_late_reads()).then_some(Probe::Flush)
-        } else {
-            (!std::mem::replace(&mut self.is_local_open, true)).then_some(Probe::LocalRead)
+        if std::mem::take(&mut self.needs_local_read) {
+            self.open = Some((Probe::LocalRead, now));
+            return Some(Probe::LocalRead);
         }
+        self.flush_at.take_if(|at| now >= *at).map(|_| Probe::Flush)
     }
 
     pub(super) fn record(&mut self, probe: Probe, result: Result<Duration, String>, now: Duration) {
+        (self.open, self.flush_at) = (None, None);
         if probe == Probe::LocalRead {
-            (self.local, self.is_local_open) = (Some(result.map(drop)), false);
+            self.local = Some(result.map(drop));
             return;
         }
-        self.open = None;
-        self.series = result.is_ok().then(|| (self.series.map_or(now, |(first, _)| first), now));
+        self.needs_local_read = result.is_err();
         if let Ok(took) = result {
             self.times.rotate_right(1);
             self.times[0] = took;
@@ -99,8 +98,8 @@ impl Reads {
     }
 
     pub(super) fn wait_until(&self, now: Duration) -> Option<Duration> {
-        let until = self.poll_began + if self.may_follow_up { FAST_READ } else { LATE_AFTER };
-        ((self.open.is_some() || self.is_local_open) && now < until).then_some(until)
+        let until = self.flush_at.unwrap_or(self.poll_began + LATE_AFTER);
+        (self.open.is_some() && now < until).then_some(until)
     }
 
     pub(super) fn serving(&self) -> Serving {
@@ -108,6 +107,8 @@ impl Reads {
             Serving::No
         } else if self.open.is_some() {
             Serving::InDoubt
+        } else if self.usual_time() > FAST_READ {
+            Serving::Slowly
         } else {
             Serving::Promptly
         }
@@ -128,9 +129,9 @@ impl Reads {
     /// How long the member stays ready while a read is unanswered.
     fn patience(&self, disk: &DiskMonitor) -> Duration {
         if disk.explains_late_reads() {
-            return PROBE_TIMEOUT;
+            return READ_TIMEOUT;
         }
-        (4 * self.usual_time()).clamp(LATE_AFTER, PROBE_TIMEOUT)
+        (MARGIN * self.usual_time()).clamp(LATE_AFTER, READ_TIMEOUT)
     }
 
     /// The second slowest of the recent reads, because an election delays one.

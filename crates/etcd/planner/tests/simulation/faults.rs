@@ -13,6 +13,8 @@ const MINUTE: u64 = 60_000;
 const AGE: std::ops::Range<u64> = 20_000..26_000;
 /// A lost quorum must show before an eviction can act, 2.9 s after a partition.
 const NOTICED: u64 = 2_700;
+const IDLE_READ_INTERVAL: u64 = 1_500;
+const IDLE_FLUSH_INTERVAL: u64 = 3_000;
 
 const HEALTHY: Script = Script { quorum_read: 0, local_read: 0, flush: 0, defragments: false, lag: 0 };
 const NO_QUORUM: Script = Script { quorum_read: NEVER, ..HEALTHY };
@@ -36,11 +38,13 @@ fn is_left_alone(it: &Outcome) -> bool {
     it.killed.or(it.transferred).or(it.restarted).is_none()
 }
 
-/// Runs a fault, and checks what must hold in every row.
+/// Runs a fault, and checks that it adds no load.
 fn run(cluster: &mut Cluster, duration: u64, scripts: [Script; 3]) -> [Outcome; 3] {
     let outcomes = cluster.run(duration, scripts);
     for it in &outcomes {
-        assert!(it.most_open_reads <= 2 && it.reads.max(it.flushes) <= duration / 500 + 2, "{it:?}");
+        assert!(it.most_open_reads <= 1, "{it:?}");
+        assert!(it.reads <= duration / IDLE_READ_INTERVAL + 2, "{it:?}");
+        assert!(it.flushes <= duration / IDLE_FLUSH_INTERVAL + 3, "{it:?}");
     }
     outcomes
 }

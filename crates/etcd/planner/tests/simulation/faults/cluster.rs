@@ -4,9 +4,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use base_names::Serving;
-use etcd_planner::health::{
-    DIAGNOSIS_INTERVAL, Diagnosis, LIVENESS_TIMEOUT, MemberHealth, Observation, PROBE_TIMEOUT, Probe,
-};
+use base_names::timings::health::{PROBE_INTERVAL, READ_TIMEOUT};
+use etcd_planner::health::{Diagnosis, LIVENESS_TIMEOUT, MemberHealth, Observation, Probe};
 use etcd_planner::{
     DiskMonitor, DiskState, HUNG_FLUSH, Handover, HandoverPlanner, HandoverView, MemberId, Successor,
 };
@@ -75,7 +74,7 @@ impl Supervisor {
             let takes = if probe == Probe::LocalRead { script.local_read } else { script.quorum_read };
             let result = match now - sent {
                 age if age >= takes => Ok(time(age)),
-                age if time(age) >= PROBE_TIMEOUT => Err("timeout".to_owned()),
+                age if time(age) >= READ_TIMEOUT => Err("timeout".to_owned()),
                 _ => return true,
             };
             self.responses.push(Observation::Response(probe, result));
@@ -166,10 +165,11 @@ impl Cluster {
         me.wakes_at = self.now + script.lag;
         me.poll(self.now);
         if me.health.needs_diagnosis() && now >= me.next_diagnosis {
-            me.next_diagnosis = now + DIAGNOSIS_INTERVAL;
+            me.next_diagnosis = now + PROBE_INTERVAL;
             let found = Diagnosis {
                 peers_serving: candidates.len(),
                 voters: MEMBERS.len(),
+                peer_leads: candidates.iter().any(|it| it.id == MemberId(self.leader as u64)),
                 reports_defragmentation: me.health.needs_metrics(false, now).then_some(script.defragments),
                 ..Diagnosis::default()
             };
