@@ -5,15 +5,15 @@
 //! supervisor releases it.
 
 mod api_server;
+pub(crate) mod backend;
 mod component;
 mod configuration;
-mod delegation;
 mod denial;
 mod health;
 mod kind;
 mod leadership;
 mod lease;
-mod proxy;
+pub(crate) mod proxy;
 mod restore;
 mod scheduler_configuration;
 mod shutdown;

@@ -189,7 +189,7 @@ fn cells(status: &InstanceStatus, now: OffsetDateTime) -> [String; 9] {
         since,
         expires,
         status.node.clone().unwrap_or_default(),
-        if status.ready && status.signals.slow {
+        if status.ready && status.signals.is_slow() {
             "slow to respond".to_owned()
         } else {
             status.reason.clone()

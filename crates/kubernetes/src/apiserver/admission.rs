@@ -32,7 +32,6 @@ const MAX_SLOW_TIME: Duration = Duration::from_secs(6);
 #[derive(Debug)]
 pub(crate) struct Admission {
     milestones: Milestones,
-    registry: StatusRegistry,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -82,7 +81,6 @@ impl Admission {
             // A waking instance is ready, and already has clients. An API server that is not
             // serving yet will have the same gap as this one.
             if !observer.registry.document().ready && observer.others().await != Others::NotServing {
-                observer.registry.signal(|it| it.awaits_admission = true);
                 child_ready.cancelled().await;
                 tokio::select! {
                     () = observer.until_policies_work() => {}
@@ -90,10 +88,9 @@ impl Admission {
                     () = sleep(PARAMETERS) => {}
                 }
             }
-            observer.registry.signal(|it| it.awaits_admission = false);
             finished.cancel();
         });
-        Self { milestones, registry: context.registry.clone(), _task: AbortOnDropHandle::new(task) }
+        Self { milestones, _task: AbortOnDropHandle::new(task) }
     }
 
     /// Returns the readiness of the instance. Call this while the child is ready.
@@ -106,12 +103,6 @@ impl Admission {
                 "admission policies need up to {PARAMETERS:?} to load; another API server is serving"
             )),
         }
-    }
-}
-
-impl Drop for Admission {
-    fn drop(&mut self) {
-        self.registry.signal(|it| it.awaits_admission = false);
     }
 }
 

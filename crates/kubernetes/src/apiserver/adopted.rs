@@ -4,7 +4,9 @@
 mod discovery;
 pub(crate) mod flags;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use base_wait::{Pace, Progress, Silent, wait_for};
@@ -22,9 +24,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::flags::OwnFlags;
 use crate::apiserver::drain::until_futile;
-use crate::apiserver::etcd_read::EtcdQuorum;
+use crate::apiserver::etcd_read::{EtcdQuorum, EtcdReader};
 use crate::apiserver::flow_control::MainClient;
-use crate::apiserver::health::Probes;
+use crate::apiserver::health::probes::Probes;
+use crate::apiserver::health::requests::Requests;
 use crate::memory;
 
 /// One adopted kube-apiserver.
@@ -34,7 +37,13 @@ pub struct Adopted {
     arguments: Vec<String>,
     binary: UpstreamBinary,
     etcd: EtcdQuorum,
-    probes: Probes,
+    /// The URL of the child.
+    base: String,
+    identities: Vec<TlsFiles>,
+    supervisors: HealthClient,
+    context: Context,
+    /// Created by the first poll of each child.
+    probes: RefCell<Option<Rc<Probes<Requests>>>>,
     _discovery: AbortOnDropHandle<()>,
     _memory: AbortOnDropHandle<()>,
 }
@@ -52,35 +61,48 @@ impl Adopted {
         };
         let base =
             format!("https://{}", local_address(flags.listen_address.ip(), flags.listen_address.port()));
-        let identities =
-            || flags.probe_identities.iter().map(|it| paths.tls_files(*it, it.authority())).collect();
-        let probe = |url| HealthProbe::adopted(url, identities());
+        let identities: Vec<_> =
+            flags.probe_identities.iter().map(|it| paths.tls_files(*it, it.authority())).collect();
         let supervisors = HealthClient::new(Duration::from_secs(1))?;
-        let probes = Probes::new(&base, probe, etcd.clone(), supervisors, MainClient::default(), &context);
         let (arguments, binary) =
             (flags.arguments(paths), UpstreamBinary::new(context.child.program.clone()));
-        let (url, callers): (String, Vec<TlsFiles>) = (format!("{base}/metrics"), identities());
+        let (url, callers) = (format!("{base}/metrics"), identities.clone());
         let requests = move || {
             let clients = callers.iter().filter_map(|it| unverified_probe_client(Some(it), TIMEOUT).ok());
             clients.map(|client| privileged(client.get(&url))).collect::<Vec<_>>()
         };
         let memory = memory::start(&context, requests, async || None);
-        let discovery = tokio::task::spawn_local(discovery::run(etcd.clone(), context));
+        let discovery = tokio::task::spawn_local(discovery::run(etcd.clone(), context.clone()));
         Ok(Self {
             flags,
             arguments,
             binary,
             etcd,
-            probes,
+            base,
+            identities,
+            supervisors,
+            context,
+            probes: RefCell::default(),
             _discovery: AbortOnDropHandle::new(discovery),
             _memory: memory,
         })
+    }
+
+    fn new_probes(&self) -> Rc<Probes<Requests>> {
+        let requests = Requests {
+            child: HealthProbe::adopted(self.base.clone(), self.identities.clone()),
+            etcd: self.etcd.clone(),
+            etcd_reader: EtcdReader::default(),
+            supervisors: self.supervisors.clone(),
+            main_client: MainClient::default(),
+            context: self.context.clone(),
+        };
+        Rc::new(Probes::new(requests, self.context.registry.clone()))
     }
 }
 
 impl Supervised for Adopted {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
-        self.probes.reset();
         let arguments = self.arguments.clone();
         self.binary.validate_flags(&arguments, &arguments, &Silent).await?;
         wait_for(&mut self.etcd.clone(), Pace::EAGER, progress).await;
@@ -93,7 +115,8 @@ impl Supervised for Adopted {
     }
 
     async fn health(&self) -> Health {
-        self.probes.poll().await.0
+        let probes = Rc::clone(self.probes.borrow_mut().get_or_insert_with(|| self.new_probes()));
+        probes.poll().await.0
     }
 
     async fn can_restart(&self) -> RestartCheck {
@@ -107,8 +130,11 @@ impl Supervised for Adopted {
     async fn delay_shutdown(&self, _progress: &dyn Progress) {}
 
     async fn shutdown_is_futile(&self) -> String {
-        until_futile(self.flags.shutdown_delay, self.probes.storage.is_broken(), &self.etcd).await
+        let cannot_read = self.probes.take().is_some_and(|it| it.cannot_read());
+        until_futile(self.flags.shutdown_delay, cannot_read, &self.etcd).await
     }
 
-    async fn on_exit(&self, _exit: ChildExit, _stopping: bool) {}
+    async fn on_exit(&self, _exit: ChildExit, _stopping: bool) {
+        self.probes.take();
+    }
 }

@@ -1,6 +1,7 @@
 //! The state of one kube-apiserver process. A start creates it, and an exit drops it with its tasks.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::Duration;
 
 use net::health::StatusRegistry;
@@ -10,7 +11,8 @@ use crate::apiserver::admission::Admission;
 use crate::apiserver::config_files::{ConfigFiles, EncryptionVersion};
 use crate::apiserver::deprecated_apis::ScrapeSchedule;
 use crate::apiserver::etcd_read::EtcdCluster;
-use crate::apiserver::health::Probes;
+use crate::apiserver::health::probes::Probes;
+use crate::apiserver::health::requests::Requests;
 
 /// One kube-apiserver process.
 #[derive(Debug)]
@@ -18,7 +20,8 @@ pub(crate) struct Child {
     /// The etcd cluster that responded before the start. The child's caches hold its objects.
     pub(crate) cluster: EtcdCluster,
     pub(crate) started_with: Inputs,
-    pub(crate) probes: Probes,
+    /// Created by the first poll after a start or a thaw.
+    pub(crate) probes: RefCell<Option<Rc<Probes<Requests>>>>,
     pub(crate) admission: Admission,
     pub(crate) tasks: RefCell<Tasks>,
     /// The time limit of a freeze. It is set from the decision to freeze until the child is ready again.
@@ -38,7 +41,7 @@ impl Child {
     /// may count after the thaw. Without `freeze`, the child is about to be stopped.
     pub(crate) fn fall_asleep(&self, freeze: Option<Duration>) {
         self.tasks.take();
-        self.probes.reset();
+        self.probes.take();
         self.freeze.set(freeze);
     }
 

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_names::environment::NO_PROXY;
+use base_names::timings::health::POLL_WAIT;
 use base_wait::{Progress, Silent};
 use net::health::{HealthClient, ProbeOutcome};
 use net::tls::TlsFiles;
@@ -33,11 +34,12 @@ use crate::apiserver::direct_hosts::direct_hosts;
 use crate::apiserver::drain::until_futile;
 use crate::apiserver::egress::Egress;
 use crate::apiserver::etcd_access::EtcdAccess;
-use crate::apiserver::etcd_read::EtcdCluster;
+use crate::apiserver::etcd_read::{EtcdCluster, EtcdReader};
 use crate::apiserver::first_start::FirstStart;
 use crate::apiserver::flags::{external_etcd_arguments, flags};
 use crate::apiserver::flow_control::FlowControl;
-use crate::apiserver::health::{PROBE_WAIT, Probes};
+use crate::apiserver::health::probes::Probes;
+use crate::apiserver::health::requests::Requests;
 use crate::apiserver::hibernation::{Hibernator, Sleep};
 use crate::apiserver::missing_keys::MissingKeys;
 use crate::apiserver::recorded_settings::RecordedApiServer;
@@ -167,24 +169,29 @@ impl Apiserver {
     /// Creates the state of the child that is spawned next, and starts its tasks.
     fn new_child(&self, cluster: EtcdCluster, version: KubernetesVersion) -> Child {
         let Clients { base, front_proxy, supervisors } = &self.clients;
-        let probe = |url| HealthProbe::privileged(url, front_proxy.clone());
         let pods = self.configuration.api_server_supervisors.clone();
         let version_recording = Some(self.checks.upgrades.start_recording(version));
         Child {
             cluster,
             started_with: Inputs::current(&self.config_files, &self.context.registry),
-            probes: Probes::new(
-                base,
-                probe,
-                self.etcd.quorum.clone(),
-                supervisors.clone(),
-                Rc::clone(&self.monitors.flow_control.main_client),
-                &self.context,
-            ),
+            probes: RefCell::default(),
             admission: Admission::start(base, front_proxy.clone(), pods, supervisors.clone(), &self.context),
             tasks: RefCell::new(Tasks { version_recording, ..Tasks::default() }),
             freeze: Cell::new(None),
         }
+    }
+
+    fn new_probes(&self) -> Rc<Probes<Requests>> {
+        let Clients { base, front_proxy, supervisors } = &self.clients;
+        let requests = Requests {
+            child: HealthProbe::privileged(base.clone(), front_proxy.clone()),
+            etcd: self.etcd.quorum.clone(),
+            etcd_reader: EtcdReader::default(),
+            supervisors: supervisors.clone(),
+            main_client: Rc::clone(&self.monitors.flow_control.main_client),
+            context: self.context.clone(),
+        };
+        Rc::new(Probes::new(requests, self.context.registry.clone()))
     }
 
     /// Returns the current child. Only `health` may keep it across an `await`, because the driver
@@ -217,7 +224,7 @@ impl Apiserver {
         if !child.was_frozen() {
             return ProbeOutcome::Passed;
         }
-        match tokio::time::timeout(PROBE_WAIT, self.etcd.quorum.read()).await {
+        match tokio::time::timeout(POLL_WAIT, self.etcd.quorum.read()).await {
             Ok(Ok(cluster)) => self.etcd.serving.set(Some(cluster)),
             Ok(Err(error)) => return ProbeOutcome::Failed(error.to_string()),
             Err(_elapsed) => return ProbeOutcome::Failed("etcd is slow to respond".to_owned()),
@@ -300,8 +307,8 @@ impl Supervised for Apiserver {
             // the new cluster will reuse.
             self.context.restart_requester.request("etcd's cluster ID has changed");
         }
-        let ((mut health, readyz), thawed) =
-            tokio::join!(child.probes.poll(), Box::pin(self.check_thawed(&child)));
+        let probes = Rc::clone(child.probes.borrow_mut().get_or_insert_with(|| self.new_probes()));
+        let ((mut health, readyz), thawed) = tokio::join!(probes.poll(), Box::pin(self.check_thawed(&child)));
         health.ready = thawed.and(health.ready);
         if let Some(response) = &readyz {
             self.checks.first_start.observe(response, child.cluster);
@@ -325,7 +332,7 @@ impl Supervised for Apiserver {
     async fn delay_shutdown(&self, _progress: &dyn Progress) {}
 
     async fn shutdown_is_futile(&self) -> String {
-        let is_broken = self.child().is_some_and(|child| child.probes.storage.is_broken());
+        let is_broken = self.child().and_then(|child| child.probes.take()).is_some_and(|it| it.cannot_read());
         until_futile(self.configuration.shutdown_delay, is_broken, &self.etcd.quorum).await
     }
 

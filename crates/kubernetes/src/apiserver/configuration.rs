@@ -144,6 +144,7 @@ impl ApiserverConfiguration {
 /// cmd/kube-apiserver/app/server.go).
 pub(crate) fn policy(values: &ApiServer, drain: Duration, is_single: bool) -> Configuration {
     let mut policy = Configuration::new(CleanExits::EXIT_ZERO_OR_SIGTERM);
+    policy.timings.probe_interval = base_names::timings::health::PROBE_INTERVAL;
     // A Pod's grace period is 5 s longer.
     policy.timings.shutdown_timeout = drain + DRAIN_RESERVE;
     let default = if is_single { Duration::ZERO } else { MIN_RESTART_DELAY };

@@ -7,19 +7,21 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_names::timings::health::{FAILOVER, LATE_AFTER};
 use etcd_api::etcd_client_for_address;
 use net::health::StatusRegistry;
 use net::proxy::{BackendState, Backends, DisconnectAfter, LookupError, Proxy, Resolved, resolve_all};
-use net::tls::TlsFiles;
+use net::tls::{CachedClient, TlsFiles};
 use supervisor_runtime::{ReplicaService, RuntimeError};
+use tokio::time::Instant;
 
 use crate::apiserver::etcd_read::{EtcdCluster, linearizable_read};
 
 /// A member that cannot serve reads is disconnected whether or not it responds. An election takes
 /// one to two seconds, and the proxy disconnects nothing while no member serves.
-const DISCONNECT_AFTER: DisconnectAfter = DisconnectAfter {
-    unresponsive: Duration::from_secs(3),
-    not_serving: Some(Duration::from_secs(3)),
+pub(crate) const DISCONNECT_AFTER: DisconnectAfter = DisconnectAfter {
+    unresponsive: FAILOVER,
+    not_serving: Some(FAILOVER),
     terminating: Some(TERMINATING_IDLE_TIMEOUT),
 };
 /// Idle time after which a connection to a terminating member is closed. Such a member refuses new
@@ -82,7 +84,10 @@ struct MemberBackends {
 impl Backends for MemberBackends {
     /// The name that the member's certificate is verified for.
     type Backend = String;
-    type Connection = Member;
+    type Connection = CachedClient<Member>;
+
+    /// kube-apiserver has about 70 connections, and the probes find a dead member sooner.
+    const FAST_KEEPALIVE: bool = false;
 
     async fn resolve(&self) -> Result<Resolved<String>, LookupError> {
         let mut lookups = Vec::new();
@@ -106,28 +111,29 @@ impl Backends for MemberBackends {
         &self,
         address: SocketAddr,
         name: &String,
-        cached: Option<Member>,
-    ) -> (BackendState, Option<Member>) {
-        let member = match cached {
-            Some(member) => Ok(member),
-            None => etcd_client_for_address(name, address, &self.files).await.map(Member::new),
-        };
-        let mut member = match member {
-            Ok(member) => member,
+        cached: Option<Self::Connection>,
+    ) -> (BackendState, Option<Self::Connection>) {
+        // The client reconnects by itself, so only new certificates need a new one.
+        let connect = async || etcd_client_for_address(name, address, &self.files).await.map(Member::new);
+        let mut cached = match CachedClient::or_new(cached, &self.files.paths(), connect).await {
+            Ok(cached) => cached,
             Err(error) => return (BackendState::Unresponsive(base_telemetry::error_chain(&error)), None),
         };
-        match linearizable_read(&mut member.client, "").await {
+        let (member, began) = (&mut cached.client, Instant::now());
+        let state = match linearizable_read(&mut member.client, "").await {
             Ok(header) => {
                 self.serving.set(Some(header.cluster));
-                let response = if member.leads(header.term).await {
-                    BackendState::Leader
-                } else {
-                    BackendState::Serving
-                };
-                (response, Some(member))
+                if member.leads(header.term).await { BackendState::Leader } else { BackendState::Serving }
             }
-            Err(error) => (BackendState::NotServing(error.to_string()), None),
-        }
+            Err(error) => {
+                member.leadership = None;
+                let is_late = began.elapsed() >= LATE_AFTER;
+                (if is_late { BackendState::Unresponsive } else { BackendState::NotServing })(
+                    error.to_string(),
+                )
+            }
+        };
+        (state, Some(cached))
     }
 }
 

@@ -187,10 +187,6 @@ impl EtcdReader {
         self.0.set(Some(client));
         Ok(header.cluster)
     }
-
-    pub(crate) fn disconnect(&self) {
-        self.0.take();
-    }
 }
 
 impl fmt::Debug for EtcdReader {

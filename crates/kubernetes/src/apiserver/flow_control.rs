@@ -17,7 +17,7 @@ use crate::apiserver::metrics::scrape;
 
 const CHECK: &str = "flowControl";
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
-/// The interval while requests wait, or the child is slow.
+/// The interval while requests wait.
 const BUSY_INTERVAL: Duration = Duration::from_secs(5);
 const NOTICE_LASTS: Duration = Duration::from_mins(3);
 
@@ -44,6 +44,7 @@ impl FlowControl {
 async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry, main_client: MainClient) {
     let (levels_url, requests_url) = (format!("{url}/dump_priority_levels"), format!("{url}/dump_requests"));
     let (mut levels, mut due, mut throttled_at) = (Levels::default(), Instant::now(), None::<Instant>);
+    let mut was_slow = false;
     loop {
         registry.next_check(BUSY_INTERVAL).await;
         let status = registry.document();
@@ -52,7 +53,9 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry, m
             registry.problem(CHECK, None);
         }
         registry.until_awake().await;
-        if status.state != State::Running || (Instant::now() < due && !status.signals.slow) {
+        // One early sample finds the client behind an overload. More would add to it.
+        let has_slowed = !std::mem::replace(&mut was_slow, status.signals.is_slow()) && was_slow;
+        if status.state != State::Running || (Instant::now() < due && !has_slowed) {
             continue;
         }
         // The margin keeps the check from just missing its tick.

@@ -34,8 +34,8 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry) {
         registry.next_check(POLL_INTERVAL).await;
         registry.until_awake().await;
         let status = registry.document();
-        // A scrape adds to an overload, during which readiness can also change every few seconds.
-        if status.signals.slow && scraped.elapsed() < SLOW_INTERVAL {
+        // A scrape adds to an overload.
+        if status.signals.is_slow() && status.is_serving() && scraped.elapsed() < SLOW_INTERVAL {
             continue;
         }
         let serves = status.is_serving();

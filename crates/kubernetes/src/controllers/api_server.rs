@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 /// Timeout of a request to an API server. /readyz takes 4 s on an API server that has just lost etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// A request that takes longer may be waiting in a flow control queue.
-pub(crate) const QUEUED_AFTER: Duration = Duration::from_millis(1300);
+const QUEUED_AFTER: Duration = Duration::from_millis(1300);
 
 /// The condition that an API server is ready, over the same path that the child uses. A slow one
 /// counts, because a controller that works slowly is better than none.

@@ -58,8 +58,7 @@ pub(crate) async fn read_statuses(client: &HealthClient, all: &mut [Replica]) {
     let read = async |pod: &mut Replica| {
         let Some(address) = pod.addresses.first() else { return };
         let works = client.status(&health_url(*address)).await.is_ok_and(|it| {
-            let serves = it.is_serving() && it.signals.are_known() && !it.signals.suspects_etcd;
-            it.name == pod.name && (serves || (it.ready && it.state == State::Asleep))
+            it.name == pod.name && (it.is_working() || (it.ready && it.state == State::Asleep))
         });
         pod.health = if works { Health::Working } else { Health::Reachable };
     };

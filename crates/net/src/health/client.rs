@@ -3,6 +3,9 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+
 use crate::health::StatusDocument;
 use crate::health::routes::SUMMARY_QUERY;
 use crate::health::server::{HOLD_QUERY, MAX_WAIT, WAIT_QUERY};
@@ -100,25 +103,11 @@ impl HealthClient {
         serde_json::from_slice(&body).map_err(|source| HealthClientError::InvalidResponse { url, source })
     }
 
-    /// Returns whether one of the instances at `endpoints` is ready and not slow.
-    pub async fn any_is_responsive(&self, endpoints: Vec<String>) -> bool {
-        self.any(endpoints, StatusDocument::is_responsive).await
-    }
-
     /// Returns whether the status of one of the instances at `endpoints` passes `check`. They are
     /// queried concurrently, so that an unreachable one causes no delay.
-    pub async fn any(&self, endpoints: Vec<String>, check: fn(&StatusDocument) -> bool) -> bool {
-        let query = |endpoint: String| {
-            let client = self.clone();
-            async move { client.status(&endpoint).await.is_ok_and(|document| check(&document)) }
-        };
-        let mut queries: tokio::task::JoinSet<bool> = endpoints.into_iter().map(query).collect();
-        while let Some(result) = queries.join_next().await {
-            if result.unwrap_or(false) {
-                return true;
-            }
-        }
-        false
+    pub async fn any(&self, endpoints: Vec<String>, check: impl Fn(&StatusDocument) -> bool) -> bool {
+        let queries: FuturesUnordered<_> = endpoints.iter().map(|endpoint| self.summary(endpoint)).collect();
+        queries.any(|status| std::future::ready(status.is_ok_and(|it| check(&it)))).await
     }
 
     /// Returns when the instance at `endpoint` wakes, or after at most 13 s. It can also return at

@@ -316,17 +316,6 @@ pub struct Signals {
     /// How well an API server or an etcd member serves. Omitted for other components.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serving: Option<Serving>,
-    /// Whether an API server has responded slowly in the last few seconds.
-    pub slow: bool,
-    /// Whether an API server's `/readyz` is pending or fails because of etcd, or an etcd member's read
-    /// is late. The instance can still be ready.
-    pub suspects_etcd: bool,
-    /// Whether a new API server must get no clients yet, because its admission policies may not work.
-    pub awaits_admission: bool,
-    /// Whether an API server has recently failed to read a stored object.
-    /// Omitted if false.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub storage_fails: bool,
     /// Whether a rotation waits for this API server's scan of etcd for objects that need the old
     /// encryption key. Omitted if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -366,6 +355,12 @@ impl Signals {
     #[must_use]
     pub fn are_known(&self) -> bool {
         self.version == Self::VERSION
+    }
+
+    /// Returns whether the child's recent probes were late or have failed.
+    #[must_use]
+    pub fn is_slow(&self) -> bool {
+        self.serving.is_some_and(|it| it < Serving::Promptly)
     }
 
     /// Accepts any value, because a reader could take an unreadable document for a dead instance.
@@ -471,9 +466,16 @@ impl StatusDocument {
         self.serves(Serving::Slowly)
     }
 
-    /// Returns whether the instance is serving, and has recently neither been slow nor failed to read.
+    /// Returns whether the instance works, and has not been slow recently.
     #[must_use]
     pub fn is_responsive(&self) -> bool {
-        self.is_serving() && self.signals.are_known() && !self.signals.slow && !self.signals.storage_fails
+        self.serves(Serving::Promptly)
+    }
+
+    /// Returns whether another replica may rely on this one during a planned restart. A slow or sleeping
+    /// instance counts, and so does one with unknown signals, because a rotation must not wait forever.
+    #[must_use]
+    pub fn can_take_over(&self) -> bool {
+        self.ready && self.signals.serving != Some(Serving::No)
     }
 }

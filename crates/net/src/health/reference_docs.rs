@@ -64,7 +64,8 @@ fn metrics_page_is_up_to_date() {
 #[test]
 fn statusz_page_is_up_to_date() {
     let problems = include_str!("problem.rs").split("\n\n").filter(|item| !item.contains(REASONS));
-    let items = include_str!("document.rs").split("\n\n").chain(problems).filter_map(section);
+    let serving = include_str!("../../../base/names/src/serving.rs").split("\n\n");
+    let items = include_str!("document.rs").split("\n\n").chain(serving).chain(problems).filter_map(section);
     let (root, others): (Vec<_>, Vec<_>) = items.partition(|text| text.starts_with("\n## StatusDocument\n"));
     let page = format!(
         "# /statusz\n\nEvery supervisor and service serves a JSON `StatusDocument` at `/statusz` on its health port\n\

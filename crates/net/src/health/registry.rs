@@ -17,8 +17,8 @@ use crate::health::outcome::ProbeOutcome;
 use crate::health::problem::{Effect, OnWait, Problem};
 use crate::health::validity::ValidityError;
 
-/// A readiness result that is older than this counts as not ready. Low power or a slow child
-/// adds [`SLOW_INTERVAL`].
+/// A readiness result that is older than this counts as not ready. For an API server or with low power,
+/// add [`SLOW_INTERVAL`].
 pub(crate) const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
 
 /// The shortest interval of [`StatusRegistry::next_check`] while an instance is asleep or saves
@@ -182,13 +182,11 @@ impl StatusRegistry {
     pub fn readiness(&self, result: ProbeOutcome) {
         let mut inner = self.lock();
         let ready = result.passed();
-        let StatusDocument { state, signals, .. } = &inner.document;
-        let is_healthy = ready
-            && *state == State::Running
-            && !(signals.slow || signals.suspects_etcd || signals.storage_fails);
-        // A slow child's supervisor is often short of CPU too, and then reports its next result late.
-        let is_slow = signals.slow;
-        let delay = if inner.update_pace(is_healthy) || is_slow { SLOW_INTERVAL } else { Duration::ZERO };
+        let StatusDocument { state, signals, component, .. } = &inner.document;
+        let is_healthy = ready && *state == State::Running && !signals.is_slow();
+        // Supervisors that are short of CPU report late. That must not take all API servers out of their Service.
+        let may_be_late = *component == Component::KubeApiserver;
+        let delay = if inner.update_pace(is_healthy) || may_be_late { SLOW_INTERVAL } else { Duration::ZERO };
         inner.readiness = (Instant::now(), MAX_READINESS_AGE + delay);
         // Clear the observation only if it was the reason for not being ready. Others still apply,
         // such as what a delayed restart is waiting for.
@@ -281,6 +279,12 @@ impl StatusRegistry {
     /// Changes the facts on which other processes act. `change` must not use the registry.
     pub fn signal(&self, change: impl FnOnce(&mut Signals)) {
         change(&mut self.lock().document.signals);
+    }
+
+    /// Returns the current signals.
+    #[must_use]
+    pub fn signals(&self) -> Signals {
+        self.lock().document.signals.clone()
     }
 
     /// Records which generation of a shared key set is in use.
@@ -475,7 +479,7 @@ mod tests {
             |it| it.enter(State::Draining, "stop requested"),
             |it| it.set_low_power(false),
             |it| {
-                it.signal(|it| it.suspects_etcd = true);
+                it.signal(|it| it.serving = Some(base_names::Serving::InDoubt));
                 it.readiness(ProbeOutcome::Passed);
             },
         ];
@@ -557,8 +561,8 @@ mod tests {
         let written = serde_json::json!({
             "version": Signals::VERSION, "leader": true, "kubernetesVersion": "1.37.2", "crashed": true,
             "restartPending": true, "claimsRestart": true, "rejectsWrites": true, "awaitsRestore": true,
-            "slow": true, "suspectsEtcd": true, "idle": true, "wakePort": 6444, "agents": 2, "draining": true,
-            "frozen": true, "awaitsAdmission": true, "recovering": true, "newNodes": 1,
+            "serving": "InDoubt", "idle": true, "wakePort": 6444, "agents": 2, "draining": true,
+            "frozen": true, "recovering": true, "newNodes": 1,
             "exceedsQuota": true, "scansForOldKey": true, "kmsKeyHash": "ab", "rewritableObjects": 7,
             "outOfMemory": {"at": "2026-01-01T00:00:00Z", "limitBytes": 512},
             "nodes": {"ready": 1, "total": 2}, "members": 3, "voters": 2,
@@ -593,7 +597,7 @@ mod tests {
         registry.enter(State::Running, "ready");
         registry.readiness(ProbeOutcome::Passed);
         assert!(registry.document().is_responsive());
-        registry.signal(|it| it.slow = true);
+        registry.signal(|it| it.serving = Some(base_names::Serving::Slowly));
         assert!(registry.document().is_serving() && !registry.document().is_responsive());
     }
 

@@ -69,7 +69,7 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::proxy::monitor::PROBE_TIMEOUT;
+    use crate::proxy::monitor::RESOLVE_TIMEOUT;
 
     /// Resolves after the given milliseconds, or never.
     async fn lookup(after: Option<u64>) -> std::io::Result<Vec<SocketAddr>> {
@@ -83,7 +83,7 @@ mod tests {
     /// Returns the numbers (from 1) of the resolved backends and of those that timed out.
     async fn found(answers: &[Option<u64>]) -> Result<[Vec<usize>; 2], String> {
         let lookups = (1..).zip(answers.iter().copied().map(lookup));
-        let found = timeout(PROBE_TIMEOUT, resolve_all(lookups)).await.expect("before the proxy's timeout");
+        let found = timeout(RESOLVE_TIMEOUT, resolve_all(lookups)).await.expect("before the proxy's timeout");
         let found = found.map_err(|error| error.to_string())?;
         Ok([found.replicas.into_iter().map(|(_, replica)| replica).collect(), found.unanswered])
     }

@@ -4,20 +4,17 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
 
 use crate::proxy::failures::ConnectFailures;
 use crate::proxy::forward::{connect_to_any, until_lost};
-use crate::proxy::monitor::{Backends, run_monitor};
-use crate::proxy::pool::{DisconnectAfter, Routing};
+use crate::proxy::monitor::{Backends, Monitor};
+use crate::proxy::routing::DisconnectAfter;
 
 /// Resolves and probes backends like a [`Proxy`](crate::proxy::Proxy), but has no listener.
 #[derive(Debug)]
 pub struct Balancer {
-    routing: watch::Receiver<Routing>,
+    monitor: Monitor,
     failures: ConnectFailures,
-    _monitor: JoinSet<()>,
 }
 
 impl Balancer {
@@ -29,15 +26,8 @@ impl Balancer {
         disconnect_after: DisconnectAfter,
         report: impl Fn(&str) + 'static,
     ) -> Self {
-        let (sender, routing) = watch::channel(Routing::default());
-        let reprobe = Rc::new(Notify::new());
-        let failures = ConnectFailures::new(Rc::clone(&reprobe), None);
-        let mut monitor = JoinSet::new();
-        monitor.spawn_local(async move {
-            // It has no spares, because its callers keep the connections.
-            run_monitor(kind, &backends, disconnect_after, &sender, &reprobe, None, report).await;
-        });
-        Self { routing, failures, _monitor: monitor }
+        let monitor = Monitor::start(kind, backends, disconnect_after, report);
+        Self { failures: ConnectFailures::new(Rc::clone(&monitor.usage), None), monitor }
     }
 
     /// Connects to a usable backend that is not in `tried`, and adds each attempt to `tried`.
@@ -47,18 +37,18 @@ impl Balancer {
         sequence: usize,
         tried: &mut Vec<SocketAddr>,
     ) -> Option<(SocketAddr, TcpStream)> {
-        let usable = self.routing.borrow().usable.clone();
+        let usable = self.monitor.routing.borrow().usable.clone();
         connect_to_any(&usable, tried, sequence, &self.failures).await
     }
 
     /// Returns whether any backend is serving.
     #[must_use]
     pub fn is_serving(&self) -> bool {
-        self.routing.borrow().serving
+        self.monitor.routing.borrow().serving
     }
 
     /// Resolves when connections to `backend` must be closed, because it fails while others serve.
     pub async fn until_lost(&self, backend: SocketAddr) {
-        until_lost(&mut self.routing.clone(), backend).await;
+        until_lost(&mut self.monitor.routing.clone(), backend).await;
     }
 }

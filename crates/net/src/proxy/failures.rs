@@ -9,26 +9,25 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::proxy::spares::Spares;
+use crate::proxy::usage::Usage;
 
 /// The results of connection attempts to backends.
 #[derive(Debug)]
 pub(crate) struct ConnectFailures {
-    /// Notified on every failed attempt, to trigger immediate probes.
-    reprobe: Rc<Notify>,
+    pub(crate) usage: Rc<Usage>,
     refusing: watch::Sender<BTreeSet<SocketAddr>>,
     close_after: Option<Duration>,
-    /// Counts the open connections.
-    pub(crate) spares: Rc<Spares>,
+    /// Whether an idle connection to a dead machine fails within seconds.
+    pub(crate) fast_keepalive: bool,
 }
 
 impl ConnectFailures {
     /// Connections to a terminating backend are closed after they are idle for `close_after`.
-    pub(crate) fn new(reprobe: Rc<Notify>, close_after: Option<Duration>) -> Self {
-        Self { reprobe, refusing: watch::Sender::default(), close_after, spares: Rc::default() }
+    pub(crate) fn new(usage: Rc<Usage>, close_after: Option<Duration>) -> Self {
+        Self { usage, refusing: watch::Sender::default(), close_after, fast_keepalive: true }
     }
 
     pub(crate) fn accepted(&self, backend: SocketAddr) {
@@ -40,12 +39,7 @@ impl ConnectFailures {
         if error.kind() == io::ErrorKind::ConnectionRefused {
             self.refusing.send_if_modified(|refusing| refusing.insert(backend));
         }
-        self.reprobe.notify_waiters();
-    }
-
-    /// Records that a connection attempt or an open connection has timed out.
-    pub(crate) fn timed_out(&self) {
-        self.reprobe.notify_waiters();
+        self.usage.failed(backend);
     }
 
     /// Resolves when an open connection to `backend` should be closed. `last_active` is the time of

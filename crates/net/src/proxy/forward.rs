@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base_names::timings::Keepalive;
 use nix::sys::socket::{setsockopt, sockopt};
+use tokio::io::copy_bidirectional_with_sizes;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -17,7 +18,8 @@ use tokio_util::sync::CancellationToken;
 use crate::proxy::accept::accept_connections;
 use crate::proxy::descriptors;
 use crate::proxy::failures::ConnectFailures;
-use crate::proxy::pool::{Preference, Routing};
+use crate::proxy::pool::LEADER_WAIT;
+use crate::proxy::routing::{Preference, Routing};
 
 type RoutingReceiver = watch::Receiver<Routing>;
 
@@ -25,12 +27,14 @@ type RoutingReceiver = watch::Receiver<Routing>;
 const BACKEND_WAIT: Duration = Duration::from_secs(5);
 /// The retry interval while the leader rejects connections or an election is in progress.
 const LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a new connection waits for a leader before it accepts any backend. Waiting is harmless:
-/// the client would otherwise be rejected, or get no response from a follower for seven seconds.
-const LEADER_WAIT: Duration = Duration::from_millis(3500);
+/// The buffer of each direction. gRPC writes up to 32 KiB at once, and a smaller buffer would split that.
+const BUFFER_BYTES: usize = 32 * 1024;
 /// Timeout for connecting to a backend. Connecting takes one round trip, unless the backend's
 /// machine is down or its backlog is full.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The idle timeout for connections to a terminating backend that is slow. A write waits for about three
+/// flushes, and etcd replaces a leader whose flushes take a second.
+const SLOW_DRAIN_IDLE: Duration = Duration::from_secs(3);
 /// TCP keepalive for clients: idle seconds, seconds between probes, and the probe count. It frees
 /// the connections of a client whose machine died.
 const CLIENT_KEEPALIVE: (u32, u32, u32) = (30, 10, 3);
@@ -89,27 +93,45 @@ async fn forward_connection(
         tracing::debug!("no backend became usable in time; closed client connection");
         return Ok(());
     };
-    let open = failures.spares.connected(address);
+    let last_received = failures.usage.connected(address);
     let last_active = Cell::new(Instant::now());
     let mut client = InspectReader::new(client, |_: &[u8]| last_active.set(Instant::now()));
     let mut backend = InspectReader::new(backend, |_: &[u8]| {
         last_active.set(Instant::now());
-        open.last_received.set(last_active.get());
+        last_received.set(last_active.get());
     });
+    let drained = until_drained(backends.clone(), address, failures, &last_active);
     let lost = until_lost(&mut backends, address);
     tokio::select! {
-        copied = tokio::io::copy_bidirectional(&mut client, &mut backend) => {
+        copied = copy_bidirectional_with_sizes(&mut client, &mut backend, BUFFER_BYTES, BUFFER_BYTES) => {
             if copied.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
-                failures.timed_out();
+                failures.usage.failed(address);
             }
             return copied.map(drop);
         }
         () = lost => tracing::debug!(backend = %address, "closed connection to lost backend"),
-        () = failures.until_idle(address, &last_active) => {
+        () = drained => {
             tracing::debug!(backend = %address, "closed idle connection to terminating backend");
         }
     }
     Ok(())
+}
+
+/// Resolves when the backend is terminating, and has had enough time to answer the last request.
+async fn until_drained(
+    backends: RoutingReceiver,
+    address: SocketAddr,
+    failures: &ConnectFailures,
+    last_active: &Cell<Instant>,
+) {
+    loop {
+        failures.until_idle(address, last_active).await;
+        let answered_by = last_active.get() + SLOW_DRAIN_IDLE;
+        if !backends.borrow().slow_to_drain.contains(&address) || Instant::now() >= answered_by {
+            return;
+        }
+        tokio::time::sleep_until(answered_by).await;
+    }
 }
 
 /// Connects to a usable backend, waiting for one if necessary.
@@ -153,7 +175,10 @@ pub(crate) async fn connect_to_any(
         match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(backend)).await {
             Ok(Ok(stream)) => {
                 failures.accepted(backend);
-                keep_alive(&stream, BACKEND_KEEPALIVE);
+                keep_alive(
+                    &stream,
+                    if failures.fast_keepalive { BACKEND_KEEPALIVE } else { CLIENT_KEEPALIVE },
+                );
                 return Some((backend, stream));
             }
             Ok(Err(error)) => {
@@ -162,7 +187,7 @@ pub(crate) async fn connect_to_any(
             }
             Err(_elapsed) => {
                 tracing::debug!(%backend, "timed out connecting to backend");
-                failures.timed_out();
+                failures.usage.failed(backend);
             }
         }
     }

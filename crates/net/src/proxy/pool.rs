@@ -1,171 +1,113 @@
-//! Computes the [`Routing`] from probe results and elapsed time. No I/O.
-//!
-//! The probes may be wrong, or all backends may be slow. A backend therefore keeps its connections unless
-//! it has stalled or another is steadily better (`docs/design/supervisors.md#timeouts`).
+//! A proxy's decision: when to probe each backend, and where connections go
+//! (`docs/design/supervisors.md#proxy`). Times are measured from any fixed point. No I/O.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// How long to wait for the next leader. An election takes one to two seconds, or twice that after
-/// a split vote.
-const NEXT_LEADER_TIMEOUT: Duration = Duration::from_millis(3500);
+use base_names::timings::{LeaseTimings, health};
 
-/// How long to wait for the leader's own probe result after another backend has shown that a leader
-/// exists. All backends are probed at the same time.
-const LEADER_PROBE_WAIT: Duration = Duration::from_millis(150);
+use crate::proxy::routing::{BackendState, DisconnectAfter, Preference, Routing};
 
-/// How long to wait for a terminating leader to transfer leadership, from the start of the probe that
-/// failed. The transfer follows 0.1 s after the last watch has closed, and drops forwarded writes.
-/// The slowest of our clients is the backup, which closes its watch within 2 s.
-const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The interval during a search for the leader, and the shortest pause between two probes.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
+/// A probe that passes within this time is prompt.
+pub const PROMPT_WITHIN: Duration = Duration::from_millis(500);
+/// A backend is unresponsive while its probe is older than this, or twice this if the backend is slow.
+const OVERDUE_AFTER: Duration = PROMPT_WITHIN.saturating_mul(3);
+/// How long a slow backend may fail while it answers its clients. After that, a controller has lost its Lease.
+const SLOW_TIMEOUT: Duration = LeaseTimings::UPSTREAM.renew_deadline;
+/// A backend is slow if two probes have passed late within this time. An election delays only one.
+const SLOW_WINDOW: Duration = SLOW_TIMEOUT.saturating_mul(3);
+/// How long new connections wait for the next leader. An election takes one to two seconds, or twice that
+/// after a split vote.
+pub(crate) const LEADER_WAIT: Duration = Duration::from_millis(3500);
 
-/// A probe that passes within this time is prompt. It is a third of the probe's timeout, so that
-/// backends which are all near that timeout do not count as better than each other.
-pub(crate) const PROMPT_WITHIN: Duration = Duration::from_millis(500);
-/// How long a backend's probes must have been prompt to make it better than one that fails. That fits
-/// between the end of an election and a [`DisconnectAfter`] of 3 s.
-const PROMPT_FOR: Duration = Duration::from_secs(1);
-/// The same for a backend whose probes pass, but late.
-const SERVING_FOR: Duration = Duration::from_secs(10);
-
-/// How long a failing backend must have sent its clients nothing, so that any serving backend is better.
-/// That exceeds the 5 s that a Lease renewal may take, and leaves time within the renew deadline of 10 s.
-const STALLED_FOR: Duration = Duration::from_secs(6);
-
-/// A backend is known to be slow if two of its probes have passed late within this time. One is not
-/// enough, because an election delays one.
-const SLOW_WINDOW: Duration = Duration::from_secs(30);
-/// How long such a backend may miss its probes while it keeps answering clients. A slow etcd member
-/// needs about 5 s after a handover to move its clients without failing their writes.
-const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The result of probing a backend.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum BackendState {
-    /// The backend is serving.
-    Serving,
-    /// The backend is serving, and the other backends only forward requests to it.
-    Leader,
-    /// The backend responds, but is not serving for the given reason.
-    NotServing(String),
-    /// The backend does not respond. Contains the error.
-    Unresponsive(String),
-}
-
-impl BackendState {
-    pub(crate) fn serves(&self) -> bool {
-        matches!(self, Self::Serving | Self::Leader)
-    }
-}
-
-/// How long a backend may fail before its open connections are closed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DisconnectAfter {
-    /// The timeout for an unresponsive backend.
-    pub unresponsive: Duration,
-    /// The timeout for a backend that is not serving. Use `None` if draining backends report this.
-    pub not_serving: Option<Duration>,
-    /// The idle timeout for connections to a backend that rejects new connections. Use `None` if
-    /// its last requests may take long.
-    pub terminating: Option<Duration>,
-}
-
-/// Where new connections go, and which open connections are closed.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Routing {
-    /// The backends that new connections may use.
-    pub usable: Vec<SocketAddr>,
-    /// The usable backend that new connections should prefer.
-    pub preference: Preference,
-    /// The backends whose open connections are closed.
-    pub lost: Vec<SocketAddr>,
-    /// Whether the usable backends are known to be serving, rather than a last resort. This may be
-    /// the only field that changes when the first backend starts serving, and waiters depend on it.
-    pub serving: bool,
-}
-
-/// The preferred backend for a new connection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Preference {
-    /// All usable backends are equal.
-    #[default]
-    Any,
-    /// The current leader.
-    Leader(SocketAddr),
-    /// Wait for the next leader. Followers might forward requests to the leader that is gone.
-    NextLeader,
-}
-
-/// The known backends and their last probe results.
+/// The known backends, and the history of their probes.
 #[derive(Debug, Clone)]
 pub(crate) struct Pool {
     disconnect_after: DisconnectAfter,
-    known: BTreeMap<SocketAddr, Option<LastProbe>>,
+    known: BTreeMap<SocketAddr, Backend>,
     /// Set after the leader was lost, until another is known.
     leaderless: Option<Leaderless>,
-    /// The start of the current outage of all backends.
-    outage_since: Option<Duration>,
-    /// The end of the last outage that exceeded the `unresponsive` timeout. Probes that started
-    /// earlier cannot mark a backend as lost.
-    counts_from: Duration,
     /// When each backend with open connections last sent anything on one of them.
     pub(crate) last_received: BTreeMap<SocketAddr, Duration>,
+    /// Whether all backends count as in use.
+    uses_all: bool,
 }
 
 /// The wait for the next leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 struct Leaderless {
     since: Duration,
-    /// The earliest end if the old leader turns out to be alive.
+    /// The earliest end if the old leader turns out to be alive. A terminating leader transfers leadership
+    /// after its last watch has closed, and the backup closes its watch within 2 s.
     transfer_deadline: Duration,
     until: Duration,
 }
 
-impl Leaderless {
-    /// A probe that timed out has already used up part of the wait for a transfer. An unreachable
-    /// leader therefore delays no client beyond the moment when its connections are closed.
-    fn new(probed_at: Duration, now: Duration) -> Self {
-        let transfer_deadline = probed_at + LEADER_TRANSFER_TIMEOUT;
-        Self { since: now, transfer_deadline, until: now + NEXT_LEADER_TIMEOUT }
-    }
-}
-
-/// The last probe result, when that probe started, and since when the results are of this kind.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct LastProbe {
-    state: BackendState,
+#[derive(Debug, Clone, Default)]
+struct Backend {
+    /// `None` until the first probe has ended or is overdue.
+    state: Option<BackendState>,
+    /// The start of the latest probe.
     probed_at: Duration,
-    since: Duration,
+    /// The end of the last probe that has ended.
+    ended_at: Duration,
+    is_probing: bool,
+    /// Whether a client's connection has failed since `probed_at`.
+    connection_failed: bool,
+    /// The start of the first probe in a row that did not pass.
+    failing_since: Option<Duration>,
+    /// The start of the last probe that passed.
+    passed_at: Duration,
     /// Since when all probes have passed promptly.
     prompt_since: Option<Duration>,
+    /// Since when probes have passed, with no failure as long as the timeout.
+    working_since: Duration,
     /// When the last two probes that passed late have ended, the earlier one first.
     late_passes: [Option<Duration>; 2],
     /// Whether the backend was the leader when it last served.
     was_leader: bool,
-    /// Whether all other backends have failed too since it last served. That suggests a common cause, such
-    /// as a slow etcd behind all API servers. It excuses no leader, whose own failure stops the others.
-    shares_failure: bool,
 }
 
-impl LastProbe {
-    /// Returns whether this backend has served steadily while `failing` did not.
-    fn is_better_than(&self, failing: &Self) -> bool {
-        let overlap = |since: Duration| self.probed_at.saturating_sub(since.max(failing.since));
-        self.prompt_since.is_some_and(|since| overlap(since) >= PROMPT_FOR)
-            || (self.state.serves() && overlap(self.since) >= SERVING_FOR)
+impl Backend {
+    fn serves(&self) -> bool {
+        self.state.as_ref().is_some_and(BackendState::serves)
+    }
+
+    fn leads(&self) -> bool {
+        self.state == Some(BackendState::Leader)
+    }
+
+    fn is_unresponsive(&self) -> bool {
+        matches!(self.state, Some(BackendState::Unresponsive(_)))
+    }
+
+    fn is_slow(&self, now: Duration) -> bool {
+        self.late_passes[0].is_some_and(|at| now < at + SLOW_WINDOW)
+    }
+
+    fn is_in_doubt(&self, now: Duration) -> bool {
+        !self.serves() || (self.is_probing && now >= self.probed_at + PROMPT_WITHIN)
+    }
+
+    /// Returns when the open probe makes this backend unresponsive.
+    fn overdue_at(&self, now: Duration) -> Option<Duration> {
+        let limit = if self.is_slow(now) { 2 * OVERDUE_AFTER } else { OVERDUE_AFTER };
+        (self.is_probing && !self.is_unresponsive()).then_some(self.probed_at + limit)
     }
 }
 
 impl Pool {
-    pub(crate) fn new(disconnect_after: DisconnectAfter) -> Self {
+    pub(crate) fn new(disconnect_after: DisconnectAfter, uses_all: bool) -> Self {
         Self {
             disconnect_after,
             known: BTreeMap::new(),
             leaderless: None,
-            outage_since: None,
-            counts_from: Duration::ZERO,
             last_received: BTreeMap::new(),
+            uses_all,
         }
     }
 
@@ -173,172 +115,193 @@ impl Pool {
     pub(crate) fn found(&mut self, addresses: impl IntoIterator<Item = SocketAddr>, now: Duration) {
         let led = self.leader().is_some();
         let mut before = std::mem::take(&mut self.known);
-        self.known =
-            addresses.into_iter().map(|address| (address, before.remove(&address).flatten())).collect();
-        if led && self.leader().is_none() {
-            self.leaderless = Some(Leaderless::new(now, now));
-        }
-        self.track_outage(now);
+        self.known = addresses.into_iter().map(|it| (it, before.remove(&it).unwrap_or_default())).collect();
+        self.track_leader(led, now, now);
     }
 
-    fn track_outage(&mut self, now: Duration) {
-        if !self.any_serving() {
-            self.outage_since.get_or_insert(now);
-            if self.known.values().all(Option::is_some) {
-                self.known.values_mut().flatten().for_each(|seen| seen.shares_failure = !seen.was_leader);
-            }
-        } else if let Some(since) = self.outage_since.take()
-            && now.saturating_sub(since) >= self.disconnect_after.unresponsive
-        {
-            self.counts_from = now;
-        }
+    /// Records that a client's connection to a backend has failed.
+    pub(crate) fn connection_failed(&mut self, address: SocketAddr) {
+        self.known.entry(address).and_modify(|it| it.connection_failed = true);
     }
 
-    /// Records a probe that started at `probed_at` and finished at `now`. Both are durations since
-    /// a fixed moment. Returns whether the kind of result has changed.
+    /// Lets time pass, and returns the backends to probe now. A backend has at most one open probe.
     ///
-    /// A backend can serve only while there is a leader. A successful probe that started after the
-    /// leader was lost therefore shortens the wait for the next leader: either a new leader is
-    /// about to respond too, or the old one is alive and only closing its connections.
-    pub(crate) fn record_probe(
-        &mut self,
-        address: SocketAddr,
-        state: BackendState,
-        probed_at: Duration,
-        now: Duration,
-    ) -> bool {
-        let led = self.leader().is_some();
-        let Some(entry) = self.known.get_mut(&address) else { return false };
-        let same_kind = entry
-            .as_ref()
-            .is_some_and(|seen| std::mem::discriminant(&seen.state) == std::mem::discriminant(&state));
-        let since = entry.as_ref().filter(|_| same_kind).map_or(probed_at, |seen| seen.since);
-        let serves = state.serves();
-        let is_prompt = serves && now.saturating_sub(probed_at) <= PROMPT_WITHIN;
-        let prompt_since =
-            is_prompt.then(|| entry.as_ref().and_then(|seen| seen.prompt_since).unwrap_or(probed_at));
-        let [earlier, later] = entry.as_ref().map_or([None; 2], |seen| seen.late_passes);
-        // A probe can collect the response that the previous one missed, and then only looks prompt.
-        let follows_miss =
-            entry.as_ref().is_some_and(|seen| matches!(seen.state, BackendState::Unresponsive(_)));
-        let late_passes =
-            if serves && (follows_miss || !is_prompt) { [later, Some(now)] } else { [earlier, later] };
-        let (was_leader, shares_failure) = match entry {
-            Some(seen) if !serves => (seen.was_leader, seen.shares_failure),
-            _ => (state == BackendState::Leader, false),
+    /// Call this after each observation, once per [`health::PROBE_INTERVAL`], and at [`Self::wakes_at`].
+    pub(crate) fn advance(&mut self, now: Duration) -> Vec<SocketAddr> {
+        for address in self.select(|_, it| it.overdue_at(now).is_some_and(|at| now >= at)) {
+            self.set_state(address, BackendState::Unresponsive("its probe is overdue".to_owned()), now);
+        }
+        let due = self.select(|address, it| self.next_probe(address, it, now).is_some_and(|at| now >= at));
+        for (_, backend) in self.known.iter_mut().filter(|(address, _)| due.contains(address)) {
+            (backend.probed_at, backend.is_probing, backend.connection_failed) = (now, true, false);
+        }
+        due
+    }
+
+    /// Returns the next moment that cannot wait for the regular tick.
+    pub(crate) fn wakes_at(&self, now: Duration) -> Option<Duration> {
+        let of = |(address, it): (&SocketAddr, &Backend)| {
+            let is_urgent = self.interval(*address, it, now) < health::PROBE_INTERVAL;
+            let probe = self.next_probe(*address, it, now).filter(|_| is_urgent);
+            [probe, it.is_probing.then_some(it.probed_at + PROMPT_WITHIN), it.overdue_at(now)]
         };
-        *entry = Some(LastProbe {
-            state,
-            probed_at,
-            since,
-            prompt_since,
-            late_passes,
-            was_leader,
-            shares_failure,
-        });
+        let moments = self.known.iter().flat_map(of).chain([self.leaderless.map(|it| it.until)]);
+        moments.flatten().filter(|at| *at > now).min()
+    }
+
+    fn next_probe(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Option<Duration> {
+        // A probe is due a little early, so that it does not just miss its tick.
+        let due = backend.probed_at + self.interval(address, backend, now) * 9 / 10;
+        let due = if backend.state.is_some() { due.max(backend.ended_at + SEARCH_INTERVAL) } else { now };
+        (!backend.is_probing).then_some(due)
+    }
+
+    /// Returns the time between the starts of two probes. Lateness never shortens it below the interval of a
+    /// healthy backend, except during the search for a leader.
+    fn interval(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Duration {
+        let is_starting = matches!(backend.state, Some(BackendState::NotServing(_)))
+            && backend.ended_at <= backend.probed_at + PROMPT_WITHIN;
+        let may_fail_over = |(at, it): (&SocketAddr, &Backend)| {
+            it.is_in_doubt(now) && !(it.serves() && it.is_slow(now)) && !self.is_lost(*at, it, now)
+        };
+        let is_settled = || !self.known.iter().any(may_fail_over);
+        match backend.failing_since {
+            _ if self.awaits_leader(now) => SEARCH_INTERVAL,
+            None if backend.connection_failed => SEARCH_INTERVAL,
+            // The clients wait for this start. The interval grows, because a start can take minutes.
+            Some(since) if is_starting && !self.any_serving() => {
+                (now.saturating_sub(since) / 16).clamp(2 * SEARCH_INTERVAL, health::PROBE_INTERVAL)
+            }
+            // No failover depends on an unused backend, or on the only one.
+            None if ((self.known.len() == 1 && !self.uses_all) || !self.is_in_use(address, backend))
+                && is_settled() =>
+            {
+                health::SPARE_INTERVAL
+            }
+            _ if backend.is_slow(now) && backend.prompt_since.is_none() => 2 * health::PROBE_INTERVAL,
+            _ => health::PROBE_INTERVAL,
+        }
+    }
+
+    /// Records the result of a backend's open probe. Returns whether the kind of its state has changed.
+    pub(crate) fn record_probe(&mut self, address: SocketAddr, state: BackendState, now: Duration) -> bool {
+        let Some(backend) = self.known.get_mut(&address) else { return false };
+        (backend.is_probing, backend.ended_at) = (false, now);
+        let has_changed = backend.state.as_ref().map(discriminant) != Some(discriminant(&state));
+        self.set_state(address, state, now);
+        has_changed
+    }
+
+    fn set_state(&mut self, address: SocketAddr, state: BackendState, now: Duration) {
+        let led = self.leader().is_some();
+        let Some(backend) = self.known.get_mut(&address) else { return };
+        let (probed_at, serves) = (backend.probed_at, state.serves());
+        let is_prompt = serves && state != BackendState::Slow && now <= probed_at + PROMPT_WITHIN;
+        backend.prompt_since = is_prompt.then(|| backend.prompt_since.unwrap_or(probed_at));
+        if serves {
+            let timeout = self.disconnect_after.unresponsive;
+            if backend.failing_since.take().is_some_and(|it| now >= it + timeout) || backend.state.is_none() {
+                backend.working_since = now;
+            }
+            if !is_prompt {
+                backend.late_passes = [backend.late_passes[1], Some(now)];
+            }
+            (backend.passed_at, backend.was_leader) = (probed_at, state == BackendState::Leader);
+        } else {
+            // A drain does not count toward the timeout of a backend that then stops responding.
+            let drained = self.disconnect_after.not_serving.is_none()
+                && !backend.is_unresponsive()
+                && matches!(state, BackendState::Unresponsive(_));
+            backend.failing_since = backend.failing_since.filter(|_| !drained).or(Some(probed_at));
+        }
+        backend.state = Some(state);
+        // A backend serves only while there is a leader. Either the new leader is about to respond too, or
+        // the old one is alive.
+        if let Some(wait) = self.leaderless.as_mut().filter(|wait| serves && probed_at >= wait.since) {
+            wait.until = wait.until.min(wait.transfer_deadline.max(now + 2 * SEARCH_INTERVAL));
+        }
+        self.track_leader(led, probed_at, now);
+    }
+
+    fn track_leader(&mut self, led: bool, probed_at: Duration, now: Duration) {
         if self.leader().is_some() {
             self.leaderless = None;
         } else if led {
-            self.leaderless = Some(Leaderless::new(probed_at, now));
-        } else if let Some(wait) = &mut self.leaderless
-            && serves
-            && probed_at >= wait.since
-        {
-            wait.until = wait.until.min(wait.transfer_deadline.max(now + LEADER_PROBE_WAIT));
+            let transfer_deadline = probed_at + self.disconnect_after.unresponsive;
+            self.leaderless = Some(Leaderless { since: now, transfer_deadline, until: now + LEADER_WAIT });
         }
-        self.track_outage(now);
-        !same_kind
     }
 
     /// Returns the routing at `now`.
     pub(crate) fn routing(&self, now: Duration) -> Routing {
-        let of = |wanted: &dyn Fn(Option<&LastProbe>) -> bool| -> Vec<SocketAddr> {
-            self.known.iter().filter(|(_, seen)| wanted(seen.as_ref())).map(|(address, _)| *address).collect()
-        };
-        let preference = self.preference(now);
-        let serving = of(&|seen| seen.is_some_and(|seen| seen.state.serves()));
-        if !serving.is_empty() {
-            let lost = self.known.keys().copied().filter(|address| self.is_lost(*address, now)).collect();
-            return Routing { usable: serving, preference, lost, serving: true };
-        }
-        let responsive =
-            of(&|seen| !seen.is_some_and(|seen| matches!(seen.state, BackendState::Unresponsive(_))));
-        let usable = if responsive.is_empty() { of(&|_| true) } else { responsive };
-        Routing { usable, preference, lost: Vec::new(), serving: false }
-    }
-
-    fn preference(&self, now: Duration) -> Preference {
-        match self.leader() {
-            Some(leader) => Preference::Leader(leader),
-            None if self.awaits_leader(now) => Preference::NextLeader,
-            None => Preference::Any,
+        let choices: [fn(&Backend) -> bool; 3] = [Backend::serves, |it| !it.is_unresponsive(), |_| true];
+        let usable = choices.iter().map(|wanted| self.select(|_, it| wanted(it))).find(|it| !it.is_empty());
+        Routing {
+            usable: usable.unwrap_or_default(),
+            preference: match self.leader() {
+                Some(leader) => Preference::Leader(leader),
+                None if self.awaits_leader(now) => Preference::NextLeader,
+                None => Preference::Any,
+            },
+            lost: self.select(|address, it| self.is_lost(address, it, now)),
+            slow_to_drain: self
+                .select(|_, it| self.disconnect_after.terminating.is_some() && it.is_slow(now)),
+            serving: self.any_serving(),
+            stalled: self.awaits_leader(now)
+                || self.known.iter().any(|(address, it)| self.is_in_use(*address, it) && it.is_in_doubt(now)),
         }
     }
 
-    /// Returns whether new connections should wait for the next leader. The wait is bounded,
-    /// because the leader may be unreachable from here.
-    pub(crate) fn awaits_leader(&self, now: Duration) -> bool {
+    /// Returns whether a backend's connections must be closed, because another backend is steadily better.
+    fn is_lost(&self, address: SocketAddr, backend: &Backend, now: Duration) -> bool {
+        let DisconnectAfter { unresponsive, not_serving, terminating } = self.disconnect_after;
+        let timeout = if backend.is_unresponsive() { Some(unresponsive) } else { not_serving };
+        let (Some(since), Some(timeout)) = (backend.failing_since, timeout) else { return false };
+        let sent_within = |time| self.last_received.get(&address).is_none_or(|at| now < *at + time);
+        // A stopping etcd rejects probes for up to 7 s, while it finishes its clients' requests.
+        let is_excused = backend.is_slow(now) || (terminating.is_some() && !backend.is_unresponsive());
+        let against_prompt = if is_excused && sent_within(timeout) { SLOW_TIMEOUT } else { timeout };
+        let against_slow = if sent_within(health::STALL) { SLOW_TIMEOUT } else { timeout };
+        // The probes of two backends start on the same ticks, but not at the same instant.
+        let lasted = |from: Duration, to: Duration, time| to + SEARCH_INTERVAL >= from.max(since) + time;
+        self.known.values().filter(|other| other.serves()).any(|other| {
+            // A leader's failure stalls the others, so their election is the evidence. After a long stall, the
+            // old leader may be about to recover too.
+            let is_successor =
+                backend.was_leader && other.leads() && now >= other.working_since + OVERDUE_AFTER;
+            other.prompt_since.is_some_and(|from| lasted(from, other.passed_at, against_prompt))
+                || lasted(other.working_since, other.passed_at, against_slow)
+                || (is_successor && lasted(since, now, against_prompt))
+        })
+    }
+
+    fn is_in_use(&self, address: SocketAddr, backend: &Backend) -> bool {
+        self.uses_all || backend.leads() || self.last_received.contains_key(&address)
+    }
+
+    /// The wait is bounded, because the leader may be unreachable from here.
+    fn awaits_leader(&self, now: Duration) -> bool {
         self.leaderless.is_some_and(|wait| now < wait.until)
     }
 
     fn leader(&self) -> Option<SocketAddr> {
-        let leads =
-            |seen: &Option<LastProbe>| seen.as_ref().is_some_and(|seen| seen.state == BackendState::Leader);
-        self.known.iter().find(|(_, seen)| leads(seen)).map(|(address, _)| *address)
+        self.known.iter().find(|(_, it)| it.leads()).map(|(address, _)| *address)
     }
 
-    /// Returns how long a backend may stay in this state and keep its connections.
-    fn timeout(&self, seen: &LastProbe) -> Option<Duration> {
-        match &seen.state {
-            BackendState::Serving | BackendState::Leader => None,
-            BackendState::NotServing(_) => self.disconnect_after.not_serving,
-            BackendState::Unresponsive(_) => Some(self.disconnect_after.unresponsive),
-        }
+    fn any_serving(&self) -> bool {
+        self.known.values().any(Backend::serves)
     }
 
-    fn is_lost(&self, address: SocketAddr, now: Duration) -> bool {
-        let Some(Some(seen)) = self.known.get(&address) else { return false };
-        let Some(timeout) = self.timeout(seen) else { return false };
-        let idle = self.last_received.get(&address).map(|at| now.saturating_sub(*at));
-        let has_stalled = idle.is_some_and(|idle| idle >= STALLED_FOR);
-        let is_only_slow = idle.is_none_or(|idle| idle < timeout)
-            && (seen.shares_failure || seen.late_passes[0].is_some_and(|at| now < at + SLOW_WINDOW));
-        seen.probed_at >= self.counts_from
-            && now >= seen.since + if is_only_slow { SLOW_TIMEOUT } else { timeout }
-            && (has_stalled || self.known.values().flatten().any(|other| other.is_better_than(seen)))
-    }
-
-    /// Returns whether the next probes decide about the connections of a backend that has just failed.
-    pub(crate) fn is_comparing(&self, now: Duration) -> bool {
-        let has_just_failed =
-            |seen: &LastProbe| self.timeout(seen).is_some() && now < seen.since + STALLED_FOR;
-        self.any_serving()
-            && self.known.iter().any(|(address, seen)| {
-                seen.as_ref().is_some_and(has_just_failed) && !self.is_lost(*address, now)
-            })
-    }
-
-    pub(crate) fn any_serving(&self) -> bool {
-        self.known.values().flatten().any(|seen| seen.state.serves())
-    }
-
-    /// Returns all backends and whether each is the leader, or none unless all are serving.
-    pub(crate) fn all_serving(&self) -> BTreeMap<SocketAddr, bool> {
-        let serving = |(address, seen): (&SocketAddr, &Option<LastProbe>)| {
-            let state = &seen.as_ref()?.state;
-            state.serves().then_some((*address, *state == BackendState::Leader))
-        };
-        self.known.iter().map(serving).collect::<Option<_>>().unwrap_or_default()
+    fn select(&self, wanted: impl Fn(SocketAddr, &Backend) -> bool) -> Vec<SocketAddr> {
+        self.known.iter().filter(|(address, it)| wanted(**address, it)).map(|(address, _)| *address).collect()
     }
 
     /// Describes the state of all backends in one line.
     pub(crate) fn summary(&self) -> String {
-        let one = |(address, seen): (&SocketAddr, &Option<LastProbe>)| match seen
-            .as_ref()
-            .map(|seen| &seen.state)
-        {
+        let one = |(address, backend): (&SocketAddr, &Backend)| match &backend.state {
             None => format!("{address} was not probed yet"),
             Some(BackendState::Serving) => format!("{address} is serving"),
+            Some(BackendState::Slow) => format!("{address} is serving slowly"),
             Some(BackendState::Leader) => format!("{address} is the leader"),
             Some(BackendState::NotServing(why)) => format!("{address} is not serving: {why}"),
             Some(BackendState::Unresponsive(why)) => format!("{address} is unresponsive: {why}"),

@@ -4,11 +4,10 @@ use std::net::SocketAddr;
 
 use tokio::sync::watch;
 
-use crate::proxy::pool::Routing;
+use crate::proxy::routing::Routing;
 
 /// While no backend is serving, callers skip this many checks between two real ones. They must
-/// still check sometimes, because a backend that exceeds the 1.5s probe timeout may be serving
-/// anyway.
+/// still check sometimes, because a backend whose probe is overdue may be serving anyway.
 const SKIPPED_CHECKS: u32 = 7;
 
 /// Observes the backends of a [`Proxy`](crate::proxy::Proxy) without keeping the proxy alive.
@@ -45,6 +44,12 @@ impl ProxyWatch {
     #[must_use]
     pub fn lost(&self) -> Vec<SocketAddr> {
         self.routing.borrow().lost.clone()
+    }
+
+    /// Returns whether requests through the proxy may be waiting for a backend.
+    #[must_use]
+    pub fn is_stalled(&self) -> bool {
+        self.routing.borrow().stalled
     }
 
     /// Waits until the routing has changed since the last call of [`Self::unavailable_reason`].

@@ -48,7 +48,7 @@ impl<'a> Causes<'a> {
         };
         // A disk can be slow for good, and explains nothing while the API is fast enough.
         let api_works =
-            status.of(KubeApiserver).any(|it| it.ready && !it.signals.slow && root_cause(it).is_none());
+            status.of(KubeApiserver).any(|it| it.ready && !it.signals.is_slow() && root_cause(it).is_none());
         let etcd = of_quorum(status)
             .filter(|it| !(api_works && it.reason == Reason::EtcdDiskSlow))
             .or_else(|| outage(Reason::EtcdUnavailable))

@@ -145,7 +145,7 @@ async fn stay_in_service(what: &str, servers: &[Instance; 2], overload: impl Fut
 
 /// Waits until all instances are ready and none has been slow recently.
 pub(crate) async fn until_responsive(plane: &LocalPlane) {
-    let responsive = |it: &Instance| it.ready && !it.signals.slow;
+    let responsive = |it: &Instance| it.ready && !it.signals.is_slow();
     plane.until("all instances are responsive", SOON, |all| all.iter().all(responsive)).await;
 }
 

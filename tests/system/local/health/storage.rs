@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base_names::Serving;
 use net::health::Reason;
 use test_harness::{Instance, LocalPlane, NetworkFault, in_own_namespaces};
 
@@ -30,14 +31,14 @@ fn an_api_server_that_cannot_read_objects_leaves_only_for_one_that_can() {
                 .await;
         }
         let both_stay =
-            |all: &[Instance]| all.iter().filter(|it| it.ready && it.signals.storage_fails).count() == 2;
+            |all: &[Instance]| all.iter().filter(|it| it.ready && it.signals.serving == Some(Serving::No)).count() == 2;
         plane.until("both API servers are ready", SOON, both_stay).await;
 
         drop(second_fault);
         let has_left = |it: &Instance| it.name == first.name && !it.ready;
         let all = plane.until("the first API server is unready", SOON, |all| all.iter().any(has_left)).await;
         assert!(
-            all.iter().any(|it| it.pid == second.pid && it.ready && !it.signals.storage_fails),
+            all.iter().any(|it| it.pid == second.pid && it.ready && it.signals.serving != Some(Serving::No)),
             "{all:#?}"
         );
         let avoids = |it: &Instance| {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base_names::ports;
+use base_names::timings::health::{FAILOVER, READ_TIMEOUT};
 use base_telemetry::error_chain;
 use net::health::{HealthClient, SLOW_INTERVAL, StatusDocument, StatusRegistry};
 use net::proxy::{BackendState, Backends, Balancer, DisconnectAfter, LookupError, Resolved, resolve_all};
@@ -25,9 +26,7 @@ use super::dial::{self, TunnelError};
 /// When the balancer closes the tunnels through a server. A server without agents or a draining
 /// server closes its tunnels itself.
 const DISCONNECT_AFTER: DisconnectAfter =
-    DisconnectAfter { unresponsive: Duration::from_secs(3), not_serving: None, terminating: None };
-/// Timeout of a status request. The balancer applies a shorter timeout of its own.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+    DisconnectAfter { unresponsive: FAILOVER, not_serving: None, terminating: None };
 /// The most attempts that run in addition to one for each dial. Each uses a file descriptor.
 const MAX_PARALLEL_ATTEMPTS: usize = 128;
 /// How long a server has for the TLS handshake, and then to open a tunnel. This exceeds the 10 s that
@@ -60,7 +59,7 @@ impl Servers {
         let (draining, last_activity) = (Rc::default(), watch::Sender::new(Instant::now()));
         let probes = Probes {
             supervisors,
-            health: HealthClient::new(STATUS_TIMEOUT)?,
+            health: HealthClient::new(READ_TIMEOUT)?,
             draining: Rc::clone(&draining),
             last_activity: last_activity.clone(),
             registry: registry.clone(),
@@ -160,6 +159,8 @@ impl Backends for Probes {
     /// The name that the address came from.
     type Backend = ReplicaService;
     type Connection = ();
+
+    const USES_ALL: bool = true;
 
     async fn resolve(&self) -> Result<Resolved<ReplicaService>, LookupError> {
         let tunnel = |supervisor: &SocketAddr| SocketAddr::new(supervisor.ip(), ports::KONNECTIVITY_TUNNEL);

@@ -2,7 +2,6 @@
 
 use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::Notify;
 use tokio::task::LocalSet;
 
 use super::*;
@@ -188,18 +187,31 @@ async fn an_unreachable_leader_triggers_a_probe_and_then_a_fallback() {
         let ready =
             watch::Sender::new(Routing { preference: Preference::Leader(gone), ..usable([gone, follower]) });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (proxy, reprobe) = (listener.local_addr().unwrap(), Rc::new(Notify::new()));
-        let failures = ConnectFailures::new(Rc::clone(&reprobe), None);
+        let (proxy, usage) = (listener.local_addr().unwrap(), Rc::<crate::proxy::usage::Usage>::default());
+        let failures = ConnectFailures::new(Rc::clone(&usage), None);
         let serve = serve_with(listener, ready.subscribe(), CancellationToken::new(), failures);
         tokio::task::spawn_local(serve);
         let began = Instant::now();
         let mut client = TcpStream::connect(proxy).await.unwrap();
-        reprobe.notified().await;
+        assert_eq!(usage.failures().await, [gone].into());
         assert!(began.elapsed() < LEADER_WAIT);
         assert_eq!(client.read_u8().await.unwrap(), b'a');
         assert!(began.elapsed() >= LEADER_WAIT);
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_terminating_backend_gets_time_to_answer() {
+    let (backend, idle) = (SocketAddr::from(([10, 0, 0, 1], 1)), Duration::from_millis(250));
+    let failures = ConnectFailures::new(Rc::default(), Some(idle));
+    failures.refused(backend, &io::ErrorKind::ConnectionRefused.into());
+    for (slow_to_drain, expected) in [(vec![], idle), (vec![backend], SLOW_DRAIN_IDLE)] {
+        let routing = watch::Sender::new(Routing { slow_to_drain, ..Routing::default() });
+        let last_active = Cell::new(Instant::now());
+        until_drained(routing.subscribe(), backend, &failures, &last_active).await;
+        assert_eq!(last_active.get().elapsed(), expected);
+    }
 }
 
 #[tokio::test]

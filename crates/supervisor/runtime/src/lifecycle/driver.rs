@@ -483,7 +483,9 @@ impl<'a, S: Supervised> Driver<'a, S> {
             return;
         };
         if !self.probing.is_pending() {
-            let (passed, registry) = (self.probe_passed, self.reporter.registry.clone());
+            let registry = self.reporter.registry.clone();
+            // A child that is ready although its probe is still open must not wait for the next tick.
+            let passed = self.probe_passed && !registry.signals().is_slow();
             let begins = if passed { Instant::now() } else { (self.last_probe + every).max(Instant::now()) };
             self.last_probe = begins;
             let (supervised, limit) = (self.supervised, self.configuration.timings.probe_timeout);

@@ -77,33 +77,44 @@ impl HealthProbe {
         Self { url, caller, client: RefCell::new(None), in_progress: RefCell::new(None) }
     }
 
+    /// Requests the probe's URL followed by `path`, and waits for the response.
+    pub async fn get(&self, path: &str) -> HealthResponse {
+        let response = match self.request(path).await {
+            Ok(request) => send(request).await,
+            Err(response) => response,
+        };
+        // A server can allow anonymous health checks and reject all other requests.
+        if let Caller::Adopted { identities, next } = &self.caller
+            && response == HealthResponse::Other(401)
+            && !path.starts_with("/api")
+        {
+            next.set((next.get() + 1) % (identities.len() + 1));
+            self.client.take();
+        }
+        response
+    }
+
+    async fn request(&self, path: &str) -> Result<RequestBuilder, HealthResponse> {
+        let request = self.client().await?.get(format!("{}{path}", self.url));
+        Ok(match self.caller {
+            Caller::Privileged(_) | Caller::Adopted { .. } => privileged(request),
+            Caller::Anonymous { .. } | Caller::Client { .. } => request,
+        })
+    }
+
     /// Waits up to `wait` for a response. If none arrives, returns `None`, and the next call
     /// continues to wait for the same request. Dropping the future loses at most one response.
     pub async fn poll(&self, wait: Duration) -> Option<HealthResponse> {
         let earlier = self.in_progress.borrow_mut().take();
         let mut in_progress = match earlier {
             Some(in_progress) => in_progress,
-            None => match self.client().await {
-                Ok(client) => {
-                    let request = match self.caller {
-                        Caller::Privileged(_) | Caller::Adopted { .. } => privileged(client.get(&self.url)),
-                        Caller::Anonymous { .. } | Caller::Client { .. } => client.get(&self.url),
-                    };
-                    AbortOnDropHandle::new(tokio::spawn(send(request)))
-                }
+            None => match self.request("").await {
+                Ok(request) => AbortOnDropHandle::new(tokio::spawn(send(request))),
                 Err(response) => return Some(response),
             },
         };
         match tokio::time::timeout(wait, &mut in_progress).await {
-            Ok(Ok(response)) => {
-                if let (Caller::Adopted { identities, next }, HealthResponse::Other(401)) =
-                    (&self.caller, &response)
-                {
-                    next.set((next.get() + 1) % (identities.len() + 1));
-                    self.client.take();
-                }
-                Some(response)
-            }
+            Ok(Ok(response)) => Some(response),
             Ok(Err(_canceled)) => Some(HealthResponse::Unreachable("the request was canceled".to_owned())),
             Err(_elapsed) => {
                 *self.in_progress.borrow_mut() = Some(in_progress);

@@ -272,8 +272,7 @@ impl<S: Supervised> Restarter<'_, S> {
         let document = self.registry.document();
         let defers_to_peers =
             document.signals.leader == Some(true) && pending.since.elapsed() < MAX_LEADER_WAIT;
-        // Only a waiting leader needs to know which peers are outdated. An empty `expected` saves
-        // the requests for their status.
+        // Only a waiting leader needs to know which peers are outdated.
         let expected = if defers_to_peers { pending.trusted(&self.paths) } else { Trusted::new() };
         let is_controller = matches!(
             document.component,

@@ -6,12 +6,14 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use base_names::timings::health::READ_TIMEOUT;
 use net::health::{HealthClient, StatusDocument};
+use tokio::time::timeout;
 
 use crate::RuntimeError;
 use crate::probes::api_servers::{ApiServer, ServingApiServers};
 
-/// Timeout of a request to a supervisor. A supervisor responds within milliseconds.
+/// How long a caller that has another source waits for a supervisor, which responds within milliseconds.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The supervisors of a control plane's API servers. Each one listens on its API server's host.
@@ -26,12 +28,17 @@ impl ApiServerSupervisors {
     /// `ports` has one health port for all `servers`, or one per listed server. If it is empty, no
     /// supervisor is known.
     pub fn new(servers: ServingApiServers, ports: Vec<u16>) -> Result<Self, RuntimeError> {
-        Ok(Self { servers, ports, client: HealthClient::new(TIMEOUT)? })
+        Ok(Self { servers, ports, client: HealthClient::new(READ_TIMEOUT)? })
     }
 
     /// Returns the status of `server`'s supervisor, or `None` if it is unknown or does not respond.
     pub async fn status(&self, server: &ApiServer) -> Option<StatusDocument> {
-        self.client.status(&self.url(server).await?).await.ok()
+        timeout(TIMEOUT, self.status_even_if_late(server)).await.ok()?
+    }
+
+    /// Like [`Self::status`], but waits for a supervisor that is short of CPU.
+    pub async fn status_even_if_late(&self, server: &ApiServer) -> Option<StatusDocument> {
+        self.client.summary(&self.url(server).await?).await.ok()
     }
 
     /// Returns whether a supervisor reports that its API server is ready, even if it is slow.
@@ -40,7 +47,7 @@ impl ApiServerSupervisors {
         for server in self.servers.list().await.unwrap_or_default() {
             urls.extend(self.url(&server).await);
         }
-        self.client.any(urls, StatusDocument::is_serving).await
+        timeout(TIMEOUT, self.client.any(urls, StatusDocument::is_serving)).await == Ok(true)
     }
 
     /// Returns whether the supervisors report that all serving API servers are slow. Without a timely
@@ -51,9 +58,9 @@ impl ApiServerSupervisors {
             for server in self.servers.list().await.unwrap_or_default() {
                 serving.extend(self.status(&server).await.filter(StatusDocument::is_serving));
             }
-            !serving.is_empty() && serving.iter().all(|it| it.signals.slow)
+            !serving.is_empty() && serving.iter().all(|it| it.signals.is_slow())
         };
-        tokio::time::timeout(2 * TIMEOUT, query).await == Ok(true)
+        timeout(2 * TIMEOUT, query).await == Ok(true)
     }
 
     async fn url(&self, server: &ApiServer) -> Option<String> {

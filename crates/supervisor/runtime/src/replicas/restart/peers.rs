@@ -62,21 +62,15 @@ impl PeerMonitor {
         (self.alone_for, self.alone_at) = (Duration::ZERO, None);
         let mut others = PeerState::NoneReady;
         for endpoint in &endpoints {
-            if !self.health.is_ready(endpoint).await {
-                continue;
-            }
-            let outdated = !expected.is_empty() && self.is_outdated(endpoint, expected).await;
+            let status = self.health.status(endpoint).await;
+            let Some(status) = status.ok().filter(StatusDocument::can_take_over) else { continue };
+            let outdated = differs(&status, expected);
             others = PeerState::SomeReady { outdated };
             if outdated || expected.is_empty() {
                 break;
             }
         }
         others
-    }
-
-    /// A replica that does not respond does not count as outdated.
-    async fn is_outdated(&self, endpoint: &str, expected: &Trusted) -> bool {
-        self.health.status(endpoint).await.is_ok_and(|document| differs(&document, expected))
     }
 }
 

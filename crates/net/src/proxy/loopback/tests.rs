@@ -1,13 +1,18 @@
-//! The whole proxy over real sockets with scripted probe results, and the probe intervals.
+//! The whole proxy over real sockets with scripted probe results.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::watch;
 use tokio::task::LocalSet;
+use tokio::time::timeout;
 
 use super::*;
+use crate::proxy::addresses::{LookupError, Resolved};
+use crate::proxy::routing::BackendState;
 
 /// The probe result of each backend. `None` makes the probe hang.
 type States = BTreeMap<SocketAddr, Option<BackendState>>;
@@ -89,7 +94,7 @@ async fn connections_leave_an_unresponsive_backend_and_survive_a_dns_outage() {
             replicas.says(second, Some(BackendState::Serving));
             until(&mut summary, &format!("{second} is serving")).await;
             replicas.says(first, None);
-            until(&mut summary, &format!("{first} is unresponsive: no answer within 1.5s")).await;
+            until(&mut summary, &format!("{first} is unresponsive: its probe is overdue")).await;
             let cut = timeout(Duration::from_secs(10), client.read_u8()).await;
             assert!(cut.expect("closed in time").is_err());
 
@@ -137,189 +142,37 @@ async fn connections_and_watchers_wake_when_the_only_backend_starts_serving() {
         .await;
 }
 
-#[test]
-fn probes_are_faster_during_an_outage_and_fastest_without_a_leader() {
-    let milliseconds = Duration::from_millis;
-    assert_eq!([false, true].map(|open| pause(false, None, open)), [PROBE_INTERVAL; 2]);
-    for (outage, new, open) in
-        [(0, 250, 100), (3_200, 250, 100), (8_000, 500, 250), (16_000, 1000, 500), (600_000, 1000, 1000)]
-    {
-        let pauses = [false, true].map(|open| pause(false, Some(milliseconds(outage)), open));
-        assert_eq!(pauses, [new, open].map(milliseconds), "{outage} ms");
-    }
-    for outage in [None, Some(Duration::ZERO), Some(milliseconds(600_000))] {
-        assert_eq!(pause(true, outage, false), FAST_INTERVAL);
-    }
-}
-
-/// A backend that answers only the first probe. Records whether each probe reused a connection.
-#[derive(Clone, Default)]
-struct Hanging(Rc<RefCell<Vec<bool>>>);
-
-impl Backends for Hanging {
-    type Backend = ();
-    type Connection = ();
-
-    async fn resolve(&self) -> Result<Resolved<()>, LookupError> {
-        Ok(Resolved { replicas: vec![(SocketAddr::from(([127, 0, 0, 1], 1)), ())], unanswered: Vec::new() })
-    }
-
-    async fn probe(&self, _: SocketAddr, (): &(), connection: Option<()>) -> (BackendState, Option<()>) {
-        let first = self.0.borrow().is_empty();
-        self.0.borrow_mut().push(connection.is_some());
-        if first { (BackendState::Serving, Some(())) } else { std::future::pending().await }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_probe_connection_is_dropped_after_the_second_timeout() {
-    LocalSet::new()
-        .run_until(async {
-            let (hanging, (report, mut summary)) = (Hanging::default(), watch::channel(String::new()));
-            let probed_at = Rc::clone(&hanging.0);
-            let report = move |line: &str| drop(report.send(line.to_owned()));
-            let _proxy = Proxy::start("test", hanging, DISCONNECT, report).unwrap();
-            until(&mut summary, "no answer within").await;
-            timeout(Duration::from_secs(20), async {
-                while probed_at.borrow().len() < 6 {
-                    sleep(FAST_INTERVAL).await;
-                }
-            })
-            .await
-            .unwrap();
-            assert_eq!(probed_at.borrow()[..6], [false, true, true, false, false, false]);
-        })
-        .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_stall_of_all_backends_disconnects_none_although_spares_are_probed_rarely() {
-    LocalSet::new()
-        .run_until(async {
-            let [leader, follower] = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-            let disconnect = DisconnectAfter { unresponsive: Duration::from_secs(3), ..DISCONNECT };
-            // The stall begins in each second of the follower's pause.
-            for offset in 0..5 {
-                let replicas = Scripted::default();
-                replicas.says(leader, Some(BackendState::Leader));
-                replicas.says(follower, Some(BackendState::Serving));
-                let proxy = Proxy::start("test", replicas.clone(), disconnect, |_| {}).unwrap();
-                sleep(Duration::from_millis(10_100 + offset * 1000)).await;
-                replicas.says(leader, None);
-                replicas.says(follower, None);
-                for _ in 0..100 {
-                    sleep(FAST_INTERVAL).await;
-                    assert_eq!(proxy.watch().lost(), [], "{offset}");
-                }
-            }
-        })
-        .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_frozen_leader_is_disconnected_within_four_seconds_despite_the_election() {
-    LocalSet::new()
-        .run_until(async {
-            let [leader, follower] = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-            let disconnect = DisconnectAfter { unresponsive: Duration::from_secs(3), ..DISCONNECT };
-            for offset in 0..10 {
-                let replicas = Scripted::default();
-                replicas.says(leader, Some(BackendState::Leader));
-                replicas.says(follower, Some(BackendState::Serving));
-                let proxy = Proxy::start("test", replicas.clone(), disconnect, |_| {}).unwrap();
-                sleep(Duration::from_millis(10_050 + offset * 100)).await;
-                replicas.says(leader, None);
-                replicas.says(follower, None);
-                sleep(Duration::from_millis(1500)).await;
-                replicas.says(follower, Some(BackendState::Leader));
-                sleep(Duration::from_millis(2500) + FAST_INTERVAL).await;
-                assert_eq!(proxy.watch().lost(), [leader], "{offset}");
-            }
-        })
-        .await;
-}
-
-/// Two backends that pass after `delay`.
+/// Finds two backends. Later lookups find a third, and get no answer about the first.
 #[derive(Default)]
-struct Delayed {
-    delay: Cell<Duration>,
-    probes: Cell<u32>,
-    handshakes: Cell<u32>,
-}
+struct Changing(Cell<bool>);
 
-impl Backends for Rc<Delayed> {
+impl Backends for Changing {
     type Backend = SocketAddr;
     type Connection = ();
 
     async fn resolve(&self) -> Result<Resolved<SocketAddr>, LookupError> {
-        Ok(found([1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port))), &[]))
+        let [unanswered, gone, new] = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        Ok(if self.0.replace(true) { found([new], &[unanswered]) } else { found([unanswered, gone], &[]) })
     }
 
-    async fn probe(&self, _: SocketAddr, _: &SocketAddr, cached: Option<()>) -> (BackendState, Option<()>) {
-        self.probes.update(|count| count + 1);
-        self.handshakes.update(|count| count + u32::from(cached.is_none()));
-        sleep(self.delay.get()).await;
-        (BackendState::Leader, Some(()))
+    async fn probe(&self, _: SocketAddr, _: &SocketAddr, _: Option<()>) -> (BackendState, Option<()>) {
+        (BackendState::Serving, None)
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_backends_get_fewer_probes_than_healthy_ones_and_no_handshakes() {
+async fn an_unresolved_backend_is_kept_only_if_it_is_in_use_or_its_lookup_timed_out() {
     LocalSet::new()
         .run_until(async {
-            let backends = Rc::<Delayed>::default();
-            let _proxy = Proxy::start("test", Rc::clone(&backends), DISCONNECT, |_| {}).unwrap();
-            for (milliseconds, probes) in [(2000, 22..=26), (1, 118..=122), (600, 32..=34)] {
-                backends.delay.set(Duration::from_millis(milliseconds));
-                sleep(Duration::from_secs(15)).await;
-                backends.probes.take();
-                backends.handshakes.take();
-                sleep(Duration::from_mins(1)).await;
-                assert!(probes.contains(&backends.probes.get()), "{milliseconds} ms: {:?}", backends.probes);
-                assert_eq!(backends.handshakes.get(), 0, "{milliseconds} ms");
-            }
+            let (report, mut summary) = watch::channel(String::new());
+            let report = move |line: &str| drop(report.send(line.to_owned()));
+            let monitor = Monitor::start("test", Changing::default(), DISCONNECT, report);
+            let connection = monitor.usage.connected(([127, 0, 0, 1], 2).into());
+            until(&mut summary, "127.0.0.1:2 is serving; 127.0.0.1:3 is serving").await;
+            drop(connection);
+            until(&mut summary, "127.0.0.1:1 is serving; 127.0.0.1:3 is serving").await;
         })
         .await;
-}
-
-fn monitor<'a>(backends: &'a Scripted, reprobe: &'a Notify) -> Monitor<'a, Scripted> {
-    Monitor {
-        kind: "test",
-        backends,
-        began: Instant::now(),
-        pool: Pool::new(DISCONNECT),
-        pace: Pace::default(),
-        known: BTreeMap::new(),
-        probes: FuturesUnordered::new(),
-        pending: BTreeSet::new(),
-        not_found: None,
-        served: Instant::now(),
-        reprobe,
-        spares: None,
-    }
-}
-
-/// Uses the real clock. The nanoseconds between two readings must not count as an outage.
-#[tokio::test]
-async fn serving_backends_are_probed_once_per_second() {
-    let (backends, reprobe) = (Scripted::default(), Notify::new());
-    let replica: SocketAddr = "127.0.0.1:1".parse().unwrap();
-    let mut monitor = monitor(&backends, &reprobe);
-    assert_eq!(monitor.pause(false), OUTAGE_INTERVAL.1);
-    monitor.pool.found([replica], Duration::ZERO);
-    monitor.pool.record_probe(replica, BackendState::Serving, Duration::ZERO, Duration::ZERO);
-    assert_eq!(monitor.pause(true), PROBE_INTERVAL);
-}
-
-#[tokio::test]
-async fn an_unresolved_backend_is_kept_only_if_its_lookup_timed_out() {
-    let (backends, reprobe) = (Scripted::default(), Notify::new());
-    let [unanswered, gone, new] = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-    let mut monitor = monitor(&backends, &reprobe);
-    monitor.found(Ok(found([unanswered, gone], &[])));
-    monitor.pool.record_probe(unanswered, BackendState::Leader, Duration::ZERO, Duration::ZERO);
-    monitor.found(Ok(found([new], &[unanswered])));
-    assert_eq!(monitor.pool.summary(), format!("{unanswered} is the leader; {new} was not probed yet"));
 }
 
 /// A backend whose probes pass until the proxy doubts them.
@@ -333,7 +186,7 @@ impl Backends for Trusted {
         Ok(found([self.0], &[]))
     }
 
-    fn doubt(&self, state: &Self::Connection) {
+    fn doubt(&self, state: &mut Self::Connection) {
         *state.borrow_mut() = BackendState::Unresponsive("doubted".to_owned());
     }
 

@@ -1,0 +1,346 @@
+//! The health decision for one kube-apiserver process (`docs/design/api-servers.md#health`). Times are
+//! measured from any fixed point. No I/O.
+
+mod checks;
+mod overload;
+mod storage;
+
+use std::time::Duration;
+
+use base_names::Serving;
+use base_names::timings::health::{ELECTION, LATE_AFTER, POLL_WAIT, PROBE_INTERVAL, SPARE_INTERVAL, STALL};
+use net::health::ProbeOutcome;
+use supervisor_runtime::probes::health::HealthResponse;
+
+use self::overload::Overload;
+use self::storage::Storage;
+
+/// How long a replica still counts as slow. The kubelet needs one or two seconds to put it back into the
+/// Service, and no other replica may leave before that.
+const SLOW_FOR: Duration = PROBE_INTERVAL.saturating_mul(3);
+/// The interval of /livez for a healthy child. Its only check that /readyz lacks is the expiry of the
+/// loopback certificate, after years.
+const LIVEZ_INTERVAL: Duration = Duration::from_mins(10);
+pub(crate) const CANNOT_READ: &str = "cannot read objects from etcd, although its health checks pass";
+
+/// A request to the child. All kinds share one connection, and only one request is open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Probe {
+    /// /readyz, which waits up to 2 s for etcd.
+    Readyz,
+    /// A stored object. It tells a slow etcd from a lost one, because it waits longer.
+    Object,
+    /// /livez without etcd. It tells a slow child from a slow etcd.
+    Livez,
+}
+
+/// What the driver has seen.
+#[derive(Debug, Clone)]
+pub(crate) enum Observation {
+    /// The lifecycle begins a poll. `is_busy` means that the child was runnable during the last polls.
+    Poll { is_busy: bool },
+    /// The open probe has ended.
+    Response(HealthResponse),
+    /// The answer to [`Decision::find_replica`].
+    Replica { found: bool },
+    /// Time has passed. `etcd_stalls` means that the proxy to etcd is waiting too.
+    Waited { etcd_stalls: bool },
+}
+
+/// What an operator should know about a child that may still be ready.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    CannotRead,
+    Overloaded,
+    Unresponsive,
+}
+
+/// What the driver publishes and does next.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Decision {
+    pub(crate) serving: Serving,
+    pub(crate) ready: ProbeOutcome,
+    pub(crate) alive: ProbeOutcome,
+    pub(crate) fault: Option<Fault>,
+    /// Whether to restart the child, because nothing else closes its stale watches.
+    pub(crate) restart: bool,
+    /// The probe to send now.
+    pub(crate) probe: Option<Probe>,
+    /// Look for a replica that serves at least this well. Publish `serving` first: of two replicas that look
+    /// at the same time, at least one then sees the other's trouble, and stays in the Service.
+    pub(crate) find_replica: Option<Serving>,
+}
+
+/// The history of one child's probes. A new or thawed child gets a new value.
+#[derive(Debug, Default)]
+pub(crate) struct ApiServerHealth {
+    observed_at: Duration,
+    /// The latest probe, and when it was sent.
+    latest: Option<(Probe, Duration)>,
+    is_probing: bool,
+    /// When the first probe that has had no response was sent.
+    waiting_since: Option<Duration>,
+    /// The earliest times of any probe, and of the two rare ones.
+    next_probe: Duration,
+    next_object: Duration,
+    last_livez: Duration,
+    checks: Checks,
+    livez_failure: Option<String>,
+    trouble: Option<Trouble>,
+    is_busy: bool,
+    /// Whether a better replica was found, and when to look next.
+    has_replacement: bool,
+    next_search: Duration,
+    overload: Overload,
+    storage: Storage,
+}
+
+/// What /readyz says.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Checks {
+    #[default]
+    NotProbed,
+    Pass,
+    /// Only etcd's checks fail, after all had passed. It is confirmed if an object cannot be read either.
+    EtcdFails {
+        response: HealthResponse,
+        is_confirmed: bool,
+    },
+    Fail(HealthResponse),
+}
+
+/// A period with late or failed probes.
+#[derive(Debug, Clone, Copy)]
+struct Trouble {
+    since: Duration,
+    last_seen: Duration,
+    /// Since when it is unknown whether the child works.
+    doubt_since: Option<Duration>,
+    /// Whether etcd has stalled meanwhile, which affects all replicas.
+    etcd_stalled: bool,
+    /// Whether the last /livez was late.
+    child_is_slow: bool,
+}
+
+impl ApiServerHealth {
+    pub(crate) fn observe(&mut self, seen: Observation, now: Duration) -> Decision {
+        self.pass_time(now);
+        let may_probe = match seen {
+            Observation::Poll { is_busy } => {
+                self.is_busy = is_busy;
+                now >= self.next_probe
+            }
+            Observation::Response(response) => {
+                self.record(response, now);
+                // A doubt does not wait for the next poll, if the failed probe has used up the interval.
+                self.doubt(now).is_some() && self.latest.is_some_and(|(_, at)| now >= at + PROBE_INTERVAL)
+            }
+            Observation::Replica { found } => {
+                self.has_replacement = found;
+                self.next_search = now + if found { PROBE_INTERVAL / 2 } else { SLOW_FOR };
+                false
+            }
+            Observation::Waited { etcd_stalls } => {
+                self.trouble.iter_mut().for_each(|it| it.etcd_stalled |= etcd_stalls);
+                false
+            }
+        };
+        let probe = (may_probe && !self.is_probing).then(|| self.choose_probe(now));
+        self.decide(probe, now)
+    }
+
+    fn pass_time(&mut self, now: Duration) {
+        // A longer pause of the supervisor says nothing about the child.
+        let elapsed = now.saturating_sub(std::mem::replace(&mut self.observed_at, now)).min(2 * POLL_WAIT);
+        if let Some(since) = self.waiting_since.filter(|_| self.waited(now) >= LATE_AFTER) {
+            self.begin_doubt(since, now);
+        }
+        let responds = self.waited(now) < STALL;
+        let is_slow = if responds { self.trouble.is_some_and(|it| it.child_is_slow) } else { self.is_busy };
+        self.overload.pass_time(elapsed, is_slow && self.was_ready());
+        self.storage.pass_time(elapsed, responds);
+    }
+
+    fn begin_doubt(&mut self, since: Duration, now: Duration) {
+        let new =
+            Trouble { since, last_seen: now, doubt_since: None, etcd_stalled: false, child_is_slow: false };
+        let trouble = self.trouble.get_or_insert(new);
+        trouble.last_seen = now;
+        trouble.doubt_since.get_or_insert(since);
+    }
+
+    fn record(&mut self, response: HealthResponse, now: Duration) {
+        self.is_probing = false;
+        let Some((probe, sent)) = self.latest.filter(|_| response != HealthResponse::TimedOut) else {
+            return;
+        };
+        self.waiting_since = None;
+        let (is_late, was_ready) = (now >= sent + LATE_AFTER, self.was_ready());
+        match probe {
+            _ if matches!(response, HealthResponse::Unreachable(_)) => self.checks = Checks::Fail(response),
+            Probe::Readyz => {
+                self.storage.record_checks(response == HealthResponse::Healthy && !is_late);
+                let is_confirmed = self.storage.read_failed()
+                    || matches!(self.checks, Checks::EtcdFails { is_confirmed: true, .. });
+                self.checks = match response {
+                    HealthResponse::Healthy => Checks::Pass,
+                    _ if was_ready && checks::only_etcd_fails(&response) => {
+                        Checks::EtcdFails { response, is_confirmed }
+                    }
+                    _ => Checks::Fail(response),
+                };
+            }
+            Probe::Object => {
+                // A tenant can delete the object, and an adopted API server can deny the request.
+                self.storage.record_read(!matches!(response, HealthResponse::Other(500..)));
+                let has_read = matches!(response, HealthResponse::Healthy | HealthResponse::Other(404));
+                if let Checks::EtcdFails { response, is_confirmed } = &mut self.checks {
+                    *is_confirmed = true;
+                    if has_read && !checks::another_etcd_fails(response) {
+                        self.checks = Checks::Pass;
+                    }
+                }
+            }
+            Probe::Livez => {
+                self.livez_failure = checks::liveness_failure(&response);
+                self.trouble.iter_mut().for_each(|it| it.child_is_slow = is_late);
+            }
+        }
+        if self.checks == Checks::Pass && !was_ready {
+            // A start is no trouble, and fails checks of /livez too.
+            (self.trouble, self.livez_failure) = (None, None);
+        }
+        if self.checks != Checks::Pass || self.storage.read_failed() || self.livez_failure.is_some() {
+            self.begin_doubt(sent, now);
+        } else if let Some(trouble) = &mut self.trouble {
+            trouble.doubt_since = None;
+            // A slow child gets a pause, so it receives fewer requests than a healthy one.
+            self.next_probe = if is_late { now + PROBE_INTERVAL } else { now };
+            self.trouble.take_if(|it| probe != Probe::Livez && now >= it.last_seen + SLOW_FOR);
+        }
+    }
+
+    /// Takes turns in the order /readyz, object, /livez, and skips the rare probes unless they are due.
+    fn choose_probe(&mut self, now: Duration) -> Probe {
+        let read_is_due = self.was_ready()
+            && (now >= self.next_object || self.checks != Checks::Pass || self.storage.read_failed());
+        let livez_interval = if self.has_lasting_trouble(now) { SPARE_INTERVAL } else { LIVEZ_INTERVAL };
+        let probe = match self.latest {
+            Some((Probe::Readyz, _)) if read_is_due => {
+                self.next_object = now + SPARE_INTERVAL;
+                Probe::Object
+            }
+            Some((Probe::Readyz | Probe::Object, _)) if now >= self.last_livez + livez_interval => {
+                self.last_livez = now;
+                Probe::Livez
+            }
+            _ => Probe::Readyz,
+        };
+        (self.latest, self.is_probing) = (Some((probe, now)), true);
+        self.waiting_since.get_or_insert(now);
+        probe
+    }
+
+    fn decide(&mut self, probe: Option<Probe>, now: Duration) -> Decision {
+        let (failure, doubt) = (self.failure(now), self.doubt(now));
+        let in_election = self.trouble.is_some_and(|it| it.etcd_stalled) && doubt < Some(ELECTION);
+        // A slow replica is better than one that cannot read, because it may be slow from having all clients.
+        let better = match doubt {
+            _ if failure.is_some() => None,
+            _ if self.storage.is_failing() => Some(Serving::InDoubt),
+            Some(_) if !in_election => Some(Serving::Promptly),
+            _ => None,
+        };
+        self.has_replacement &= better.is_some();
+        let leaves = match doubt {
+            _ if !self.has_replacement => None,
+            _ if self.storage.is_failing() => Some(format!("the API server {CANNOT_READ}")),
+            Some(time) if time >= POLL_WAIT => {
+                Some("its probes are late or fail, and another replica's pass".into())
+            }
+            _ => None,
+        };
+        let serving = if failure.is_some() { Serving::No } else { self.serving(now) };
+        let ready = failure.or(leaves).map_or(ProbeOutcome::Passed, ProbeOutcome::Failed);
+        let faults = [
+            (Fault::CannotRead, self.storage.is_failing()),
+            (Fault::Overloaded, self.overload.is_reported()),
+            // The last API server stays ready while it is frozen, so nothing else would report it.
+            (Fault::Unresponsive, ready.passed() && self.waited(now) >= STALL + SLOW_FOR),
+        ];
+        Decision {
+            serving,
+            ready,
+            alive: self.liveness_failure(now).map_or(ProbeOutcome::Passed, ProbeOutcome::Failed),
+            fault: faults.into_iter().find_map(|(fault, holds)| holds.then_some(fault)),
+            restart: self.has_replacement && self.storage.is_restart_due(),
+            probe,
+            find_replica: better.filter(|_| now >= self.next_search),
+        }
+    }
+
+    /// Returns why the child is unready, whatever the other replicas do.
+    fn failure(&self, now: Duration) -> Option<String> {
+        match &self.checks {
+            Checks::NotProbed => Some("not probed yet".to_owned()),
+            Checks::Fail(response) => Some(response.to_string()),
+            Checks::EtcdFails { response, is_confirmed: true } if self.has_lost_etcd(now) => {
+                Some(response.to_string())
+            }
+            Checks::Pass | Checks::EtcdFails { .. } => self.livez_failure.clone(),
+        }
+    }
+
+    /// If reads were already slow before they failed, their timeouts are weaker evidence.
+    fn has_lost_etcd(&self, now: Duration) -> bool {
+        let since = self.trouble.and_then(|it| it.doubt_since);
+        since.is_some_and(|at| now >= at + if self.has_lasting_trouble(at) { 3 * ELECTION } else { ELECTION })
+    }
+
+    fn serving(&self, now: Duration) -> Serving {
+        match self.doubt(now) {
+            _ if self.storage.is_suspect() => Serving::No,
+            // A frozen child does no work, and one that has lost etcd fails /readyz after 2 s.
+            Some(_) if self.is_busy && self.waited(now) >= 2 * POLL_WAIT => Serving::Slowly,
+            Some(_) if self.waited(now) >= STALL => Serving::No,
+            Some(_) => Serving::InDoubt,
+            None if self.trouble.is_some() => Serving::Slowly,
+            None => Serving::Promptly,
+        }
+    }
+
+    /// A wait for etcd does not count. A restart would not repair etcd, and all replicas would restart.
+    fn liveness_failure(&self, now: Duration) -> Option<String> {
+        let limit = if matches!(self.latest, Some((Probe::Object, _))) { STALL } else { POLL_WAIT };
+        match &self.checks {
+            _ if self.waited(now) >= limit => Some("its probe is overdue".to_owned()),
+            Checks::Fail(HealthResponse::Unreachable(why)) => Some(why.clone()),
+            _ => self.livez_failure.clone(),
+        }
+    }
+
+    /// Returns whether reads have failed for a while, and still do.
+    pub(crate) fn cannot_read(&self) -> bool {
+        self.storage.is_failing() && self.storage.read_failed()
+    }
+
+    /// Returns whether /readyz has passed, and no check other than etcd's has failed since.
+    fn was_ready(&self) -> bool {
+        matches!(self.checks, Checks::Pass | Checks::EtcdFails { .. })
+    }
+
+    fn has_lasting_trouble(&self, at: Duration) -> bool {
+        self.trouble.is_some_and(|it| at >= it.since + ELECTION)
+    }
+
+    fn doubt(&self, now: Duration) -> Option<Duration> {
+        Some(now.saturating_sub(self.trouble?.doubt_since?))
+    }
+
+    fn waited(&self, now: Duration) -> Duration {
+        self.waiting_since.map_or(Duration::ZERO, |since| now.saturating_sub(since))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,147 @@
+//! Sends the probes that the health decision asks for, and publishes its results.
+
+use std::cell::RefCell;
+use std::pin::pin;
+use std::rc::Rc;
+
+use base_names::Serving;
+use base_names::timings::health::{LATE_AFTER, POLL_WAIT};
+use futures_util::future::{Fuse, FusedFuture as _, FutureExt as _, OptionFuture};
+use net::health::{Problem, Reason, StatusRegistry};
+use supervisor_runtime::lifecycle::Health;
+use supervisor_runtime::probes::health::HealthResponse;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::apiserver::health::decision::{ApiServerHealth, CANNOT_READ, Decision, Fault, Observation, Probe};
+
+const CHECK: &str = "health";
+
+/// The I/O of the health decision. The table of faults replaces it with scripted responses.
+pub(crate) trait Surroundings: 'static {
+    async fn probe(&self, probe: Probe) -> HealthResponse;
+    /// Returns whether another replica serves at least as well as `least`.
+    async fn find_replica(&self, least: Serving) -> bool;
+    fn etcd_stalls(&self) -> bool;
+    fn restart(&self, why: &str);
+    /// Describes the source of most requests, if it is known.
+    fn main_client(&self) -> Option<String>;
+}
+
+/// The probes of one kube-apiserver process. Dropping it cancels the open probe.
+#[derive(Debug)]
+pub(crate) struct Probes<S> {
+    surroundings: Rc<S>,
+    registry: StatusRegistry,
+    began: Instant,
+    health: RefCell<ApiServerHealth>,
+    /// The open probe. It outlasts the poll that has sent it.
+    open: RefCell<Option<AbortOnDropHandle<(Probe, HealthResponse)>>>,
+}
+
+impl<S: Surroundings> Probes<S> {
+    pub(crate) fn new(surroundings: S, registry: StatusRegistry) -> Self {
+        let (surroundings, began) = (Rc::new(surroundings), Instant::now());
+        Self { surroundings, registry, began, health: RefCell::default(), open: RefCell::default() }
+    }
+
+    /// Polls the child for at most [`POLL_WAIT`]. Also returns the response of /readyz, if one has arrived.
+    /// Must be called in a `LocalSet`.
+    pub(crate) async fn poll(&self) -> (Health, Option<HealthResponse>) {
+        let mut decision = self.observe(Observation::Poll { is_busy: self.registry.signals().busy });
+        let (began, mut readyz) = (Instant::now(), None);
+        let mut search = pin!(Fuse::terminated());
+        for deadline in [began + LATE_AFTER, began + POLL_WAIT] {
+            while self.is_probing() || decision.find_replica.is_some() {
+                if let Some(least) = decision.find_replica.filter(|_| search.is_terminated()) {
+                    search.set(Box::pin(self.surroundings.find_replica(least)).fuse());
+                }
+                let seen = tokio::select! {
+                    biased;
+                    Some((probe, response)) = self.response() => {
+                        readyz = (probe == Probe::Readyz).then(|| response.clone()).or(readyz);
+                        Observation::Response(response)
+                    }
+                    found = &mut search => Observation::Replica { found },
+                    () = sleep_until(deadline) => break,
+                };
+                decision = self.observe(seen);
+            }
+            decision = self.observe(Observation::Waited { etcd_stalls: self.surroundings.etcd_stalls() });
+        }
+        if !search.is_terminated() {
+            decision = self.observe(Observation::Replica { found: false });
+        }
+        (Health { alive: decision.alive, ready: decision.ready }, readyz)
+    }
+
+    /// Returns whether the child has failed to read objects for a while, and still does.
+    pub(crate) fn cannot_read(&self) -> bool {
+        self.health.borrow().cannot_read()
+    }
+
+    fn observe(&self, seen: Observation) -> Decision {
+        let decision = self.health.borrow_mut().observe(seen, self.began.elapsed());
+        self.registry.signal(|it| it.serving = Some(decision.serving));
+        self.registry.problem(CHECK, decision.fault.map(|it| self.problem(it)));
+        if decision.restart {
+            self.surroundings.restart(&format!("the API server {CANNOT_READ}"));
+        }
+        if let Some(probe) = decision.probe {
+            let surroundings = Rc::clone(&self.surroundings);
+            let task = tokio::task::spawn_local(async move { (probe, surroundings.probe(probe).await) });
+            self.open.replace(Some(AbortOnDropHandle::new(task)));
+        }
+        decision
+    }
+
+    fn is_probing(&self) -> bool {
+        self.open.borrow().is_some()
+    }
+
+    /// Waits for the open probe, if there is one. Cancel-safe.
+    async fn response(&self) -> Option<(Probe, HealthResponse)> {
+        let poll = |context: &mut std::task::Context<'_>| {
+            OptionFuture::from(self.open.borrow_mut().as_mut()).poll_unpin(context)
+        };
+        let result = std::future::poll_fn(poll).await;
+        self.open.take();
+        result?.ok()
+    }
+
+    fn problem(&self, fault: Fault) -> Problem {
+        match fault {
+            Fault::CannotRead => Problem::new(
+                Reason::APIServerStorageFailing,
+                format!("{} {CANNOT_READ}", self.registry.document().name),
+                "check the network from etcd to this API server for a wrong MTU or lost packets, and the API \
+                 server's log; if the network works, restart the API server",
+            ),
+            Fault::Overloaded => {
+                let cause = match self.surroundings.main_client() {
+                    Some(client) => format!("most requests come from {client}"),
+                    None => "it has too many requests for its CPU time or memory".to_owned(),
+                };
+                Problem::new(
+                    Reason::APIServerOverloaded,
+                    format!("the API server is overloaded and responds slowly: {cause}"),
+                    "reduce the load, or raise the CPU and memory in apiServer.resources, or apiServer.replicas; \
+                     if apiServer.extraEnv sets GOMAXPROCS, raise that too; if lists cause the load, limit \
+                     them with apiServer.listConcurrencyShares",
+                )
+            }
+            Fault::Unresponsive => Problem::new(
+                Reason::InstanceNotReady,
+                "the API server has not responded for several seconds",
+                "if this lasts, its supervisor restarts it",
+            ),
+        }
+    }
+}
+
+impl<S> Drop for Probes<S> {
+    fn drop(&mut self) {
+        self.registry.signal(|it| it.serving = None);
+        self.registry.problem(CHECK, None);
+    }
+}

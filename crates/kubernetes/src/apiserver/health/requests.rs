@@ -1,0 +1,69 @@
+//! The requests with which a supervisor learns about its API server and the other replicas.
+
+use base_names::Serving;
+use base_names::timings::health::{LATE_AFTER, READ_TIMEOUT};
+use net::health::HealthClient;
+use net::proxy::ProxyWatch;
+use supervisor_runtime::Context;
+use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
+use tokio::time::Instant;
+
+use crate::apiserver::etcd_read::{EtcdQuorum, EtcdReader};
+use crate::apiserver::flow_control::MainClient;
+use crate::apiserver::health::decision::Probe;
+use crate::apiserver::health::probes::Surroundings;
+
+/// kube-apiserver maintains this ConfigMap. With two CA certificates, it needs more than one packet.
+const OBJECT_PATH: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
+
+/// The real [`Surroundings`].
+#[derive(Debug)]
+pub(crate) struct Requests {
+    /// Has the child's URL without a path.
+    pub(crate) child: HealthProbe,
+    pub(crate) etcd: EtcdQuorum,
+    pub(crate) etcd_reader: EtcdReader,
+    pub(crate) supervisors: HealthClient,
+    pub(crate) main_client: MainClient,
+    pub(crate) context: Context,
+}
+
+impl Surroundings for Requests {
+    async fn probe(&self, probe: Probe) -> HealthResponse {
+        let sets_timeout = |it: &String| it.replace('_', "-").starts_with("--etcd-readycheck-timeout");
+        // The checks `etcd` and `etcd-readiness` send the same read, so one is enough. The latter reuses its
+        // result for half of its timeout, which would hide a lost etcd if the operator has raised that.
+        let path = match probe {
+            Probe::Readyz if self.context.child.extra_arguments.iter().any(sets_timeout) => {
+                &format!("/readyz?exclude=etcd-readiness&timeout={READ_TIMEOUT:?}")
+            }
+            Probe::Readyz => "/readyz?exclude=etcd",
+            Probe::Object => &format!("{OBJECT_PATH}?timeout={READ_TIMEOUT:?}"),
+            Probe::Livez => "/livez?exclude=etcd",
+        };
+        let (response, answered) = (self.child.get(path).await, Instant::now());
+        // An adopted API server can deny the object. A late read of our own then shows that etcd is only slow.
+        let etcd_is_slow = probe == Probe::Object
+            && (response.is_denied() || response == HealthResponse::Other(401))
+            && Box::pin(self.etcd_reader.read(&self.etcd)).await.is_ok()
+            && answered.elapsed() >= LATE_AFTER;
+        if etcd_is_slow { HealthResponse::Healthy } else { response }
+    }
+
+    async fn find_replica(&self, least: Serving) -> bool {
+        let urls = self.context.replicas.health_urls().await.unwrap_or_default();
+        self.supervisors.any(urls, |it| it.serves(least)).await
+    }
+
+    fn etcd_stalls(&self) -> bool {
+        self.etcd.proxy.as_ref().is_some_and(ProxyWatch::is_stalled)
+    }
+
+    fn restart(&self, why: &str) {
+        self.context.restart_requester.request(why);
+    }
+
+    fn main_client(&self) -> Option<String> {
+        self.main_client.borrow().clone()
+    }
+}

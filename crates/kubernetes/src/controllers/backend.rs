@@ -1,0 +1,171 @@
+//! Decides whether a controller can use an API server (`docs/design/supervisors.md#proxy`). Times are measured
+//! from any fixed point. No I/O.
+//!
+//! The API server's supervisor knows its health. The controller's own probe tests only its certificate and
+//! its path, unless that supervisor is unreachable or has stopped probing.
+
+use std::time::Duration;
+
+use base_names::Component;
+use net::health::{State, StatusDocument};
+use net::proxy::BackendState;
+use supervisor_runtime::probes::health::HealthResponse;
+
+/// The interval of the own probe, and of attempts to reach a supervisor that a firewall may hide.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(20);
+
+/// What a supervisor says about its API server.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+enum Report {
+    #[default]
+    Missing,
+    /// The child is shutting down, so its supervisor does not notice if it freezes.
+    Stopping,
+    Known(BackendState),
+}
+
+/// How long a probe waits for a response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wait {
+    /// The response decides, so the backend is late while it is missing.
+    UntilAnswered,
+    /// A missing response does not count against the backend.
+    Briefly,
+}
+
+/// One API server, as a controller sees it.
+#[derive(Debug, Default)]
+pub(crate) struct ApiServerView {
+    report: Report,
+    next_status: Duration,
+    /// The last response to the own probe.
+    own: Option<HealthResponse>,
+    next_own_probe: Duration,
+}
+
+impl ApiServerView {
+    /// Records that one of the child's connections has failed.
+    pub(crate) fn connection_failed(&mut self) {
+        self.next_own_probe = Duration::ZERO;
+    }
+
+    /// Returns whether to read the supervisor's status, which is the first step of a probe.
+    pub(crate) fn status_request(&self, now: Duration) -> Option<Wait> {
+        match self.report {
+            Report::Missing if now < self.next_status && self.own == Some(HealthResponse::Healthy) => None,
+            Report::Missing => Some(Wait::Briefly),
+            Report::Stopping | Report::Known(_) => Some(Wait::UntilAnswered),
+        }
+    }
+
+    pub(crate) fn record_status(&mut self, status: Option<&StatusDocument>, now: Duration) {
+        self.next_status = now + RECHECK_INTERVAL;
+        // A Pod's former address may belong to another component by now.
+        let status = status.filter(|it| it.component == Component::KubeApiserver && it.signals.are_known());
+        self.report = status.map_or(Report::Missing, |it| match it.state {
+            State::Draining | State::Restarting if it.pid.is_some() => Report::Stopping,
+            State::Running if it.is_responsive() => Report::Known(BackendState::Serving),
+            State::Running if it.is_working() => Report::Known(BackendState::Slow),
+            State::Running => {
+                Report::Known(BackendState::Unresponsive("it fails its supervisor's probes".into()))
+            }
+            // A starting API server passes /readyz before its admission policies work.
+            state => Report::Known(BackendState::NotServing(format!("its state is {state}"))),
+        });
+    }
+
+    /// Returns whether to request /readyz, which is the second step of a probe.
+    pub(crate) fn own_request(&self, now: Duration) -> Option<Wait> {
+        // Flow control can queue the request, so a healthy API server need not respond.
+        match &self.report {
+            Report::Missing | Report::Stopping => Some(Wait::UntilAnswered),
+            Report::Known(BackendState::Serving | BackendState::Slow) => {
+                (now >= self.next_own_probe || self.access_failure().is_some()).then_some(Wait::Briefly)
+            }
+            Report::Known(_) => None,
+        }
+    }
+
+    pub(crate) fn record_own(&mut self, response: HealthResponse, now: Duration) {
+        (self.own, self.next_own_probe) = (Some(response), now + RECHECK_INTERVAL);
+    }
+
+    pub(crate) fn state(&self) -> BackendState {
+        match (&self.report, self.own.as_ref().unwrap_or(&HealthResponse::TimedOut)) {
+            (Report::Known(state @ BackendState::NotServing(_)), _) => state.clone(),
+            (Report::Known(state), _) => self.access_failure().unwrap_or_else(|| state.clone()),
+            (Report::Missing, HealthResponse::Healthy) => BackendState::Serving,
+            // It closes its port before it has finished its requests.
+            (Report::Stopping, HealthResponse::Healthy | HealthResponse::Unreachable(_)) => {
+                BackendState::NotServing("it is stopping".into())
+            }
+            // Without etcd, its watches stay open and get no events.
+            (_, own @ HealthResponse::Failing(checks)) if checks.iter().any(|it| it.starts_with("etcd")) => {
+                BackendState::Unresponsive(own.to_string())
+            }
+            (_, own @ HealthResponse::TimedOut) => BackendState::Unresponsive(own.to_string()),
+            (_, own) => self.access_failure().unwrap_or_else(|| BackendState::NotServing(own.to_string())),
+        }
+    }
+
+    /// A 401 can come from a wrong clock. Such a server keeps its watches open, so it must be disconnected.
+    fn access_failure(&self) -> Option<BackendState> {
+        let fails =
+            |it: &&HealthResponse| matches!(it, HealthResponse::Unreachable(_) | HealthResponse::Other(401));
+        self.own.as_ref().filter(fails).map(|it| BackendState::Unresponsive(it.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base_names::Serving;
+    use net::health::{ProbeOutcome, StatusRegistry};
+
+    use super::*;
+
+    fn view(supervisor: Option<(State, Serving)>, own: HealthResponse) -> ApiServerView {
+        let status = supervisor.map(|(state, serving)| {
+            let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
+            registry.child(Some(1));
+            registry.readiness(ProbeOutcome::Passed);
+            registry.enter(state, "test");
+            registry.signal(|it| it.serving = Some(serving));
+            registry.document()
+        });
+        let mut view = ApiServerView::default();
+        view.record_status(status.as_ref(), Duration::ZERO);
+        view.record_own(own, Duration::ZERO);
+        view
+    }
+
+    #[test]
+    fn the_supervisor_decides_about_health_and_the_own_probe_about_access() {
+        use HealthResponse::{Failing, Healthy, Other, TimedOut, Unreachable};
+        let running = |serving| Some((State::Running, serving));
+        for (supervisor, own, expected) in [
+            (running(Serving::Promptly), Other(403), "Serving"),
+            (running(Serving::Promptly), TimedOut, "Serving"),
+            (running(Serving::Promptly), Other(401), "Unresponsive"),
+            (running(Serving::Promptly), Unreachable("blocked".into()), "Unresponsive"),
+            (running(Serving::Slowly), TimedOut, "Slow"),
+            (running(Serving::No), Healthy, "Unresponsive"),
+            (Some((State::Starting, Serving::Promptly)), Healthy, "NotServing"),
+            (Some((State::Draining, Serving::Promptly)), Healthy, "NotServing"),
+            (Some((State::Draining, Serving::Promptly)), TimedOut, "Unresponsive"),
+            (Some((State::Draining, Serving::Promptly)), Unreachable("refused".into()), "NotServing"),
+            (None, Healthy, "Serving"),
+            (None, Other(429), "NotServing"),
+            (None, Failing(vec!["shutdown".into()]), "NotServing"),
+            (None, Failing(vec!["etcd".into()]), "Unresponsive"),
+        ] {
+            let view = view(supervisor, own);
+            assert!(format!("{:?}", view.state()).starts_with(expected), "{view:?}");
+        }
+    }
+
+    #[test]
+    fn nothing_connects_to_a_sleeping_api_server() {
+        let asleep = view(Some((State::Asleep, Serving::Promptly)), HealthResponse::Healthy);
+        assert_eq!(asleep.own_request(Duration::MAX), None);
+    }
+}

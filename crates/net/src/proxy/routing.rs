@@ -1,0 +1,67 @@
+//! The inputs and the result of a proxy's decision. No I/O.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// The result of probing a backend.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackendState {
+    /// The backend is serving.
+    Serving,
+    /// The backend is serving, and has reported that it is slow.
+    Slow,
+    /// The backend is serving, and the other backends only forward requests to it.
+    Leader,
+    /// The backend responds, but is not serving for the given reason.
+    NotServing(String),
+    /// The backend does not respond. Contains the error.
+    Unresponsive(String),
+}
+
+impl BackendState {
+    pub(crate) fn serves(&self) -> bool {
+        matches!(self, Self::Serving | Self::Slow | Self::Leader)
+    }
+}
+
+/// How long a backend may fail before its open connections are closed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DisconnectAfter {
+    /// The timeout for an unresponsive backend.
+    pub unresponsive: Duration,
+    /// The timeout for a backend that is not serving. Use `None` if draining backends report this.
+    pub not_serving: Option<Duration>,
+    /// The idle timeout for connections to a backend that rejects new connections. Use `None` if
+    /// its last requests may take long.
+    pub terminating: Option<Duration>,
+}
+
+/// Where new connections go, and which open connections are closed.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Routing {
+    /// The backends that new connections may use.
+    pub usable: Vec<SocketAddr>,
+    /// The usable backend that new connections should prefer.
+    pub preference: Preference,
+    /// The backends whose open connections are closed.
+    pub lost: Vec<SocketAddr>,
+    /// The backends whose requests may take longer than [`DisconnectAfter::terminating`].
+    pub slow_to_drain: Vec<SocketAddr>,
+    /// Whether the usable backends are known to be serving, rather than a last resort. This may be
+    /// the only field that changes when the first backend starts serving, and waiters depend on it.
+    pub serving: bool,
+    /// Whether requests may be waiting for a backend: one that is in use fails, or its probe is late.
+    pub stalled: bool,
+}
+
+/// The preferred backend for a new connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Preference {
+    /// All usable backends are equal.
+    #[default]
+    Any,
+    /// The current leader.
+    Leader(SocketAddr),
+    /// Wait for the next leader. Followers might forward requests to the leader that is gone.
+    NextLeader,
+}
