@@ -14,4 +14,6 @@ pub mod controllers;
 pub mod eviction;
 pub mod konnectivity;
 
+#[cfg(test)]
+mod faults;
 mod memory;

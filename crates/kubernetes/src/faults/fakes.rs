@@ -1,0 +1,142 @@
+//! Fakes of etcd, kube-apiserver and their connections. They only respond as late as the script says.
+
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use base_names::Component;
+use net::health::{StatusDocument, StatusRegistry};
+use supervisor_runtime::probes::health::HealthResponse;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The resolution of the simulation.
+pub(super) const STEP: Duration = Duration::from_millis(50);
+pub(super) const FROZEN: f64 = f64::INFINITY;
+pub(super) const HEALTHY: Situation = Situation {
+    members: [0.0; 3],
+    leader: Some(0),
+    api_servers: [0.0; 2],
+    cannot_read: [false; 2],
+    supervisors: 0.0,
+};
+
+/// The numbers are mean delays in seconds. Each response takes 0.5 to 1.5 times as long.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Situation {
+    pub(super) members: [f64; 3],
+    pub(super) leader: Option<usize>,
+    pub(super) api_servers: [f64; 2],
+    pub(super) cannot_read: [bool; 2],
+    pub(super) supervisors: f64,
+}
+
+/// What the health checks do to the children.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Event {
+    ApiServerProbe,
+    EtcdProbe,
+    Handshake,
+    Restart(usize),
+    /// A proxy has closed the connection of this client.
+    Closed(usize),
+}
+
+/// The index of the controller among the clients. The API servers come first.
+pub(super) const CONTROLLER: usize = 2;
+
+pub(super) struct Fakes {
+    script: Box<dyn Fn(f64) -> Situation>,
+    fault_at: Instant,
+    random: Cell<u32>,
+    pub(super) registries: [StatusRegistry; 2],
+    /// The backend to which each client is connected.
+    pub(super) connections: [Cell<Option<usize>>; 3],
+    pub(super) is_alive: [Cell<bool>; 2],
+    pub(super) events: RefCell<Vec<(f64, Event)>>,
+}
+
+pub(super) fn address(backend: usize) -> SocketAddr {
+    SocketAddr::from(([10, 0, 0, 1], u16::try_from(backend).unwrap()))
+}
+
+impl Fakes {
+    pub(super) fn new(script: impl Fn(f64) -> Situation + 'static, fault_at: Instant, seed: u32) -> Self {
+        Self {
+            script: Box::new(script),
+            fault_at,
+            random: Cell::new(seed),
+            registries: ["0", "1"].map(|name| StatusRegistry::new(name, Component::KubeApiserver, "0")),
+            connections: Default::default(),
+            is_alive: Default::default(),
+            events: RefCell::default(),
+        }
+    }
+
+    /// Returns the seconds since the start of the fault, which are negative before it.
+    pub(super) fn time(&self) -> f64 {
+        self.fault_at.elapsed().as_secs_f64() - (self.fault_at - Instant::now()).as_secs_f64()
+    }
+
+    pub(super) fn situation(&self) -> Situation {
+        if self.time() < 0.0 { HEALTHY } else { (self.script)(self.time()) }
+    }
+
+    pub(super) fn record(&self, event: Event) {
+        self.events.borrow_mut().push((self.time(), event));
+    }
+
+    /// Waits until the delay is finite, and then for that time.
+    pub(super) async fn delay(&self, of: impl Fn(Situation) -> f64) {
+        while of(self.situation()).is_infinite() {
+            sleep(STEP).await;
+        }
+        self.random.update(|it| it.wrapping_mul(1_664_525).wrapping_add(1_013_904_223));
+        let factor = 0.5 + f64::from(self.random.get()) / f64::from(u32::MAX);
+        sleep(Duration::from_secs_f64(0.002 + of(self.situation()) * factor)).await;
+    }
+
+    /// Returns whether a linearizable read succeeds within `seconds`. It follows a client that reconnects.
+    pub(super) async fn read(&self, member: impl Fn() -> Option<usize>, seconds: u64) -> bool {
+        let delay = |it: Situation| it.leader.and(member()).map_or(FROZEN, |member| it.members[member]);
+        timeout(Duration::from_secs(seconds), self.delay(delay)).await.is_ok()
+    }
+
+    pub(super) async fn livez(&self, server: usize) -> HealthResponse {
+        self.delay(|it| it.api_servers[server]).await;
+        HealthResponse::Healthy
+    }
+
+    pub(super) async fn readyz(&self, server: usize) -> HealthResponse {
+        self.livez(server).await;
+        let has_read = self.read(|| self.connections[server].get(), 2).await;
+        if has_read { HealthResponse::Healthy } else { HealthResponse::Failing(vec!["etcd".to_owned()]) }
+    }
+
+    pub(super) async fn object(&self, server: usize) -> HealthResponse {
+        self.livez(server).await;
+        let member = || self.connections[server].get().filter(|_| !self.situation().cannot_read[server]);
+        if self.read(member, 5).await { HealthResponse::Healthy } else { HealthResponse::Other(504) }
+    }
+
+    pub(super) async fn status(&self, server: usize) -> StatusDocument {
+        self.delay(|it| it.supervisors).await;
+        self.registries[server].document()
+    }
+
+    /// Counts a health request to an API server. If it is canceled or times out, it loses its connection.
+    pub(super) async fn probe(
+        &self,
+        limit: Duration,
+        request: impl Future<Output = HealthResponse>,
+    ) -> HealthResponse {
+        struct Open<'a>(Option<&'a Fakes>);
+        impl Drop for Open<'_> {
+            fn drop(&mut self) {
+                self.0.inspect(|it| it.record(Event::Handshake));
+            }
+        }
+        self.record(Event::ApiServerProbe);
+        let mut open = Open(Some(self));
+        timeout(limit, request).await.inspect(|_| open.0 = None).unwrap_or(HealthResponse::TimedOut)
+    }
+}

@@ -1,0 +1,172 @@
+//! Connects the real decisions and their drivers to the fakes.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base_names::Serving;
+use base_names::timings::LeaseTimings;
+use base_names::timings::health::{PROBE_INTERVAL, READ_TIMEOUT};
+use futures_util::future::{FutureExt as _, LocalBoxFuture};
+use net::health::State;
+use net::proxy::{BackendState, Backends, LookupError, Monitor, Preference, ProxyWatch, Resolved};
+use supervisor_runtime::lifecycle::Timings;
+use supervisor_runtime::probes::health::HealthResponse;
+use tokio::task::spawn_local;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::apiserver::etcd_proxy;
+use crate::apiserver::health::decision::Probe;
+use crate::apiserver::health::probes::{Probes, Surroundings};
+use crate::controllers::backend::ApiServerView;
+use crate::controllers::proxy;
+use crate::faults::fakes::{CONTROLLER, Event, Fakes, STEP, address};
+
+/// `offset` shifts the polls of the first API server against the other processes.
+pub(super) fn start(fakes: &Rc<Fakes>, offset: Duration) {
+    for (server, offset) in [offset, Duration::ZERO].into_iter().enumerate() {
+        let monitor =
+            Monitor::start("member", Members(Rc::clone(fakes)), etcd_proxy::DISCONNECT_AFTER, |_| {});
+        spawn_local(supervise(ApiServer { fakes: Rc::clone(fakes), server, etcd: monitor.watch() }, offset));
+        spawn_local(client(Rc::clone(fakes), server, monitor));
+    }
+    let backends = ApiServers(Rc::clone(fakes), Instant::now());
+    let monitor = Monitor::start("API server", backends, proxy::DISCONNECT_AFTER, |_| {});
+    spawn_local(client(Rc::clone(fakes), CONTROLLER, monitor));
+}
+
+/// Polls an API server as the lifecycle does.
+async fn supervise(surroundings: ApiServer, offset: Duration) {
+    let (fakes, server) = (Rc::clone(&surroundings.fakes), surroundings.server);
+    let registry = &fakes.registries[server];
+    let probes = Probes::new(surroundings, registry.clone());
+    registry.enter(State::Running, "ready");
+    sleep(offset).await;
+    loop {
+        let pause = sleep(PROBE_INTERVAL);
+        let (health, _) = timeout(Timings::default().probe_timeout, probes.poll()).await.unwrap();
+        fakes.delay(|it| it.supervisors).await;
+        let is_runnable = fakes.situation().api_servers[server].is_normal();
+        registry.signal(|it| it.busy = is_runnable && !health.alive.passed());
+        fakes.is_alive[server].set(health.alive.passed());
+        registry.readiness(health.ready);
+        pause.await;
+    }
+}
+
+/// Keeps a child's connection open, and sends requests at the rate of its Lease renewals.
+async fn client(fakes: Rc<Fakes>, client: usize, mut monitor: Monitor) {
+    sleep(if client == CONTROLLER { 15 * PROBE_INTERVAL } else { STEP }).await;
+    loop {
+        let routing =
+            monitor.routing.wait_for(|it| it.preference != Preference::NextLeader).await.unwrap().clone();
+        let chosen = if let Preference::Leader(it) = routing.preference { it } else { routing.usable[0] };
+        let (backend, last_received) = (usize::from(chosen.port()), monitor.usage.connected(chosen));
+        fakes.connections[client].set(Some(backend));
+        let request = || {
+            let (fakes, last_received) = (Rc::clone(&fakes), Rc::downgrade(&last_received));
+            spawn_local(async move {
+                let member =
+                    || if client == CONTROLLER { fakes.connections[backend].get() } else { Some(backend) };
+                if client == CONTROLLER {
+                    fakes.livez(backend).await;
+                }
+                fakes.read(member, 60).await;
+                last_received.upgrade().inspect(|it| it.set(Instant::now()));
+            })
+        };
+        // An API server forwards the requests of four controllers.
+        let pause = LeaseTimings::UPSTREAM.retry_period / if client == CONTROLLER { 1 } else { 4 };
+        while timeout(pause, monitor.routing.wait_for(|it| it.lost.contains(&chosen))).await.is_err() {
+            request();
+        }
+        fakes.connections[client].take();
+        fakes.record(Event::Closed(client));
+    }
+}
+
+fn resolved(count: usize) -> Resolved<usize> {
+    Resolved { replicas: (0..count).map(|it| (address(it), it)).collect(), unanswered: Vec::new() }
+}
+
+struct Members(Rc<Fakes>);
+
+impl Backends for Members {
+    type Backend = usize;
+    type Connection = ();
+
+    async fn resolve(&self) -> Result<Resolved<usize>, LookupError> {
+        Ok(resolved(3))
+    }
+
+    async fn probe(&self, _: SocketAddr, &member: &usize, cached: Option<()>) -> (BackendState, Option<()>) {
+        self.0.record(Event::EtcdProbe);
+        cached.unwrap_or_else(|| self.0.record(Event::Handshake));
+        let state = match self.0.read(|| Some(member), READ_TIMEOUT.as_secs()).await {
+            true if self.0.situation().leader == Some(member) => BackendState::Leader,
+            true => BackendState::Serving,
+            false => BackendState::Unresponsive(String::new()),
+        };
+        (state, Some(()))
+    }
+}
+
+struct ApiServer {
+    fakes: Rc<Fakes>,
+    server: usize,
+    etcd: ProxyWatch,
+}
+
+impl Surroundings for ApiServer {
+    async fn probe(&self, probe: Probe) -> HealthResponse {
+        let request = match probe {
+            Probe::Readyz => self.fakes.readyz(self.server).boxed_local(),
+            Probe::Object => self.fakes.object(self.server).boxed_local(),
+            Probe::Livez => self.fakes.livez(self.server).boxed_local(),
+        };
+        self.fakes.probe(Timings::default().liveness_timeout, request).await
+    }
+
+    async fn find_replica(&self, least: Serving) -> bool {
+        self.fakes.status(1 - self.server).await.serves(least)
+    }
+
+    fn etcd_stalls(&self) -> bool {
+        self.etcd.is_stalled()
+    }
+
+    fn restart(&self, _why: &str) {
+        self.fakes.record(Event::Restart(self.server));
+    }
+
+    fn main_client(&self) -> Option<String> {
+        None
+    }
+}
+
+struct ApiServers(Rc<Fakes>, Instant);
+
+impl Backends for ApiServers {
+    type Backend = usize;
+    type Connection = (ApiServerView, Option<LocalBoxFuture<'static, HealthResponse>>);
+
+    async fn resolve(&self) -> Result<Resolved<usize>, LookupError> {
+        Ok(resolved(2))
+    }
+
+    async fn probe(
+        &self,
+        _: SocketAddr,
+        &server: &usize,
+        cached: Option<Self::Connection>,
+    ) -> (BackendState, Option<Self::Connection>) {
+        let ((mut view, mut open), fakes) = (cached.unwrap_or_default(), Rc::clone(&self.0));
+        let request = async move { fakes.probe(READ_TIMEOUT, fakes.readyz(server)).await };
+        let readyz = async |wait| {
+            let request = open.get_or_insert_with(|| spawn_local(request).map(Result::unwrap).boxed_local());
+            timeout(wait, request).await.ok().inspect(|_| open = None)
+        };
+        let state = proxy::update(&mut view, self.1.elapsed(), self.0.status(server).map(Some), readyz).await;
+        (state, Some((view, open)))
+    }
+}
