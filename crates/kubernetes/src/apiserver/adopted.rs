@@ -23,9 +23,9 @@ use supervisor_runtime::{Context, RuntimeError};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::flags::OwnFlags;
-use crate::apiserver::drain::until_futile;
-use crate::apiserver::etcd_read::{EtcdQuorum, EtcdReader};
-use crate::apiserver::flow_control::MainClient;
+use crate::apiserver::etcd::read::{EtcdQuorum, EtcdReader};
+use crate::apiserver::health::drain::until_futile;
+use crate::apiserver::health::flow_control::MainClient;
 use crate::apiserver::health::probes::Probes;
 use crate::apiserver::health::requests::Requests;
 use crate::memory;

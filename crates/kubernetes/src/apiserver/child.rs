@@ -7,12 +7,12 @@ use std::time::Duration;
 use net::health::StatusRegistry;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::admission::Admission;
-use crate::apiserver::config_files::{ConfigFiles, EncryptionVersion};
 use crate::apiserver::deprecated_apis::ScrapeSchedule;
-use crate::apiserver::etcd_read::EtcdCluster;
+use crate::apiserver::etcd::read::EtcdCluster;
 use crate::apiserver::health::probes::Probes;
 use crate::apiserver::health::requests::Requests;
+use crate::apiserver::keys::config_files::{ConfigFiles, EncryptionVersion};
+use crate::apiserver::start::admission::Admission;
 
 /// One kube-apiserver process.
 #[derive(Debug)]

@@ -25,27 +25,31 @@ use supervisor_runtime::{Context, FenceCheck, HIBERNATION_POLL_INTERVAL, Runtime
 use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::admission::Admission;
 use crate::apiserver::child::{Child, Inputs, Tasks};
-use crate::apiserver::config_files::{ConfigFiles, RenderError};
 use crate::apiserver::configuration::ApiserverConfiguration;
 use crate::apiserver::deprecated_apis::DeprecatedApis;
-use crate::apiserver::direct_hosts::direct_hosts;
-use crate::apiserver::drain::until_futile;
 use crate::apiserver::egress::Egress;
-use crate::apiserver::etcd_access::EtcdAccess;
-use crate::apiserver::etcd_read::{EtcdCluster, EtcdReader};
-use crate::apiserver::first_start::FirstStart;
-use crate::apiserver::flags::{external_etcd_arguments, flags};
-use crate::apiserver::flow_control::FlowControl;
+use crate::apiserver::etcd::access::EtcdAccess;
+use crate::apiserver::etcd::read::{EtcdCluster, EtcdReader};
+use crate::apiserver::health::drain::until_futile;
+use crate::apiserver::health::flow_control::FlowControl;
 use crate::apiserver::health::probes::Probes;
 use crate::apiserver::health::requests::Requests;
 use crate::apiserver::hibernation::{Hibernator, Sleep};
-use crate::apiserver::missing_keys::MissingKeys;
-use crate::apiserver::recorded_settings::RecordedApiServer;
-use crate::apiserver::reload::ReloadTracker;
-use crate::apiserver::upgrade::Upgrades;
-use crate::apiserver::{audit_policy, etcd_space, key_scan, kms, node_proxy};
+use crate::apiserver::keys::config_files::{ConfigFiles, RenderError};
+use crate::apiserver::keys::etcd_space;
+use crate::apiserver::keys::key_scan;
+use crate::apiserver::keys::kms;
+use crate::apiserver::keys::missing_keys::MissingKeys;
+use crate::apiserver::keys::reload::ReloadTracker;
+use crate::apiserver::node_proxy;
+use crate::apiserver::start::admission::Admission;
+use crate::apiserver::start::audit_policy;
+use crate::apiserver::start::direct_hosts::direct_hosts;
+use crate::apiserver::start::first_start::FirstStart;
+use crate::apiserver::start::flags::{external_etcd_arguments, flags};
+use crate::apiserver::start::recorded_settings::RecordedApiServer;
+use crate::apiserver::start::upgrade::Upgrades;
 use crate::memory;
 
 /// Supervises one kube-apiserver. All fields except `child` last as long as the supervisor.

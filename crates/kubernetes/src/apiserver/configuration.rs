@@ -15,9 +15,9 @@ use supervisor_runtime::probes::api_servers::ServingApiServers;
 use supervisor_runtime::probes::preflight::local_address;
 use supervisor_runtime::{Credentials, ReplicaService};
 
-use crate::apiserver::config_files::FileSettings;
 use crate::apiserver::egress::EgressSettings;
-use crate::apiserver::etcd_proxy::EtcdMembers;
+use crate::apiserver::etcd::proxy::EtcdMembers;
+use crate::apiserver::keys::config_files::FileSettings;
 
 /// A name in every API server's certificate, used between peers.
 const PEER_SERVER_NAME: &str = "kubernetes.default.svc";

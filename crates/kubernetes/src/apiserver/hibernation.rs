@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::cron_jobs::CronJobs;
 use self::idleness::Idleness;
-use crate::apiserver::etcd_read::EtcdQuorum;
+use crate::apiserver::etcd::read::EtcdQuorum;
 
 /// The decision to sleep.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use supervisor_runtime::probes::health::HealthResponse;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::apiserver::etcd_proxy;
+use crate::apiserver::etcd;
 use crate::apiserver::health::decision::Probe;
 use crate::apiserver::health::probes::{Probes, Surroundings};
 use crate::controllers::backend::ApiServerView;
@@ -26,7 +26,7 @@ use crate::faults::fakes::{CONTROLLER, Event, Fakes, STEP, address};
 pub(super) fn start(fakes: &Rc<Fakes>, offset: Duration) {
     for (server, offset) in [offset, Duration::ZERO].into_iter().enumerate() {
         let monitor =
-            Monitor::start("member", Members(Rc::clone(fakes)), etcd_proxy::DISCONNECT_AFTER, |_| {});
+            Monitor::start("member", Members(Rc::clone(fakes)), etcd::proxy::DISCONNECT_AFTER, |_| {});
         spawn_local(supervise(ApiServer { fakes: Rc::clone(fakes), server, etcd: monitor.watch() }, offset));
         spawn_local(client(Rc::clone(fakes), server, monitor));
     }

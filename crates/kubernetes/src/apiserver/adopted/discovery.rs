@@ -10,7 +10,7 @@ use supervisor_runtime::{Context, Replicas};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::apiserver::etcd_read::{EtcdError, EtcdQuorum};
+use crate::apiserver::etcd::read::{EtcdError, EtcdQuorum};
 
 const INTERVAL: Duration = Duration::from_secs(3);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -8,9 +8,9 @@ use supervisor_runtime::Context;
 use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
 use tokio::time::Instant;
 
-use crate::apiserver::etcd_read::{EtcdQuorum, EtcdReader};
-use crate::apiserver::flow_control::MainClient;
+use crate::apiserver::etcd::read::{EtcdQuorum, EtcdReader};
 use crate::apiserver::health::decision::Probe;
+use crate::apiserver::health::flow_control::MainClient;
 use crate::apiserver::health::probes::Surroundings;
 
 /// kube-apiserver maintains this ConfigMap. With two CA certificates, it needs more than one packet.

@@ -12,8 +12,8 @@ use supervisor_runtime::config::Period;
 use supervisor_runtime::{Context, HIBERNATION_POLL_INTERVAL};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::etcd_read::{EtcdError, EtcdQuorum};
-use crate::apiserver::flags::external_etcd_arguments;
+use crate::apiserver::etcd::read::{EtcdError, EtcdQuorum};
+use crate::apiserver::start::flags::external_etcd_arguments;
 
 /// Holds the last compacted revision. Watch caches follow it.
 const KEY: &str = "compact_rev_key";

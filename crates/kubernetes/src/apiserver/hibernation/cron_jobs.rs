@@ -3,7 +3,7 @@
 
 use etcd_client::GetOptions;
 
-use crate::apiserver::etcd_read::{EtcdError, EtcdQuorum};
+use crate::apiserver::etcd::read::{EtcdError, EtcdQuorum};
 
 #[derive(Debug)]
 pub(super) struct CronJobs {

@@ -20,8 +20,8 @@ use supervisor_runtime::{Context, NotAccepted, RuntimeError, SettingsCheck};
 use time::OffsetDateTime;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::etcd_read::{EtcdError, EtcdQuorum};
-use crate::apiserver::key_scan::Scan;
+use crate::apiserver::etcd::read::{EtcdError, EtcdQuorum};
+use crate::apiserver::keys::key_scan::Scan;
 
 /// The longest pause between attempts to write the record, before jitter.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);

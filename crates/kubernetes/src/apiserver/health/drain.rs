@@ -6,7 +6,7 @@ use std::time::Duration;
 use net::health::ProbeOutcome;
 use tokio::time::{sleep, timeout};
 
-use crate::apiserver::etcd_read::EtcdQuorum;
+use crate::apiserver::etcd::read::EtcdQuorum;
 
 /// Time without a quorum after which the drain is futile. An election takes one to two seconds.
 const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(10);

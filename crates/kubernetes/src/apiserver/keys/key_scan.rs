@@ -20,8 +20,8 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::listing::Listing;
-use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum};
-use crate::apiserver::external_etcd::ExternalEtcd;
+use crate::apiserver::etcd::external::ExternalEtcd;
+use crate::apiserver::etcd::read::{EtcdCluster, EtcdError, EtcdQuorum};
 use crate::apiserver::metrics::scrape;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

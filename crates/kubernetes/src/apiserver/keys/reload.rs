@@ -11,7 +11,7 @@ use net::tls::TlsFiles;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use crate::apiserver::config_files::{ConfigFiles, EncryptionVersion};
+use crate::apiserver::keys::config_files::{ConfigFiles, EncryptionVersion};
 use crate::apiserver::metrics::scrape;
 
 /// An alpha metric, unchanged in 1.35 to 1.38 (k8s.io/apiserver
@@ -177,7 +177,8 @@ mod tests {
             TlsFiles { authority: "a".into(), certificate: "c".into(), key: "k".into() },
             registry.clone(),
         );
-        let config_files = ConfigFiles::new(&paths, crate::apiserver::config_files::FileSettings::default());
+        let config_files =
+            ConfigFiles::new(&paths, crate::apiserver::keys::config_files::FileSettings::default());
         let rotation = async {
             for generation in [1, 2, 3] {
                 let key = r#"[{"name":"key","secret":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}]"#;

@@ -9,9 +9,9 @@ use pki_certificates::{Authority, Profile};
 use supervisor_runtime::{Context, RuntimeError};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::etcd_proxy::EtcdMembers;
-use crate::apiserver::etcd_read::{EtcdCluster, EtcdQuorum};
-use crate::apiserver::external_etcd::ExternalEtcd;
+use crate::apiserver::etcd::external::ExternalEtcd;
+use crate::apiserver::etcd::proxy::EtcdMembers;
+use crate::apiserver::etcd::read::{EtcdCluster, EtcdQuorum};
 
 /// The path to etcd, which the supervisor and all its children share.
 #[derive(Debug)]

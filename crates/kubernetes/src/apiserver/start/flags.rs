@@ -8,8 +8,8 @@ use supervisor_runtime::Paths;
 use supervisor_runtime::config::values::ExternalEtcd;
 
 use crate::apiserver::ApiserverConfiguration;
-use crate::apiserver::config_files::{AUTHENTICATION, ENCRYPTION};
 use crate::apiserver::egress::EGRESS_CONFIGURATION;
+use crate::apiserver::keys::config_files::{AUTHENTICATION, ENCRYPTION};
 
 pub(crate) fn flags(
     configuration: &ApiserverConfiguration,

@@ -10,8 +10,8 @@ use supervisor_runtime::Context;
 use supervisor_runtime::config::values::KmsMode;
 use tokio::time::{sleep, timeout};
 
-use crate::apiserver::etcd_read::EtcdQuorum;
-use crate::apiserver::key_scan::{ATTEMPT_TIMEOUT, Scan};
+use crate::apiserver::etcd::read::EtcdQuorum;
+use crate::apiserver::keys::key_scan::{ATTEMPT_TIMEOUT, Scan};
 
 const CHECK: &str = "outdatedEncryption";
 /// How often the reported object is read again. The notice can last for months.

@@ -12,10 +12,10 @@ use supervisor_runtime::Context;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::config_files::MAX_FILE_SIZE;
-use crate::apiserver::etcd_read::EtcdQuorum;
-use crate::apiserver::key_scan::{ATTEMPT_TIMEOUT, Found, Scan, kms_plugin};
-use crate::apiserver::outdated_encryption::report_until_rotated;
+use crate::apiserver::etcd::read::EtcdQuorum;
+use crate::apiserver::keys::config_files::MAX_FILE_SIZE;
+use crate::apiserver::keys::key_scan::{ATTEMPT_TIMEOUT, Found, Scan, kms_plugin};
+use crate::apiserver::keys::outdated_encryption::report_until_rotated;
 
 const CHECK: &str = "missingEncryptionKey";
 /// A start that takes longer is a reason to scan Pilothouse's own etcd.

@@ -15,7 +15,7 @@ use net::tls::{CachedClient, TlsFiles};
 use supervisor_runtime::{ReplicaService, RuntimeError};
 use tokio::time::Instant;
 
-use crate::apiserver::etcd_read::{EtcdCluster, linearizable_read};
+use crate::apiserver::etcd::read::{EtcdCluster, linearizable_read};
 
 /// A member that cannot serve reads is disconnected whether or not it responds. An election takes
 /// one to two seconds, and the proxy disconnects nothing while no member serves.

@@ -9,7 +9,7 @@ use supervisor_runtime::Context;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::key_scan::{KMS_KEY_METRIC, newest_key_hash};
+use crate::apiserver::keys::key_scan::{KMS_KEY_METRIC, newest_key_hash};
 use crate::apiserver::metrics::scrape;
 
 /// An alpha metric that counts encryptions and decryptions (k8s.io/apiserver `pkg/storage/value`).

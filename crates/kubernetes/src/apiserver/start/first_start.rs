@@ -11,7 +11,7 @@ use supervisor_runtime::probes::health::HealthResponse;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum, put_if_unchanged};
+use crate::apiserver::etcd::read::{EtcdCluster, EtcdError, EtcdQuorum, put_if_unchanged};
 
 /// One of the supervisor's own keys. With an etcd lease, it names the lock holder. Without a
 /// lease, it marks etcd as initialized.

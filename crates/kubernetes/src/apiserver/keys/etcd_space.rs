@@ -9,7 +9,7 @@ use pki_certificates::RuntimeDirectory;
 use supervisor_runtime::Context;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::etcd_read::{EtcdError, EtcdQuorum};
+use crate::apiserver::etcd::read::{EtcdError, EtcdQuorum};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use etcd_client::{KeyValue, KvClient};
 use net::health::{Effect, Problem, Reason};
 
-use crate::apiserver::etcd_read::{EtcdError, put_if_unchanged};
+use crate::apiserver::etcd::read::{EtcdError, put_if_unchanged};
 
 /// The time between probes. Each probe adds a revision. A running API server renews its own Lease
 /// more often, every 10 s.

@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::claim::{Claim, Conflict, Content, Step};
-use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum, put_if_unchanged};
+use crate::apiserver::etcd::read::{EtcdCluster, EtcdError, EtcdQuorum, put_if_unchanged};
 
 /// kubeadm's `MinExternalEtcdVersion` in Kubernetes 1.35 to 1.38.
 const MIN_VERSION: &str = "3.5.24";

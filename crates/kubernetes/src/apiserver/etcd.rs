@@ -1,0 +1,6 @@
+//! How an API server and its supervisor reach etcd.
+
+pub(crate) mod access;
+pub(crate) mod external;
+pub(crate) mod proxy;
+pub(crate) mod read;
