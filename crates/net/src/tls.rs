@@ -10,10 +10,10 @@ mod rustls_configuration;
 
 pub use cached::CachedClient;
 pub use files::{TlsError, TlsFiles, TlsMaterial};
-pub(crate) use kubernetes::bearer_client;
+pub(crate) use kubernetes::{ConnectionError, bearer_client};
 pub use kubernetes::{
-    Rejection, Streamed, client_with_connector, client_with_keepalive, kube_cause, kubernetes_client,
-    limit_responses, watching_client,
+    Rejection, Streamed, client_with_connector, client_with_keepalive, client_with_read_timeout, kube_cause,
+    kubernetes_client, limit_responses, watching_client,
 };
 pub use rustls_configuration::{
     client_configuration, http_client, http_client_for_address, install_provider, server_configuration,

@@ -198,10 +198,11 @@ fn all_problems(status: &ControlPlaneStatus, now: OffsetDateTime) -> Vec<Located
 /// Lists each problem once, with its first effect and its strictest consequence for `wait`.
 fn merged(sorted: Vec<Finding>) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
-    for Finding { problem, instances } in sorted {
+    for Finding { problem, mut instances } in sorted {
         let is_same = |known: &Problem| known.reason == problem.reason && known.message == problem.message;
         match findings.iter_mut().find(|known| is_same(&known.problem)) {
             Some(known) => {
+                instances.retain(|it| !known.instances.contains(it));
                 known.instances.extend(instances);
                 if problem.on_wait == OnWait::Fail || known.problem.on_wait == OnWait::Report {
                     known.problem.on_wait = problem.on_wait;

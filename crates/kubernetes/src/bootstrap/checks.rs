@@ -128,3 +128,60 @@ impl Check {
         registry.problem(self.name, Some(Problem::new(reason, activity, "")));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use base_names::Component;
+    use net::health::OnWait;
+    use net::tls::{TlsFiles, kubernetes_client};
+
+    use super::*;
+    use crate::bootstrap::bounded::failed;
+
+    const CLOSED_PORT: &str = "https://127.0.0.1:1";
+
+    async fn connection_error(server_name: Option<&str>) -> String {
+        let directory = tempfile::tempdir().unwrap();
+        let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let (certificate, key) = (directory.path().join("tls.crt"), directory.path().join("tls.key"));
+        base_fs::write_private(&certificate, own.cert.pem().as_bytes()).unwrap();
+        base_fs::write_private(&key, own.signing_key.serialize_pem().as_bytes()).unwrap();
+        let identity = TlsFiles { authority: certificate.clone(), certificate, key };
+        let client = kubernetes_client(CLOSED_PORT, server_name, &identity).unwrap();
+        failed("read the version", client.apiserver_version().await.unwrap_err()).to_string()
+    }
+
+    #[tokio::test]
+    async fn all_jobs_report_a_failed_connection_as_the_same_problem() {
+        let registry = StatusRegistry::new("bootstrap", Component::ClusterBootstrap, "0");
+        let error = connection_error(None).await;
+        for check in [MANIFESTS, NODE_OBJECTS, NODE_MONITOR, OUTAGE_GUARD, BINDINGS] {
+            check.report(&registry, &format!("{}: {error}", check.name));
+        }
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_mins(1)).await;
+        let mut problems = registry.document().problems;
+        problems.dedup();
+        let [only] = &problems[..] else { panic!("{problems:#?}") };
+        assert_eq!((only.reason, only.on_wait), (Reason::ConnectionFailed, OnWait::Wait));
+        assert!(only.message.ends_with(CLOSED_PORT) && only.remedy.contains("refused"), "{only:?}");
+    }
+
+    #[tokio::test]
+    async fn a_failed_connection_hides_no_other_problem() {
+        let registry = StatusRegistry::new("bootstrap", Component::ClusterBootstrap, "0");
+        let error = connection_error(None).await;
+        NODE_MONITOR.report(&registry, &error);
+        for (check, message) in [
+            (MANIFESTS, "line 1: invalid YAML".to_owned()),
+            (OBJECTS, format!("a webhook responded {}", base_telemetry::quoted(&error))),
+            (NODE_OBJECTS, connection_error(Some("join.example")).await),
+            (REVOCATIONS, error),
+        ] {
+            check.report(&registry, &message);
+            assert!(registry.document().problems.iter().any(|it| it.reason == check.reason), "{message}");
+        }
+    }
+}

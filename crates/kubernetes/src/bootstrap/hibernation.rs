@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::path::Path;
 
 use base_names::files;
-use net::health::{Reason, State, StatusDocument, StatusRegistry};
+use net::health::{Effect, Reason, State, StatusDocument, StatusRegistry};
 use pki_certificates::{PublishedGenerations, bundle_fingerprints};
 use supervisor_runtime::Hibernation;
 
@@ -41,6 +41,8 @@ fn is_awaited(status: &StatusDocument, published: &PublishedGenerations, authori
     let lacks = |name: &str, generation| status.key_generations.get(name).copied() < generation;
     let nodes = status.signals.nodes_on_old_authority.as_ref();
     status.problems.iter().any(|problem| problem.reason == Reason::ApplyingObjects)
+        // Nothing would retry the connection during sleep, so `pilothouse wait` would never return.
+        || status.problems.iter().any(|it| it.reason == Reason::ConnectionFailed && it.effect == Effect::Degraded)
         || lacks(PublishedGenerations::ADMIN_KUBECONFIG, published.admin_kubeconfig)
         || lacks(PublishedGenerations::REWRITTEN, published.rewrite_stored)
         || lacks(PublishedGenerations::RETIRED_AUTHORITY, published.retired_authority)

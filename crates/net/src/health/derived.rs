@@ -2,6 +2,8 @@
 //!
 //! The reader of the document derives them, so an instance reports each fact only once.
 
+use std::collections::BTreeMap;
+
 use time::OffsetDateTime;
 
 use crate::health::document::{ALARM_DETAIL, NodeCount, NodeOutage, RESTART_DETAIL, State, StatusDocument};
@@ -49,12 +51,19 @@ impl StatusDocument {
                 "replace the file; the last valid copy stays in use",
             )
         });
-        let due = self.certificates.iter().filter(move |certificate| certificate.renew_at <= now);
-        files.chain(due.filter_map(|certificate| {
-            let why = certificate.last_failure.as_ref()?;
-            let message = format!("cannot renew certificate {}: {why}", certificate.profile);
+        // An unreachable certificate authority fails all renewals with errors that differ only in the
+        // profile, which is part of the URL.
+        let mut profiles_by_error = BTreeMap::<String, (&str, Vec<&str>)>::new();
+        for certificate in self.certificates.iter().filter(|it| it.renew_at <= now) {
+            if let Some(why) = &certificate.last_failure {
+                let error = why.replace(&format!("/{}", certificate.profile), "");
+                profiles_by_error.entry(error).or_insert((why, Vec::new())).1.push(&certificate.profile);
+            }
+        }
+        files.chain(profiles_by_error.into_values().map(|(why, profiles)| {
+            let message = format!("cannot renew certificate {}: {why}", profiles.join(", "));
             let remedy = "correct the cause in the message before the certificate expires";
-            Some(Problem::new(Reason::CertificateNotRenewed, message, remedy))
+            Problem::new(Reason::CertificateNotRenewed, message, remedy)
         }))
     }
 

@@ -103,6 +103,8 @@ pub enum Reason {
     MemoryNearLimit,
     /// In the last 10 minutes, a kubelet has evicted a Pod within an hour of its creation.
     PodsEvicted,
+    /// An instance cannot connect to the API of the hosted cluster or of the management cluster.
+    ConnectionFailed,
     /// A replica is missing or not ready, or a new Pod does not start.
     InstanceNotReady,
     /// The hosted cluster denies requests of the control plane, for example by RBAC or an admission webhook.
@@ -218,6 +220,7 @@ impl Reason {
             | Self::EvictionBlocked
             | Self::CredentialsRejected
             | Self::PodsEvicted
+            | Self::ConnectionFailed
             | Self::InstanceNotReady
             | Self::ConfigurationNotLoaded
             | Self::StateNotStored

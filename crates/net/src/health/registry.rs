@@ -14,8 +14,9 @@ use crate::health::document::{
     AuthorityInUse, BackupStatus, CertificateStatus, RotationStatus, Signals, State, StatusDocument,
 };
 use crate::health::outcome::ProbeOutcome;
-use crate::health::problem::{Effect, OnWait, Problem};
+use crate::health::problem::{Effect, OnWait, Problem, Reason};
 use crate::health::validity::ValidityError;
+use crate::tls::ConnectionError;
 
 /// A readiness result that is older than this counts as not ready. For an API server or with low power,
 /// add [`SLOW_INTERVAL`].
@@ -76,6 +77,18 @@ impl Reported {
         } else {
             problem
         }
+    }
+}
+
+/// Gives all checks that fail for one connection the same reason and message, so that the verdict lists
+/// them once (`docs/design/supervisors.md#failed-connections`).
+fn attribute_to_connection(problem: Problem) -> Problem {
+    let Some((message, cause)) = ConnectionError::find_in(&problem.message) else { return problem };
+    let remedy = format!("check that server, and the DNS and network between it and the instance ({cause})");
+    match problem.reason {
+        // The operator must still learn that a revoked kubeconfig may work.
+        Reason::RevocationBlocked => Problem::new(problem.reason, &problem.message, remedy),
+        _ => Problem::new(Reason::ConnectionFailed, message, remedy),
     }
 }
 
@@ -258,9 +271,10 @@ impl StatusRegistry {
     }
 
     /// Like [`Self::problem`], for a check that is retried and often succeeds later. The problem counts
-    /// as `Progressing` until the check has failed for 20 s.
+    /// as `Progressing` until the check has failed for 20 s. If the check could not connect to a Kubernetes
+    /// API, the problem becomes [`Reason::ConnectionFailed`].
     pub fn failure(&self, check: &str, problem: Option<Problem>) {
-        self.report(check, problem, true);
+        self.report(check, problem.map(attribute_to_connection), true);
     }
 
     fn report(&self, check: &str, problem: Option<Problem>, is_retried: bool) {
@@ -419,7 +433,6 @@ impl StatusRegistry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::Reason;
 
     fn seen(registry: &StatusRegistry) -> Option<String> {
         registry.document().last_observation

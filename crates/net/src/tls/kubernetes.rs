@@ -6,8 +6,8 @@ use std::time::Duration;
 use base_names::timings::Keepalive;
 use http_body_util::Limited;
 use hyper_timeout::TimeoutConnector;
-use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::client::legacy::connect::{Connection, HttpConnector};
+use hyper_util::client::legacy::{Client as HttpClient, Error as HttpError};
 use hyper_util::rt::TokioExecutor;
 use kube::client::{Body, ConfigExt as _};
 use kube::config::{AuthInfo, Config};
@@ -52,8 +52,17 @@ pub fn kubernetes_client(
     server_name: Option<&str>,
     files: &TlsFiles,
 ) -> Result<kube::Client, TlsError> {
-    client(server, server_name, &files.authority, identity(files), Some(Duration::from_secs(5)))
-        .map(limit_responses)
+    client_with_read_timeout(server, server_name, files, Duration::from_secs(5))
+}
+
+/// Like [`kubernetes_client`], with another read timeout. The timeout also closes an idle connection.
+pub fn client_with_read_timeout(
+    server: &str,
+    server_name: Option<&str>,
+    files: &TlsFiles,
+    timeout: Duration,
+) -> Result<kube::Client, TlsError> {
+    client(server, server_name, &files.authority, identity(files), Some(timeout)).map(limit_responses)
 }
 
 /// Like [`kubernetes_client`], but without a read timeout, so that a watch can be idle. Callers must
@@ -109,7 +118,45 @@ fn client(
     configuration.write_timeout = Some(Duration::from_secs(5));
     configuration.auth_info = identity;
     let user_timeout = Duration::from_secs(Keepalive::API_CLIENT.total_seconds().into());
-    client_with_keepalive(&configuration, Some(user_timeout)).map_err(|error| failed(Box::new(error)))
+    let client =
+        client_with_keepalive(&configuration, Some(user_timeout)).map_err(|error| failed(Box::new(error)))?;
+    // A handshake for another name can fail because of that name alone.
+    Ok(if server_name.is_some() { client } else { name_connection_errors(client, server.to_owned()) })
+}
+
+/// The DNS lookup, the TCP connection or the TLS handshake has failed, so no request was sent.
+#[derive(Debug, thiserror::Error)]
+#[error("{}{server}", Self::PREFIX)]
+pub(crate) struct ConnectionError {
+    server: String,
+    source: tower::BoxError,
+}
+
+impl ConnectionError {
+    const PREFIX: &str = "cannot connect to the API server at ";
+
+    /// Finds this error in the text of an error chain, and returns its message and its cause. Ignores
+    /// the quoted text of a [`Rejection`].
+    pub(crate) fn find_in(chain: &str) -> Option<(&str, &str)> {
+        let start = chain.split('"').next()?.find(Self::PREFIX)?;
+        chain[start..].split_once(": ")
+    }
+}
+
+fn name_connection_errors(client: kube::Client, server: String) -> kube::Client {
+    let namespace = client.default_namespace().to_owned();
+    let send = move |request: http::Request<Body>| {
+        let (client, server) = (client.clone(), server.clone());
+        async move {
+            client.send(request).await.map_err(|error| match error {
+                kube::Error::Service(source) if source.downcast_ref().is_some_and(HttpError::is_connect) => {
+                    kube::Error::Service(Box::new(ConnectionError { server, source }))
+                }
+                other => other,
+            })
+        }
+    };
+    kube::Client::new(tower::service_fn(send), namespace)
 }
 
 /// Creates a client whose idle connections, such as watches, fail within 8 s after the server's

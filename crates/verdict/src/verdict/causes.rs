@@ -66,8 +66,14 @@ impl<'a> Causes<'a> {
             Reason::APIServerUnavailable => self.of_all(KubeApiserver),
             // What an instance reports with this reason is about another Pod.
             Reason::InstanceNotReady | Reason::RollingOut => {
-                self.of_instance(instance.filter(|it| !it.ready && !it.problems.contains(problem))?)
+                let instance = instance.filter(|it| !it.ready && !it.problems.contains(problem))?;
+                let is_quoted = |it: &&Problem| {
+                    it.reason == Reason::ConnectionFailed && problem.message.contains(&it.message)
+                };
+                self.of_instance(instance).or_else(|| instance.problems.iter().find(is_quoted))
             }
+            // The other components report only their connection to the management cluster.
+            Reason::ConnectionFailed if instance?.component == Component::ClusterBootstrap => self.api,
             Reason::EvictionBlocked => self
                 .status
                 .instances

@@ -273,6 +273,34 @@ fn reasons(status: &ControlPlaneStatus) -> Vec<Reason> {
     Verdict::of(status, NOW).problems.iter().map(|it| it.problem.reason).collect()
 }
 
+#[test]
+fn one_failed_connection_is_one_problem() {
+    let failed = |cause| Problem::new(Reason::ConnectionFailed, "cannot connect", cause);
+    for is_ready in [true, false] {
+        let status = with_fault(false, ClusterBootstrap, |it| {
+            it.problems = vec![failed("dns error"), failed("timed out")];
+            (it.ready, it.last_observation) = (is_ready, Some("a request failed: cannot connect".into()));
+        });
+        assert_eq!(summary(&status), "Degraded ConnectionFailed, waits");
+        let findings: Vec<_> = Verdict::of(&status, NOW).problems.iter().map(ToString::to_string).collect();
+        assert_eq!(findings, ["cluster-bootstrap: cannot connect"]);
+    }
+    for (component, is_listed) in [(ClusterBootstrap, false), (CertificateAuthority, true)] {
+        let without_api = plane(false, |it| {
+            it.ready = it.component != KubeApiserver;
+            it.problems.extend((it.component == component).then(|| failed("refused")));
+        });
+        assert_eq!(reasons(&without_api).contains(&Reason::ConnectionFailed), is_listed);
+    }
+    let due = ["etcd-server", "etcd-peer"].map(|profile| CertificateStatus {
+        profile: profile.into(),
+        last_failure: Some(format!("no response from /certificates/{profile}")),
+        ..unrenewed(NOW)
+    });
+    let without_authority = with_fault(false, Etcd, |it| it.certificates = due.to_vec());
+    assert_eq!(reasons(&without_authority), [Reason::CertificateNotRenewed]);
+}
+
 /// Returns a control plane whose API does not respond, and whose scheduler has exited with `crash`.
 fn overloaded(is_disk_slow: bool, crash: &str) -> ControlPlaneStatus {
     plane(false, |it| {
