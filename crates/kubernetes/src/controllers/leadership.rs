@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_names::timings::LeaseTimings;
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use k8s_openapi::api::coordination::v1::Lease;
@@ -19,7 +20,7 @@ use crate::controllers::restore::RestoreDetector;
 use crate::controllers::standby::Standby;
 
 /// Poll interval for the Lease. A standby itself polls every 2.0 to 4.4 s.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = LeaseTimings::UPSTREAM.retry_period;
 /// Number of polls that are skipped in a row while the child leads. A child that loses the Lease
 /// exits, so the remaining polls only detect a restore.
 const SKIPPED_WHILE_LEADING: u32 = 4;

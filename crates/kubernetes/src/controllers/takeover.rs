@@ -5,21 +5,22 @@
 
 use std::time::Duration;
 
+use base_names::timings::LeaseTimings;
 use k8s_openapi::api::coordination::v1::LeaseSpec;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
 use k8s_openapi::jiff::SignedDuration;
 
 /// The retry period, at which a leader renews its Lease.
-const RENEW_INTERVAL: Duration = Duration::from_secs(2);
+const RENEW_INTERVAL: Duration = LeaseTimings::UPSTREAM.retry_period;
 /// The time from one renewal until the next one is overdue.
-pub(crate) const OVERDUE_AFTER: Duration = Duration::from_millis(2250);
-/// The time from a leader's last renewal until its Pod shows the exit. A leader exits up to 2 s
-/// after its last renewal, and a kubelet reports that within about 2 s. Until then, a standby polls
-/// at the short interval.
-const REPORTED_AFTER: Duration = Duration::from_secs(4);
+pub(crate) const OVERDUE_AFTER: Duration = RENEW_INTERVAL.saturating_add(SHORT_INTERVAL);
+/// The time from a leader's last renewal until its Pod shows the exit. A leader exits before its next
+/// renewal, and a kubelet reports that within about 2 s. Until then, a standby polls at the short
+/// interval.
+const REPORTED_AFTER: Duration = RENEW_INTERVAL.saturating_add(Duration::from_secs(2));
 const SHORT_INTERVAL: Duration = Duration::from_millis(250);
 /// After this time the Lease has expired, and a release gains nothing.
-const LEASE_DURATION: Duration = Duration::from_secs(15);
+const LEASE_DURATION: Duration = LeaseTimings::UPSTREAM.duration;
 /// A standby earns one lookup in this time, and saves up to [`BURST`] of them
 /// (`docs/design/management-cluster.md#api-load`).
 const LOOKUP_COST: Duration = Duration::from_secs(60);

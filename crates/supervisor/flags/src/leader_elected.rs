@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use base_names::timings::LeaseTimings;
+
 use crate::argument::Arguments;
 use crate::etcd::TlsServerFiles;
 use crate::reserved::{FILE, Reservation, Reserved};
@@ -75,10 +77,9 @@ pub(crate) const RESERVED: Reserved = &[
 
 impl LeaderElectedFlags {
     pub(crate) fn arguments(&self) -> Arguments {
-        // Without low power, these are upstream's defaults. A standby polls every 1.0 to 2.2 retry
-        // periods, so it takes over within 4.4 s of a released Lease.
+        let lease = if self.low_power { LeaseTimings::LOW_POWER } else { LeaseTimings::UPSTREAM };
         let [duration, deadline, retry] =
-            if self.low_power { ["30s", "20s", "5s"] } else { ["15s", "10s", "2s"] };
+            [lease.duration, lease.renew_deadline, lease.retry_period].map(|it| format!("{}s", it.as_secs()));
         let mut arguments = Arguments::default();
         arguments
             .file("kubeconfig", &self.kubeconfig)

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base_names::timings::LeaseTimings;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use test_harness::hosted::api_server_metrics;
@@ -18,7 +19,7 @@ const WINDOW: Duration = Duration::from_secs(30);
 /// The first window includes the start of the controllers, and a stall restores the short intervals.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(150);
 /// A leader exits if it cannot renew its Lease for this long.
-const RENEW_DEADLINE: Duration = Duration::from_secs(10);
+const RENEW_DEADLINE: Duration = LeaseTimings::UPSTREAM.renew_deadline;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_control_plane_sends_few_requests_and_notices_a_frozen_api_server() {
