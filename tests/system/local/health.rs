@@ -12,4 +12,5 @@ mod list_burst;
 mod probes;
 mod real_size;
 mod slowness;
+mod stall;
 mod storage;

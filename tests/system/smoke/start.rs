@@ -43,12 +43,12 @@ pub(crate) async fn start() -> LocalPlane {
     for controller in instances.iter().filter(|it| controllers.contains(&it.component.as_str())) {
         let environment = controller.child_environment();
         for (name, value) in [
-            (HTTP2_READ_IDLE_TIMEOUT_SECONDS, "5"),
-            (HTTP2_PING_TIMEOUT_SECONDS, "4"),
-            (GOMEMLIMIT, "1900MiB"),
+            (HTTP2_READ_IDLE_TIMEOUT_SECONDS, None),
+            (HTTP2_PING_TIMEOUT_SECONDS, Some("4")),
+            (GOMEMLIMIT, Some("1900MiB")),
         ] {
             let found = environment.get(name).map(String::as_str);
-            assert_eq!(found, Some(value), "{name} of {}", controller.name);
+            assert_eq!(found, value, "{name} of {}", controller.name);
         }
     }
     anonymous_clients_reach_only_health_endpoints(&plane, &instances).await;

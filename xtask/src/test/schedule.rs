@@ -32,6 +32,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("local::health::keepalive::", Alone),
     ("local::health::probes::", Alone),
     ("local::health::slowness::", Alone),
+    ("local::health::stall::", Alone),
     ("local::health::storage::", Alone),
     ("local::keys::ca_rotation::", Alone),
     ("local::keys::certificates::", Alone),

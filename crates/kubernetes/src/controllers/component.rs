@@ -1,5 +1,6 @@
 //! The lifecycle hooks of a leader-elected component.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -264,8 +265,11 @@ impl Supervised for Controller {
             wait_for(&mut servers, Pace::EAGER, progress).await;
         }
         wait_for_port(self.configuration.listen_address(), progress).await?;
-        let mut environment =
-            supervisor_flags::client_go_environment(|name| std::env::var_os(name).is_some());
+        let mut environment = match self.proxy {
+            // The proxy leaves a dead API server. Short pings would break all watches in a passing stall.
+            Some(_) => BTreeMap::new(),
+            None => supervisor_flags::client_go_environment(|name| std::env::var_os(name).is_some()),
+        };
         environment.extend(url_host(&self.api_server.dial_url()).map(|host| (NO_PROXY.to_owned(), host)));
         self.leadership.restore.take();
         Ok(ChildCommand { program: self.context.child.program.clone(), arguments, environment })
