@@ -287,7 +287,7 @@ impl Supervised for Controller {
             !config.credentials.files.contains_key(self.configuration.kind.client().name());
         if health.ready.passed() {
             self.denied_list.reset(registry);
-        } else if self.probes.is_unsynced.get() && has_default_user && self.denied_list.explains_unsynced() {
+        } else if self.probes.is_unsynced() && has_default_user && self.denied_list.explains_unsynced() {
             health.ready = ProbeOutcome::Passed;
         }
         health

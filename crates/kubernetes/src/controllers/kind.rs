@@ -99,15 +99,7 @@ impl Kind {
         }
     }
 
-    /// The liveness endpoint. The controller managers return 404 for /livez and /readyz.
-    pub(crate) const fn liveness_path(self) -> &'static str {
-        match self {
-            Self::Scheduler => "/livez",
-            Self::ControllerManager | Self::CloudControllerManager => "/healthz",
-        }
-    }
-
-    /// The readiness endpoint.
+    /// The endpoint with all checks. The controller managers return 404 for /livez and /readyz.
     pub(crate) const fn readiness_path(self) -> &'static str {
         match self {
             Self::Scheduler => "/readyz",

@@ -1,0 +1,111 @@
+//! Decides whether a controller is alive and ready, and when to probe it. No I/O.
+
+use std::time::Duration;
+
+use net::health::ProbeOutcome;
+use supervisor_runtime::lifecycle::Health;
+use supervisor_runtime::probes::health::HealthResponse;
+
+use crate::controllers::Kind;
+
+/// Time a health poll waits for a response. The lifecycle allows 1.4 s per poll.
+pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(1200);
+/// Time for which a response is reused, once the child has been healthy.
+const REUSE_FOR: Duration = Duration::from_millis(1250);
+/// Time a poll waits for a child that was healthy. It is short, so that the liveness timeout of a
+/// frozen child starts as early as with a request in every poll.
+const HEALTHY_WAIT: Duration = Duration::from_millis(200);
+
+/// What is known about one child. Times are monotonic, from any origin.
+#[derive(Debug, Default)]
+pub(super) struct ControllerHealth {
+    /// `None` while a request is unanswered.
+    response: Option<HealthResponse>,
+    /// Whether the poll before the last one has passed.
+    was_healthy: bool,
+    /// `None` until the child has been healthy.
+    reuse_until: Option<Duration>,
+}
+
+impl ControllerHealth {
+    /// Returns how long this poll waits for a response, or `None` if it needs no request.
+    pub(super) fn next_wait(&self, now: Duration) -> Option<Duration> {
+        let wait = if self.is_healthy() { HEALTHY_WAIT } else { PROBE_WAIT };
+        self.reuse_until.is_none_or(|until| until <= now).then_some(wait)
+    }
+
+    /// Records the result of the poll that began at `now`.
+    pub(super) fn observe(&mut self, response: Option<HealthResponse>, now: Duration) {
+        self.was_healthy = self.is_healthy();
+        self.response = response;
+        if self.is_healthy() || (self.response.is_some() && self.reuse_until.is_some()) {
+            self.reuse_until = Some(now + REUSE_FOR);
+        }
+    }
+
+    pub(super) fn health(&self, kind: Kind) -> Health {
+        let slow = || ProbeOutcome::Failed("slow to respond".to_owned());
+        match &self.response {
+            // The next poll waits for the same request, and decides about readiness.
+            None if self.was_healthy => Health { alive: slow(), ready: ProbeOutcome::Passed },
+            None => Health { alive: slow(), ready: slow() },
+            // The scheduler's /livez only checks that it responds. Informers stay unsynced while the
+            // hosted cluster's RBAC denies a list, which no restart repairs.
+            Some(response @ HealthResponse::Failing(checks))
+                if kind == Kind::Scheduler || checks == &["informer-sync"] =>
+            {
+                Health { alive: ProbeOutcome::Passed, ready: response.outcome() }
+            }
+            Some(response) => Health { alive: response.outcome(), ready: response.outcome() },
+        }
+    }
+
+    pub(super) fn is_unsynced(&self) -> bool {
+        matches!(&self.response, Some(HealthResponse::Failing(checks)) if checks == &["sched-handler-sync"])
+    }
+
+    fn is_healthy(&self) -> bool {
+        self.response == Some(HealthResponse::Healthy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn only_what_a_restart_can_repair_fails_liveness() {
+        let failing = |check: &str| Some(HealthResponse::Failing(vec![check.to_owned()]));
+        let mut state = ControllerHealth::default();
+        for (kind, response, alive, ready) in [
+            (Kind::Scheduler, failing("sched-handler-sync"), true, false),
+            (Kind::Scheduler, Some(HealthResponse::Healthy), true, true),
+            (Kind::Scheduler, None, false, true),
+            (Kind::Scheduler, None, false, false),
+            (Kind::ControllerManager, failing("informer-sync"), true, false),
+            (Kind::ControllerManager, failing("leaderElection"), false, false),
+        ] {
+            state.observe(response, Duration::ZERO);
+            let health = state.health(kind);
+            assert_eq!((health.alive.passed(), health.ready.passed()), (alive, ready), "{state:?}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn failures_add_no_requests(polls in prop::collection::vec((0..2000_u64, prop::option::of(200..600_u16)), 0..100)) {
+            let (mut state, mut now, mut requests) = (ControllerHealth::default(), Duration::ZERO, 0);
+            state.observe(Some(HealthResponse::Healthy), now);
+            for (pause, status) in polls {
+                now += Duration::from_millis(pause);
+                if state.next_wait(now).is_some() {
+                    requests += u32::from(state.response.is_some());
+                    state.observe(status.map(|it| HealthResponse::parse(it, "")), now);
+                }
+                prop_assert!(REUSE_FOR * requests <= now);
+            }
+        }
+    }
+}
