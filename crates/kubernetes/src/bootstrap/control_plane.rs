@@ -107,7 +107,7 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
                 }
                 (Ok(outcomes), Ok(_)) => {
                     succeeded(&last, registry, &outcomes);
-                    pauses = RetryDelays::new();
+                    pauses.has_succeeded = true;
                     let drift = async { tokio::join!(drift.wait(reconciler), sleep(ROUND_INTERVAL)) };
                     let other_inputs = async {
                         sleep(ROUND_INTERVAL).await;
@@ -157,16 +157,26 @@ struct RetryDelays {
     backoff: Backoff,
     /// Consecutive failed rounds in which the API server responded.
     responded: u32,
+    /// Only a start needs fast retries. Later, they would add to the load of a failing API server.
+    has_succeeded: bool,
 }
 
 impl RetryDelays {
     fn new() -> Self {
-        Self { backoff: Backoff::growing(FIRST_BACKOFF, MAX_BACKOFF, BACKOFF_GROWTH), responded: 0 }
+        Self {
+            backoff: Backoff::growing(FIRST_BACKOFF, MAX_BACKOFF, BACKOFF_GROWTH),
+            responded: 0,
+            has_succeeded: false,
+        }
     }
 
     fn next(&mut self, responded: bool) -> Duration {
         self.responded = if responded { self.responded.saturating_add(1) } else { 0 };
-        if self.responded > FAST_RETRY_ROUNDS { ROUND_INTERVAL } else { self.backoff.next_delay() }
+        if self.has_succeeded || self.responded > FAST_RETRY_ROUNDS {
+            ROUND_INTERVAL
+        } else {
+            self.backoff.next_delay()
+        }
     }
 }
 
@@ -222,6 +232,8 @@ mod tests {
         }
         assert_eq!(pauses.next(true), ROUND_INTERVAL);
         assert!(pauses.next(false) <= 2 * MAX_BACKOFF);
+        pauses.has_succeeded = true;
+        assert_eq!(pauses.next(false), ROUND_INTERVAL);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use net::health::{Problem, Reason, StatusRegistry};
 use net::tls::TlsFiles;
 use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors};
+use supervisor_runtime::probes::body;
 use tokio::time::Instant;
 
 use crate::controllers::health::PROBE_WAIT;
@@ -55,6 +56,8 @@ pub(crate) struct DeniedList {
     pub(crate) minor: Cell<u32>,
     unsynced_since: Cell<Option<Instant>>,
     next: Cell<usize>,
+    /// Kept while the search continues, so that it needs one connection.
+    client: Cell<Option<reqwest::Client>>,
     /// Stays set until the caches are filled, because the child needs up to a minute to retry a list.
     is_found: Cell<bool>,
 }
@@ -63,6 +66,7 @@ impl DeniedList {
     /// Forgets the result. Call this when the caches are filled, and before a new child starts.
     pub(crate) fn reset(&self, registry: &StatusRegistry) {
         self.unsynced_since.take();
+        self.client.take();
         if self.is_found.take() {
             registry.problem(CHECK, None);
         }
@@ -89,15 +93,26 @@ impl DeniedList {
         if self.minor.get() < first_minor {
             return;
         }
-        let Ok(client) = server.client(identity, PROBE_WAIT) else { return };
+        let Ok(client) = self.client.take().map_or_else(|| server.client(identity, PROBE_WAIT), Ok) else {
+            return;
+        };
         // Flow control rejects a request that has been queued for a quarter of its timeout.
-        let request = client.get(format!("{}/{path}?limit=1&timeout=2s", server.url())).send();
+        let url = format!("{}/{path}?limit=1&timeout=2s", server.url());
+        let request = async {
+            let response = client.get(url).send().await?;
+            let code = response.status().as_u16();
+            // The connection is reused only after the body has been read.
+            body::beginning(response).await.map(|_| code)
+        };
         let (response, is_overload) = tokio::join!(request, Box::pin(supervisors.all_are_slow()));
-        if let Ok(code) = response.map(|it| it.status().as_u16())
-            && (code == 403 || (code == 429 && !is_overload))
-        {
-            self.is_found.set(true);
-            registry.problem(CHECK, Some(denied(registry, &format!("list /{path} (HTTP {code})"))));
+        match response {
+            Ok(code) if code == 403 || (code == 429 && !is_overload) => {
+                self.is_found.set(true);
+                registry.problem(CHECK, Some(denied(registry, &format!("list /{path} (HTTP {code})"))));
+            }
+            Ok(200 | 404) if !is_overload => self.client.set(Some(client)),
+            // A slow or failing API also explains empty caches, so the search pauses.
+            _ => self.unsynced_since.set(None),
         }
     }
 }

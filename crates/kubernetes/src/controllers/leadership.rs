@@ -78,11 +78,11 @@ impl Leadership {
         }))
     }
 
-    /// Returns whether the current child is ready and leads, and a restore would be detected.
+    /// Returns whether the current child runs and leads, and a restore would be detected.
     fn is_settled_leader(&self) -> bool {
         let document = self.registry.document();
         let renewed = matches!(self.restore.get(), RestoreDetector::Renewed(_));
-        renewed && document.ready && document.signals.leader == Some(true)
+        renewed && document.state == State::Running && document.signals.leader == Some(true)
     }
 
     async fn poll(&self) -> Option<Lease> {

@@ -8,20 +8,25 @@ mod holder;
 mod hostname;
 
 use std::cell::RefCell;
+use std::time::Duration;
 
+use base_names::timings::LeaseTimings;
 pub(crate) use holder::is_held_by_host;
 pub(crate) use hostname::own_hostname;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, PostParams};
-use net::tls::{Rejection, TlsError, TlsFiles, kube_cause, kubernetes_client};
+use net::tls::{Rejection, TlsError, TlsFiles, client_with_read_timeout, kube_cause};
 
 use self::holder::released;
 
 /// The length at which a holder's identity is truncated. A real identity has a hostname and a UUID.
 /// A tenant can write a longer one.
 const MAX_HOLDER_CHARACTERS: usize = 128;
+/// A shorter timeout would answer each slow read with a new connection. The proxy closes the connection
+/// to a dead API server earlier.
+const READ_TIMEOUT: Duration = LeaseTimings::UPSTREAM.duration;
 
 /// One component's Lease, accessed with that component's client certificate.
 pub(crate) struct LeaderLease {
@@ -116,8 +121,13 @@ impl LeaderLease {
         let client = if let Some(client) = &*cached {
             client.clone()
         } else {
-            let client = kubernetes_client(&self.server, self.server_name.as_deref(), &self.files)
-                .map_err(|source| LeaseError::Client { lease: self.describe(), source })?;
+            let client = client_with_read_timeout(
+                &self.server,
+                self.server_name.as_deref(),
+                &self.files,
+                READ_TIMEOUT,
+            )
+            .map_err(|source| LeaseError::Client { lease: self.describe(), source })?;
             cached.insert(client).clone()
         };
         Ok(Api::namespaced(client, self.namespace))

@@ -2,13 +2,15 @@
 
 use std::cell::Cell;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use net::health::HealthClientError;
 use supervisor_runtime::probes::body::lines_starting_with;
+use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
 use tokio::time::Instant;
 
-/// Timeout of a request to the server. The lifecycle allows 1.4 s per poll, and a poll makes up to
+/// Time a poll waits for one response. The lifecycle allows 1.4 s per poll, and a poll makes up to
 /// two requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(650);
 /// How long the result of a scrape is reused. A scrape costs the server far more than a probe.
@@ -20,6 +22,7 @@ const METRIC: &str = "konnectivity_network_proxy_server_ready_backends{proxy_str
 /// The health port of one server.
 #[derive(Debug)]
 pub(crate) struct AgentCounter {
+    readiness: HealthProbe,
     client: reqwest::Client,
     address: SocketAddr,
     last: Cell<Option<Scrape>>,
@@ -35,9 +38,11 @@ struct Scrape {
 }
 
 impl AgentCounter {
-    pub(crate) fn new(address: SocketAddr) -> Result<Self, HealthClientError> {
+    /// The port has no TLS, so `bundle` can be any trust bundle.
+    pub(crate) fn new(address: SocketAddr, bundle: PathBuf) -> Result<Self, HealthClientError> {
         let builder = reqwest::Client::builder().tls_certs_only([]).no_proxy().timeout(REQUEST_TIMEOUT);
         Ok(Self {
+            readiness: HealthProbe::new(format!("http://{address}/readyz"), bundle),
             client: builder.build().map_err(HealthClientError::Client)?,
             address,
             last: Cell::new(None),
@@ -49,25 +54,31 @@ impl AgentCounter {
     }
 
     /// Returns the number of connected agents. Fails if the server does not respond.
-    pub(crate) async fn poll(&self) -> Result<u32, reqwest::Error> {
+    pub(crate) async fn poll(&self) -> Result<u32, HealthResponse> {
         // /readyz changes with the first and the last agent, but ignores agents without identifiers.
-        let ready = self.get("readyz").await?.is_some();
+        let ready = match self.readiness.poll(REQUEST_TIMEOUT).await.unwrap_or(HealthResponse::TimedOut) {
+            failure @ (HealthResponse::TimedOut | HealthResponse::Unreachable(_)) => return Err(failure),
+            response => response == HealthResponse::Healthy,
+        };
         let last = self.last.get().filter(|last| last.ready == ready);
-        if last.is_none_or(|last| last.at.elapsed() >= SCRAPE_INTERVAL)
-            && let Ok(Some(metrics)) = self.get("metrics").await
-            && let Some(agents) = agents_in(&metrics)
-        {
+        let mut agents = last.map_or(ready.into(), |last| last.agents);
+        // A failed scrape is not repeated any sooner.
+        if last.is_none_or(|last| last.at.elapsed() >= SCRAPE_INTERVAL) {
+            agents = self.scrape().await.unwrap_or(agents);
             self.last.set(Some(Scrape { agents, ready, at: Instant::now() }));
-            return Ok(agents);
         }
-        Ok(last.map_or(ready.into(), |last| last.agents))
+        Ok(agents)
     }
 
-    /// Returns the lines with [`METRIC`] of a successful response.
-    async fn get(&self, path: &str) -> Result<Option<String>, reqwest::Error> {
-        let response = self.client.get(format!("http://{}/{path}", self.address)).send().await?;
-        let succeeded = response.status().is_success();
-        Ok(Some(lines_starting_with(response, &[METRIC]).await?).filter(|_| succeeded))
+    /// Forgets the previous child.
+    pub(crate) fn reset(&self) {
+        self.readiness.reset();
+        self.last.take();
+    }
+
+    async fn scrape(&self) -> Option<u32> {
+        let response = self.metrics_request().send().await.ok()?;
+        agents_in(&lines_starting_with(response, &[METRIC]).await.ok()?)
     }
 }
 

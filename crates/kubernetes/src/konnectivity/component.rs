@@ -18,7 +18,6 @@ use pki_certificates::{Authority, Profile};
 use supervisor_flags::{KonnectivityFlags, TlsServerFiles, client_go_environment, konnectivity_server};
 use supervisor_runtime::config::Config;
 use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
-use supervisor_runtime::probes::health::describe_request_error;
 use supervisor_runtime::probes::preflight::{
     BinaryError, UpstreamBinary, local_address, retry_while_disk_full, wait_for_port,
 };
@@ -73,8 +72,12 @@ impl SupervisedComponent for KonnectivityConfiguration {
 impl Konnectivity {
     /// Creates the hooks. Must be called in a `LocalSet`. Fails if no HTTP client can be created.
     pub fn new(configuration: KonnectivityConfiguration, context: Context) -> Result<Self, RuntimeError> {
-        let counter =
-            AgentCounter::new(local_address(context.config.listen_address, ports::KONNECTIVITY_HTTP))?;
+        // Tunnels fail over without these probes, because a dial that stalls tries another server.
+        context.registry.set_low_power(true);
+        let counter = AgentCounter::new(
+            local_address(context.config.listen_address, ports::KONNECTIVITY_HTTP),
+            context.paths.trust(Authority::Cluster),
+        )?;
         let metrics = counter.metrics_request();
         Ok(Self {
             _memory: memory::start(&context, move || metrics.try_clone(), async || None),
@@ -191,7 +194,7 @@ impl Supervised for Konnectivity {
                 self.set_agents(agents);
                 ProbeOutcome::Passed
             }
-            Err(error) => ProbeOutcome::Failed(describe_request_error(&error)),
+            Err(failure) => failure.outcome(),
         };
         Health { alive: responds.clone(), ready: responds }
     }
@@ -222,6 +225,7 @@ impl Supervised for Konnectivity {
     }
 
     async fn on_exit(&self, _exit: ChildExit, _stopping: bool) {
+        self.counter.reset();
         self.set_agents(0);
         self.context.registry.signal(|it| it.draining = false);
     }
