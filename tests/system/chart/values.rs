@@ -204,3 +204,12 @@ fn oversized_audit_policy_is_rejected() -> Result<()> {
     assert!(error.contains("audit.rules is too large for a Pod annotation (250061 bytes"), "{error}");
     Ok(())
 }
+
+/// Fails when a default version changes, until the starter file has it too.
+#[test]
+fn the_unedited_starter_file_installs_the_defaults() -> Result<()> {
+    let starter = Rendered::of(CHART, &["values-starter.yaml"], &[])?;
+    let is_default = starter.objects().eq(Rendered::of(CHART, &[], &[])?.objects());
+    assert!(is_default, "update the versions in values-starter.yaml");
+    Ok(())
+}

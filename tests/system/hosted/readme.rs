@@ -26,6 +26,7 @@ const BASH: &[&str] = &["bash", "-euo", "pipefail"];
 async fn a_release_installs_from_a_private_registry() {
     let install = readme_block("install");
     let (release, install) = install.trim().split_once('\n').expect("the README releases first");
+    let (copy, install) = install.split_once('\n').expect("the README then copies the starter values");
     let mut registry = Registry::start().await;
     let files = run_release(release, &registry).await;
     check_files(&files).await;
@@ -37,9 +38,9 @@ async fn a_release_installs_from_a_private_registry() {
     let secret = ["create", "secret", "generic", "registry", "--type=kubernetes.io/dockerconfigjson", &login];
     tenant.kubectl(&secret).await.unwrap();
     let shell = Shell::new(&tenant).with_environment(registry.environment());
-    // The README names this value for a private registry.
-    let values = "echo 'global: {imagePullSecrets: [registry]}' > demo.yaml";
-    let commands = format!("{values}\n{install}\n{}", readme_block("connect"));
+    // The starter file names this value for a private registry.
+    let values = "echo 'global: {imagePullSecrets: [registry]}' >> demo.yaml";
+    let commands = format!("{copy}\n{values}\n{install}\n{}", readme_block("connect"));
     let started = Instant::now();
     println!("{}", shell.run(BASH, &commands).await);
     println!("the README's Helm commands took {:.1?}", started.elapsed());
