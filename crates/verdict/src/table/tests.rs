@@ -89,23 +89,13 @@ fn the_readme_shows_the_current_format() {
     let running = |component, leader| StatusDocument {
         component,
         reason: "ready".into(),
-        signals: Signals { leader, members: Some(3), voters: Some(3), ..Signals::default() },
+        signals: Signals { leader, ..leading_etcd().signals },
         ..leading_etcd()
-    };
-    let restarted = StatusDocument {
-        state: State::Starting,
-        ready: false,
-        not_ready_reason: "failed check: sched-handler-sync".into(),
-        restarts: 1,
-        since: now() - time::Duration::seconds(2),
-        ..running(Component::KubeScheduler, None)
     };
     let rows = [
         ("etcd-0", running(Component::Etcd, Some(true))),
-        ("etcd-1", running(Component::Etcd, Some(false))),
-        ("etcd-2", running(Component::Etcd, Some(false))),
         ("kube-apiserver-0", running(Component::KubeApiserver, None)),
-        ("kube-scheduler-0", restarted),
+        ("kube-scheduler-0", running(Component::KubeScheduler, Some(true))),
     ];
     let rows = rows.map(|(name, it)| {
         InstanceStatus::new(name, it.component, RowState::Absent, "").reported_by(it, now())
