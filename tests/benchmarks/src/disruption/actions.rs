@@ -11,6 +11,7 @@ use anyhow::{Context as _, Error, Result};
 use base_names::{Component, ports};
 use futures_util::future::join_all;
 use pki_certificates::{Profile, RotationTarget};
+use test_harness::hosted::node_failure::until_monitored;
 use test_harness::hosted::{PodView, create_secrets, until_rotated};
 use test_harness::{
     Change, CpuLimit, Fault, Plane as _, Role, SlowDisk, Target, eventually, rotation_argument,
@@ -20,13 +21,15 @@ use tokio::time::sleep;
 
 use super::scenario::{Scenario, Victim};
 use super::side::{Kind, Side};
-use super::{API_SERVERS, HEALTHY_TIMEOUT, NAME, slowness};
+use super::{API_SERVERS, HEALTHY_TIMEOUT, slowness};
 use crate::baseline;
 
 /// Twice as long as a supervisor tolerates an unresponsive member.
 const FROZEN: Duration = Duration::from_secs(20);
 /// The duration of the control measurement.
 const NO_CHANGE_DURATION: Duration = Duration::from_secs(20);
+/// The measurement of peak writes also includes the cool-down.
+const PEAK_DURATION: Duration = Duration::from_secs(5);
 /// Each API server restarts three times, drains for up to 40 s, and waits for the other replica.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(600);
 /// The certificate lifetime in the renewal measurement. It cannot be shorter, because client-go
@@ -57,6 +60,9 @@ impl Scenario {
         side.until_healthy(HEALTHY_TIMEOUT).await;
         if self == Self::EncryptionKeyReplaced {
             create_secrets(side.plane.hosted).await;
+        }
+        if self == Self::NodeKilled {
+            until_monitored(&side.plane).await;
         }
         if self == Self::EtcdScaled {
             // The worst case: the last member to leave is the leader and has the clients.
@@ -98,20 +104,35 @@ impl Scenario {
             (Self::CertificateAuthoritiesReplaced, _) => {
                 replaced(side, RotationTarget::CertificateAuthorities).await?;
             }
-            (Self::LeaderDiskSlow, Victim::Pod(pod)) => slow_disk(side, target(side, pod).await?).await,
+            (Self::LeaderDiskSlow, Victim::Pod(pod)) => slow_disk(self, side, target(side, pod).await?).await,
             (Self::AllDisksSlow, _) => {
-                join_all((0..MEMBERS).map(|index| slow_disk(side, Target::Replica(Component::Etcd, index))))
-                    .await;
+                join_all(
+                    (0..MEMBERS).map(|index| slow_disk(self, side, Target::Replica(Component::Etcd, index))),
+                )
+                .await;
             }
             (Self::TooLittleCpu | Self::FarTooLittleCpu, _) => {
-                let _limit = CpuLimit::on_pods(NAME, MILLICORES[usize::from(self == Self::FarTooLittleCpu)]);
-                sleep(slowness::LASTS).await;
+                let _limit = CpuLimit::on_pods(
+                    side.cluster_name,
+                    MILLICORES[usize::from(self == Self::FarTooLittleCpu)],
+                );
+                sleep(slowness::duration(self)).await;
+            }
+            (Self::PeakWrites, _) => {
+                sleep(PEAK_DURATION).await;
+                // The health check below would take CPU time from only one side.
+                return Ok(());
+            }
+            (Self::NodeKilled, &Victim::Node(node)) => {
+                side.plane.inject(&Fault::KillNode { node, lasts: FROZEN }).await;
             }
             (_, Victim::None) => sleep(NO_CHANGE_DURATION).await,
             (_, Victim::Node(node)) => drop(side.plane.drain(*node).await),
             (Self::ControllerContainerKilled, Victim::Pod(pod)) => side.plane.kill_container(pod).await,
             (Self::EtcdLeaderStopped, Victim::Pod(pod)) => stopped(side, pod).await?,
-            (Self::EtcdLeaderFrozen, Victim::Pod(pod)) => frozen(side, pod).await?,
+            (Self::EtcdLeaderFrozen | Self::ApiServerFrozen | Self::ControllerFrozen, Victim::Pod(pod)) => {
+                frozen(side, pod).await?;
+            }
             (_, Victim::Pod(pod)) => killed(side, pod).await?,
         }
         side.until_healthy(HEALTHY_TIMEOUT).await;
@@ -119,9 +140,9 @@ impl Scenario {
     }
 }
 
-async fn slow_disk(side: &Side<'_>, member: Target) {
+async fn slow_disk(change: Scenario, side: &Side<'_>, member: Target) {
     side.plane
-        .inject(&Fault::SlowVolume { member, flush: SlowDisk::THROTTLED, lasts: slowness::LASTS })
+        .inject(&Fault::SlowVolume { member, flush: SlowDisk::THROTTLED, lasts: slowness::duration(change) })
         .await;
 }
 
@@ -222,7 +243,7 @@ async fn target(side: &Side<'_>, pod: &PodView) -> Result<Target> {
 fn upstream_role(side: &Side<'_>) -> Role {
     match side.kind {
         Kind::Baseline => Role::Supervisor,
-        Kind::Pilothouse => Role::Child,
+        Kind::Pilothouse | Kind::OtherBuild => Role::Child,
     }
 }
 
@@ -251,7 +272,7 @@ async fn killed(side: &Side<'_>, pod: &PodView) -> Result<()> {
     })
     .await;
     let port = match side.kind {
-        Kind::Pilothouse => ports::HEALTH,
+        Kind::Pilothouse | Kind::OtherBuild => ports::HEALTH,
         Kind::Baseline if pod.component == Component::Etcd.name() => baseline::ETCD_HEALTH_PORT,
         // The caller waits for the kubelet's readiness status instead.
         Kind::Baseline => return Ok(()),

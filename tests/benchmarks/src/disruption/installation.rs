@@ -1,16 +1,16 @@
-//! Installs, measures and removes one control plane. Only one is installed at a time, because even
-//! an idle control plane uses a fifth of two cores.
+//! Installs the control planes of a measurement.
 
 use std::cell::Cell;
 
 use anyhow::Result;
+use futures_util::future::try_join_all;
 use management_cluster::{ComponentVersions, ManagementCluster};
 use test_harness::hosted::{Helm, HostedApi, HostedPlane, Release, Tenant, helm_binary};
+use test_harness::{Build, with_slow_polling};
 
 use super::side::{Kind, Side};
 use super::{API_SERVERS, HEALTHY_TIMEOUT};
 use crate::baseline::{self, Baseline};
-use crate::cleanup::remove;
 
 /// 3 etcd members, 2 API servers, 4 controllers, 2 konnectivity servers, 2 certificate authorities
 /// and cluster-bootstrap.
@@ -18,6 +18,10 @@ const PODS: usize = 14;
 
 /// The settings of an install, for the baseline or Pilothouse.
 pub(crate) struct Installation<'a> {
+    pub(crate) kind: Kind,
+    /// The baseline ignores this.
+    pub(crate) build: &'a Build,
+    pub(crate) cluster_name: &'a str,
     pub(crate) cluster: &'a ManagementCluster,
     pub(crate) begin: ComponentVersions,
     /// The target versions of an upgrade.
@@ -26,43 +30,57 @@ pub(crate) struct Installation<'a> {
     pub(crate) values: Vec<String>,
 }
 
+/// Installs the control planes at once, each in its own management cluster, and runs `work`. Returns
+/// their tenants, which are not removed.
+pub(super) async fn with_sides(
+    installations: &[Installation<'_>],
+    namespace: &str,
+    work: impl AsyncFnOnce(&[Side<'_>]) -> Result<()>,
+) -> Result<Vec<Tenant>> {
+    let mut tenants = Vec::new();
+    for installation in installations {
+        let tenant = Tenant::new(&installation.cluster.kubeconfig(), namespace).await;
+        tenants.push((Helm::new(helm_binary(), tenant.kubeconfig()), tenant));
+    }
+    let installs = installations.iter().zip(&tenants).map(|(it, (helm, tenant))| it.install(tenant, helm));
+    let installed = try_join_all(installs).await?;
+    let sides = installations.iter().zip(&installed).map(|(it, (release, hosted, pods))| Side {
+        kind: it.kind,
+        cluster_name: it.cluster_name,
+        tenant: release.tenant(),
+        plane: HostedPlane { cluster: it.cluster, release, hosted, pods: *pods },
+        newest: it.newest,
+        api_servers: Cell::new(API_SERVERS),
+    });
+    let sides: Vec<_> = sides.collect();
+    with_slow_polling(try_join_all(sides.iter().map(Side::until_controllers_work))).await?;
+    work(&sides).await?;
+    Ok(tenants.into_iter().map(|(_, tenant)| tenant).collect())
+}
+
 impl Installation<'_> {
-    /// Installs the control plane in a namespace that ends in `number`, runs `work` and removes it.
-    pub(crate) async fn run(
-        &self,
-        kind: Kind,
-        number: &str,
-        work: impl AsyncFnOnce(&Side<'_>) -> Result<()>,
-    ) -> Result<()> {
-        let administrators = self.cluster.kubeconfig();
-        let name = if kind == Kind::Baseline { "baseline" } else { "pilothouse" };
-        let tenant = Tenant::new(&administrators, &format!("{name}-{number}")).await;
-        let helm = Helm::new(helm_binary(), tenant.kubeconfig());
+    /// Runs `helm install`. Returns the release, its API and the number of its Pods.
+    async fn install<'a>(
+        &'a self,
+        tenant: &'a Tenant,
+        helm: &'a Helm,
+    ) -> Result<(Release<'a>, HostedApi<'a>, usize)> {
         let prepared;
-        let (release, pods) = match kind {
+        let (release, pods) = match self.kind {
             Kind::Baseline => {
                 let images = baseline::Images::loaded(tenant.administrator(), &self.begin).await?;
-                prepared = Baseline::prepare(&tenant, &images, None).await?;
-                (prepared.release(&tenant, &helm), baseline::PODS)
+                prepared = Baseline::prepare(tenant, &images, None).await?;
+                (prepared.release(tenant, helm), baseline::PODS)
             }
-            Kind::Pilothouse => {
+            Kind::Pilothouse | Kind::OtherBuild => {
                 let values = self.arguments();
                 let values: Vec<&str> = values.iter().map(String::as_str).collect();
-                (Release::new(&tenant, &helm, "demo", &values), PODS)
+                (Release::new(tenant, helm, "demo", &values).with_build(self.build), PODS)
             }
         };
         release.install().await;
-        let hosted = HostedApi::new(self.cluster, &tenant, &release, HEALTHY_TIMEOUT).await;
-        let side = Side {
-            kind,
-            tenant: &tenant,
-            plane: HostedPlane { cluster: self.cluster, release: &release, hosted: &hosted, pods },
-            newest: self.newest,
-            api_servers: Cell::new(API_SERVERS),
-        };
-        side.until_controllers_work().await?;
-        work(&side).await?;
-        remove(&[&tenant]).await
+        let hosted = HostedApi::new(self.cluster, tenant, &release, HEALTHY_TIMEOUT).await;
+        Ok((release, hosted, pods))
     }
 
     /// Returns the Helm arguments for the Pilothouse chart.
@@ -78,6 +96,9 @@ impl Installation<'_> {
             "certificateAuthority.rotation.certificateAuthorityOverlap=10s".to_owned(),
         ];
         let set = always.iter().chain(&self.values).map(|value| format!("--set={value}"));
-        [Release::values_file("values-ha.yaml")].into_iter().chain(set).collect()
+        [format!("--values={}", self.build.chart().join("values-ha.yaml").display())]
+            .into_iter()
+            .chain(set)
+            .collect()
     }
 }

@@ -49,6 +49,18 @@ pub(crate) struct Measurement {
     pub(crate) problems: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) slowness: Option<Slowness>,
+    /// Seconds until the Pod of a failed API server was unready or deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) left_service: Option<f64>,
+    /// Successful writes per second, without a limit on the rate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) peak_writes: Option<f64>,
+    /// Health requests per second to the API servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) health_requests: Option<f64>,
+    /// Connections per second that the Pods opened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) new_connections: Option<f64>,
 }
 
 impl Measurement {
@@ -82,6 +94,10 @@ impl Measurement {
             busy,
             problems: report.problems(),
             slowness: None,
+            left_service: None,
+            peak_writes: None,
+            health_requests: None,
+            new_connections: None,
         }
     }
 }

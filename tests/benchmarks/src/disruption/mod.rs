@@ -4,25 +4,31 @@ mod actions;
 mod elections;
 mod installation;
 mod measurement;
+mod overhead;
 mod results;
 mod scenario;
 mod side;
 mod slowness;
 mod tables;
+mod together;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use installation::Installation;
+use installation::{Installation, with_sides};
 use management_cluster::ComponentVersions;
 use measurement::Measurement;
 use results::{Results, Run};
 use scenario::Scenario;
 use side::{Kind, Side};
 use test_harness::hosted::{TestNodes, node_options};
-use test_harness::{components, older_components};
+use test_harness::{Build, components, older_components};
+use tokio::sync::Barrier;
 
+use crate::builds::Builds;
+use crate::cleanup::remove;
 use crate::page::Page;
 use crate::timeout::with_timeout;
 use crate::{files, machine};
@@ -34,7 +40,10 @@ const WATCHES: usize = 50;
 
 /// Options of the disruption benchmark.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "With another load, --set or --without-baseline, the results are only printed.")]
+#[command(
+    after_help = "With another load or build, --set or --without-baseline, the results are only printed."
+)]
+#[command(mut_arg("compare_with", |it| it.requires("together")))]
 pub(crate) struct Arguments {
     /// Number of measurements of each change
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
@@ -57,6 +66,12 @@ pub(crate) struct Arguments {
     /// Do not measure the plain Pods
     #[arg(long)]
     without_baseline: bool,
+    /// Install each side once, and measure all sides at the same time with a fifth of the rate. The
+    /// changes run in the given order, and can repeat
+    #[arg(long, requires = "changes")]
+    together: bool,
+    #[command(flatten)]
+    builds: Builds,
 }
 
 /// The load of a run.
@@ -65,6 +80,7 @@ pub(crate) struct LoadOptions {
     pub(crate) clients: usize,
     pub(crate) rate: f64,
     pub(crate) watches: usize,
+    pub(crate) together: bool,
 }
 
 /// The name of the nodes, cgroups and state directory.
@@ -84,14 +100,17 @@ const RENEWAL: Duration = Duration::from_secs(480);
 
 impl Arguments {
     fn options(&self) -> LoadOptions {
-        let Self { clients, rate, watches, .. } = *self;
-        LoadOptions { clients, rate, watches }
+        let Self { clients, rate, watches, together, .. } = *self;
+        LoadOptions { clients, rate, watches, together }
     }
 
     /// Returns whether the results are comparable with the published ones.
     fn is_standard(&self) -> bool {
         let load = (self.clients, self.rate.to_bits(), self.watches);
-        load == (CLIENTS, RATE.to_bits(), WATCHES) && self.set.is_empty() && !self.without_baseline
+        load == (CLIENTS, RATE.to_bits(), WATCHES)
+            && self.set.is_empty()
+            && !self.without_baseline
+            && self.builds.all().len() == 1
     }
 
     fn selected(&self) -> Vec<Scenario> {
@@ -105,6 +124,9 @@ impl Arguments {
     }
 
     fn times(&self, one: Duration) -> Duration {
+        if self.together {
+            return SETUP_TIME + one * self.changes.len() as u32 * self.rounds;
+        }
         let changes = self.selected();
         let renewal = if changes.contains(&Scenario::CertificatesRenewed) { RENEWAL } else { Duration::ZERO };
         let each: Duration = changes.iter().map(|_| one * 2).sum();
@@ -136,67 +158,108 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
+/// Collects the measurements of this run.
+struct Recorder<'a> {
+    arguments: &'a Arguments,
+    runs: BTreeMap<Scenario, Run>,
+    results: Results,
+}
+
+impl Recorder<'_> {
+    fn add(&mut self, change: Scenario, kind: Kind, measured: Measurement) {
+        let run = self.runs.entry(change).or_insert_with(|| Run {
+            day: machine::today(),
+            machine: machine::describe(),
+            together: self.arguments.together,
+            measured: BTreeMap::new(),
+        });
+        let rounds = run.measured.entry(kind).or_default();
+        println!("round {}: {:11} {:24} {measured}", rounds.len() + 1, kind.name(), change.name());
+        rounds.push(measured);
+    }
+
+    /// Call this once all sides are measured, so that the published ones come from one run.
+    fn publish(&mut self, change: Scenario) -> Result<()> {
+        let run = &self.runs[&change];
+        tables::print_ratios(change, run);
+        self.results.replace(change, run.clone());
+        if self.arguments.is_standard() {
+            self.results.write(&files::path(results::FILE))?;
+            tables::of(&self.results).render()?;
+        }
+        Ok(())
+    }
+}
+
 async fn measure(arguments: &Arguments) -> Result<Results> {
     let file = files::path(results::FILE);
-    let mut results = if arguments.is_standard() { Results::read(&file)? } else { Results::default() };
-    let selected = &arguments.selected();
-    let upgrades = selected.contains(&Scenario::MinorUpgrade);
-    let nodes = TestNodes::own(NAME, |it| {
+    let results = if arguments.is_standard() { Results::read(&file)? } else { Results::default() };
+    let mut recorder = Recorder { arguments, runs: BTreeMap::new(), results };
+    if arguments.together {
+        Box::pin(together::measure(arguments, &mut recorder)).await?;
+    } else {
+        Box::pin(one_at_a_time(arguments, &mut recorder)).await?;
+    }
+    Ok(recorder.results)
+}
+
+async fn start_nodes(name: &str, changes: &[Scenario], images: Vec<PathBuf>) -> TestNodes {
+    TestNodes::own(name, |it| {
         node_options::fixed_directory(it);
-        it.volume_disk = selected.iter().copied().any(Scenario::is_slowness).then_some(DISK);
-        if upgrades {
+        it.images = images;
+        it.volume_disk = changes.iter().copied().any(Scenario::is_slowness).then_some(DISK);
+        if changes.contains(&Scenario::MinorUpgrade) {
             node_options::older_images(it);
         }
     })
-    .await;
+    .await
+}
+
+/// Installs each side again in each round, because the full load needs the whole machine.
+async fn one_at_a_time(arguments: &Arguments, recorder: &mut Recorder<'_>) -> Result<()> {
+    let selected = &arguments.selected();
+    let upgrades = selected.contains(&Scenario::MinorUpgrade);
+    let nodes = start_nodes(NAME, selected, Build::This.images()).await;
     let first = if upgrades { older_components().pop().context("no older version")? } else { components() };
     let older = &ComponentVersions::of(&first).await?;
     let newest = &ComponentVersions::of(&components()).await?;
     let options = arguments.options();
-    let (day, machine) = (machine::today(), machine::describe());
-    let mut runs: BTreeMap<Scenario, Run> = BTreeMap::new();
-    let mut keep = |change: Scenario, kind: Kind, measured: Measurement| {
-        let nothing = || Run { day: day.clone(), machine: machine.clone(), measured: BTreeMap::new() };
-        let run = runs.entry(change).or_insert_with(nothing);
-        run.measured.entry(kind).or_default().push(measured);
-        // Publish a change only once both sides are measured, so that they come from one run.
-        if kind == Kind::Baseline {
-            return Ok(());
-        }
-        results.replace(change, run.clone());
-        if arguments.is_standard() {
-            results.write(&files::path(results::FILE))?;
-            tables::of(&results).render()?;
-        }
-        anyhow::Ok(())
-    };
     for round in 1..=arguments.rounds {
         for (group, (values, changes)) in groups(selected).into_iter().enumerate() {
             let kubernetes = if changes.contains(&Scenario::MinorUpgrade) { older } else { newest };
-            let installation = Installation {
-                cluster: &nodes.cluster,
-                begin: ComponentVersions { kubernetes: kubernetes.kubernetes.clone(), ..newest.clone() },
-                newest,
-                values: [values, arguments.set.clone()].concat(),
-            };
             for &kind in arguments.kinds() {
                 let possible: Vec<Scenario> =
                     changes.iter().copied().filter(|it| it.applies_to(kind)).collect();
                 if possible.is_empty() {
                     continue;
                 }
-                let all = async |side: &Side<'_>| {
+                let installation = Installation {
+                    kind,
+                    build: &Build::This,
+                    cluster_name: NAME,
+                    cluster: &nodes.cluster,
+                    begin: ComponentVersions { kubernetes: kubernetes.kubernetes.clone(), ..newest.clone() },
+                    newest,
+                    values: [values.clone(), arguments.set.clone()].concat(),
+                };
+                let all = async |sides: &[Side<'_>]| {
                     for change in possible {
-                        let measured = side.measure(change, &options).await?;
-                        println!("round {round}: {:10} {:24} {measured}", kind.name(), change.name());
-                        keep(change, kind, measured)?;
+                        recorder.add(
+                            change,
+                            kind,
+                            sides[0].measure(change, &options, &Barrier::new(1)).await?,
+                        );
+                        if kind == Kind::Pilothouse {
+                            recorder.publish(change)?;
+                        }
                     }
                     Ok(())
                 };
-                Box::pin(installation.run(kind, &format!("{round}-{group}"), all)).await?;
+                let namespace = format!("{kind:?}-{round}-{group}").to_lowercase();
+                let tenants = Box::pin(with_sides(&[installation], &namespace, all)).await?;
+                remove(&[&tenants[0]]).await?;
             }
         }
     }
-    nodes.cluster.down().await?;
-    Ok(results)
+    Ok(nodes.cluster.down().await?)
 }

@@ -27,6 +27,9 @@ pub(crate) struct Run {
     pub(crate) day: String,
     /// A description of the machine.
     pub(crate) machine: String,
+    /// Whether the sides ran at the same time, with `--together`.
+    #[serde(default)]
+    pub(crate) together: bool,
     /// One measurement per round.
     pub(crate) measured: BTreeMap<Kind, Vec<Measurement>>,
 }
@@ -62,7 +65,7 @@ mod tests {
     use super::*;
 
     fn run(day: &str) -> Run {
-        Run { day: day.to_owned(), machine: "small".to_owned(), measured: BTreeMap::new() }
+        Run { day: day.to_owned(), machine: "small".to_owned(), together: false, measured: BTreeMap::new() }
     }
 
     #[test]

@@ -27,12 +27,18 @@ pub(crate) enum Scenario {
     EtcdRolled,
     /// `kubectl drain` of a node with an API server and without the etcd leader.
     NodeDrained,
+    /// A power cut of such a node for 20 s.
+    NodeKilled,
     /// SIGKILL of the leading controller manager.
     ControllerKilled,
     /// SIGKILL of the leading controller manager and its supervisor, as in an OOM kill.
     ControllerContainerKilled,
+    /// SIGSTOP of the leading controller manager for 20 s.
+    ControllerFrozen,
     /// SIGKILL of an API server.
     ApiServerKilled,
+    /// SIGSTOP of an API server for 20 s.
+    ApiServerFrozen,
     /// `kubectl rollout restart` of a single API server.
     OnlyApiServerRolled,
     /// SIGKILL of a single API server.
@@ -61,6 +67,8 @@ pub(crate) enum Scenario {
     TooLittleCpu,
     /// The same with half of their idle use.
     FarTooLittleCpu,
+    /// No change, while clients write as fast as they can.
+    PeakWrites,
 }
 
 /// The Pod or node that a change affects.
@@ -84,7 +92,7 @@ impl Victim {
 
 impl Scenario {
     /// All changes, in the order in which they are measured.
-    pub(crate) const ALL: [Self; 25] = [
+    pub(crate) const ALL: [Self; 29] = [
         // This comes first, so that all other changes run on the newest version.
         Self::MinorUpgrade,
         Self::Nothing,
@@ -93,9 +101,12 @@ impl Scenario {
         Self::ManyWatchesMoved,
         Self::ControllersRolled,
         Self::NodeDrained,
+        Self::NodeKilled,
         Self::ControllerKilled,
         Self::ControllerContainerKilled,
+        Self::ControllerFrozen,
         Self::ApiServerKilled,
+        Self::ApiServerFrozen,
         Self::OnlyApiServerRolled,
         Self::OnlyApiServerKilled,
         Self::EtcdRolled,
@@ -111,6 +122,7 @@ impl Scenario {
         Self::AllDisksSlow,
         Self::TooLittleCpu,
         Self::FarTooLittleCpu,
+        Self::PeakWrites,
     ];
 
     /// Returns whether a part is slow. These rows have a lighter load, and nodes with their own disks.
@@ -136,7 +148,8 @@ impl Scenario {
             | Self::EncryptionKeyReplaced
             | Self::CertificateAuthoritiesReplaced
             | Self::ControllerContainerKilled
-            | Self::ApiServersRolledWithRetryAfter => kind == Kind::Pilothouse,
+            | Self::ApiServersRolledWithRetryAfter
+            | Self::NodeKilled => kind != Kind::Baseline,
             _ => true,
         }
     }
@@ -151,9 +164,12 @@ impl Scenario {
             Self::ControllersRolled => "controllers rolled",
             Self::EtcdRolled => "etcd rolled",
             Self::NodeDrained => "node drained",
+            Self::NodeKilled => "node dead for 20 s",
             Self::ControllerKilled => "leading controller killed",
+            Self::ControllerFrozen => "leading controller frozen for 20 s",
             Self::ControllerContainerKilled => "leading controller's container killed",
             Self::ApiServerKilled => "API server killed",
+            Self::ApiServerFrozen => "API server frozen for 20 s",
             Self::OnlyApiServerRolled => "single API server rolled",
             Self::OnlyApiServerKilled => "single API server killed",
             Self::EtcdLeaderStopped => "etcd leader stopped",
@@ -169,6 +185,7 @@ impl Scenario {
             Self::AllDisksSlow => "all disks slow",
             Self::TooLittleCpu => "too little CPU",
             Self::FarTooLittleCpu => "far too little CPU",
+            Self::PeakWrites => "peak writes",
         }
     }
 
@@ -190,12 +207,13 @@ impl Scenario {
             | Self::CertificatesRenewed
             | Self::AllDisksSlow
             | Self::TooLittleCpu
-            | Self::FarTooLittleCpu => Victim::None,
-            Self::NodeDrained => Victim::Node(side.node_to_drain().await?),
-            Self::ControllerKilled | Self::ControllerContainerKilled => {
+            | Self::FarTooLittleCpu
+            | Self::PeakWrites => Victim::None,
+            Self::NodeDrained | Self::NodeKilled => Victim::Node(side.node_to_drain().await?),
+            Self::ControllerKilled | Self::ControllerContainerKilled | Self::ControllerFrozen => {
                 Victim::Pod(side.plane.leader(1, Component::KubeControllerManager).await)
             }
-            Self::ApiServerKilled | Self::OnlyApiServerKilled => {
+            Self::ApiServerKilled | Self::OnlyApiServerKilled | Self::ApiServerFrozen => {
                 Victim::Pod(side.plane.pods_of(Component::KubeApiserver).await.remove(0))
             }
             Self::EtcdLeaderStopped

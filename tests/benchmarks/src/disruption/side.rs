@@ -6,16 +6,22 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use base_names::Component;
+use futures_util::StreamExt as _;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{WatchEvent, WatchParams};
 use management_cluster::ComponentVersions;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use test_harness::hosted::{HostedPlane, PodView, Tenant, node_of};
 use test_harness::{Change, Load, Plane as _, Values, eventually, with_slow_polling};
-use test_load::{Mix, Settings};
+use test_load::model::Outcome;
+use test_load::{Mix, Report, Settings};
+use tokio::sync::Barrier;
 use tokio::time::{Instant, sleep};
 
 use super::elections;
 use super::measurement::Measurement;
+use super::overhead::Overhead;
 use super::scenario::{Scenario, Victim};
 use super::slowness::{self, Slowness};
 use super::{API_SERVERS, HEALTHY_TIMEOUT, LoadOptions};
@@ -29,15 +35,21 @@ const COOL_DOWN: Duration = Duration::from_secs(5);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(700);
 /// Gives 50 writes per second at the default rate. The bounds on failed writes assume that rate.
 const MIX: Mix = Mix { reads: 70, lists: 5, writes: 21, deletes: 4 };
-/// Divides the rate while a part is slow. On a saturated machine, the median would measure the CPU.
-const SLOWNESS_DIVISOR: u8 = 5;
+/// Divides the rate while a part is slow, or the sides run together. On a saturated machine, the
+/// results would measure the CPU.
+const LIGHT_LOAD_DIVISOR: u8 = 5;
+/// The clients and their unattainable total rate for [`Scenario::PeakWrites`].
+const PEAK_CLIENTS: usize = 32;
+const PEAK_RATE: f64 = 100_000.0;
 
-/// The two compared control planes.
+/// The compared control planes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {
     /// Plain Pods.
     Baseline,
+    /// The build that `--compare-with` names.
+    OtherBuild,
     /// Pods with supervisors.
     Pilothouse,
 }
@@ -47,6 +59,7 @@ impl Kind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Baseline => "plain Pods",
+            Self::OtherBuild => "other build",
             Self::Pilothouse => "Pilothouse",
         }
     }
@@ -55,6 +68,8 @@ impl Kind {
 /// A running control plane.
 pub(crate) struct Side<'a> {
     pub(crate) kind: Kind,
+    /// The name of the management cluster.
+    pub(crate) cluster_name: &'a str,
     pub(crate) tenant: &'a Tenant,
     pub(crate) plane: HostedPlane<'a>,
     /// The target versions of an upgrade.
@@ -69,7 +84,9 @@ impl Side<'_> {
         let pods = self.plane.pods - API_SERVERS + self.api_servers.get();
         match self.kind {
             Kind::Baseline => drop(self.plane.release.until_ready(pods, timeout).await),
-            Kind::Pilothouse => HostedPlane { pods, ..self.plane }.until_healthy(timeout).await,
+            Kind::Pilothouse | Kind::OtherBuild => {
+                HostedPlane { pods, ..self.plane }.until_healthy(timeout).await;
+            }
         }
     }
 
@@ -96,20 +113,15 @@ impl Side<'_> {
                 let replicas = format!("--replicas={replicas}");
                 self.plane.cluster.kubectl(["scale", &workload, &replicas, &namespace]).await?;
             }
-            Kind::Pilothouse => self.set("apiServer.replicas", replicas).await,
+            Kind::Pilothouse | Kind::OtherBuild => self.set("apiServer.replicas", replicas).await,
         }
         Ok(())
     }
 
-    /// Applies the change under load and measures its effect.
-    pub(crate) async fn measure(&self, change: Scenario, options: &LoadOptions) -> Result<Measurement> {
-        change.prepare(self).await?;
-        let victim = change.victim(self).await?;
-        let cluster = self.plane.cluster;
-        // Run the clients on a node that the change does not affect.
-        let node = victim.node().map_or(1, |node| node % 3 + 1);
+    fn load_settings(&self, change: Scenario, options: &LoadOptions) -> Settings {
         let fresh_clients = options.clients.div_ceil(10);
-        let divisor = if change.is_slowness() { SLOWNESS_DIVISOR } else { change.watch_factor() };
+        let is_light = change.is_slowness() || options.together;
+        let divisor = change.watch_factor().max(if is_light { LIGHT_LOAD_DIVISOR } else { 1 });
         let settings = Settings {
             clients: options.clients - fresh_clients,
             fresh_clients,
@@ -121,28 +133,67 @@ impl Side<'_> {
             duration: LOAD_TIMEOUT,
             ..Settings::new(self.plane.hosted.kubeconfig())
         };
+        if change != Scenario::PeakWrites {
+            return settings;
+        }
+        let mix = Mix { reads: 0, lists: 0, writes: 1, deletes: 0 };
+        Settings { clients: PEAK_CLIENTS, fresh_clients: 0, rate: PEAK_RATE, watches: 0, mix, ..settings }
+    }
+
+    /// Applies the change under load and measures its effect. All sides that share `start` begin the
+    /// change at the same time.
+    pub(crate) async fn measure(
+        &self,
+        change: Scenario,
+        options: &LoadOptions,
+        start: &Barrier,
+    ) -> Result<Measurement> {
+        change.prepare(self).await?;
+        let victim = change.victim(self).await?;
+        let cluster = self.plane.cluster;
+        // Run the clients on a node that the change does not affect.
+        let node = victim.node().map_or(1, |node| node % 3 + 1);
+        let settings = self.load_settings(change, options);
         let namespace = settings.namespace.clone();
         let term = elections::term(self).await;
         let processes = self.upstream_processes().await;
+        let counts = matches!(change, Scenario::Nothing | Scenario::TooLittleCpu | Scenario::FarTooLittleCpu);
+        let overhead = if counts { Some(Overhead::read(&self.plane).await) } else { None };
         let load = Load::start_with(cluster, node, self.plane.hosted, settings).await;
         sleep(WARM_UP).await;
+        start.wait().await;
         load.mark(change.name());
         let started = Instant::now();
         let action = machine::busy_during(with_slow_polling(Box::pin(change.make(self, &victim))));
-        let (made, ()) = tokio::join!(action, Box::pin(self.mark_handover(change, &victim, &load)));
-        let (made, busy) = made?;
+        let mut left_service = None;
+        let observe = async {
+            self.mark_handover(change, &victim, &load).await;
+            left_service = self.until_out_of_service(change, &victim).await.map(|()| started.elapsed());
+            std::future::pending().await
+        };
+        let (made, busy) = tokio::select! { made = action => made?, never = Box::pin(observe) => never };
         made?;
         let healthy_after = started.elapsed();
         // This is not a wait for a condition. It only keeps the load running.
         sleep(COOL_DOWN).await;
         let report = load.report().await;
+        let [health_requests, new_connections] = match overhead {
+            Some(before) => Overhead::read(&self.plane).await.rates_since(&before),
+            None => [None; 2],
+        };
         let elections = elections::term(self).await.saturating_sub(term);
         let remaining = self.upstream_processes().await;
         let restarted = processes.difference(&remaining).count();
         change.undo(self).await?;
         self.until_cleared(&namespace).await;
         Ok(Measurement {
-            slowness: change.is_slowness().then(|| Slowness::new(&report, restarted)),
+            slowness: change
+                .is_slowness()
+                .then(|| Slowness::new(&report, slowness::duration(change), restarted)),
+            left_service: left_service.as_ref().map(Duration::as_secs_f64),
+            peak_writes: (change == Scenario::PeakWrites).then(|| peak_writes(&report)),
+            health_requests,
+            new_connections,
             ..Measurement::new(&report, healthy_after.as_secs_f64(), elections, busy)
         })
     }
@@ -153,16 +204,43 @@ impl Side<'_> {
 
     /// Marks the time at which the supervisor of a slow leader reports that it no longer leads.
     async fn mark_handover(&self, change: Scenario, victim: &Victim, load: &Load) {
-        let (Kind::Pilothouse, Scenario::LeaderDiskSlow, Victim::Pod(pod)) = (self.kind, change, victim)
+        let (Kind::Pilothouse | Kind::OtherBuild, Scenario::LeaderDiskSlow, Victim::Pod(pod)) =
+            (self.kind, change, victim)
         else {
             return;
         };
         let began = Instant::now();
-        while began.elapsed() < slowness::LASTS {
+        while began.elapsed() < slowness::duration(change) {
             if self.plane.document(pod).await.is_ok_and(|it| it.signals.leader == Some(false)) {
                 return load.mark("handover");
             }
             sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    /// Waits until the Pod of the API server that fails is unready or deleted. Returns `None` if the
+    /// change has no such Pod.
+    async fn until_out_of_service(&self, change: Scenario, victim: &Victim) -> Option<()> {
+        let fields = match (change, victim) {
+            (Scenario::ApiServerKilled | Scenario::ApiServerFrozen, Victim::Pod(pod)) => {
+                format!("metadata.name={}", pod.name)
+            }
+            (Scenario::NodeKilled, Victim::Node(node)) => format!("spec.nodeName=node-{node}"),
+            _ => return None,
+        };
+        let labels = format!("app.kubernetes.io/component={}", Component::KubeApiserver);
+        let (pods, selected) =
+            (self.tenant.objects::<Pod>(), WatchParams::default().fields(&fields).labels(&labels));
+        let mut events = Box::pin(pods.watch(&selected, "0").await.ok()?);
+        loop {
+            if let WatchEvent::Added(pod) | WatchEvent::Modified(pod) | WatchEvent::Deleted(pod) =
+                events.next().await?.ok()?
+            {
+                let pod = PodView::from(pod);
+                if !pod.ready || pod.terminating {
+                    return Some(());
+                }
+            }
         }
     }
 
@@ -197,7 +275,7 @@ impl Side<'_> {
 
     /// Returns the Pod of the etcd leader.
     pub(crate) async fn etcd_leader(&self) -> Result<PodView> {
-        if self.kind == Kind::Pilothouse {
+        if self.kind != Kind::Baseline {
             return Ok(self.plane.etcd_leader().await);
         }
         for member in self.plane.pods_of(Component::Etcd).await {
@@ -217,4 +295,12 @@ impl Side<'_> {
         let found = servers.iter().map(node_of).find(|node| *node != leads);
         found.context("all API servers are on the node of the etcd leader")
     }
+}
+
+/// Returns the successful requests per second from the end of the warm-up to the end of the load.
+fn peak_writes(report: &Report) -> f64 {
+    let period = report.marks.first().map_or(0.0, |mark| mark.at)..report.seconds;
+    let succeeded = report.requests.iter().filter(|it| it.outcome == Outcome::Succeeded);
+    succeeded.filter(|it| period.contains(&it.ended.as_secs_f64())).count() as f64
+        / (period.end - period.start)
 }

@@ -6,18 +6,22 @@ use serde::{Deserialize, Serialize};
 use test_load::Report;
 use test_load::model::{LeaseSummary, Outcome, Request};
 
+use super::scenario::Scenario;
 use crate::sample::Sample;
 
-/// The duration of each of these faults.
-pub(super) const LASTS: Duration = Duration::from_secs(60);
-/// The time to react, which the median leaves out.
-const REACTION: Duration = Duration::from_secs(30);
+/// The last part of a fault, which the median covers.
+const WINDOW: Duration = Duration::from_secs(30);
+
+/// Returns the duration of a fault. A leader with a slow disk hands over after about a minute.
+pub(super) fn duration(fault: Scenario) -> Duration {
+    Duration::from_secs(if fault == Scenario::LeaderDiskSlow { 120 } else { 60 })
+}
 
 /// The effect of a slow part.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Slowness {
-    /// Seconds, in the second half of the fault. A failed write counts with the time that it took.
+    /// Seconds, at the end of the fault. A failed write counts with the time that it took.
     pub(super) median_write: f64,
     pub(super) leases_lost: f64,
     /// Upstream processes that were replaced.
@@ -27,17 +31,16 @@ pub(crate) struct Slowness {
 }
 
 impl Slowness {
-    /// Returns `None` if most writes were refused. No write through etcd takes under a millisecond.
-    pub(super) fn served_median(&self) -> Option<f64> {
-        (self.median_write >= 0.001).then_some(self.median_write)
-    }
-
     /// The report's first mark is the start of the fault. A second mark is the handover.
-    pub(super) fn new(report: &Report, restarted: usize) -> Self {
+    pub(super) fn new(report: &Report, lasts: Duration, restarted: usize) -> Self {
         let mut marks = report.marks.iter().map(|mark| Duration::from_secs_f64(mark.at));
         let began = marks.next().unwrap_or_default();
         let writes = || report.requests.iter().filter(|it| it.operation.is_write());
-        let late = writes().filter(|it| (began + REACTION..began + LASTS).contains(&it.begun));
+        let late =
+            writes().filter(|it| (began + lasts.saturating_sub(WINDOW)..began + lasts).contains(&it.begun));
+        // A refusal takes no time, so an unavailable side would seem fast.
+        let late =
+            late.filter(|it| !matches!(&it.outcome, Outcome::Failed(error) if error.contains("refused")));
         let seconds = Sample(late.map(|it| it.ended.saturating_sub(it.begun).as_secs_f64()).collect());
         let handover = marks.next().map(|at| {
             let failed = |it: &&Request| it.begun >= at && matches!(it.outcome, Outcome::Failed(_));
@@ -45,7 +48,7 @@ impl Slowness {
         });
         Self {
             // Without any write, the median is NaN, which JSON cannot store.
-            median_write: seconds.median().min(LASTS.as_secs_f64()),
+            median_write: seconds.median().min(lasts.as_secs_f64()),
             leases_lost: report.leases.iter().map(LeaseSummary::changes).sum::<usize>() as f64,
             restarted: restarted as f64,
             handover,

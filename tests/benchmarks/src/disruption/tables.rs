@@ -51,6 +51,55 @@ const TABLES: [(&str, &[Measure]); 6] = [
     ("load", &[("Requests per second", 0, |it| it.rate), ("CPU use (%)", 0, |it| it.busy)]),
 ];
 
+/// Like [`Measure`], for a value that only some changes have.
+type OptionalMeasure = (&'static str, usize, fn(&Measurement) -> Option<f64>);
+
+const EXTRA: [OptionalMeasure; 4] = [
+    ("Writes per second", 0, |it| it.peak_writes),
+    ("Out of the Service after (s)", 1, |it| it.left_service),
+    ("Health requests per second", 1, |it| it.health_requests),
+    ("New connections per second", 1, |it| it.new_connections),
+];
+/// The page has these in other tables.
+const TIMES: [OptionalMeasure; 5] = [
+    ("Median write (s)", 3, |it| Some(it.slowness.as_ref()?.median_write)),
+    ("Read gap (s)", 1, |it| Some(it.read_gap)),
+    ("Write gap (s)", 1, |it| Some(it.write_gap)),
+    ("Lease pause (s)", 1, |it| Some(it.controller_pause)),
+    ("Controller wait (s)", 1, |it| Some(it.controller_wait)),
+];
+
+/// Prints how the rounds so far compare with each other side.
+pub(super) fn print_ratios(change: Scenario, run: &Run) {
+    for other in [Kind::Baseline, Kind::OtherBuild] {
+        for [change, measure, theirs, ours, ratio] in
+            ratios(change, run, other, &[&TIMES[..], &EXTRA].concat())
+        {
+            let (other, rounds) = (other.name(), run.rounds());
+            println!("  {change}, {measure}: {other} {theirs}, ours {ours}, ratio {ratio}, rounds {rounds}");
+        }
+    }
+}
+
+fn ratios(change: Scenario, run: &Run, other: Kind, measures: &[OptionalMeasure]) -> Vec<[String; 5]> {
+    let row = |&(name, decimals, value): &OptionalMeasure| {
+        let sample = |kind| {
+            let values: Vec<f64> = run.measured.get(&kind)?.iter().filter_map(value).collect();
+            (!values.is_empty()).then_some(Sample(values))
+        };
+        let (theirs, ours) = (sample(other)?, sample(Kind::Pilothouse)?);
+        let ratio = ratio(&ours, &theirs);
+        Some([
+            change.name().to_owned(),
+            name.to_owned(),
+            theirs.summary(decimals),
+            ours.summary(decimals),
+            ratio,
+        ])
+    };
+    measures.iter().filter_map(row).collect()
+}
+
 pub(super) fn of(results: &Results) -> Page {
     let mut page = Page::new("disruption");
     for (name, columns) in TABLES {
@@ -59,10 +108,16 @@ pub(super) fn of(results: &Results) -> Page {
         page.table(name, &header, results.changes().filter_map(|(change, run)| row(change, run, columns)));
     }
     slowness(&mut page, results);
+    let extra: Vec<_> =
+        results.changes().flat_map(|(change, run)| ratios(change, run, Kind::Baseline, &EXTRA)).collect();
+    if !extra.is_empty() {
+        page.table("extra", &["Change", "Measure", "Plain Pods", "Pilothouse", "Ratio"], extra);
+    }
     let runs = results.changes().map(|(change, run)| {
-        [change.name().to_owned(), run.rounds().to_string(), run.day.clone(), run.machine.clone()]
+        let sides = if run.together { "together" } else { "one at a time" }.to_owned();
+        [change.name().to_owned(), run.rounds().to_string(), sides, run.day.clone(), run.machine.clone()]
     });
-    page.table("runs", &["Change", "Runs", "Date", "Machine"], runs);
+    page.table("runs", &["Change", "Runs", "Sides", "Date", "Machine"], runs);
     page.table("errors", &["Change", "Error", "Count (plain Pods / Pilothouse)"], errors(results));
     page.text("violations", violations(results));
     page.plot("disruption.svg", plot(results));
@@ -84,13 +139,13 @@ fn slowness(page: &mut Page, results: &Results) {
         let writes = |kind: Kind| {
             run.measured
                 .get(&kind)
-                .map(|all| sample(all, Slowness::served_median))
+                .map(|all| sample(all, |it| Some(it.median_write)))
                 .filter(|it| !it.0.is_empty())
         };
         let both = writes(Kind::Pilothouse).zip(writes(Kind::Baseline));
         rows.push([
             change.name().to_owned(),
-            cell(3, Slowness::served_median),
+            cell(3, |it| Some(it.median_write)),
             both.map_or_else(|| "n/a".to_owned(), |(ours, plain)| ratio(&ours, &plain)),
             both_sides(run, |all| Sample::of(all, |it| it.failed_reads + it.failed_writes).summary(0)),
             cell(0, |it| Some(it.handover?.0)),
@@ -188,7 +243,7 @@ fn plot(results: &Results) -> anyhow::Result<String> {
             rows: kinds
                 .iter()
                 .map(|(kind, sample)| match kind {
-                    Kind::Baseline => Row::baseline(kind.name(), sample),
+                    Kind::Baseline | Kind::OtherBuild => Row::baseline(kind.name(), sample),
                     Kind::Pilothouse => Row::pilothouse(sample),
                 })
                 .collect(),
