@@ -16,17 +16,13 @@ use base_names::Serving;
 use base_names::timings::health::{PROBE_INTERVAL, READ_TIMEOUT};
 
 use self::database_load::DatabaseLoad;
+pub use self::database_load::STARTUP_TIMEOUT;
 use self::defrag_progress::DefragProgress;
 use self::reads::Reads;
 pub use self::reads::{LATE_AFTER, Probe};
 use crate::quorum::has_quorum;
 use crate::{DiskMonitor, ELECTION_GRACE_PERIOD};
 
-/// How long etcd may take to start.
-///
-/// etcd serves nothing until it has read its database or received a new one from the leader. If it is
-/// killed earlier, it starts over. This allows for 8 GiB, etcd's suggested maximum, at 5 MiB/s.
-pub const STARTUP_TIMEOUT: Duration = Duration::from_mins(30);
 /// Timeout of a defragmentation, which blocks the member for about 10 s per gigabyte in use.
 pub const DEFRAGMENT_TIMEOUT: Duration = Duration::from_secs(480);
 /// How long [`Decision::alive`] must fail until etcd is killed. A member that is only cut off has time
@@ -140,13 +136,14 @@ impl MemberHealth {
             (self.defragmenting_since, self.too_few_replicas) = (None, None);
         }
         // An etcd that has never served answers nothing until it has a quorum.
-        let is_hung =
-            self.reads.answers().is_err() && self.last_served().is_some() && self.blocked_by(now).is_none();
+        let is_hung = self.reads.why_unresponsive().is_some()
+            && self.last_served().is_some()
+            && self.blocked_by(now).is_none();
         self.hung_since = is_hung.then(|| self.hung_since.unwrap_or(now));
         let explanation = self.blocked_by(now).or(self.too_few_replicas.as_deref());
         Decision {
             serving: self.reads.serving(),
-            ready: self.reads.ready().map_err(|error| explanation.unwrap_or(error).to_owned()),
+            ready: self.reads.why_unready().map_or(Ok(()), |why| Err(explanation.unwrap_or(why).to_owned())),
             alive: self.liveness(now),
             probe,
             wait_until: self.reads.wait_until(now),
@@ -156,7 +153,7 @@ impl MemberHealth {
     /// Whether the member is ready.
     #[must_use]
     pub fn serves(&self) -> bool {
-        self.reads.ready().is_ok()
+        self.reads.why_unready().is_none()
     }
 
     /// When the member was last ready.
@@ -207,7 +204,7 @@ impl MemberHealth {
     /// disk. The request would slow down an etcd that `is_busy`.
     #[must_use]
     pub fn needs_metrics(&self, is_busy: bool, now: Duration) -> bool {
-        let only_lacks_quorum = self.reads.answers().is_ok()
+        let only_lacks_quorum = self.reads.why_unresponsive().is_none()
             && self.defragmenting_since.is_none()
             && self.recent_diagnosis(now).is_some_and(|found| found.peers_serving == 0);
         !(is_busy || only_lacks_quorum || self.defrag_file.is_active(now))
@@ -250,7 +247,9 @@ impl MemberHealth {
     /// would never be restarted.
     fn liveness(&self, now: Duration) -> Result<(), String> {
         let Some(found) = self.recent_diagnosis(now) else { return Ok(()) };
-        let answers = |context: &str| self.reads.answers().map_err(|error| format!("{error}, {context}"));
+        let answers = |context: &str| {
+            self.reads.why_unresponsive().map_or(Ok(()), |why| Err(format!("{why}, {context}")))
+        };
         let is_long_hang = self.hung_since.is_some_and(|since| now >= since + HUNG_WITHOUT_QUORUM_AFTER);
         if is_long_hang && found.peers_serving == 0 && !self.data_deleted {
             answers("and no other member serves")

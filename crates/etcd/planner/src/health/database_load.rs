@@ -6,8 +6,11 @@
 
 use std::time::Duration;
 
-use super::STARTUP_TIMEOUT;
-
+/// How long etcd may take to start.
+///
+/// etcd serves nothing until it has read its database or received a new one from the leader. If it is
+/// killed earlier, it starts over. This allows for 8 GiB, etcd's suggested maximum, at 5 MiB/s.
+pub const STARTUP_TIMEOUT: Duration = Duration::from_mins(30);
 /// An etcd that uses no CPU time for this long is frozen.
 const MAX_IDLE: Duration = Duration::from_secs(4);
 

@@ -72,7 +72,7 @@ impl Reads {
                     Some(Err(format!("it did not serve a linearizable read within {patience:.1?}")));
             }
             Some((Probe::LocalRead, sent)) if now >= sent + LATE_AFTER => self.local = None,
-            _ if self.ready().is_ok() => self.last_served = Some(now),
+            _ if self.why_unready().is_none() => self.last_served = Some(now),
             _ => {}
         }
         if std::mem::take(&mut self.needs_local_read) {
@@ -103,7 +103,7 @@ impl Reads {
     }
 
     pub(super) fn serving(&self) -> Serving {
-        if self.ready().is_err() {
+        if self.why_unready().is_some() {
             Serving::No
         } else if self.open.is_some() {
             Serving::InDoubt
@@ -114,15 +114,16 @@ impl Reads {
         }
     }
 
-    pub(super) fn ready(&self) -> Result<(), &str> {
-        self.quorum.as_ref().ok_or("it has not served a read yet")?.as_ref().copied().map_err(String::as_str)
+    pub(super) fn why_unready(&self) -> Option<&str> {
+        let Some(result) = &self.quorum else { return Some("it has not served a read yet") };
+        result.as_ref().err().map(String::as_str)
     }
 
-    /// Whether etcd answers any kind of read.
-    pub(super) fn answers(&self) -> Result<(), &str> {
+    /// Returns `None` if etcd answers any kind of read.
+    pub(super) fn why_unresponsive(&self) -> Option<&str> {
         match &self.local {
-            Some(local) if self.ready().is_err() => local.as_ref().copied().map_err(String::as_str),
-            _ => self.ready(),
+            Some(local) if self.why_unready().is_some() => local.as_ref().err().map(String::as_str),
+            _ => self.why_unready(),
         }
     }
 
