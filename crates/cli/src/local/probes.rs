@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use net::health::HealthClient;
+use base_names::timings::health::READ_TIMEOUT;
+use net::health::{HealthClient, State};
 use tokio::time::Instant;
 
 use crate::local::plan::Instance;
@@ -12,7 +13,7 @@ use crate::local::views::Views;
 /// Timeout of a request to a supervisor. Supervisors respond within one second, and usually within
 /// milliseconds.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The interval for an instance that is not ready. A user may be waiting for it.
+/// The interval for an instance that is starting or stopping. A user may be waiting for it.
 const NOT_READY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Probes until liveness has failed for too long, and returns a description of the failure.
@@ -20,16 +21,19 @@ pub(crate) async fn probe_until_hung(instance: &Instance, client: &HealthClient,
     let base = instance.health_url();
     let mut liveness = LivenessPolicy::default();
     let began = Instant::now();
+    // A supervisor that is short of CPU responds late. The chart's liveness probe waits as long.
+    let patient = HealthClient::new(READ_TIMEOUT).unwrap_or_else(|_| client.clone());
     loop {
         // A supervisor that is ready is also alive.
         let ready = client.is_ready(&base).await;
-        let alive = ready || client.is_alive(&base).await;
+        let alive = ready || patient.is_alive(&base).await;
         // The status document of an instance that stays ready is not needed, so it is not fetched
         // again.
         let known = views
             .view(&instance.name)
             .is_some_and(|view| view.document.is_some_and(|document| document.ready));
         let document = if alive && !(ready && known) { client.status(&base).await.ok() } else { None };
+        let has_started = ready || document.as_ref().is_some_and(|it| it.state == State::Running);
         views.change(&instance.name, |view| {
             view.ready = ready;
             if !(ready && known) {
@@ -39,6 +43,6 @@ pub(crate) async fn probe_until_hung(instance: &Instance, client: &HealthClient,
         if liveness.is_hung_after(alive, began.elapsed()) {
             return format!("{base}/livez has failed for {FAILING_FOR:?}");
         }
-        base_wait::next_tick(if ready { instance.probe_interval } else { NOT_READY_INTERVAL }).await;
+        base_wait::next_tick(if has_started { instance.probe_interval } else { NOT_READY_INTERVAL }).await;
     }
 }
