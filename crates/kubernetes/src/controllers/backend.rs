@@ -59,6 +59,11 @@ impl ApiServerView {
     }
 
     pub(crate) fn record_status(&mut self, status: Option<&StatusDocument>, now: Duration) {
+        // A supervisor that has just responded is not hidden. It is gone or starved, and so is its child.
+        if status.is_none() && self.report != Report::Missing && now < self.next_status {
+            self.report = Report::Known(BackendState::Unresponsive("its supervisor does not respond".into()));
+            return;
+        }
         self.next_status = now + RECHECK_INTERVAL;
         // A Pod's former address may belong to another component by now.
         let status = status.filter(|it| it.component == Component::KubeApiserver && it.signals.are_known());
@@ -160,6 +165,15 @@ mod tests {
         ] {
             let view = view(supervisor, own);
             assert!(format!("{:?}", view.state()).starts_with(expected), "{view:?}");
+        }
+    }
+
+    #[test]
+    fn own_probes_replace_a_supervisor_only_if_it_stays_unreachable() {
+        let mut view = view(Some((State::Running, Serving::Promptly)), HealthResponse::Healthy);
+        for (now, expected) in [(RECHECK_INTERVAL / 2, None), (RECHECK_INTERVAL, Some(Wait::UntilAnswered))] {
+            view.record_status(None, now);
+            assert_eq!(view.own_request(now), expected);
         }
     }
 

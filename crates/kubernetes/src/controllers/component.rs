@@ -7,6 +7,7 @@ use std::time::Duration;
 use base_fs::{FileError, write_private};
 use base_names::Component;
 use base_names::environment::NO_PROXY;
+use base_names::timings::health::POLL_WAIT;
 use base_wait::{CheckResult, Condition as _, Pace, Progress, Silent, wait_for};
 use net::health::ProbeOutcome;
 use net::proxy::Proxy;
@@ -27,7 +28,7 @@ use supervisor_runtime::{
 use crate::controllers::api_server::{NewEnoughApiServers, ReadyApiServer, any_remains};
 use crate::controllers::configuration::KUBECONFIG;
 use crate::controllers::denial::DeniedList;
-use crate::controllers::health::{PROBE_WAIT, Probes};
+use crate::controllers::health::Probes;
 use crate::controllers::kind::LEASE_NAMESPACE;
 use crate::controllers::leadership::Leadership;
 use crate::controllers::lease::LeaderLease;
@@ -174,7 +175,7 @@ impl Controller {
             return;
         };
         // The next start waits for the same condition, so this restarts the child only once.
-        let check = tokio::time::timeout(PROBE_WAIT, self.ready_api_server().check()).await;
+        let check = tokio::time::timeout(POLL_WAIT, self.ready_api_server().check()).await;
         if let Ok(CheckResult::NotYet(_)) = check {
             self.context
                 .restart_requester

@@ -4,13 +4,12 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use base_names::timings::health::POLL_WAIT;
 use net::health::{Problem, Reason, StatusRegistry};
 use net::tls::TlsFiles;
 use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors};
 use supervisor_runtime::probes::body;
 use tokio::time::Instant;
-
-use crate::controllers::health::PROBE_WAIT;
 
 const CHECK: &str = "schedulerLists";
 /// How long a scheduler may fill its caches before its permissions are checked.
@@ -93,7 +92,7 @@ impl DeniedList {
         if self.minor.get() < first_minor {
             return;
         }
-        let Ok(client) = self.client.take().map_or_else(|| server.client(identity, PROBE_WAIT), Ok) else {
+        let Ok(client) = self.client.take().map_or_else(|| server.client(identity, POLL_WAIT), Ok) else {
             return;
         };
         // Flow control rejects a request that has been queued for a quarter of its timeout.

@@ -11,7 +11,6 @@ use supervisor_runtime::probes::health::HealthProbe;
 use tokio::time::Instant;
 
 use self::decision::ControllerHealth;
-pub(crate) use self::decision::PROBE_WAIT;
 use crate::controllers::Kind;
 
 /// Sends the requests that [`ControllerHealth`] asks for, one at a time.

@@ -61,11 +61,14 @@ impl Leadership {
         AbortOnDropHandle::new(tokio::task::spawn_local(async move {
             loop {
                 self.registry.until_awake().await;
+                let began = tokio::time::Instant::now();
                 if let Some(lease) = self.poll().await
+                    && let took = began.elapsed()
                     && let Some(standby) = &mut standby
                     && let Some(pause) = standby.check(&lease, &self.lease).await
                 {
-                    tokio::time::sleep(pause).await;
+                    // A slow API also explains a late renewal, and must not get more reads for it.
+                    tokio::time::sleep(pause.max((took * 10).min(POLL_INTERVAL))).await;
                     continue;
                 }
                 base_wait::next_tick(POLL_INTERVAL).await;

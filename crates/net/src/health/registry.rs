@@ -23,7 +23,7 @@ use crate::tls::ConnectionError;
 pub(crate) const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
 
 /// The shortest interval of [`StatusRegistry::next_check`] while an instance is asleep or saves
-/// power. A health server closes a connection that is idle for 5 s.
+/// power.
 pub const SLOW_INTERVAL: Duration = Duration::from_secs(4);
 
 /// How long an instance must be healthy before it saves power. An install settles in this time.

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_names::timings::health::SPARE_INTERVAL;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -63,7 +64,8 @@ impl HealthServer {
 
     /// Serves requests until `stop` is canceled.
     pub async fn serve(self, registry: StatusRegistry, stop: CancellationToken) {
-        let limits = Limits { body_bytes: 1024, ..Limits::default() };
+        // The read timeout also closes idle connections, which must last until the next probe.
+        let limits = Limits { body_bytes: 1024, read: 2 * SPARE_INTERVAL, ..Limits::default() };
         // Waiting requests must leave connections for the kubelet's probes.
         let waiting = Rc::new(Semaphore::new(limits.connections / 2));
         let stopping = stop.clone();

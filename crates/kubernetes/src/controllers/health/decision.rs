@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use base_names::timings::health::POLL_WAIT;
 use net::health::ProbeOutcome;
 use supervisor_runtime::lifecycle::Health;
 use supervisor_runtime::probes::health::HealthResponse;
 
 use crate::controllers::Kind;
 
-/// Time a health poll waits for a response. The lifecycle allows 1.4 s per poll.
-pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(1200);
 /// Time for which a response is reused, once the child has been healthy.
 const REUSE_FOR: Duration = Duration::from_millis(1250);
 /// Time a poll waits for a child that was healthy. It is short, so that the liveness timeout of a
@@ -30,7 +29,7 @@ pub(super) struct ControllerHealth {
 impl ControllerHealth {
     /// Returns how long this poll waits for a response, or `None` if it needs no request.
     pub(super) fn next_wait(&self, now: Duration) -> Option<Duration> {
-        let wait = if self.is_healthy() { HEALTHY_WAIT } else { PROBE_WAIT };
+        let wait = if self.is_healthy() { HEALTHY_WAIT } else { POLL_WAIT };
         self.reuse_until.is_none_or(|until| until <= now).then_some(wait)
     }
 
