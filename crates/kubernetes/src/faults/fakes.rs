@@ -115,7 +115,11 @@ impl Fakes {
     pub(super) async fn object(&self, server: usize) -> HealthResponse {
         self.livez(server).await;
         let member = || self.connections[server].get().filter(|_| !self.situation().cannot_read[server]);
-        if self.read(member, 5).await { HealthResponse::Healthy } else { HealthResponse::Other(504) }
+        match self.read(member, 5).await {
+            true => HealthResponse::Healthy,
+            false if self.random.get().is_multiple_of(3) => HealthResponse::Unreachable("closed".to_owned()),
+            false => HealthResponse::Other(504),
+        }
     }
 
     pub(super) async fn status(&self, server: usize) -> StatusDocument {

@@ -8,7 +8,9 @@ mod storage;
 use std::time::Duration;
 
 use base_names::Serving;
-use base_names::timings::health::{ELECTION, LATE_AFTER, POLL_WAIT, PROBE_INTERVAL, SPARE_INTERVAL, STALL};
+use base_names::timings::health::{
+    ELECTION, LATE_AFTER, POLL_WAIT, PROBE_INTERVAL, READ_TIMEOUT, SPARE_INTERVAL, STALL,
+};
 use net::health::ProbeOutcome;
 use supervisor_runtime::probes::health::HealthResponse;
 
@@ -175,6 +177,9 @@ impl ApiServerHealth {
             return;
         };
         self.waiting_since = None;
+        // At a request's timeout, kube-apiserver sometimes closes the connection instead of responding.
+        let was_aborted = matches!(response, HealthResponse::Unreachable(_)) && now >= sent + READ_TIMEOUT;
+        let response = if was_aborted { HealthResponse::Other(504) } else { response };
         let (is_late, was_ready) = (now >= sent + LATE_AFTER, self.was_ready());
         match probe {
             _ if matches!(response, HealthResponse::Unreachable(_)) => self.checks = Checks::Fail(response),
