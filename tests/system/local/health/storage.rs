@@ -30,8 +30,9 @@ fn an_api_server_that_cannot_read_objects_leaves_only_for_one_that_can() {
                 .until_verdict("the status names the server", SOON, |it| it.is_degraded_by(reason, name))
                 .await;
         }
-        let both_stay =
-            |all: &[Instance]| all.iter().filter(|it| it.ready && it.signals.serving == Some(Serving::No)).count() == 2;
+        let both_stay = |all: &[Instance]| {
+            all.iter().filter(|it| it.ready && it.signals.serving == Some(Serving::No)).count() == 2
+        };
         plane.until("both API servers are ready", SOON, both_stay).await;
 
         drop(second_fault);
