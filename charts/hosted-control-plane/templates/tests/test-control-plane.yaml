@@ -3,7 +3,7 @@
        their leases would not be enough, because a dead leader still holds its lease.
        Each step is an init container, because the kubectl image has no shell. The main container
        then requires the verdict of `pilothouse status` to be healthy
-       (docs/design/supervisors.md#health). */}}
+       (docs/design/supervisors.md#problems-and-conditions). */}}
 {{- $release := include "pilothouse.release" . }}
 {{- $name := printf "%s-test" $release }}
 {{- $deadline := include "pilothouse.seconds" .Values.test.timeout }}
