@@ -1,5 +1,5 @@
 //! The health of a control plane: a row for each instance, and one [`Verdict`] for all
-//! (`docs/design/supervisors.md#health`).
+//! (`docs/design/supervisors.md#problems-and-conditions`).
 //!
 //! The CLI collects the rows of a local control plane, or of a release from outside its cluster.
 //! [`check_release`] collects them from inside, for `helm test`. The crate is separate so that
