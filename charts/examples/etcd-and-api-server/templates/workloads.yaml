@@ -93,7 +93,7 @@ spec:
           livenessProbe: {httpGet: {path: /livez, port: health}, timeoutSeconds: 5, terminationGracePeriodSeconds: 15}
           readinessProbe:
             httpGet: {path: /readyz, port: health}
-            periodSeconds: {{ eq $component "cluster-bootstrap" | ternary 3 1 }}
+            periodSeconds: {{ has $component (list "cluster-bootstrap" "certificate-authority") | ternary 3 1 }}
             timeoutSeconds: 2
             failureThreshold: 2
           resources: {{ toJson .resources }}
