@@ -30,13 +30,14 @@ const REVOCATION_TIMEOUT: Duration = Duration::from_secs(20);
 const HEALTH_INTERVAL: Duration = Duration::from_secs(3);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The values that an operator has to repeat in a restore.
-const RESTORED_VALUES: [&str; 6] = [
+const RESTORED_VALUES: [&str; 7] = [
     "network.",
     "nodes.joinAddress",
     "apiServer.externalAddresses",
     "apiServer.certSANs",
     "apiServer.serviceAccountIssuers",
     "apiServer.encryption.",
+    "certificateAuthority.rotation.encryptionKeyRetention",
 ];
 
 /// The result of a run. It ends at the first step with a violation.
