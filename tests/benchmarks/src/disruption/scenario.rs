@@ -209,7 +209,12 @@ impl Scenario {
             | Self::TooLittleCpu
             | Self::FarTooLittleCpu
             | Self::PeakWrites => Victim::None,
-            Self::NodeDrained | Self::NodeKilled => Victim::Node(side.node_to_drain().await?),
+            Self::NodeDrained => Victim::Node(side.node_to_drain().await?),
+            Self::NodeKilled => {
+                let node = side.node_to_drain().await?;
+                side.move_leases_off(node).await;
+                Victim::Node(node)
+            }
             Self::ControllerKilled | Self::ControllerContainerKilled | Self::ControllerFrozen => {
                 Victim::Pod(side.plane.leader(1, Component::KubeControllerManager).await)
             }

@@ -295,6 +295,24 @@ impl Side<'_> {
         let found = servers.iter().map(node_of).find(|node| *node != leads);
         found.context("all API servers are on the node of the etcd leader")
     }
+
+    /// Replaces the leading controllers on `node`. A Lease must expire if its holder's node dies, so the
+    /// placement would otherwise decide the result.
+    pub(crate) async fn move_leases_off(&self, node: u8) {
+        for component in [Component::KubeControllerManager, Component::KubeScheduler] {
+            let (_, namespace) = self.deployment(component);
+            eventually("the Lease is on another node", HEALTHY_TIMEOUT, async || {
+                let leader = self.plane.leader(1, component).await;
+                if node_of(&leader) != node {
+                    return Ok(());
+                }
+                let deleted = self.plane.cluster.kubectl(["delete", "pod", &leader.name, &namespace]).await;
+                self.until_healthy(HEALTHY_TIMEOUT).await;
+                Err(format!("{} held it: {deleted:?}", leader.name))
+            })
+            .await;
+        }
+    }
 }
 
 /// Returns the successful requests per second from the end of the warm-up to the end of the load.
