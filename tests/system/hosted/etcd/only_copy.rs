@@ -139,6 +139,13 @@ async fn an_administrator_keeps_a_deleted_claims_volume_while_no_member_serves()
         let patch = async |spec: serde_json::Value| {
             kubectl(&format!("patch pv/{volume} --type=merge --patch={}", json!({"spec": spec}))).await
         };
+        // The test cluster empties every released volume with the label of its pool, whatever the policy.
+        let labels = kubectl(&format!("get pv/{volume} -ojsonpath={{.metadata.labels}}")).await;
+        let set_labels = async |labels: &str| {
+            kubectl(&format!(r#"patch pv/{volume} --type=merge -p={{"metadata":{{"labels":{labels}}}}}"#))
+                .await
+        };
+        set_labels("null").await;
         patch(json!({"persistentVolumeReclaimPolicy": "Retain"})).await;
         kubectl("scale statefulset/demo-etcd --replicas=0").await;
         kubectl("wait pvc/data-demo-etcd-0 --for=delete --timeout=2m").await;
@@ -146,6 +153,7 @@ async fn an_administrator_keeps_a_deleted_claims_volume_while_no_member_serves()
         kubectl("scale statefulset/demo-etcd --replicas=1").await;
         plane.until_healthy(TIMEOUT).await;
         patch(json!({"persistentVolumeReclaimPolicy": policy})).await;
+        set_labels(&labels).await;
         eventually("the API responds", TIMEOUT, async || {
             plane.hosted.kubectl(1, &["get", "--raw=/readyz"]).await
         })
