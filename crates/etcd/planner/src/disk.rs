@@ -34,7 +34,7 @@ pub struct DiskMonitor {
     /// The latest comes first.
     flushes: [Duration; SAMPLES],
     state: DiskState,
-    /// When the disk was last measured in the healthy state.
+    /// When the disk was last healthy, or recovering with mostly fast flushes.
     healthy_until: Duration,
 }
 
@@ -43,8 +43,10 @@ impl DiskMonitor {
     pub fn record_flush(&mut self, took: Duration, now: Duration) {
         self.flushes.rotate_right(1);
         self.flushes[0] = took;
-        let is_slow = if self.state == DiskState::Healthy {
+        if self.state == DiskState::Healthy || self.median().max(took) < SLOW_FLUSH {
             self.healthy_until = now;
+        }
+        let is_slow = if self.state == DiskState::Healthy {
             self.flushes[..SLOW_SAMPLES].iter().all(|it| *it >= SLOW_FLUSH)
         } else {
             self.longest_flush() >= SLOW_FLUSH / 2
@@ -150,6 +152,22 @@ mod tests {
         }
         disk.record_hang();
         assert!(!disk.explains_late_reads());
+    }
+
+    #[test]
+    fn the_time_between_two_slow_periods_does_not_count_towards_a_handover() {
+        let is_due = |milliseconds: &[&[u64]]| {
+            let (mut disk, mut now) = (DiskMonitor::default(), Duration::ZERO);
+            milliseconds.concat().into_iter().any(|took| {
+                now += disk.interval();
+                disk.record_flush(Duration::from_millis(took), now);
+                disk.is_worth_leaving(now)
+            })
+        };
+        assert!(!is_due(&[&[350; 5], &[2; 4], &[350; 4]]));
+        assert!(!is_due(&[&[350; 5], &[60; 200], &[350; 4]]));
+        assert!(is_due(&[&[350; 5], &[60; 200], &[350; 8]]));
+        assert!(is_due(&[&[350; 5], &[2], &[350; 5]]));
     }
 
     #[test]
