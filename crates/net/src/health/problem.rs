@@ -65,7 +65,7 @@ pub enum Reason {
     APIServerOverloaded,
     /// No etcd member is ready, or an external etcd does not respond.
     EtcdUnavailable,
-    /// No API server is ready, or `pilothouse up` is not running.
+    /// No API server is ready and responds, or `pilothouse up` is not running.
     APIServerUnavailable,
     /// A new Pod does not start because of a changed or mistyped value. The old Pods keep serving.
     ChangeRejected,

@@ -1,6 +1,6 @@
 //! Finds the problems that no instance can report about itself. No I/O.
 
-use base_names::Component;
+use base_names::{Component, Serving};
 use net::health::{Effect, OnWait, Problem, Reason, State};
 use pki_certificates::RotationTarget;
 use time::{Duration, OffsetDateTime};
@@ -85,7 +85,7 @@ fn has_working_api_server(status: &ControlPlaneStatus) -> bool {
     let blames_etcd = |it: &Problem| {
         matches!(it.reason, Reason::EtcdUnavailable | Reason::EtcdRejectsWrites | Reason::EtcdDataLost)
     };
-    status.of(Component::KubeApiserver).any(|it| it.ready && !it.problems.iter().any(blames_etcd))
+    status.of(Component::KubeApiserver).any(|it| responds(it) && !it.problems.iter().any(blames_etcd))
 }
 
 /// Returns whether an unready Pod is just starting or stopping while all desired replicas serve.
@@ -165,9 +165,23 @@ fn unavailable(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Probl
     }
     // A custom chart can consist of etcd alone.
     let needs_server = status.has(Component::KubeApiserver) || !status.has(Component::Etcd);
-    (needs_server && status.ready(Component::KubeApiserver) == 0).then(|| {
-        Problem::new(Reason::APIServerUnavailable, "no API server is ready", remedy(Component::KubeApiserver))
+    if status.ready(Component::KubeApiserver) == 0 {
+        let remedy = remedy(Component::KubeApiserver);
+        return needs_server
+            .then(|| Problem::new(Reason::APIServerUnavailable, "no API server is ready", remedy));
+    }
+    (!status.of(Component::KubeApiserver).any(responds)).then(|| {
+        let remedy = "if this lasts, the supervisors restart them";
+        Problem::new(Reason::APIServerUnavailable, "no API server responds", remedy)
     })
+}
+
+/// Readiness is not enough, because the last API server stays ready while it is frozen. Its state is also
+/// `No` after one failed read, so its supervisor must have reported the freeze too.
+fn responds(server: &InstanceStatus) -> bool {
+    let is_frozen = server.signals.serving == Some(Serving::No)
+        && server.problems.iter().any(|it| it.reason == Reason::InstanceNotReady);
+    server.ready && !is_frozen
 }
 
 fn etcd_members(status: &ControlPlaneStatus) -> Option<Problem> {

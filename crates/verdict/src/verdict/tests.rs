@@ -4,6 +4,7 @@ use base_names::Component::{
     self, CertificateAuthority, ClusterBootstrap, Etcd, EtcdBackup, Konnectivity, KubeApiserver,
     KubeControllerManager, KubeScheduler,
 };
+use base_names::Serving;
 use net::health::{
     BackupStatus, CertificateStatus, NodeCount, NodeOutage, ReloadBehavior, RotationStatus, State,
     StatusDocument, StatusRegistry,
@@ -436,4 +437,23 @@ proptest! {
         let [available, degraded, _] = &verdict.conditions;
         prop_assert_eq!(verdict.is_healthy(), available.status == "True" && degraded.status == "False");
     }
+}
+
+#[test]
+fn a_frozen_last_api_server_is_an_outage_although_it_is_ready() {
+    let with_server = |serving, is_reported: bool| {
+        with_fault(false, KubeApiserver, |it| {
+            it.signals.serving = Some(serving);
+            it.problems
+                .extend(is_reported.then(|| Problem::new(Reason::InstanceNotReady, "no response", "")));
+        })
+    };
+    let mut frozen = with_server(Serving::No, true);
+    assert_eq!(summary(&frozen), "Unavailable APIServerUnavailable, waits");
+
+    // A busy server, one failed read, and a frozen server with a working replica are no outages.
+    assert_eq!(summary(&with_server(Serving::Slowly, true)), "Degraded InstanceNotReady, waits");
+    assert_eq!(summary(&with_server(Serving::No, false)), "Ready");
+    frozen.instances.extend(with_server(Serving::Promptly, false).of(KubeApiserver).cloned());
+    assert_eq!(summary(&frozen), "Degraded InstanceNotReady, waits");
 }
