@@ -260,9 +260,7 @@ impl ApiServerHealth {
         let leaves = match doubt {
             _ if !self.has_replacement => None,
             _ if self.storage.is_failing() => Some(format!("the API server {CANNOT_READ}")),
-            Some(time) if time >= POLL_WAIT => {
-                Some("its probes are late or fail, and another replica's pass".into())
-            }
+            Some(time) if time >= POLL_WAIT => Some("slow or failing; another replica serves".into()),
             _ => None,
         };
         let serving = if failure.is_some() { Serving::No } else { self.serving(now) };
