@@ -25,7 +25,7 @@ const CLAIMS: &[(&str, &str)] = &[
     ("etcd_rollout", "rollouts keep the quorum"),
     ("scale_etcd", "scale etcd"),
     ("rotate_keys", "rotate keys"),
-    ("slow_disk", "An etcd leader with a slow disk hands over"),
+    ("slow_disk", "If the etcd leader has a slow disk, another member takes over"),
     ("hibernate", "hibernate until their next request"),
     ("autoscaler", "autoscalers"),
     ("manifests", "vendors' manifests"),
@@ -35,7 +35,7 @@ const CLAIMS: &[(&str, &str)] = &[
     ("kubeadm", "Workers join with kubeadm"),
     ("harmful_change", "Harmful changes are rejected, and the cluster keeps serving"),
     ("backup", "Backup is continuous"),
-    ("restore", "goes back in time, and prints the command that undoes it"),
+    ("restore", "restores an earlier state, and prints the command that undoes it"),
     ("pause", "be paused"),
     ("dead_node", "kubelets notice a dead API server within 10 s"),
 ];
