@@ -62,7 +62,7 @@ async fn install(cluster: &ManagementCluster, tenant: &Tenant, registry: &Regist
     );
     shell.run(&["sh", "-e"], &commands).await;
     until_synced(cluster, "Healthy").await;
-    assert_eq!(field(tenant, "deployment/demo-kube-scheduler", "..resources.limits").await, "");
+    assert_eq!(field(tenant, "deployment/demo-kube-scheduler", "..containers[0].resources.limits").await, "");
 }
 
 /// The list for a mirror has the images that cluster-bootstrap has really chosen.
