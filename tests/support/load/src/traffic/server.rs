@@ -17,7 +17,7 @@ use super::credentials::Credentials;
 use super::failure::{Effect, Failure};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The same HTTP/2 health check as the supervised controllers: ping after 5 s without traffic, then
+/// The same HTTP/2 health check as the konnectivity servers: ping after 5 s without traffic, then
 /// wait 3 s for the response.
 const PING_AFTER: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
