@@ -17,8 +17,7 @@ use supervisor_runtime::{RuntimeError, instance_name, management_access};
 use time::OffsetDateTime;
 
 /// The first line of `--help`.
-pub(crate) const ABOUT: &str =
-    "Signs certificates and serves shared keys for a control plane, and is the only holder of its CA keys";
+pub(crate) const ABOUT: &str = "Signs certificates and serves shared keys for a control plane";
 
 /// The subcommands other than `run`.
 #[derive(Debug, Subcommand)]

@@ -1,4 +1,4 @@
-//! The certificate-authority server, which is the only holder of the CA keys.
+//! The certificate-authority server, which signs certificates and serves shared keys.
 //!
 //! It creates and rotates the CAs and shared keys, signs certificates for authenticated callers and
 //! publishes trust bundles. The only CA key that it serves is the cluster-signing set, which
