@@ -12,6 +12,7 @@ use base_names::{ReleaseObjects, restore};
 use base_telemetry::error_chain;
 use base_wait::Backoff;
 use etcd_api::staging::Staging;
+use etcd_api::volume::{ForeignData, check_for_foreign_data};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
 use net::management_api::{ManagementAccess, ManagementApi, ManagementError, find, replace};
@@ -44,6 +45,8 @@ enum AttemptError {
     Api(#[from] ManagementError),
     #[error("ConfigMap {0} does not exist; the chart creates it")]
     NoConfigMap(String),
+    #[error("{}; {}", error_chain(.0), .0.remedy())]
+    Foreign(ForeignData),
 }
 
 impl RestoreCommand {
@@ -94,6 +97,7 @@ impl RestoreCommand {
             tracing::info!("the etcd cluster already exists; nothing to restore");
             return Ok(());
         }
+        check_for_foreign_data(&self.data_directory).map_err(AttemptError::Foreign)?;
         let earlier = find::<ConfigMap>(api, &objects.restore()).await?.unwrap_or_default();
         if earlier.data.is_some_and(|data| data.get(restore::REQUEST) == Some(&self.request))
             && earlier.binary_data.is_some_and(|keys| keys.contains_key(restore::TARGET_KEYS))

@@ -1,4 +1,4 @@
-//! All clients of etcd, and the files in which a restore reaches a member.
+//! All clients of etcd, and the files on a member's volume that several programs use.
 //!
 //! [`MemberClient`] wraps the membership, status and maintenance APIs, and returns the observation
 //! types of `etcd-planner`. [`etcd_client()`] returns a client of the underlying library. Retries are
@@ -6,6 +6,7 @@
 
 pub mod in_place;
 pub mod staging;
+pub mod volume;
 
 mod client;
 mod connect;

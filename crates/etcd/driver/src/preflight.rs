@@ -8,6 +8,7 @@ use std::time::Duration;
 use base_names::Component;
 use base_process::{ChildExit, Spawn, SpawnError, WaitError};
 use base_wait::Silent;
+use etcd_api::volume::PREFLIGHT;
 use net::health::{HealthClient, HealthClientError};
 use supervisor_flags::{ArgumentError, Release, with_etcd_environment};
 use supervisor_runtime::config::{ConfigError, ValueArguments};
@@ -84,7 +85,7 @@ impl PreflightCommand {
         let extra = [config.child_arguments(Component::Etcd), given].concat();
         config.validate_arguments(Component::Etcd, &extra)?;
         let own = [
-            format!("--data-dir={}", config.instance.data_directory.join("preflight").display()),
+            format!("--data-dir={}", config.instance.data_directory.join(PREFLIGHT).display()),
             // An HTTPS address in --listen-metrics-urls needs a certificate.
             "--auto-tls".to_owned(),
         ];

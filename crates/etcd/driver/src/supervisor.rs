@@ -23,6 +23,7 @@ use crate::configuration::{CREDENTIALS, EtcdConfiguration};
 use crate::member::{Member, unix_time};
 use crate::membership::{self, Start, shutdown, version};
 use crate::recovery::{self, Recovery};
+use crate::status_line::ProblemGuard;
 use crate::volume::{VolumeFiles, acquire_lock, is_crash};
 use crate::{defrag, health, lost_volume, rollout};
 
@@ -149,7 +150,13 @@ impl EtcdSupervisor {
     /// `recover` uses to detect a running supervisor.
     async fn lock_volume(&self, progress: &dyn Progress) {
         let is_first = self.volume_lock.take().is_none();
-        let lock = acquire_lock(&self.member.volume, progress).await;
+        let foreign_data = ProblemGuard::new(&self.member.status, "foreignData");
+        let report = |problem| {
+            foreign_data.set(Some(problem));
+            // Peers must neither bootstrap a cluster, nor count this volume as lost in a recovery.
+            self.member.peer_status.update(|status| status.has_data = Some(true));
+        };
+        let lock = acquire_lock(&self.member.volume, progress, &report).await;
         self.volume_lock.replace(Some(lock));
         if let Err(error) = self.member.volume.blocking(VolumeFiles::create_flush_probe).await {
             tracing::warn!(error = base_telemetry::error_chain(&error), "cannot measure the disk");

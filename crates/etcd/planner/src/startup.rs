@@ -241,7 +241,7 @@ fn wait_for_lost_record(view: &Observation, holder: &str) -> Step {
         format!("{holder} to re-create the cluster record"),
         format!(
             "there is no cluster record and {holder} has data, so {} must not bootstrap a new cluster. Start \
-             {holder}'s supervisor, or delete its data if that data is obsolete",
+             {holder}'s supervisor and check its status, or delete its data if that data is obsolete",
             view.me
         ),
     )

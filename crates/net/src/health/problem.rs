@@ -84,6 +84,8 @@ pub enum Reason {
     EtcdVolumeLost,
     /// All etcd members have lost their data, or an external etcd no longer has this control plane's.
     EtcdDataLost,
+    /// An etcd member does not start, because its volume holds etcd data that the supervisor does not manage.
+    EtcdForeignData,
     /// An etcd member without data cannot join, because a downgrade of etcd is enabled.
     EtcdJoinBlocked,
     /// A downgrade of etcd is enabled. Until it ends, a member that loses its data cannot rejoin.
@@ -216,6 +218,7 @@ impl Reason {
             | Self::EtcdDataDeleted
             | Self::EtcdVolumeLost
             | Self::EtcdDataLost
+            | Self::EtcdForeignData
             | Self::EtcdJoinBlocked
             | Self::EvictionBlocked
             | Self::CredentialsRejected

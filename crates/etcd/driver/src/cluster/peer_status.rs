@@ -18,7 +18,7 @@ const VERSION: u32 = 1;
 #[serde(rename_all = "camelCase", default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts in a fixed format")]
 pub(crate) struct PeerStatus {
-    /// Whether the volume holds a write-ahead log. `None` until the supervisor has read the volume.
+    /// Whether the volume holds a write-ahead log or foreign data. `None` until the supervisor has read it.
     pub(crate) has_data: Option<bool>,
     /// Free space on the volume.
     pub(crate) disk_free_bytes: Option<u64>,

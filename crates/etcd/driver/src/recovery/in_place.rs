@@ -310,7 +310,7 @@ async fn next_page(pages: &mut Scan) -> Result<Vec<u8>, EtcdError> {
 
 impl VolumeFiles {
     fn restore_directory(&self) -> PathBuf {
-        self.root.join("restore-in-place")
+        self.root.join(etcd_api::volume::RESTORE_IN_PLACE)
     }
 
     fn received_snapshot(&self) -> PathBuf {

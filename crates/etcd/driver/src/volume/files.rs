@@ -9,6 +9,7 @@ use base_fs::{
     FileError, FileLock, create_private_directory, prepare_volume_directory, read_limited, remove_file,
     write_private,
 };
+use etcd_api::volume::{DATA, ForeignData, LOCK, LOG, check_for_foreign_data, is_log};
 use etcd_planner::{ClusterId, Data, Identity, MemberId, Volume};
 use serde::{Deserialize, Serialize};
 use supervisor_flags::Release;
@@ -27,13 +28,11 @@ pub(crate) const WORKING_BYTES: u64 = MIN_FREE_BYTES + 2 * LOG_SEGMENT_BYTES;
 pub(crate) const MIB: u64 = 1024 * 1024;
 const SMALL_FILE: u64 = 16 * 1024;
 
-const DATA: &str = "member-data";
 /// etcd's database file, relative to a data directory.
 pub(crate) const DATABASE: &str = "member/snap/db";
 const SNAPSHOTS: &str = "member/snap";
 /// Name prefix of the temporary file that a defragmentation writes (`backend.defrag`).
 const DEFRAG_FILE: &str = "db.tmp";
-const LOG: &str = "member/wal";
 const MEMBERS: &str = "members.json";
 const CLUSTER_VERSION: &str = "cluster-version";
 const CRASHES: &str = "crashes.json";
@@ -47,6 +46,8 @@ const FORMAT_VERSION: &str = "format-version";
 pub(crate) enum VolumeError {
     #[error(transparent)]
     File(#[from] FileError),
+    #[error(transparent)]
+    Foreign(#[from] ForeignData),
     #[error("cannot {action} {}", path.display())]
     Directory {
         action: &'static str,
@@ -104,18 +105,21 @@ impl VolumeFiles {
 
     /// Creates the volume directory if necessary and locks it until the result is dropped.
     ///
-    /// Rejects a newer format, whose data would look lost or foreign to the startup planner.
+    /// Rejects a newer format and the data of another etcd, without changing the volume. To the startup
+    /// planner, both would look like an empty volume.
     pub(crate) fn lock(&self) -> Result<FileLock, VolumeError> {
-        prepare_volume_directory(&self.root)?;
-        let lock = FileLock::acquire(&self.lock_file())?;
-        match self.small_file(FORMAT_VERSION)?.map(|it| String::from_utf8_lossy(&it).trim().to_owned()) {
-            Some(found) if found != "1" => Err(VolumeError::Newer { path: self.root.clone(), found }),
-            _ => Ok(lock),
+        let format =
+            self.small_file(FORMAT_VERSION)?.map(|it| String::from_utf8_lossy(&it).trim().to_owned());
+        if let Some(found) = format.filter(|found| found != "1") {
+            return Err(VolumeError::Newer { path: self.root.clone(), found });
         }
+        check_for_foreign_data(&self.root)?;
+        prepare_volume_directory(&self.root)?;
+        Ok(FileLock::acquire(&self.lock_file())?)
     }
 
     pub(crate) fn lock_file(&self) -> PathBuf {
-        self.root.join("lock")
+        self.root.join(LOCK)
     }
 
     pub(crate) fn read(&self) -> Result<Volume, VolumeError> {
@@ -237,8 +241,7 @@ impl VolumeFiles {
         if !data.try_exists().map_err(io_error("access", &data))? {
             return Ok(Data::NoDirectory);
         }
-        let is_log = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "wal");
-        if Self::entries(&data.join(LOG))?.iter().any(is_log) {
+        if Self::entries(&data.join(LOG))?.iter().any(|path| is_log(path)) {
             return Ok(Data::Present);
         }
         Ok(if Self::entries(&data)?.is_empty() { Data::Empty } else { Data::Leftovers })
@@ -505,6 +508,19 @@ mod tests {
         assert_eq!(files.members().unwrap().unwrap()[0].health_url.as_deref(), Some("h"));
         let crashes = CrashHistory { count: 2, last: 9, data_was_quarantined: true, last_exit: "1".into() };
         assert_eq!(files.crash_history().unwrap(), crashes);
+    }
+
+    #[test]
+    fn a_volume_with_foreign_data_is_neither_locked_nor_changed() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = VolumeFiles::new(directory.path().to_owned());
+        std::fs::create_dir_all(files.root.join(LOG)).unwrap();
+        std::fs::File::create(files.root.join("member/wal/0-0.wal")).unwrap();
+        std::fs::set_permissions(&files.root, std::fs::Permissions::from_mode(0o755)).unwrap();
+        let error = files.lock().unwrap_err().to_string();
+        assert!(error.contains("member/wal/0-0.wal"), "{error}");
+        assert_eq!(VolumeFiles::entries(&files.root).unwrap(), [files.root.join("member")]);
+        assert_eq!(files.root.metadata().unwrap().permissions().mode() & 0o777, 0o755);
     }
 
     #[test]

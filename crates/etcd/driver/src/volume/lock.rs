@@ -1,19 +1,26 @@
-//! Waits for the lock on the volume, which an earlier supervisor may still hold.
+//! Waits for the lock on the volume, which an earlier supervisor or foreign data can prevent.
 
 use base_fs::FileLock;
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use net::health::{Problem, Reason};
 use tokio::task::JoinHandle;
 
 use super::files::{VolumeError, VolumeFiles};
 
-/// Waits until the volume is locked. It stays locked until the result is dropped.
-pub(crate) async fn acquire_lock(files: &VolumeFiles, progress: &dyn Progress) -> FileLock {
-    wait_for(&mut Locked { files, attempt: None }, Pace::EAGER, progress).await
+/// Waits until the volume is locked. It stays locked until the result is dropped. Calls `report`
+/// whenever the volume may hold the data of another etcd.
+pub(crate) async fn acquire_lock(
+    files: &VolumeFiles,
+    progress: &dyn Progress,
+    report: &dyn Fn(Problem),
+) -> FileLock {
+    wait_for(&mut Locked { files, report, attempt: None }, Pace::EAGER, progress).await
 }
 
 struct Locked<'a> {
     files: &'a VolumeFiles,
+    report: &'a dyn Fn(Problem),
     /// Outlives a check that times out, so that a hung disk blocks only one thread.
     attempt: Option<JoinHandle<Result<FileLock, VolumeError>>>,
 }
@@ -35,6 +42,11 @@ impl Condition for Locked<'_> {
         self.attempt = None;
         match result {
             Ok(Ok(lock)) => CheckResult::Met(lock),
+            Ok(Err(VolumeError::Foreign(data))) => {
+                let (message, remedy) = (error_chain(&data), data.remedy());
+                (self.report)(Problem::new(Reason::EtcdForeignData, &message, &remedy));
+                CheckResult::NotYet(format!("{message}; {remedy}"))
+            }
             Ok(Err(error)) => CheckResult::NotYet(error_chain(&error)),
             Err(error) => CheckResult::NotYet(error_chain(&error)),
         }
@@ -67,7 +79,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let files = VolumeFiles::new(directory.path().join("volume"));
         let holder = Holder { lock: RefCell::new(Some(files.lock().unwrap())), reports: RefCell::default() };
-        let lock = acquire_lock(&files, &holder).await;
+        let lock = acquire_lock(&files, &holder, &drop).await;
         let awaits = format!("the data volume {}", files.root.display());
         let locked = files.root.join("lock");
         let held = format!("{} is locked by process {}", locked.display(), std::process::id());
