@@ -14,7 +14,7 @@ apiServer:
   service:
     type: ClusterIP       # LoadBalancer makes the API reachable from outside
   # Optional: your DNS name for the load balancer, such as [demo.example.com].
-  # The control plane is not ready until the name resolves in the management cluster.
+  # You can create its record after the install.
   externalAddresses: []
 
 network:

@@ -41,6 +41,13 @@ tests:
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
           pattern: '"port":30443}'
+  - it: uses the load balancer until a host name resolves
+    set: {apiServer.service.type: LoadBalancer, apiServer.externalAddresses: ["api.example.com:443"]}
+    template: cluster-bootstrap/deployment.yaml
+    asserts:
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"endpoints":{"names":\["api.example.com"\],"port":443,"service":"demo-kube-apiserver"}'
   - it: prefers IPs to host names as endpoints
     set: {apiServer.externalAddresses: ["api.example.com:443", "192.0.2.1:6444", "192.0.2.2:6444"]}
     template: cluster-bootstrap/deployment.yaml

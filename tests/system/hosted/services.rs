@@ -2,7 +2,7 @@
 //!
 //! The release is managed with Helm 3. Both clusters use upstream's fake cloud provider.
 
-mod cloud;
+pub(crate) mod cloud;
 
 use std::io::Write as _;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use base_names::Component;
 use k8s_openapi::api::core::v1::Service;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
-use test_harness::eventually;
 use test_harness::hosted::{
     Helm, HostedApi, HostedPlane, Location, Release, Tenant, TestNodes, chart, helm_3_binary,
 };
+use test_harness::{Health, Status, eventually};
 use tokio::time::Instant;
 
 /// One Pod per component, and two cloud controller managers.
@@ -78,6 +78,40 @@ async fn external_clients_follow_the_service_address() {
     nodes.cluster.down().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_install_waits_for_neither_its_dns_record_nor_its_cluster_object() {
+    const NAME: &str = "api.example.test";
+    let nodes = TestNodes::own("record", |it| (it.nodes, it.cloud) = (1, true)).await;
+    let (fake, own) = (file(&fake_cluster_definition()), chart().join("cluster-api-crd.yaml"));
+    for path in [fake.path(), own.as_path()] {
+        nodes.cluster.kubectl(["apply", "--filename", path.to_str().unwrap()]).await.unwrap();
+    }
+    nodes.cluster.kubectl(["wait", "crds", "--all", "--for=condition=Established"]).await.unwrap();
+    let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
+    let helm = Helm::new(helm_3_binary(), tenant.kubeconfig());
+    let small = Release::values_file("values-small.yaml");
+    let address = format!("--set=apiServer.service.type=LoadBalancer,apiServer.externalAddresses={{{NAME}}}");
+    let values = [&small, &address, "--set=clusterAPI.enabled=true", "--atomic", "--timeout=240s"];
+    let release = Release::new(&tenant, &helm, "demo", &values);
+    release.install().await;
+    release.wait().await.unwrap();
+    let tested = release.test().await;
+    assert!(tested.succeeded, "{}{}", tested.output, tested.errors);
+
+    let status = eventually("the status names what is missing", TIMEOUT, async || {
+        let status = Status::of(&release, tenant.kubeconfig()).await;
+        let is_named = [NAME, "Cluster demo does not exist"].iter().all(|it| status.output.contains(it));
+        if is_named { Ok(status) } else { Err(status.output) }
+    })
+    .await;
+    assert_eq!((status.code, status.verdict.health), (0, Health::Ready), "{}", status.output);
+    assert!(status.verdict.problems.iter().any(|it| it.message.contains(NAME)), "{}", status.output);
+    let hosted = HostedApi::new(&nodes.cluster, &tenant, &release, TIMEOUT).await;
+    assert_eq!(hosted.kubeconfig_server(), format!("https://{NAME}:6443"));
+    until_endpoint(&hosted, BALANCER, 6443).await;
+    nodes.finish().await;
+}
+
 /// Waits until the kubeconfig has this address. The certificate must already include it, clients
 /// must reach it, and the hosted `kubernetes` Service must point to it.
 async fn check_address(plane: &HostedPlane<'_>, tenant: &Tenant, what: &str, host: &str, port: u16) {
@@ -103,6 +137,10 @@ async fn check_address(plane: &HostedPlane<'_>, tenant: &Tenant, what: &str, hos
         "{what}: the kubeconfig named {server} after {took:.1?}, clients reached it after {:.1?}",
         started.elapsed()
     );
+    until_endpoint(hosted, host, port).await;
+}
+
+async fn until_endpoint(hosted: &HostedApi<'_>, host: &str, port: u16) {
     let line = [
         "--namespace=default",
         "get",
@@ -123,6 +161,19 @@ async fn unknown_names_are_rejected(hosted: &HostedApi<'_>) {
     let rejected = hosted.kubectl_direct(Location::Outside, &[&unrelated, "get", "--raw=/readyz"]).await;
     let why = rejected.expect_err("the certificate is not valid for this name");
     assert!(why.contains("x509") && why.contains(UNKNOWN_ADDRESS), "{why}");
+}
+
+/// Stands in for the CRD of Cluster API.
+fn fake_cluster_definition() -> Value {
+    let schema = json!({"openAPIV3Schema": {"type": "object"}});
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "clusters.cluster.x-k8s.io"},
+        "spec": {
+            "group": "cluster.x-k8s.io", "scope": "Namespaced", "names": {"kind": "Cluster", "plural": "clusters"},
+            "versions": [{"name": "v1beta2", "served": true, "storage": true, "schema": schema}],
+        },
+    })
 }
 
 fn node_port(node: &str) -> Value {

@@ -1,6 +1,7 @@
 //! Tests supervisors against a real management API without a kubelet: StatefulSet membership, the
 //! cluster record, trust bundles, restart leases, replica discovery and API outages.
 
+mod dns_record;
 mod fence;
 mod konnectivity;
 mod management;

@@ -165,6 +165,7 @@ konnectivity: {{ include "pilothouse.advertisedKonnectivity" . }}
   {{- end }}
 
   {{- /* IPs take precedence over host names. Without either, the chart's own Service is used. */}}
+  {{- $service := printf "%s-kube-apiserver" (include "pilothouse.release" .) }}
   {{- with $endpoints := $ips | default $names }}
     {{- /* All endpoints share one port, so entries whose port differs from the first are skipped. */}}
     {{- $port := (first $endpoints).port }}
@@ -175,9 +176,13 @@ konnectivity: {{ include "pilothouse.advertisedKonnectivity" . }}
       {{- end }}
     {{- end }}
     {{- $key := empty $ips | ternary "names" "addresses" }}
-    {{- dict $key $hosts "port" (atoi $port) | toJson }}
+    {{- $settings := dict $key $hosts "port" (atoi $port) }}
+    {{- /* A DNS record is usually made from the load balancer's address, after the install. */}}
+    {{- if and (empty $ips) (eq $.Values.apiServer.service.type "LoadBalancer") }}
+      {{- $_ := set $settings "service" $service }}
+    {{- end }}
+    {{- toJson $settings }}
   {{- else }}
-    {{- $service := printf "%s-kube-apiserver" (include "pilothouse.release" .) }}
     {{- dict "service" $service "port" .Values.apiServer.service.port | toJson }}
   {{- end }}
 {{- end }}

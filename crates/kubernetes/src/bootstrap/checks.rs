@@ -1,6 +1,6 @@
 //! The checks of cluster-bootstrap, and the problem that each one reports.
 
-use net::health::{Problem, Reason, StatusRegistry};
+use net::health::{Effect, Problem, Reason, StatusRegistry};
 
 /// Something that a loop checks. A check has at most one problem at a time.
 #[derive(Debug, Clone, Copy)]
@@ -17,6 +17,12 @@ pub(crate) const NODE_OBJECTS: Check = Check::retried(
     "nodeObjects",
     Reason::NodeObjectsFailed,
     "check the address for nodes, the values under `addons`, and the hosted cluster's admission webhooks",
+);
+pub(crate) const ENDPOINT_NAMES: Check = Check::new(
+    "endpointNames",
+    Reason::NodeObjectsFailed,
+    "create a DNS record that the management cluster can resolve, or set apiServer.endpointAddresses to IPs at \
+     which Pods reach the API servers",
 );
 pub(crate) const MANIFESTS: Check = Check::retried(
     "manifests",
@@ -117,6 +123,13 @@ impl Check {
         } else {
             registry.problem(self.name, problem);
         }
+    }
+
+    /// Like [`Self::report`], for something that is usually created after the install. It changes no
+    /// condition, so that `helm test` passes.
+    pub(crate) fn notice(self, registry: &StatusRegistry, message: &str) {
+        let notice = Problem { effect: Effect::Notice, ..Problem::new(self.reason, message, self.remedy) };
+        registry.problem(self.name, (!message.is_empty()).then_some(notice));
     }
 
     /// Reports that the check has no result yet. `pilothouse wait` waits for the next report.

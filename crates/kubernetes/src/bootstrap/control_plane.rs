@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use self::objects::HostedObjects;
 use crate::bootstrap::bounded::one_line;
 use crate::bootstrap::checks;
-use crate::bootstrap::endpoints::source::EndpointSource;
+use crate::bootstrap::endpoints::source::{EndpointSource, missing_record};
 use crate::bootstrap::rbac::components;
 use crate::bootstrap::reconcile::drift::Drift;
 use crate::bootstrap::reconcile::{Outcome, Reconciler};
@@ -60,13 +60,15 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
     let (watch, number) = (RefCell::new(FileChanges::default()), Cell::new(None));
     let inputs = async || {
         let addresses = source.addresses().await;
+        checks::ENDPOINT_NAMES.notice(registry, &missing_record(&addresses));
+        let found = addresses.as_ref().ok();
         if watch.borrow_mut().take() {
             number.set(RuntimeDirectory::published_generations(published).admin_kubeconfig);
         }
         let objects = HostedObjects {
             // Without an address the endpoints stay as they are.
-            api_server_addresses: addresses.as_ref().cloned().unwrap_or_default(),
-            api_server_port: config.advertise.endpoints.port,
+            api_server_addresses: found.map(|it| it.addresses.clone()).unwrap_or_default(),
+            api_server_port: found.and_then(|it| it.port).unwrap_or(config.advertise.endpoints.port),
             anonymous_issuer_discovery: config.api_server.anonymous_issuer_discovery,
             list_concurrency_shares: config.api_server.list_concurrency_shares,
             cloud_accounts: if cloud.enabled { cloud.service_accounts.clone() } else { Vec::new() },

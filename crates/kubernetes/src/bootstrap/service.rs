@@ -1,5 +1,6 @@
 //! The cluster-bootstrap service, which runs all of its jobs while the API servers are awake.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use base_names::{Component, ReleaseObjects};
@@ -39,10 +40,9 @@ pub struct ClusterBootstrap {
 impl Service for ClusterBootstrap {
     fn new(config: &Config) -> Result<Self, RuntimeError> {
         let endpoints = &config.advertise.endpoints;
-        let sources =
-            [!endpoints.addresses.is_empty(), !endpoints.names.is_empty(), endpoints.service.is_some()];
-        let problem = "set only one of `addresses`, `names` and `service`";
-        ensure(sources.into_iter().filter(|it| *it).count() <= 1, "advertise.endpoints", problem)?;
+        let has_other_source = !endpoints.names.is_empty() || endpoints.service.is_some();
+        let problem = "remove either `addresses`, or `names` and `service`";
+        ensure(endpoints.addresses.is_empty() || !has_other_source, "advertise.endpoints", problem)?;
         let needs_release = config.cluster_api.enabled || !config.kubeconfigs.is_empty();
         let problem = "missing; clusterAPI and kubeconfigs need the name of the release";
         ensure(!needs_release || config.management.release.is_some(), "management.release", problem)?;
@@ -74,13 +74,14 @@ impl Service for ClusterBootstrap {
                 return Ok(());
             }
         }
-        let mut source = match &endpoints.service {
-            Some(name) => {
-                let service = EndpointService::new(context.management.api()?, name);
-                EndpointSource::Service(Box::new(service))
-            }
-            None if self.endpoint_names.is_empty() => EndpointSource::Given(self.endpoint_addresses),
-            None => EndpointSource::Named(self.endpoint_names),
+        let service = match &endpoints.service {
+            Some(name) => Some(Box::new(EndpointService::new(context.management.api()?, name))),
+            None => None,
+        };
+        let mut source = if self.endpoint_names.is_empty() {
+            service.map_or(EndpointSource::Given(self.endpoint_addresses), EndpointSource::Service)
+        } else {
+            EndpointSource::Named { names: self.endpoint_names, last: RefCell::default(), fallback: service }
         };
         if matches!(&source, EndpointSource::Given(addresses) if addresses.is_empty()) {
             tracing::info!(

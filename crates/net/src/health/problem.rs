@@ -144,7 +144,8 @@ pub enum Reason {
     NodesUnreachable,
     /// No konnectivity agent is ready, and a new one must pass a fail-closed webhook that needs an agent.
     WebhookBlocksTunnel,
-    /// The add-ons or kubeadm's objects are not applied, or nodes have no usable address.
+    /// The add-ons or kubeadm's objects are not applied, or nodes have no usable address. A DNS name that
+    /// does not resolve is only a notice while cluster-bootstrap is ready.
     NodeObjectsFailed,
     /// A manifest cannot be read or applied.
     ManifestFailed,
@@ -166,7 +167,8 @@ pub enum Reason {
     KubeletTooNew,
     /// A scoped kubeconfig lacks one of its roles.
     KubeconfigNotBound,
-    /// The objects of Cluster API are missing, wrong or cannot be updated.
+    /// The objects of Cluster API are missing, wrong or cannot be updated. A missing Cluster is only a
+    /// notice while there are no nodes.
     ClusterAPIFailed,
     /// Instances are being started, replaced or removed.
     RollingOut,

@@ -68,7 +68,8 @@ impl<'a> Causes<'a> {
             Reason::InstanceNotReady | Reason::RollingOut => {
                 let instance = instance.filter(|it| !it.ready && !it.problems.contains(problem))?;
                 let is_quoted = |it: &&Problem| {
-                    it.reason == Reason::ConnectionFailed && problem.message.contains(&it.message)
+                    matches!(it.reason, Reason::ConnectionFailed | Reason::NodeObjectsFailed)
+                        && problem.message.contains(&it.message)
                 };
                 self.of_instance(instance).or_else(|| instance.problems.iter().find(is_quoted))
             }

@@ -302,6 +302,21 @@ fn one_failed_connection_is_one_problem() {
     assert_eq!(reasons(&without_authority), [Reason::CertificateNotRenewed]);
 }
 
+#[test]
+fn a_missing_dns_record_explains_an_unready_cluster_bootstrap() {
+    let missing = Problem::new(Reason::NodeObjectsFailed, "api.example does not resolve", "set a value");
+    for (is_ready, health) in [(true, Health::Ready), (false, Health::Degraded)] {
+        let status = with_fault(false, ClusterBootstrap, |it| {
+            it.problems = vec![Problem { effect: Effect::Notice, ..missing.clone() }];
+            (it.ready, it.not_ready_reason) = (is_ready, format!("no address: {}", missing.message));
+        });
+        let verdict = Verdict::of(&status, NOW);
+        let remedies: Vec<_> = verdict.problems.iter().map(|it| it.problem.remedy.as_str()).collect();
+        assert_eq!((verdict.health, remedies), (health, vec!["set a value"]));
+        assert_eq!(verdict.outstanding(true).count(), usize::from(!is_ready));
+    }
+}
+
 /// Returns a control plane whose API does not respond, and whose scheduler has exited with `crash`.
 fn overloaded(is_disk_slow: bool, crash: &str) -> ControlPlaneStatus {
     plane(false, |it| {

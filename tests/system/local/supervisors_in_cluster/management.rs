@@ -70,6 +70,13 @@ impl Management {
         writeln!(file, "{address} {name}").unwrap();
     }
 
+    /// Removes a name from `/etc/hosts`. The file is a mount, so it is changed in place.
+    pub(crate) fn unresolve(&self, name: &str) {
+        let hosts = self.directory.path().join("hosts");
+        let others = std::fs::read_to_string(&hosts).unwrap().replace(name, &"x".repeat(name.len()));
+        std::fs::File::options().write(true).open(hosts).unwrap().write_all(others.as_bytes()).unwrap();
+    }
+
     /// Writes a Pod's credentials for the management API and for the certificate-authority.
     pub(crate) async fn admit(&self, pod: &str, account: &str, component: Component, names: &[&str]) {
         let credentials = self.home(pod).join("credentials");

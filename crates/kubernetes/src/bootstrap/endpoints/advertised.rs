@@ -99,9 +99,7 @@ impl WatchedService {
 /// Returns the load balancer's IPs and host names, or the cluster IP for other types. A pending load
 /// balancer has no fallback, because a node keeps the address with which it joined.
 fn addresses_of(service: &Service, port: &str) -> Vec<HostPort> {
-    let ports = service.spec.as_ref().and_then(|spec| spec.ports.as_deref()).unwrap_or_default();
-    let port = ports.iter().find(|it| it.name.as_deref() == Some(port)).or(ports.first());
-    let port = port.and_then(|it| u16::try_from(it.port).ok());
+    let port = port_of(service, port);
     let ingress = load_balancer(service);
     let inside = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("LoadBalancer"));
     let addresses = ingress.iter().filter_map(|entry| entry.ip.as_deref());
@@ -112,6 +110,13 @@ fn addresses_of(service: &Service, port: &str) -> Vec<HostPort> {
         .chain(cluster_ip)
         .filter_map(|host| Some(HostPort { host: host.parse().ok()?, port: port? }))
         .collect()
+}
+
+/// Returns the port `name`, or else the first.
+pub(super) fn port_of(service: &Service, name: &str) -> Option<u16> {
+    let ports = service.spec.as_ref()?.ports.as_deref()?;
+    let port = ports.iter().find(|it| it.name.as_deref() == Some(name)).or(ports.first())?;
+    u16::try_from(port.port).ok()
 }
 
 #[cfg(test)]

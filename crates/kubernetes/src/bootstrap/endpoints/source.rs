@@ -1,14 +1,15 @@
 //! Determines the addresses for the endpoints of the `kubernetes` Service: from flags, from DNS
 //! names, or from a Service in the management cluster.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_telemetry::error_chain;
 use k8s_openapi::api::core::v1::Service;
 use net::management_api::{Followed, ManagementApi, follow, load_balancer};
 
-use super::advertised::{Advertised, WatchedService};
+use super::advertised::{Advertised, WatchedService, port_of};
 use super::objects::ApiServerAddress;
 
 /// A lookup that times out is retried in the next round.
@@ -41,10 +42,26 @@ pub(crate) enum ResolveError {
 pub(crate) enum EndpointSource {
     /// Fixed addresses. If empty, the endpoints are left alone.
     Given(Vec<ApiServerAddress>),
-    /// DNS names, resolved in each round.
-    Named(Vec<String>),
+    /// DNS names, resolved in each round (`docs/design/nodes.md#dns-records`).
+    Named {
+        names: Vec<String>,
+        /// The result of the last successful lookup. It stays in use while lookups fail.
+        last: RefCell<Option<Vec<ApiServerAddress>>>,
+        /// Is used until the first lookup succeeds.
+        fallback: Option<Box<EndpointService>>,
+    },
     /// A Service in the management cluster.
     Service(Box<EndpointService>),
+}
+
+/// The addresses to publish.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) addresses: Vec<ApiServerAddress>,
+    /// Replaces the configured port, which belongs to the names.
+    pub(crate) port: Option<u16>,
+    /// Why these are not the current addresses of the names.
+    unresolved: Option<ResolveError>,
 }
 
 /// A watched Service. Its last known addresses stay in use while the management API is unavailable.
@@ -52,6 +69,7 @@ pub(crate) struct EndpointService {
     api: ManagementApi,
     name: String,
     seen: RefCell<Seen>,
+    port: Cell<Option<u16>>,
     /// Another user of the same watch.
     shared_with: Option<Rc<WatchedService>>,
 }
@@ -74,26 +92,48 @@ enum Reached {
 impl EndpointSource {
     /// Lets one watch serve `advertised` too, if both use the same Service.
     pub(crate) fn share_watch_with(&mut self, advertised: &mut Advertised) {
-        if let Self::Service(service) = self {
+        if let Self::Service(service) | Self::Named { fallback: Some(service), .. } = self {
             service.shared_with = advertised.share_watch(&service.name);
         }
     }
 
     /// Returns the current addresses.
-    pub(crate) async fn addresses(&self) -> Result<Vec<ApiServerAddress>, AddressError> {
-        match self {
-            Self::Given(addresses) => Ok(addresses.clone()),
-            Self::Named(names) => resolved(names).await.map_err(AddressError::Names),
-            Self::Service(service) => service.addresses().await,
-        }
+    pub(crate) async fn addresses(&self) -> Result<Found, AddressError> {
+        let (addresses, port, unresolved) = match self {
+            Self::Given(addresses) => (addresses.clone(), None, None),
+            Self::Service(service) => (service.addresses().await?, None, None),
+            Self::Named { names, last, fallback } => {
+                let unresolved = resolved(names).await.map(|addresses| last.replace(Some(addresses))).err();
+                let last = last.borrow().clone();
+                match (last, fallback, unresolved) {
+                    (None, Some(service), why) => (service.addresses().await?, service.port.get(), why),
+                    (None, None, Some(why)) => return Err(AddressError::Names(why)),
+                    (last, _, why) => (last.unwrap_or_default(), None, why),
+                }
+            }
+        };
+        Ok(Found { addresses, port, unresolved })
     }
 
     /// Keeps the source up to date. Never returns.
     pub(crate) async fn watch(&self) {
         match self {
-            Self::Given(_) | Self::Named(_) => std::future::pending().await,
-            Self::Service(service) => service.follow().await,
+            Self::Given(_) | Self::Named { fallback: None, .. } => std::future::pending().await,
+            Self::Service(service) | Self::Named { fallback: Some(service), .. } => service.follow().await,
         }
+    }
+}
+
+/// Describes a name that does not resolve, or returns an empty text. The verdict recognizes this text in
+/// the reason of an unready cluster-bootstrap.
+pub(crate) fn missing_record(found: &Result<Found, AddressError>) -> String {
+    match found {
+        Ok(Found { addresses, unresolved: Some(why), .. }) => {
+            let addresses = joined(addresses.iter().map(ToString::to_string));
+            format!("{}; Pods reach the API at {addresses} in the meantime", error_chain(why))
+        }
+        Err(AddressError::Names(why)) => error_chain(why),
+        _ => String::new(),
     }
 }
 
@@ -102,13 +142,22 @@ impl EndpointService {
     #[must_use]
     pub(crate) fn new(api: ManagementApi, name: &str) -> Self {
         let seen = Seen { reached: None, status: "not read yet".to_owned() };
-        Self { api, name: name.to_owned(), seen: RefCell::new(seen), shared_with: None }
+        Self {
+            api,
+            name: name.to_owned(),
+            seen: RefCell::new(seen),
+            port: Cell::new(None),
+            shared_with: None,
+        }
     }
 
     async fn follow(&self) {
         follow::<Service>(&self.api, &self.name, |followed| {
             if let Some(other) = &self.shared_with {
                 other.update(&followed);
+            }
+            if let Followed::Present(service) = &followed {
+                self.port.set(port_of(service, "https"));
             }
             let before = self.seen.borrow().clone();
             let now = after(before.clone(), followed);
@@ -265,14 +314,14 @@ mod tests {
     #[tokio::test]
     async fn names_resolve_to_the_addresses_that_pods_can_reach() {
         let of = async |names: &[&str]| {
-            EndpointSource::Named(names.iter().map(|name| (*name).to_owned()).collect()).addresses().await
+            resolved(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).await
         };
         // IP literals need no DNS server. Several names may have the same address.
         let known = ["192.0.2.7", "192.0.2.7", "2001:db8::7"];
         let expected: Vec<ApiServerAddress> =
             ["192.0.2.7", "2001:db8::7"].map(|address| address.parse().unwrap()).into();
         assert_eq!(of(&known).await.unwrap(), expected);
-        let why = base_telemetry::error_chain(&of(&["127.0.0.1"]).await.unwrap_err());
+        let why = error_chain(&of(&["127.0.0.1"]).await.unwrap_err());
         assert!(why.contains("127.0.0.1 has no usable address"), "{why}");
     }
 

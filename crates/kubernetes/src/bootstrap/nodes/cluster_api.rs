@@ -96,7 +96,13 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
             let checked = spec.and_then(|spec| {
                 contract::check_cluster(name, &spec, &address).map_err(|mistake| mistake.to_string())
             });
-            CLUSTER_API.report(&support.registry, &checked.err().unwrap_or_default());
+            match checked.err().unwrap_or_default() {
+                // The Cluster is created after the install.
+                why if why == no_cluster && !support.has_nodes() => {
+                    CLUSTER_API.notice(&support.registry, &why)
+                }
+                why => CLUSTER_API.report(&support.registry, &why),
+            }
         }
     };
     tokio::select! {

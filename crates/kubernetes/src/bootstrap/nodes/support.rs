@@ -301,7 +301,7 @@ impl NodeSupport {
         state.addons_due.is_none_or(|due| due <= Instant::now()) && self.has_nodes()
     }
 
-    fn has_nodes(&self) -> bool {
+    pub(super) fn has_nodes(&self) -> bool {
         self.registry.document().signals.nodes.is_some_and(|nodes| nodes.total > 0)
     }
 

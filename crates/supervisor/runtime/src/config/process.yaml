@@ -89,7 +89,8 @@ advertise:
     addresses: []
     # -- DNS names whose addresses are published instead.
     names: []
-    # -- Service whose load balancer address, or else cluster IP, is published instead.
+    # -- Service whose load balancer address, or else cluster IP, is published instead. With `names`,
+    # it is published with its own port until they first resolve.
     service: ""
     # -- Port of the endpoints.
     port: 6443
