@@ -14,6 +14,8 @@ spec:
   template:
     spec:
       format: cloud-config
+      # With a cloud controller manager, uncomment the next line. Without one, it leaves Nodes tainted.
+      # joinConfiguration: {nodeRegistration: {kubeletExtraArgs: [{name: cloud-provider, value: external}]}}
       preKubeadmCommands:
         # The kubelet then notices a dead API server after 8 seconds instead of 45.
         - >-

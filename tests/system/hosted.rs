@@ -35,7 +35,7 @@ mod resize;
 mod rollouts;
 mod routes;
 mod self_healing;
-mod services;
+pub(crate) mod services;
 pub(crate) mod shell;
 mod sizes;
 pub(crate) mod standalone;

@@ -6,6 +6,7 @@
 mod autoscaler;
 mod backup;
 mod changes;
+mod cloud;
 mod dead_node;
 mod etcd;
 mod hibernation;
@@ -58,6 +59,7 @@ fn step(name: &str) -> Step {
         "manifests" => Step::Own(|cluster| Box::pin(tools::manifests(cluster))),
         "postgresql" => Step::Own(|cluster| Box::pin(tools::postgresql(cluster))),
         "flux" => Step::Own(|cluster| Box::pin(tools::flux(cluster))),
+        "cloud" => Step::Own(|cluster| Box::pin(cloud::initialize_nodes(cluster))),
         "cluster_api" => Step::Own(|cluster| Box::pin(joining::cluster_api(cluster))),
         KUBEADM => Step::Workers(|workers, _| Box::pin(joining::kubeadm(workers))),
         "harmful_change" => Step::Workers(|workers, _| Box::pin(changes::reject(workers))),
@@ -79,6 +81,7 @@ async fn claims() {
         let nodes = TestNodes::own("release", |options| {
             options.extra_components = older;
             options.volume_disk = Some(DISK);
+            options.cloud = true;
         })
         .await;
         let run = with_slow_polling(Box::pin(run_steps(&nodes.cluster, &mut queue)));

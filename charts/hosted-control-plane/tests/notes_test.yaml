@@ -43,6 +43,9 @@ tests:
       - matchRegexRaw:
           pattern: "--for=delete configmap/demo-anchor &&\n.* delete persistentvolumeclaims --selector app.kubernetes.io/instance=demo,app.kubernetes.io/component=etcd\n"
       - notMatchRegexRaw: {pattern: "delete secrets"}
+  - it: names the kubelet's flag for a cloud controller manager
+    set: {cloudControllerManager: {enabled: true, command: /ccm, image: {repository: ccm, tag: v1}}}
+    asserts: [{matchRegexRaw: {pattern: "--cloud-provider=external"}}]
   - it: waits for the load balancer's address
     set: {apiServer.service.type: LoadBalancer}
     asserts:

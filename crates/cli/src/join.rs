@@ -1,7 +1,6 @@
 //! Implements `pilothouse join-command`: creates a bootstrap token, and the `kubeadm join` command
 //! or the refresh script for it.
 
-use std::fmt;
 use std::time::Duration;
 
 use base_names::timings::Keepalive;
@@ -13,6 +12,7 @@ use kube::config::Kubeconfig;
 use pki_certificates::identities::JOINING_NODES_GROUP;
 use pki_certificates::{bundle_certificates, sha256_hex};
 use rand::seq::IndexedRandom as _;
+use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -21,8 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A command that sets the kubelet's keepalive and runs `kubeadm join`. `Display` prints it, including
-/// the secret token.
+/// A bootstrap token, and what a node needs to find and trust the API servers.
 pub(crate) struct JoinCommand {
     /// The API servers' address, as `HOST:PORT`.
     pub(crate) address: String,
@@ -89,6 +88,36 @@ impl JoinCommand {
         Ok(Self { address, token: format!("{id}.{secret}"), pins, bundle })
     }
 
+    /// Returns a command that sets the kubelet's keepalive and runs `kubeadm join`. It includes the secret
+    /// token. With `is_in_cloud`, the node waits for a cloud controller manager to initialize it.
+    ///
+    /// This is a single command, so that `sudo` covers all of it and appended flags reach kubeadm.
+    #[must_use]
+    pub(crate) fn line(&self, is_in_cloud: bool) -> String {
+        let Self { address, token, .. } = self;
+        let keepalive = keepalive_script();
+        let pins: Vec<_> = self.pins.iter().map(|pin| format!("sha256:{pin}")).collect();
+        if is_in_cloud {
+            // kubeadm accepts the kubelet's flags only in a file (`docs/design/nodes.md#cloud-nodes`).
+            let file = json!({
+                "apiVersion": "kubeadm.k8s.io/v1beta4",
+                "kind": "JoinConfiguration",
+                "discovery": {
+                    "bootstrapToken": {"apiServerEndpoint": address, "token": token, "caCertHashes": pins},
+                },
+                "nodeRegistration": {"kubeletExtraArgs": [{"name": "cloud-provider", "value": "external"}]},
+            });
+            return format!(
+                r#"sh -c '{keepalive}; echo "$0" | "$@"' '{file}' kubeadm join --config /dev/stdin"#
+            );
+        }
+        // A shell would expand the brackets of an IPv6 address.
+        let quote = if address.starts_with('[') { "'" } else { "" };
+        let join = format!("kubeadm join {quote}{address}{quote} --token {token}");
+        let join = [&[join], &pins[..]].concat().join(" --discovery-token-ca-cert-hash ");
+        format!(r#"sh -c '{keepalive}; exec "$@"' sh {join}"#)
+    }
+
     /// Returns a shell script that gives a joined node the current CAs and new certificates, while its
     /// Pods keep running. The script includes the secret token.
     #[must_use]
@@ -101,17 +130,6 @@ impl JoinCommand {
     #[must_use]
     pub(crate) fn is_internal(&self) -> bool {
         self.address.contains(".svc:")
-    }
-}
-
-impl fmt::Display for JoinCommand {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // This is a single command, so that `sudo` covers all of it and appended flags reach kubeadm.
-        write!(formatter, r#"sh -c '{}; exec "$@"' sh "#, keepalive_script())?;
-        // A shell would expand the brackets of an IPv6 address.
-        let quote = if self.address.starts_with('[') { "'" } else { "" };
-        write!(formatter, "kubeadm join {quote}{}{quote} --token {}", self.address, self.token)?;
-        self.pins.iter().try_for_each(|pin| write!(formatter, " --discovery-token-ca-cert-hash sha256:{pin}"))
     }
 }
 
@@ -194,7 +212,7 @@ mod tests {
     /// Runs the command with another /etc. `env` stands in for sudo, and `echo` for kubeadm.
     async fn join(etc: &Path) {
         let (address, token) = ("[::1]:443".to_owned(), "a.b".to_owned());
-        let command = JoinCommand { address, token, pins: Vec::new(), bundle: String::new() }.to_string();
+        let command = JoinCommand { address, token, pins: Vec::new(), bundle: String::new() }.line(false);
         let command = command.replace("kubeadm", "echo").replace("/etc", etc.to_str().unwrap());
         let line = format!("env {command} --v=2");
         let shell = Spawn::new("/bin/sh").arguments(["-c", line.as_str()]).allow_any_thread();
@@ -218,6 +236,28 @@ mod tests {
             join(etc.path()).await;
             assert_eq!(std::fs::read_to_string(&file).unwrap(), format!("{content}{added}"));
         }
+    }
+
+    #[tokio::test]
+    async fn a_cloud_node_gets_its_flag_from_a_configuration_file() {
+        let (address, token) = ("[::1]:443".to_owned(), "a.b".to_owned());
+        let command = JoinCommand { address, token, pins: vec!["1f".to_owned()], bundle: String::new() };
+        // `cat` stands in for kubeadm, and also shows that appended arguments reach it.
+        let line = command.line(true).replace("kubeadm join --config /dev/stdin", "cat /dev/null");
+        let line = format!("env {} /dev/stdin", line.replace("/etc", "/nonexistent"));
+        let shell = Spawn::new("/bin/sh").arguments(["-c", line.as_str()]).allow_any_thread();
+        let captured = capture(&shell, TIMEOUT).await.unwrap();
+        let file: serde_json::Value = serde_json::from_slice(&captured.stdout).unwrap();
+        let discovery =
+            json!({"apiServerEndpoint": "[::1]:443", "token": "a.b", "caCertHashes": ["sha256:1f"]});
+        assert_eq!(file["discovery"]["bootstrapToken"], discovery);
+
+        let example = include_str!("../../../docs/how-to/cluster-api-example.yaml");
+        let example = example.replace("# joinConfiguration", "joinConfiguration");
+        let template: serde_json::Value =
+            serde_saphyr::from_str(example.split("---").nth(1).unwrap()).unwrap();
+        let documented = &template["spec"]["template"]["spec"]["joinConfiguration"];
+        assert_eq!(file["nodeRegistration"], documented["nodeRegistration"]);
     }
 
     #[test]

@@ -83,6 +83,7 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::workers::upstream_tests", &[UpstreamTests]),
     ("release::", &[StaticBinaries, FaultTools, Nodes]),
     ("release::backup", &[Minio, Workers]),
+    ("release::cloud", &[Workers]),
     ("release::cluster_api", &[ClusterApi, Workers]),
     ("release::dead_node", &[Minio, Workers]),
     ("release::flux", &[Flux, Registry]),

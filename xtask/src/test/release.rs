@@ -31,6 +31,7 @@ const CLAIMS: &[(&str, &str)] = &[
     ("manifests", "vendors' manifests"),
     ("postgresql", "PostgreSQL"),
     ("flux", "Flux"),
+    ("cloud", "cloud controllers"),
     ("cluster_api", "Cluster API"),
     ("kubeadm", "Workers join with kubeadm"),
     ("harmful_change", "Harmful changes are rejected, and the cluster keeps serving"),

@@ -128,6 +128,8 @@ pub(crate) enum Action {
     /// The printed command first adds two variables to /etc/default/kubelet or /etc/sysconfig/kubelet,
     /// so that the kubelet notices a dead API server within 10 seconds.
     ///
+    /// With a cloud controller manager, it also gives the kubelet --cloud-provider=external.
+    ///
     /// With --release, you need permission to get the Secret RELEASE-kubeconfig, to list pods, and
     /// to get and create pods/portforward.
     JoinCommand(JoinArguments),

@@ -50,5 +50,8 @@ pub(super) async fn join_command(JoinArguments { ttl, refresh, plane }: JoinArgu
             command.address
         ));
     }
-    print_line(&if refresh { command.refresh_script() } else { command.to_string() })
+    if refresh {
+        return print_line(&command.refresh_script());
+    }
+    print_line(&command.line(target.has_cloud_controller_manager().await?))
 }

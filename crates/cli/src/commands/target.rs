@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base_names::Component;
 use time::OffsetDateTime;
-use verdict::ControlPlaneStatus;
+use verdict::{ControlPlaneStatus, component_of_pod};
 
 use crate::access::{AdminKubeconfig, Administrator};
 use crate::backup::{Request, Response, ask_hosted, ask_local};
@@ -116,6 +116,20 @@ impl Target {
         Ok(match self {
             Self::Hosted(access) => Administrator::of_release(access).await?,
             Self::Local(..) => Administrator::direct(&self.kubeconfig().await?, LOCAL_TIMEOUT)?,
+        })
+    }
+
+    /// Returns whether the control plane runs a cloud controller manager, ready or not.
+    pub(crate) async fn has_cloud_controller_manager(&self) -> Result<bool, CommandError> {
+        Ok(match self {
+            Self::Local(paths, name) => {
+                read_manifest(paths, name)?.settings.config().cloud_controller_manager.enabled
+            }
+            Self::Hosted(access) => {
+                let pods = Box::pin(HostedControlPlane::open(access).await?.pods()).await?;
+                let remaining = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+                remaining.filter_map(component_of_pod).any(|it| it == Component::CloudControllerManager)
+            }
         })
     }
 
