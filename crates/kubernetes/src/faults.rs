@@ -30,7 +30,20 @@ fn an_api_server_freezes_while_the_other_is_slow() {
         .flat_map(|slow| runs(move |_| Situation { api_servers: [FROZEN, slow], ..HEALTHY }))
     {
         run.holds("the controller leaves it within the renew deadline", run.controller_moved < 10.0);
+        run.holds("it leaves the Service for good", run.last_ready[0] <= 10.5);
         run.keeps_an_endpoint();
+    }
+}
+
+#[test]
+fn an_api_server_freezes_and_the_other_becomes_slow_later() {
+    let pauses: fn(f64) -> f64 = |time| if time % 2.8 < 1.3 { FROZEN } else { 0.0 };
+    for (from, other) in [(6.0, pauses), (3.0, |_| 3.0)] {
+        let api_servers = move |time| [FROZEN, if time < from { 0.0 } else { other(time - from) }];
+        for run in runs(move |time| Situation { api_servers: api_servers(time), ..HEALTHY }) {
+            run.holds("it stays out of the Service", run.last_ready[0] <= 2.3);
+            run.keeps_an_endpoint();
+        }
     }
 }
 

@@ -249,10 +249,13 @@ impl ApiServerHealth {
     fn decide(&mut self, probe: Option<Probe>, now: Duration) -> Decision {
         let (failure, doubt) = (self.failure(now), self.doubt(now));
         let in_election = self.trouble.is_some_and(|it| it.etcd_stalled) && doubt < Some(ELECTION);
-        // A slow replica is better than one that cannot read, because it may be slow from having all clients.
+        // A child that has left the Service must respond before it returns.
+        let frozen_after = if self.has_replacement { POLL_WAIT } else { STALL };
+        let is_frozen = !self.is_busy && !in_election && self.waited(now) >= frozen_after;
+        // A slow replica is better than one that cannot serve, because it may be slow from having all clients.
         let better = match doubt {
             _ if failure.is_some() => None,
-            _ if self.storage.is_failing() => Some(Serving::InDoubt),
+            _ if is_frozen || self.storage.is_failing() => Some(Serving::InDoubt),
             Some(_) if !in_election => Some(Serving::Promptly),
             _ => None,
         };
