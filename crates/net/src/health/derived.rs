@@ -48,7 +48,7 @@ impl StatusDocument {
             Problem::new(
                 Reason::CredentialsRejected,
                 why,
-                "replace the file; the last valid copy stays in use",
+                "replace the file; a valid earlier copy stays in use, if there is one",
             )
         });
         // An unreachable certificate authority fails all renewals with errors that differ only in the

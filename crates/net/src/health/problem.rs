@@ -97,7 +97,7 @@ pub enum Reason {
     DefragmentationFailed,
     /// A Pod does not respond, and cannot be evicted.
     EvictionBlocked,
-    /// A certificate or key file is not used.
+    /// A certificate or key file is invalid.
     CredentialsRejected,
     /// The kernel has killed a process for lack of memory in the last 10 minutes.
     OutOfMemory,

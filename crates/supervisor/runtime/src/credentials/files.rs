@@ -163,8 +163,9 @@ impl FileSource {
             if watched.is_copied || (is_new && debounce) {
                 continue;
             }
+            let before = self.copies(what);
             let copied = texts.map_err(CopyError::Read).and_then(|it| self.copy(index, &it));
-            if let Ok(true) = copied {
+            if self.copies(what) != before {
                 tracing::info!(name = name(what), "credentials copied from files");
                 changes.push(Change { what, reload });
                 self.inputs.iter_mut().for_each(|it| it.is_copied = false);
@@ -210,8 +211,8 @@ impl FileSource {
         write_private(&file, serde_json::json!(next).to_string().as_bytes())
     }
 
-    /// Returns whether the copies have changed.
-    fn copy(&mut self, index: usize, texts: &[String]) -> Result<bool, CopyError> {
+    /// Updates the copies. Without a valid copy, a survivable defect is reported but copied too.
+    fn copy(&mut self, index: usize, texts: &[String]) -> Result<(), CopyError> {
         let input = &self.inputs[index].input;
         if let Changed::Bundle(authority) = input.item
             && validity(&texts[0]).is_ok()
@@ -219,9 +220,15 @@ impl FileSource {
             self.schedule(authority, &texts[0])?;
         }
         let current = self.current(input.item);
-        let new = accept(input, texts, &current)?;
+        let (new, result) = match accept(input, texts, &current) {
+            Ok(new) => (new, Ok(())),
+            Err(why) if why.is_survivable(input) && !matches!(self.check_copies(input), Some(Ok(()))) => {
+                (texts.to_vec(), Err(why.into()))
+            }
+            Err(why) => return Err(why.into()),
+        };
         if new == self.copies(input.item) {
-            return Ok(false);
+            return result;
         }
         match input.item {
             Changed::Certificate(profile) => self.store.write_certificate(profile, &new[0], &new[1])?,
@@ -242,7 +249,7 @@ impl FileSource {
                 self.store.write_keys(set, &SharedKeys { generation, files })?;
             }
         }
-        Ok(true)
+        result
     }
 
     /// Returns the content of all files of an item, or nothing if one is missing.
@@ -288,12 +295,17 @@ impl FileSource {
     }
 
     fn has_usable_copy(&self, Watched { input, is_copied, .. }: &Watched) -> bool {
-        let copies = self.copies(input.item);
-        let is_valid = || {
-            matches!(input.item, Changed::Keys(_))
-                || accept(input, &copies, &self.current(input.item)).is_ok()
-        };
-        *is_copied || (!copies.is_empty() && is_valid())
+        *is_copied
+            || self.check_copies(input).is_some_and(|it| it.err().is_none_or(|it| it.is_survivable(input)))
+    }
+
+    /// Returns `None` if there are no copies. Copies of keys are always valid.
+    fn check_copies(&self, input: &FileInput) -> Option<Result<(), Rejection>> {
+        let copies = Some(self.copies(input.item)).filter(|it| !it.is_empty())?;
+        Some(match input.item {
+            Changed::Keys(_) => Ok(()),
+            _ => accept(input, &copies, &self.current(input.item)).map(drop),
+        })
     }
 }
 

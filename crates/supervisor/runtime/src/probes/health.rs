@@ -139,7 +139,10 @@ impl HealthProbe {
         let make = async || match &self.caller {
             Caller::Anonymous { authority } => http_client(authority, None, REQUEST_TIMEOUT),
             Caller::Adopted { identities, next } => {
-                unverified_probe_client(identities.get(next.get()), REQUEST_TIMEOUT)
+                // kube-apiserver also starts with certificates that this client cannot load, such as X.509 v1.
+                let client = |identity| unverified_probe_client(identity, REQUEST_TIMEOUT);
+                let loaded = identities.iter().skip(next.get()).find_map(|it| client(Some(it)).ok());
+                loaded.map_or_else(|| client(None), Ok)
             }
             Caller::Privileged(files) => http_client(&files.authority, Some(files), REQUEST_TIMEOUT),
             Caller::Client { files, server, timeout } => server.client(files, *timeout),

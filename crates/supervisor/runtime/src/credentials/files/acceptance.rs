@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use pki_certificates::provided::{
     Defect, check_cluster_ca, check_version, public_keys, token_public_key, trust_anchor, validity,
 };
-use pki_certificates::{Authority, Changed, SharedKeySet, Usage, pem_blocks};
+use pki_certificates::{Authority, Changed, Profile, SharedKeySet, Usage, pem_blocks};
 use supervisor_flags::{EncryptionKeyError, encryption_keys};
 use time::OffsetDateTime;
 
 use super::inputs::FileInput;
 use super::switch::{Switch, keeps_all, only_in, shares_a_ca};
 
-/// A file that is not used.
+/// A file that does not replace a valid copy.
 #[derive(Debug, thiserror::Error)]
 #[error("{} {problem}", path.display())]
 pub(super) struct Rejection {
@@ -45,6 +45,22 @@ enum Problem {
     DropsEncryptionKey,
     #[error("is invalid: {0}; correct it")]
     Encryption(#[from] EncryptionKeyError),
+}
+
+impl Rejection {
+    /// Returns whether the child would start and serve with the file (`docs/design/supervisors.md#conditions-for-a-start`).
+    pub(super) fn is_survivable(&self, input: &FileInput) -> bool {
+        let (Changed::Certificate(profile), Problem::Defect(defect)) = (input.item, &self.problem) else {
+            return false;
+        };
+        match defect {
+            // The child exits if it cannot load the pair. The supervisor's probes need a trusted one.
+            Defect::Malformed | Defect::Key | Defect::KeyMismatch => false,
+            _ if input.must_be_trusted => false,
+            Defect::Name(_) => true,
+            _ => matches!(profile, Profile::ApiserverKubeletClient | Profile::ApiserverFrontProxyClient),
+        }
+    }
 }
 
 /// The runtime directory, as far as it concerns one input.

@@ -171,6 +171,40 @@ async fn an_unrelated_key_stays_rejected_during_a_long_outage() {
     assert!(offer(&mut source, &second).contains(&first[2]));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_survivable_defect_is_reported_and_replaces_only_an_invalid_copy() {
+    const CLIENT: Credentials = Credentials {
+        certificates: &[(Profile::ApiserverKubeletClient, Reloads)],
+        shared_keys: &[],
+        bundles: &[],
+    };
+    let expired = || {
+        let (mut parameters, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        parameters.not_after = rcgen::date_time_ymd(2001, 1, 1);
+        [String::new(), parameters.self_signed(&key).unwrap().pem(), key.serialize_pem()]
+    };
+    let (root, first, second, valid) = (tempfile::tempdir().unwrap(), expired(), expired(), secret());
+    RuntimeDirectory::new(root.path()).create().unwrap();
+    let set = format!("credentials.files.apiserver-kubelet-client={}", root.path().display());
+    let registry = StatusRegistry::new("a", Component::KubeApiserver, "1");
+    let mut source =
+        FileSource::new(configured(&set, &CLIENT).unwrap(), &CLIENT, root.path(), OVERLAP, registry);
+    let mismatched = [String::new(), first[1].clone(), second[2].clone()];
+    // The files, the copies after them, and whether the files are reported.
+    for (files, copies, is_reported) in [
+        (&mismatched, None, true),
+        (&first, Some(&first), true),
+        (&mismatched, Some(&first), true),
+        (&second, Some(&second), true),
+        (&valid, Some(&valid), false),
+        (&first, Some(&valid), true),
+    ] {
+        assert_eq!(offer(&mut source, files), copies.map_or(&[][..], |it| &it[1..]));
+        assert_eq!(matches!(source.check().await, CheckResult::Met(())), copies.is_some());
+        assert_eq!(!source.registry.document().rejected_files.is_empty(), is_reported);
+    }
+}
+
 #[test]
 fn new_shared_keys_must_keep_old_data_readable() {
     let accepts = |set, in_use: &str, texts: &[String]| {
