@@ -9,9 +9,11 @@ use kube::Api;
 use net::health::{State, StatusDocument};
 use net::tls::TlsFiles;
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
+use serde_json::json;
 use supervisor_runtime::lifecycle::EXIT_CODE_CONFIG;
 use test_harness::{
-    Process, TestCa, TlsSecret, create_namespace, eventually, node_tool, repository_root, send_signal, shell,
+    Process, TestCa, TlsSecret, create_namespace, eventually, free_port, node_tool, repository_root,
+    send_signal, shell,
 };
 
 use self::machine::{Machine, POD_IP, TIMEOUT};
@@ -216,6 +218,44 @@ async fn every_client_explains_an_x509_v1_certificate() {
     machine.etcd(1)[0].until("the file is rejected", TIMEOUT, |it| rejects(it, expected)).await;
 }
 
+/// Returns the command of the example's API server, and mounts its keys.
+fn adopted_command(machine: &Machine, tokens: &TlsSecret) -> String {
+    machine.mount("service-account", tokens);
+    machine.mount("encryption", &TlsSecret::encryption_configuration());
+    let example =
+        std::fs::read_to_string(repository_root().join("charts/examples/existing-api-server/after.yaml"))
+            .unwrap();
+    let lines = example.split_once("command:\n").unwrap().1.lines();
+    let command = lines.map_while(|it| it.trim().strip_prefix("- ")).collect::<Vec<_>>().join(" ");
+    format!("{command} --advertise-address={POD_IP} --shutdown-delay-duration=1s")
+}
+
+#[tokio::test]
+async fn an_adopted_api_server_starts_with_the_defects_that_it_survives() {
+    let Some(machine) = Machine::new().await else { return };
+    let (ca, _etcd) = (TestCa::new("api"), start_etcd(&machine, &TestCa::new("etcd")));
+    machine.mount("serving", &ca.issue("api", &["other.example.com"]));
+    let expired = |name| ca.issue_with(name, &[], |it| it.not_after = date_time_ymd(2001, 1, 1));
+    machine.mount("proxy", &expired("proxy"));
+    machine.mount("kubelet", &expired("kubelet"));
+    let command = format!(
+        "{} --requestheader-client-ca-file=/tls/proxy/ca.crt --requestheader-allowed-names=proxy \
+         --proxy-client-cert-file=/tls/proxy/tls.crt --proxy-client-key-file=/tls/proxy/tls.key \
+         --kubelet-client-certificate=/tls/kubelet/tls.crt --kubelet-client-key=/tls/kubelet/tls.key",
+        adopted_command(&machine, &ca.issue("tokens", &[]))
+    );
+    let api = machine.start("api-0", &command);
+    let status = api.until_ready(TIMEOUT).await;
+    for defect in ["proxy/tls.crt expired", "kubelet/tls.crt expired", "lacks the name api.example.com"] {
+        assert!(rejects(&status, defect), "{defect}: {status:?}");
+    }
+
+    machine.mount("serving", &ca.issue("api", &[API_NAME]));
+    machine.mount("proxy", &ca.issue("proxy", &[]));
+    machine.mount("kubelet", &ca.issue("kubelet", &[]));
+    api.until("the reports end", TIMEOUT, |it| it.ready && it.rejected_files.is_empty()).await;
+}
+
 #[tokio::test]
 async fn adopted_api_servers_restart_one_at_a_time() {
     let Some(machine) = Machine::new().await else { return };
@@ -223,14 +263,7 @@ async fn adopted_api_servers_restart_one_at_a_time() {
     let _etcd = start_etcd(&machine, &etcd_ca);
     let tokens = ca.issue_for(&shell("openssl genrsa -traditional 2048").await, "tokens", &[], |_| {});
     machine.mount("serving", &ca.issue("api", &[API_NAME]));
-    machine.mount("service-account", &tokens);
-    machine.mount("encryption", &TlsSecret::encryption_configuration());
-    let example =
-        std::fs::read_to_string(repository_root().join("charts/examples/existing-api-server/after.yaml"))
-            .unwrap();
-    let lines = example.split_once("command:\n").unwrap().1.lines();
-    let command = lines.map_while(|it| it.trim().strip_prefix("- ")).collect::<Vec<_>>().join(" ");
-    let command = format!("{command} --advertise-address={POD_IP} --shutdown-delay-duration=1s");
+    let command = adopted_command(&machine, &tokens);
     // This replica accepts neither anonymous probes nor the first identity that the supervisor tries.
     let strict = "--secure-port=7443 --anonymous-auth=false \
         --proxy-client-cert-file=/tls/etcd-client/tls.crt --proxy-client-key-file=/tls/etcd-client/tls.key \
@@ -307,6 +340,7 @@ async fn a_whole_control_plane_runs_on_files() {
     );
     api.until_ready(TIMEOUT).await;
     let server = "peers.kube-apiserver.url=https://api.example.com:6443";
+    let mut controllers = Vec::new();
     for (name, keys) in
         [("scheduler", ""), ("controller-manager", " service-account=keys cluster-signing=signer")]
     {
@@ -326,8 +360,33 @@ async fn a_whole_control_plane_runs_on_files() {
             values = format!("{server},acceptedChanges={{{}}}", entry.unwrap());
             rejecting.stop(TIMEOUT).await;
         }
-        start(name, &values, &files).until_ready(TIMEOUT).await;
+        let controller = start(name, &values, &files);
+        controller.until_ready(TIMEOUT).await;
+        controllers.push(controller);
     }
+
+    // With this field, a standby never fills its caches.
+    let configuration = json!({
+        "apiVersion": "kubescheduler.config.k8s.io/v1",
+        "kind": "KubeSchedulerConfiguration",
+        "clientConnection": {"kubeconfig": machine.path("standby-run/configuration/kubeconfig")},
+        "delayCacheUntilActive": true,
+    });
+    machine.mount("profile", &TlsSecret::default().with("config.json", &configuration.to_string()));
+    let lease = async || {
+        let found =
+            etcd_client(&machine).await.get("/registry/leases/kube-system/kube-scheduler", None).await;
+        found.ok().filter(|it| it.count() == 1).ok_or("no Lease")
+    };
+    eventually("the first scheduler leads", TIMEOUT, lease).await;
+    let command = format!(
+        "scheduler-supervisor run --set={server},instance.ports.secure={},credentials.files.ca-front-proxy=/tls/proxy \
+         --set=credentials.files.scheduler-client=/tls/scheduler,credentials.files.scheduler-serving=/tls/scheduler \
+         -- /usr/local/bin/kube-scheduler --config=/tls/profile/config.json",
+        free_port()
+    );
+    machine.start("standby", &command).until_ready(TIMEOUT).await;
+    drop(controllers);
 
     let administrator = ca.issue_with("admin", &["127.0.0.1"], |it| {
         it.distinguished_name.push(DnType::OrganizationName, "system:masters");

@@ -1,5 +1,6 @@
 //! The lifecycle hooks of a leader-elected component.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -34,7 +35,7 @@ use crate::controllers::leadership::Leadership;
 use crate::controllers::lease::LeaderLease;
 use crate::controllers::proxy::{ApiServerBackends, DISCONNECT_AFTER};
 use crate::controllers::restore::RestoreDetector;
-use crate::controllers::scheduler_configuration::names_kubeconfig;
+use crate::controllers::scheduler_configuration::{self, SchedulerConfiguration};
 use crate::controllers::shutdown::no_api_server_remains;
 use crate::controllers::standby::Standby;
 use crate::controllers::{ControllerConfiguration, Kind};
@@ -59,6 +60,8 @@ pub struct Controller {
     supervisors: ApiServerSupervisors,
     probes: Probes,
     denied_list: DeniedList,
+    /// The configuration file of the current child, if it is a scheduler.
+    scheduler: Cell<SchedulerConfiguration>,
     leadership: Rc<Leadership>,
     _memory: tokio_util::task::AbortOnDropHandle<()>,
     _observation: tokio_util::task::AbortOnDropHandle<()>,
@@ -121,6 +124,7 @@ impl Controller {
             binary: UpstreamBinary::new(context.child.program.clone()),
             probes: Probes::new(kind, &base, &bundle),
             denied_list: DeniedList::default(),
+            scheduler: Cell::default(),
             _memory: {
                 let identity = identity.clone();
                 memory::start(&context, move || memory::request(&base, &identity), async || None)
@@ -151,7 +155,8 @@ impl Controller {
             .validate(self.context.config.emulated_version(), render, extra_arguments, &Silent)
             .await?;
         if self.configuration.kind == Kind::Scheduler {
-            names_kubeconfig(&argv, &self.context.paths.configuration(KUBECONFIG))?;
+            self.scheduler
+                .set(scheduler_configuration::read(&argv, &self.context.paths.configuration(KUBECONFIG))?);
         }
         Ok((argv, Some(version)))
     }
@@ -281,15 +286,19 @@ impl Supervised for Controller {
             self.context.restart_requester.request("etcd was restored, so the child's caches are stale");
         }
         let Context { config, registry, .. } = &self.context;
-        let search = self.denied_list.search(&self.api_server, &self.supervisors, &self.identity, registry);
+        let search = async {
+            // The operator's own certificate can name a user without permissions, which must stop a rollout.
+            if !config.credentials.files.contains_key(self.configuration.kind.client().name()) {
+                self.denied_list.search(&self.api_server, &self.supervisors, &self.identity, registry).await;
+            }
+        };
         let mut health = tokio::join!(self.probes.poll(), self.restart_if_locked_out(), search).0;
-        // The operator's own certificate can name a user without permissions, which must stop a rollout.
-        let has_default_user =
-            !config.credentials.files.contains_key(self.configuration.kind.client().name());
-        if health.ready.passed() {
+        let needs_no_caches = self.scheduler.get().delay_cache_until_active && self.leadership.is_standby();
+        if health.ready.passed() || (self.probes.is_unsynced() && needs_no_caches) {
             self.denied_list.reset(registry);
-        } else if self.probes.is_unsynced() && has_default_user && self.denied_list.explains_unsynced() {
             health.ready = ProbeOutcome::Passed;
+        } else if self.probes.is_unsynced() {
+            health.ready = self.denied_list.readiness_while_unsynced();
         }
         health
     }

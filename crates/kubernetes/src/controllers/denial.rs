@@ -5,13 +5,15 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use base_names::timings::health::POLL_WAIT;
-use net::health::{Problem, Reason, StatusRegistry};
+use net::health::{ProbeOutcome, Problem, Reason, StatusRegistry};
 use net::tls::TlsFiles;
 use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors};
 use supervisor_runtime::probes::body;
 use tokio::time::Instant;
 
 const CHECK: &str = "schedulerLists";
+const CANNOT_SYNC: &str = "the scheduler has not filled its caches; if it needs an API that is off, for example for a \
+                           feature gate, enable that API with --runtime-config in apiServer.extraArgs";
 /// How long a scheduler may fill its caches before its permissions are checked.
 const USUAL_SYNC_TIME: Duration = Duration::from_secs(10);
 /// What kube-scheduler lists with its default feature gates, and from which minor version on. The source
@@ -71,10 +73,18 @@ impl DeniedList {
         }
     }
 
-    /// Records that the caches are not filled. Returns whether a denial explains that.
-    pub(crate) fn explains_unsynced(&self) -> bool {
+    /// Records that the caches are not filled. The scheduler counts as ready if a denial explains that.
+    pub(crate) fn readiness_while_unsynced(&self) -> ProbeOutcome {
         self.unsynced_since.update(|since| since.or_else(|| Some(Instant::now())));
-        self.is_found.get()
+        match self.is_overdue() {
+            _ if self.is_found.get() => ProbeOutcome::Passed,
+            true => ProbeOutcome::Failed(CANNOT_SYNC.to_owned()),
+            false => ProbeOutcome::Failed("the scheduler is filling its caches".to_owned()),
+        }
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.unsynced_since.get().is_some_and(|at| at.elapsed() >= USUAL_SYNC_TIME)
     }
 
     /// Tries the next list with the child's certificate, if the caches are overdue.
@@ -85,7 +95,7 @@ impl DeniedList {
         identity: &TlsFiles,
         registry: &StatusRegistry,
     ) {
-        if self.is_found.get() || self.unsynced_since.get().is_none_or(|at| at.elapsed() < USUAL_SYNC_TIME) {
+        if self.is_found.get() || !self.is_overdue() {
             return;
         }
         let (path, first_minor) = LISTS[self.next.replace((self.next.get() + 1) % LISTS.len())];

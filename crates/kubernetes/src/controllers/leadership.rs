@@ -81,6 +81,11 @@ impl Leadership {
         }))
     }
 
+    /// Returns whether the child is not known to lead.
+    pub(crate) fn is_standby(&self) -> bool {
+        self.registry.signals().leader != Some(true)
+    }
+
     /// Returns whether the current child runs and leads, and a restore would be detected.
     fn is_settled_leader(&self) -> bool {
         let document = self.registry.document();

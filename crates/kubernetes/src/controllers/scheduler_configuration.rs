@@ -1,6 +1,4 @@
-//! Checks that an operator's `--config` file names the supervisor's kubeconfig. With `--config`,
-//! kube-scheduler ignores `--kubeconfig`. In a Pod it would then connect to the management cluster
-//! and never become ready.
+//! Reads the parts of kube-scheduler's `--config` file that decide whether it can become ready.
 
 use std::path::Path;
 
@@ -10,19 +8,30 @@ use supervisor_runtime::lifecycle::PrepareError;
 /// Largest file that is checked, in bytes. Typical profiles need a few KiB.
 const MAX_FILE_SIZE: u64 = 1024 * 1024;
 
-/// Checks the `--config` file in `argv`, if there is one.
-pub(crate) fn names_kubeconfig(argv: &[String], kubeconfig: &Path) -> Result<(), PrepareError> {
-    let Some(file) = argv.iter().rev().find_map(|argument| argument.strip_prefix("--config=")) else {
-        return Ok(());
-    };
-    // The scheduler gives the best error for an unreadable file.
-    let Ok(content) = read_limited(Path::new(file), MAX_FILE_SIZE) else { return Ok(()) };
-    check_content(file, &String::from_utf8_lossy(&content), &kubeconfig.display().to_string())
+/// The fields of a `KubeSchedulerConfiguration` that the supervisor needs.
+#[derive(Debug, Clone, Copy, Default, serde::Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct SchedulerConfiguration {
+    /// Whether only the leader fills its caches. A standby then never passes /readyz.
+    pub(crate) delay_cache_until_active: bool,
 }
 
-fn check_content(file: &str, content: &str, kubeconfig: &str) -> Result<(), PrepareError> {
+/// Reads the `--config` file in `argv`, if there is one.
+///
+/// Fails unless the file names `kubeconfig`. With `--config`, kube-scheduler ignores `--kubeconfig`, and would
+/// connect to the management cluster.
+pub(crate) fn read(argv: &[String], kubeconfig: &Path) -> Result<SchedulerConfiguration, PrepareError> {
+    let file = argv.iter().rev().find_map(|argument| argument.strip_prefix("--config="));
+    // The scheduler gives the best error for an unreadable or invalid file.
+    let Some((file, Ok(content))) = file.map(|it| (it, read_limited(Path::new(it), MAX_FILE_SIZE))) else {
+        return Ok(SchedulerConfiguration::default());
+    };
+    parse(file, &String::from_utf8_lossy(&content), &kubeconfig.display().to_string())
+}
+
+fn parse(file: &str, content: &str, kubeconfig: &str) -> Result<SchedulerConfiguration, PrepareError> {
     if content.contains(kubeconfig) {
-        return Ok(());
+        return Ok(serde_saphyr::from_str(content).unwrap_or_default());
     }
     Err(PrepareError {
         what: format!("{file} does not set the kubeconfig that kube-scheduler needs"),
@@ -39,9 +48,14 @@ mod tests {
     fn a_configuration_without_the_kubeconfig_is_rejected() {
         let with = |connection: &str| {
             let content = format!("kind: KubeSchedulerConfiguration\nclientConnection:\n  {connection}\n");
-            check_content("/profiles.yaml", &content, "/run/kubeconfig")
+            parse("/profiles.yaml", &content, "/run/kubeconfig")
         };
-        assert!(with("kubeconfig: /run/kubeconfig").is_ok());
+        assert!(!with("kubeconfig: /run/kubeconfig").unwrap().delay_cache_until_active);
+        assert!(
+            with("kubeconfig: /run/kubeconfig\ndelayCacheUntilActive: true")
+                .unwrap()
+                .delay_cache_until_active
+        );
         for elsewhere in ["qps: 50", "kubeconfig: \"\""] {
             assert_eq!(
                 with(elsewhere).unwrap_err().to_string(),

@@ -81,8 +81,20 @@ async fn a_scheduler_stays_unready_if_the_operator_has_disabled_an_api_that_it_n
             let scheduler = all.iter().find(|it| it.name == "kube-scheduler-0");
             let seen = format!("{scheduler:?}");
             assert!(!scheduler.is_some_and(|it| it.ready), "{seen}");
-            seen.contains("sched-handler-sync")
-                && unsynced_since.get_or_init(Instant::now).elapsed() > SEARCH_TIME
+            seen.contains("its caches") && unsynced_since.get_or_init(Instant::now).elapsed() > SEARCH_TIME
+        })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scheduler_names_the_api_that_a_feature_gate_needs() {
+    let mut plane =
+        LocalPlane::planned(&[&SMALLEST[..], &["--set=featureGates.GenericWorkload=true"]].concat());
+    plane.start();
+    plane
+        .until("the scheduler names the resource and the flag", TIMEOUT, |all| {
+            let scheduler = format!("{:?}", all.iter().find(|it| it.name == "kube-scheduler-0"));
+            scheduler.contains("v1beta1.PodGroup") && scheduler.contains("--runtime-config")
         })
         .await;
 }

@@ -35,6 +35,8 @@ const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often the cgroup's kills are counted while the child is healthy. Other processes can share the
 /// cgroup, and an earlier kill of one of them says nothing about the child.
 const KILL_COUNT_INTERVAL: Duration = Duration::from_secs(30);
+/// Children log harmless errors while they start, which takes 3 to 10 s.
+const LONG_START: Duration = Duration::from_secs(20);
 
 /// The settings of [`run`].
 #[derive(Debug, Clone)]
@@ -157,6 +159,8 @@ struct Driver<'a, S> {
     child: Option<Child>,
     /// The child's standard error, and the error found in it so far.
     stderr: Option<(Relay, Arc<Mutex<LastError>>)>,
+    /// When the child was spawned, until it has been ready.
+    starting_since: Option<Instant>,
     /// Whether the child was sent a signal since its spawn or thaw. If not, its exit is reported as
     /// a crash.
     signaled: bool,
@@ -195,6 +199,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             command: None,
             child: None,
             stderr: None,
+            starting_since: None,
             signaled: false,
             survived_kills: None,
             probing: OptionalFuture::default(),
@@ -223,6 +228,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             }
             // Report readiness after the actions, because a state change clears it.
             if let Some(ready) = ready.take() {
+                let ready = self.explain_long_start(ready);
                 self.report_readiness(ready);
             }
             let observation = self.next(signals, stop_seen, &mut restarts).await;
@@ -395,6 +401,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                     self.restarts += 1;
                 }
                 self.last_probe = Instant::now();
+                self.starting_since = Some(self.last_probe);
                 self.child = Some(child);
                 Observation::Spawned
             }
@@ -446,6 +453,18 @@ impl<'a, S: Supervised> Driver<'a, S> {
         let kill = OutOfMemory { at: time::OffsetDateTime::now_utc(), limit_bytes: container_memory_limit() };
         self.reporter.registry.signal(|it| it.out_of_memory = Some(kill));
         Some(kill)
+    }
+
+    /// Adds the last logged error if the child does not get ready. A failed check has only a name.
+    fn explain_long_start(&mut self, ready: ProbeOutcome) -> ProbeOutcome {
+        self.starting_since.take_if(|_| ready.passed());
+        let stderr = self.starting_since.filter(|it| it.elapsed() >= LONG_START).and(self.stderr.as_ref());
+        match (ready, stderr.and_then(|(_, error)| error.lock().ok()?.message())) {
+            (ProbeOutcome::Failed(why), Some(error)) => {
+                ProbeOutcome::Failed(format!("{why}; its last error: {error}"))
+            }
+            (ready, _) => ready,
+        }
     }
 
     /// Waits until the exited child's last lines are in the log, and returns its error.
