@@ -36,4 +36,11 @@ tests:
     template: validation/validate.yaml
     set: {etcd.storage.className: fast}
     asserts:
-      - failedTemplate: {errorPattern: etcd.storage needs an etcd that the chart runs}
+      - failedTemplate: {errorPattern: etcd.storage.className needs an etcd that the chart runs}
+  - it: does not describe the members of a preset
+    template: NOTES.txt
+    values: [../values-small.yaml]
+    set: {keepStateOnUninstall: true}
+    asserts:
+      - notMatchRegexRaw: {pattern: single member|etcd\.replicas}
+      - matchRegexRaw: {pattern: --auto-compaction-retention}

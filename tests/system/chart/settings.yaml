@@ -76,6 +76,7 @@ valid:
     up: {import: {directory: /pki, snapshotFile: /snapshot.db}}
   - etcd.external: &external {endpoints: ["https://etcd.example:2379", "https://[fd00::1]:2379"], secretName: client}
     up: &etcd-client {credentials.files.apiserver-etcd-client: /tls}
+  - {etcd.external: *external, etcd.replicas: 1, etcd.quota: 2Gi, up: *etcd-client}
   - {etcd.external: *external, etcd.external.prefix: /Tenant_a-1, hibernation.after: 1h, up: *etcd-client}
 
 # The chart and `pilothouse up` reject each entry, and name the key under which it is listed.
@@ -267,8 +268,6 @@ invalid:
     - ["https://a:1,https://b:1"]
     - {etcd.external.prefix: /a}
     - {etcd.external.secretName: client}
-    - {etcd.external: *external, etcd.replicas: 1, up: *etcd-client}
-    - {etcd.external: *external, etcd.quota: 2Gi, up: *etcd-client}
     - {etcd.external: *external, etcd.defragmentation.enabled: false, up: *etcd-client}
     - {etcd.external: *external, etcd.updateSettleTime: 9s, up: *etcd-client}
     - {etcd.external: *external, etcd.supervision.maxCrashes: 1, up: *etcd-client}

@@ -6,6 +6,7 @@ use supervisor_runtime::config::Config;
 use test_harness::chart::{Process, Rendered, container, read_chart_file};
 
 use crate::chart::{CHART, EVERYTHING};
+use crate::hosted::shell::guide_blocks;
 use crate::scenarios::quotas::{SIZES, stated};
 
 const BENCHMARK: &str = include_str!("../../../docs/benchmarks/large-tenant.md");
@@ -43,6 +44,27 @@ fn memory_limits_follow_from_the_stored_size() -> Result<()> {
             let (request, limit) = (&resources["requests"]["memory"], &resources["limits"]["memory"]);
             assert!(mebibytes(limit)? >= minimum, "{size}: {name}");
             assert_eq!(format!("{request}, {limit}").replace('"', ""), stated(size, row), "{size}: {name}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn each_preset_renders_with_each_way_to_store_the_data() -> Result<()> {
+    let [external, _] = guide_blocks("use-an-external-etcd.md", "yaml");
+    let [postgresql] = guide_blocks("use-postgresql.md", "yaml");
+    let [backup] = guide_blocks("back-up.md", "yaml");
+    let sizes = SIZES.map(|(_, files)| files);
+    for values in [external, postgresql, backup] {
+        let file = tempfile::NamedTempFile::new()?;
+        std::fs::write(&file, &values)?;
+        for preset in sizes.into_iter().chain([&["values-hardened.yaml"][..], &["values-starter.yaml"]]) {
+            let check = || {
+                let rendered =
+                    Rendered::of(CHART, &[preset, &[&file.path().to_string_lossy()]].concat(), &[])?;
+                Process::all(&rendered).try_for_each(|it| anyhow::Ok(drop(Config::new(&it.settings()?)?)))
+            };
+            check().with_context(|| format!("{preset:?} with {values}"))?;
         }
     }
     Ok(())

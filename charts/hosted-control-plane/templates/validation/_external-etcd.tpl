@@ -1,4 +1,7 @@
-{{/* Errors in `etcd.external`, and values that an external etcd would ignore. */}}
+{{/*
+Errors in `etcd.external`, and values that an external etcd would ignore. The values that only size the chart's
+etcd are allowed, because the presets set them.
+*/}}
 {{- $etcd := .Values.etcd }}
 {{- $external := $etcd.external | default dict }}
 {{- if $external.endpoints }}
@@ -9,25 +12,20 @@
 
   {{- /* Helm gives templates neither values.yaml nor values.schema.json, so this repeats their defaults. */}}
   {{- $defaults := dict
-        "replicas" 3
-        "quota" "1Gi"
-        "storage" (dict "size" "10Gi")
         "defragmentation" (dict "enabled" true "minFreeBytes" "100Mi" "minFreePercent" 50 "settleTime" "30s")
         "updateSettleTime" "15s"
         "lostVolumeTimeout" "5m"
         "terminationGracePeriodSeconds" 120 }}
-  {{- $storage := $etcd.storage }}
   {{- $isSetByKey := dict
         "backup.url" .Values.backup.url
         "restore.url" .Values.restore.url
         "import.awaitSnapshot" .Values.import.awaitSnapshot
-        "etcd.storage" (or (ne $storage.size $defaults.storage.size) $storage.className)
+        "etcd.storage.className" $etcd.storage.className
         "etcd.supervision" ($etcd.supervision | default dict | values | compact)
         "etcd.metricsPort" $etcd.metricsPort
         "etcd.extraArgs" $etcd.extraArgs
-        "etcd.extraEnv" $etcd.extraEnv
         "etcd.pod" $etcd.pod }}
-  {{- range $key, $default := omit $defaults "storage" }}
+  {{- range $key, $default := $defaults }}
     {{- $_ := set $isSetByKey (printf "etcd.%s" $key) (ne (toJson (get $etcd $key)) (toJson $default)) }}
   {{- end }}
   {{- range $key, $isSet := $isSetByKey }}

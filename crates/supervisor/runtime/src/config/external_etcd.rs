@@ -28,14 +28,13 @@ pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
     };
     let problem = "use one slash followed by letters, digits, hyphens and underscores, such as /tenant-a";
     ensure(external.prefix().strip_prefix('/').is_some_and(is_segment), "etcd.external.prefix", problem)?;
+    // The values that only size etcd are allowed, because the chart's presets set them.
     let default = Config::new(&Document::default())?.etcd;
     for (is_unset, key) in [
         (backup.url.is_none(), "backup.url"),
         (restore.url.is_none(), "restore.url"),
         (!import.await_snapshot, "import.awaitSnapshot"),
         (import.snapshot_file.is_none(), "import.snapshotFile"),
-        (etcd.replicas == default.replicas, "etcd.replicas"),
-        (etcd.quota == default.quota, "etcd.quota"),
         (etcd.defragmentation == default.defragmentation, "etcd.defragmentation"),
         (etcd.update_settle_time == default.update_settle_time, "etcd.updateSettleTime"),
         (etcd.lost_volume_timeout == default.lost_volume_timeout, "etcd.lostVolumeTimeout"),
