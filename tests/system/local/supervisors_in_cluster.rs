@@ -251,7 +251,7 @@ async fn a_scheduler_waits_for_an_api_server_behind_a_name(management: &Manageme
         .await;
     // The replicas behind a Service use the standard port.
     let standard = tokio::net::TcpListener::bind(("127.0.0.1", ports::KUBE_APISERVER)).await.unwrap();
-    tokio::spawn(balance(standard, vec![([127, 0, 0, 1], management.plane.port()).into()]));
+    tokio::spawn(balance(standard, vec![([127, 0, 0, 1], management.plane.port()).into()], Duration::ZERO));
     let values = json!({"peers": {"kube-apiserver": {
         "url": format!("https://demo-kube-apiserver.tenants.svc:{}", management.plane.port()),
         "service": "demo-kube-apiserver-replicas.tenants.svc",

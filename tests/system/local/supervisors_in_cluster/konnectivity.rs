@@ -38,7 +38,7 @@ async fn api_servers_reach_only_the_workers_network_and_survive_a_rollout() {
         return;
     }
     let management = Management::new(&[]).await;
-    let cluster = Cluster::new(&management).await;
+    let cluster = Cluster::new(&management, Duration::ZERO).await;
     let pages = Pages::new(POD_IP);
     let in_management = pages.serve(TcpListener::bind((POD_IP, 443)).unwrap(), "management");
     let operators_webhook = pages.serve(TcpListener::bind((POD_IP, 8443)).unwrap(), "operator");
@@ -121,7 +121,9 @@ async fn pods_are_reached_although_one_worker_has_no_route() {
         return;
     }
     let management = Management::new(&[]).await;
-    let cluster = Cluster::new(&management).await;
+    // konnectivity 0.37 assumes 5 ms for an agent without a successful dial, so it prefers the broken agent
+    // to a distant one. Check that before you raise the default version.
+    let cluster = Cluster::new(&management, Duration::from_millis(30)).await;
     shell(
         "ip netns add broken; ip link add second type veth peer name eth0 netns broken
          ip address add 198.51.100.1/24 dev second; ip link set second up
@@ -158,7 +160,8 @@ struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    async fn new(management: &'a Management) -> Self {
+    /// `distance` is the round-trip time between the agents and the servers.
+    async fn new(management: &'a Management, distance: Duration) -> Self {
         shell(&format!(
             "mount -t tmpfs none /run; ip netns add worker
              ip link add uplink type veth peer name eth0 netns worker; ip link set uplink up
@@ -173,6 +176,7 @@ impl<'a> Cluster<'a> {
         tokio::spawn(balance(
             service,
             SERVERS.map(|server| format!("{server}:8132").parse().unwrap()).into(),
+            distance,
         ));
         for server in SERVERS {
             management.resolve(SUPERVISORS, server);

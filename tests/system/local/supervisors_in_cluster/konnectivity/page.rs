@@ -3,10 +3,12 @@
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_rustls::TlsAcceptor;
 
 /// The TLS identity that all pages share, so that only the network decides which one is reached.
@@ -65,12 +67,29 @@ async fn respond(acceptor: TlsAcceptor, stream: TcpStream, text: &str) -> std::i
     Ok(())
 }
 
-/// A fake Service: forwards each connection to the next of `servers` that accepts it.
-pub(crate) async fn balance(listener: tokio::net::TcpListener, mut servers: Vec<SocketAddr>) {
-    while let Ok((mut client, _)) = listener.accept().await {
+/// A fake Service: forwards each connection to the next of `servers` that accepts it. The client's bytes
+/// arrive `delay` later.
+pub(crate) async fn balance(
+    listener: tokio::net::TcpListener,
+    mut servers: Vec<SocketAddr>,
+    delay: Duration,
+) {
+    while let Ok((client, _)) = listener.accept().await {
         servers.rotate_left(1);
-        if let Ok(mut server) = TcpStream::connect(servers.as_slice()).await {
-            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+        if let Ok(server) = TcpStream::connect(servers.as_slice()).await {
+            let ((from_client, to_client), (from_server, to_server)) =
+                (client.into_split(), server.into_split());
+            tokio::spawn(forward(from_client, to_server, delay));
+            tokio::spawn(forward(from_server, to_client, Duration::ZERO));
         }
     }
+}
+
+async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, delay: Duration) -> std::io::Result<()> {
+    let mut bytes = vec![0; 1 << 16];
+    while let length @ 1.. = from.read(&mut bytes).await? {
+        tokio::time::sleep(delay).await;
+        to.write_all(&bytes[..length]).await?;
+    }
+    Ok(())
 }
