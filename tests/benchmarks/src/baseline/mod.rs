@@ -60,7 +60,12 @@ impl Names<'_> {
 
 impl Baseline {
     /// Creates the certificates, the Secrets and the chart. If `node` is set, all Pods run on that node.
-    pub(crate) async fn prepare(tenant: &Tenant, images: &Images, node: Option<&str>) -> Result<Self> {
+    pub(crate) async fn prepare(
+        tenant: &Tenant,
+        images: &Images,
+        node: Option<&str>,
+        api_server_flag: Option<&str>,
+    ) -> Result<Self> {
         let names = Names { namespace: tenant.namespace() };
         let pki = certificates::make(&names).context("cannot generate the baseline's certificates")?;
         let administrators = ReleaseObjects::of(NAME).kubeconfig();
@@ -83,7 +88,7 @@ impl Baseline {
         std::fs::create_dir(&templates)?;
         let about = json!({ "apiVersion": "v2", "name": NAME, "version": "0.0.0" });
         base_fs::write_public(&chart.path().join("Chart.yaml"), about.to_string().as_bytes())?;
-        let mut objects = workloads::all(&names, images);
+        let mut objects = workloads::all(&names, images, api_server_flag);
         if let Some(node) = node {
             for pod in objects.iter_mut().filter_map(|object| object.pointer_mut("/spec/template/spec")) {
                 pod["nodeSelector"] = json!({ "kubernetes.io/hostname": node });

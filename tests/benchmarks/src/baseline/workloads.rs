@@ -27,7 +27,7 @@ struct Workload<'a> {
     mounts: Vec<Value>,
 }
 
-pub(super) fn all(names: &Names<'_>, images: &Images) -> Vec<Value> {
+pub(super) fn all(names: &Names<'_>, images: &Images, api_server_flag: Option<&str>) -> Vec<Value> {
     let image = |component| images.of(component).unwrap_or_default();
     let etcd = Workload {
         component: Component::Etcd,
@@ -47,7 +47,7 @@ pub(super) fn all(names: &Names<'_>, images: &Images) -> Vec<Value> {
     let api_server = Workload {
         component: Component::KubeApiserver,
         image: image(Component::KubeApiserver),
-        command: flags::kube_apiserver(names),
+        command: flags::kube_apiserver(names).into_iter().chain(api_server_flag.map(str::to_owned)).collect(),
         health: ("HTTPS", flags::API_SERVER_PORT),
         startup: "/livez",
         readiness: Some("/readyz"),
@@ -235,7 +235,7 @@ mod tests {
     fn objects() -> Vec<Value> {
         let images = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
         let images = Images::from_names(images.map(|name| format!("registry.k8s.io/{name}:v1")));
-        all(&Names { namespace: "somewhere" }, &images)
+        all(&Names { namespace: "somewhere" }, &images, None)
     }
 
     #[test]

@@ -8,6 +8,7 @@ use management_cluster::{ComponentVersions, ManagementCluster};
 use test_harness::hosted::{Helm, HostedApi, HostedPlane, Release, Tenant, helm_binary};
 use test_harness::{Build, with_slow_polling};
 
+use super::scenario::Scenario;
 use super::side::{Kind, Side};
 use super::{API_SERVERS, HEALTHY_TIMEOUT};
 use crate::baseline::{self, Baseline};
@@ -28,6 +29,8 @@ pub(crate) struct Installation<'a> {
     pub(crate) newest: &'a ComponentVersions,
     /// Chart values as `KEY=VALUE`.
     pub(crate) values: Vec<String>,
+    /// All changes that this control plane will get.
+    pub(crate) changes: &'a [Scenario],
 }
 
 /// Installs the control planes at once, each in its own management cluster, and runs `work`. Returns
@@ -69,7 +72,7 @@ impl Installation<'_> {
         let (release, pods) = match self.kind {
             Kind::Baseline => {
                 let images = baseline::Images::loaded(tenant.administrator(), &self.begin).await?;
-                prepared = Baseline::prepare(tenant, &images, None).await?;
+                prepared = Baseline::prepare(tenant, &images, None, self.api_server_flag()).await?;
                 (prepared.release(tenant, helm), baseline::PODS)
             }
             Kind::Pilothouse | Kind::OtherBuild => {
@@ -81,6 +84,11 @@ impl Installation<'_> {
         release.install().await;
         let hosted = HostedApi::new(self.cluster, tenant, &release, HEALTHY_TIMEOUT).await;
         Ok((release, hosted, pods))
+    }
+
+    /// A compaction on slow disks stalls etcd for about 10 s. One run in five would meet one, on either side.
+    fn api_server_flag(&self) -> Option<&'static str> {
+        self.changes.contains(&Scenario::AllDisksSlow).then_some("--etcd-compaction-interval=0s")
     }
 
     /// Returns the Helm arguments for the Pilothouse chart.
@@ -95,7 +103,8 @@ impl Installation<'_> {
             "certificateAuthority.rotation.serviceAccountKeyOverlap=10s".to_owned(),
             "certificateAuthority.rotation.certificateAuthorityOverlap=10s".to_owned(),
         ];
-        let set = always.iter().chain(&self.values).map(|value| format!("--set={value}"));
+        let flag = self.api_server_flag().map(|flag| format!("apiServer.extraArgs={{{flag}}}"));
+        let set = always.iter().chain(&flag).chain(&self.values).map(|value| format!("--set={value}"));
         [format!("--values={}", self.build.chart().join("values-ha.yaml").display())]
             .into_iter()
             .chain(set)

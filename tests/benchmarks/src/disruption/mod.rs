@@ -241,6 +241,7 @@ async fn one_at_a_time(arguments: &Arguments, recorder: &mut Recorder<'_>) -> Re
                     begin: ComponentVersions { kubernetes: kubernetes.kubernetes.clone(), ..newest.clone() },
                     newest,
                     values: [values.clone(), arguments.set.clone()].concat(),
+                    changes: &changes,
                 };
                 let all = async |sides: &[Side<'_>]| {
                     for change in possible {

@@ -36,6 +36,7 @@ pub(super) async fn measure(arguments: &Arguments, recorder: &mut Recorder<'_>) 
         begin: newest.clone(),
         newest,
         values: arguments.set.clone(),
+        changes,
     });
     let options = arguments.options();
     let all = async |sides: &[Side<'_>]| {

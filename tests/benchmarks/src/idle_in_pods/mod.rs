@@ -193,7 +193,7 @@ impl Side {
         let versions = ComponentVersions::of(&test_harness::components()).await?;
         let Some(build) = &self.build else {
             let images = Images::loaded(tenant.administrator(), &versions).await?;
-            let prepared = Baseline::prepare(tenant, &images, Some(&node)).await?;
+            let prepared = Baseline::prepare(tenant, &images, Some(&node), None).await?;
             let release = prepared.release(tenant, helm);
             release.install().await;
             return Ok((release, baseline::PODS));
