@@ -99,7 +99,7 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
             match checked.err().unwrap_or_default() {
                 // The Cluster is created after the install.
                 why if why == no_cluster && !support.has_nodes() => {
-                    CLUSTER_API.notice(&support.registry, &why)
+                    CLUSTER_API.notice(&support.registry, &why);
                 }
                 why => CLUSTER_API.report(&support.registry, &why),
             }
