@@ -93,7 +93,7 @@ const PACKAGES: &[Package] = &[
     Package {
         name: "busybox-static",
         purpose: "the shell of the test images",
-        needs: &[Need::Emulator, Need::Workers],
+        needs: &[Need::Emulator, Need::Nodes, Need::Workers],
         is_installed: || find("busybox").is_some(),
     },
     Package {

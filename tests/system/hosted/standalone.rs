@@ -1,6 +1,7 @@
 //! The examples that use one supervisor alone, with Secrets in cert-manager's layout.
 
 mod cert_manager;
+mod existing_etcd;
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;

@@ -20,7 +20,7 @@ pub(crate) use workers::{of_add_ons, of_kube_proxy, of_tests};
 
 use crate::command::Command;
 use crate::error::{ClusterError, Result};
-use crate::options::Binaries;
+use crate::options::{Binaries, find};
 
 /// The containerd namespace of kubelet's images.
 pub(crate) const NAMESPACE: &str = "k8s.io";
@@ -146,6 +146,15 @@ pub fn archives_in(directory: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(directory).map_err(ClusterError::path("read", directory))?;
     let paths = entries.flatten().map(|entry| entry.path());
     Ok(paths.filter(|path| path.extension().is_some_and(|extension| extension == "tar")).collect())
+}
+
+/// The host's busybox. Nodes have this image only after a test has loaded [`shell_archives`].
+pub const SHELL_IMAGE: &str = "pilothouse.test/busybox:1";
+
+/// Builds [`SHELL_IMAGE`] in the image `cache`.
+pub async fn shell_archives(cache: &Path) -> Result<Vec<PathBuf>> {
+    let plain = StandIn::new(SHELL_IMAGE, find("busybox")?, "/bin/busybox");
+    build_all(&[StandIn { files: workers::busybox().await?, ..plain }], cache).await
 }
 
 /// Prefix of a build directory's name. The builder's pid follows it.

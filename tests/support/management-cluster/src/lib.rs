@@ -40,7 +40,10 @@ pub use command::{CommandOutput, kubectl};
 pub use demo::Demo;
 pub use dns::resolves_kubernetes_service;
 pub use error::{ClusterError, Result};
-pub use images::{AGNHOST_IMAGE, CLOUD_CONTROLLER_MANAGER, ComponentVersions, KONNECTIVITY_TAG, archives_in};
+pub use images::{
+    AGNHOST_IMAGE, CLOUD_CONTROLLER_MANAGER, ComponentVersions, KONNECTIVITY_TAG, SHELL_IMAGE, archives_in,
+    shell_archives,
+};
 pub use init::run as run_init;
 pub use layout::{Family, HOSTED_API, HUB_ADDRESS};
 pub use leftovers::remove as remove_leftovers;
