@@ -44,9 +44,9 @@ impl ForeignData {
     pub fn remedy(&self) -> String {
         match self {
             Self::Found { volume, .. } => format!(
-                "to use the data, move its directories snap and wal into {}, as in the guide \"Use the images \
-                 in your own chart\"; to start without it, move it off the volume",
-                volume.join(DATA).join("member").display()
+                "to use the data, add the init container move-data with NEW={}, as in the guide \"Use the \
+                 images in your own chart\"; to start without it, move it off the volume",
+                volume.join(DATA).display()
             ),
             Self::Unreadable { .. } => {
                 "let the supervisor's user read the directory, for example with the Pod's fsGroup".to_owned()
