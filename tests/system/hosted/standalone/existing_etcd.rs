@@ -35,13 +35,17 @@ async fn a_running_etcd_gains_the_supervisor_and_goes_back_without_losing_a_writ
         for object in chart.objects().filter(|it| it["kind"] != "StatefulSet") {
             etcd.apply(object).await;
         }
-        etcd.roll_out("plain", &without_supervisor(example)).await;
+        etcd.apply(&without_supervisor(example)).await;
+        etcd.until_ready("plain", 3).await;
         etcd.enable_authentication().await;
         let original = etcd.check("plain").await;
+        let patch = GUIDE.split("--patch '").nth(1).unwrap().split('\'').next().unwrap();
+        tenant.kubectl(&["patch", "statefulset", "db", "--patch", patch]).await.unwrap();
 
         let is_done = Cell::new(false);
         let steps = async {
             etcd.apply(example).await;
+            tenant.kubectl(&["delete", "pod", "db-2"]).await.unwrap();
             assert_waits_without_a_change(cluster, &etcd).await;
             assert_eq!(etcd.identity("db-0").await, original);
 
@@ -84,7 +88,7 @@ async fn assert_waits_without_a_change(cluster: &ManagementCluster, etcd: &Etcd<
     .await;
     let text = status.last_observation.unwrap();
     assert!(
-        text.contains("/var/lib/etcd/member/") && text.contains("/var/lib/etcd/member-data/member"),
+        text.contains("/var/lib/etcd/member/") && text.contains("NEW=/var/lib/etcd/member-data"),
         "{text}"
     );
     assert_eq!((status.pid, &status.peer.unwrap()["hasData"]), (None, &json!(true)));
@@ -171,11 +175,19 @@ impl<'a> Etcd<'a> {
 
     async fn roll_out(&self, step: &str, set: &Value) {
         self.apply(set).await;
+        for (updated, pod) in (1..).zip(["db-2", "db-1", "db-0"]) {
+            self.tenant.kubectl(&["delete", "pod", pod, "--wait=false"]).await.unwrap();
+            self.until_ready(step, updated).await;
+        }
+    }
+
+    /// Waits until all members are Ready, and `updated` of them have the latest template.
+    async fn until_ready(&self, step: &str, updated: i32) {
         eventually(step, TIMEOUT, async || {
             let set = self.tenant.objects::<StatefulSet>().get("db").await.unwrap();
             let status = set.status.unwrap_or_default();
             let is_done = status.observed_generation == set.metadata.generation
-                && [status.updated_replicas, status.ready_replicas] == [Some(3); 2];
+                && [status.updated_replicas, status.ready_replicas] == [Some(updated), Some(3)];
             if is_done { Ok(()) } else { Err(status) }
         })
         .await;
