@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base_names::Component;
+use base_names::{Component, Serving};
 use base_telemetry::{error_chain, print_stderr};
 use net::health::OnWait;
 use pki_certificates::kubeconfig::admin_number;
@@ -75,6 +75,9 @@ impl Target {
             remedy => format!("{finding} (remedy: {remedy})"),
         };
         let mut lines: Vec<String> = verdict.outstanding(with_rotations).map(line).collect();
+        if lines.is_empty() && !reaches_etcd(status) {
+            lines.push("no API server reaches etcd".to_owned());
+        }
         let number = status.admin_number();
         // A user who cannot read the kubeconfig has no need to wait for its replacement.
         if lines.is_empty()
@@ -85,6 +88,12 @@ impl Target {
         }
         lines
     }
+}
+
+/// The last API server stays ready for some seconds without etcd. A sleeping one reports no state.
+fn reaches_etcd(status: &ControlPlaneStatus) -> bool {
+    let ready = status.instances.iter().filter(|it| it.component == Component::KubeApiserver && it.ready);
+    ready.filter_map(|it| it.signals.serving).max().is_none_or(|best| best >= Serving::Slowly)
 }
 
 fn is_temporary(error: &CommandError, has_worked: bool) -> bool {
