@@ -94,7 +94,7 @@ images:
   # -- Method that adds the Pilothouse supervisor binary to Pods that run upstream images.
   # `InitContainer` copies the binary into a volume and works on any node. `ImageVolume` mounts the
   # supervisor image read-only and starts faster. It requires Kubernetes 1.35 in the management
-  # cluster, and containerd 2.1 or CRI-O 1.33.
+  # cluster, and containerd 2.1 or CRI-O 1.33. etcd's Pods always use the init container.
   # @schema {enum: [InitContainer, ImageVolume]}
   # @change safe
   supervisorDelivery: InitContainer
@@ -317,11 +317,11 @@ etcd:
     # @schema {is: duration}
     # @change safe
     settleTime: 30s
-  # -- Time that all other members must be healthy before a rolling update evicts the next Pod. API
-  # servers need it to resolve the address of the Pod that was just replaced. At least 8s.
+  # -- Time that a new member must stay healthy before a rolling update evicts the next Pod. A crash
+  # within this time stops the update. At least 8s.
   # @schema {is: duration}
   # @change safe
-  updateSettleTime: 15s
+  updateSettleTime: 8s
   # -- Update a single member only after a Job has started an empty etcd with the new settings. The Job
   # needs room for a second etcd Pod for some seconds.
   # @change safe

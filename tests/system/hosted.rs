@@ -3,6 +3,7 @@
 //! Run them with `cargo xtask test --suite hosted`. `--long` adds the ignored tests. Each test
 //! creates and removes its own management cluster.
 
+mod address_hints;
 mod argo_cd;
 mod backup;
 mod causes;

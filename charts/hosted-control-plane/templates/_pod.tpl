@@ -21,6 +21,13 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
   {{- merge (.values.pod | default dict | deepCopy) (deepCopy .root.Values.pods) $common | toYaml }}
 {{- end }}
 
+{{/* "true" if an init container installs the supervisor, or nothing. etcd always needs that container, which
+     also copies the hosts file (docs/design/management-cluster.md#address-hints). */}}
+{{- define "pilothouse.installsSupervisor" }}
+  {{- $isChosen := eq .root.Values.images.supervisorDelivery "InitContainer" }}
+  {{- if and (not .service) (or $isChosen (eq .name "etcd")) }}true{{ end }}
+{{- end }}
+
 {{/* Metadata of a Pod template. */}}
 {{- define "pilothouse.podMetadata" }}
   {{- $labels := include "pilothouse.podLabels" . | fromYaml }}
@@ -32,7 +39,7 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
   {{- $pod := include "pilothouse.podValues" . | fromYaml }}
   {{- /* cluster-autoscaler keeps a node that has an emptyDir on disk, unless the Pod lists that volume. */}}
   {{- $given := $pod.annotations | default dict }}
-  {{- if and (not .service) (eq .root.Values.images.supervisorDelivery "InitContainer") }}
+  {{- if include "pilothouse.installsSupervisor" . }}
     {{- $key := "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" }}
     {{- $_ := set $metadata.annotations $key (list "supervisor" (get $given $key) | compact | join ",") }}
   {{- end }}
@@ -215,7 +222,7 @@ tolerations:
      binary, followed by the user's init containers. */}}
 {{- define "pilothouse.initContainers" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
-{{- $installsSupervisor := and (not .service) (eq .root.Values.images.supervisorDelivery "InitContainer") -}}
+{{- $installsSupervisor := include "pilothouse.installsSupervisor" . -}}
 {{- if or $installsSupervisor $pod.initContainers .initContainers -}}
 initContainers:
   {{- if $installsSupervisor }}
@@ -227,9 +234,11 @@ initContainers:
     args: [install, /pilothouse]
     resources:
       {{- /* A Pod reserves at least these requests, and a VPA does not lower them. A Pod that can be
-             Guaranteed or BestEffort repeats the main container's resources, to keep its class. */}}
+             Guaranteed or BestEffort repeats the main container's resources, to keep its class. So does etcd with
+             ImageVolume, which is the way to satisfy a LimitRange. */}}
       {{- $resources := include "pilothouse.resources" .values.resources | fromYaml }}
-      {{- if and (or ($resources.requests).cpu ($resources.requests).memory) (not ($resources.limits).cpu) }}
+      {{- $isChosen := eq .root.Values.images.supervisorDelivery "InitContainer" }}
+      {{- if and $isChosen (or ($resources.requests).cpu ($resources.requests).memory) (not ($resources.limits).cpu) }}
         {{- $small := dict "requests" (dict "cpu" "10m" "memory" "32Mi") "limits" (dict "memory" "128Mi") }}
         {{- $resources = mergeOverwrite $resources $small }}
       {{- end }}
@@ -340,7 +349,7 @@ readinessProbe:
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
 {{- if not .service }}
 - name: supervisor
-  {{- if eq .root.Values.images.supervisorDelivery "InitContainer" }}
+  {{- if include "pilothouse.installsSupervisor" . }}
   {{- /* The kubelet evicts a Pod above this limit, so it must also fit an unoptimized build. */}}
   emptyDir: {sizeLimit: 256Mi}
   {{- else }}

@@ -7,10 +7,6 @@
   {{- include "pilothouse.seconds" (.Values.apiServer.shutdown.delay | default $default) }}
 {{- end }}
 
-{{/* Time for which the management cluster's DNS may hide a new Pod. An old Pod must serve that long
-     (docs/design/management-cluster.md#dns-caches). */}}
-{{- define "pilothouse.dnsCacheTime" }}30{{ end }}
-
 {{/* Longest time that an API server needs to shut down. It is the sum of:
      - the shutdown delay
      - the longer of kube-apiserver's request timeout (60 s) and the watch grace period

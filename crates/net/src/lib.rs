@@ -5,7 +5,9 @@
 //! - [`health`]: the health, status and metrics endpoints.
 //! - [`proxy`]: the health-checking TCP proxy between a child and its dependencies.
 //! - [`management_api`]: access to named objects in the management cluster.
+//! - [`address_hints`]: the addresses of new Pods, ahead of DNS.
 
+pub mod address_hints;
 pub mod health;
 pub mod http;
 mod listener;

@@ -1,7 +1,7 @@
 //! A client for the management cluster, the Kubernetes cluster that hosts the control plane.
 //!
 //! It accesses objects by name in the Pod's own namespace, so that RBAC rules can be restricted to
-//! those names. The only exceptions are listing and evicting Pods, and creating Events.
+//! those names. The only exceptions are lists, evictions of Pods, and Events.
 
 mod access;
 mod breaker;
@@ -19,7 +19,7 @@ pub use delete::{delete_claim, delete_pod, is_claim_terminating};
 pub use error::{ManagementError, RecentFailure};
 pub use event::{PodReference, create_warning_event};
 pub use evict::{Evicted, evict};
-pub use follow::{Followed, follow};
+pub use follow::{Followed, follow, follow_all};
 pub use object::{Creation, Object, create_only, find, list, merge_patch, replace};
 pub use pod::PodExt;
 pub use service::load_balancer;

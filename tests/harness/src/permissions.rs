@@ -162,7 +162,9 @@ fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {
         // etcd's claims have the same owner as the keys.
         Permission::new("", "persistentvolumeclaims", Vec::new(), &["list"]),
         Permission::new("", "serviceaccounts", accounts, &["get"]),
-        api_service(objects),
+        // One watch follows all Services, and another the addresses of new Pods.
+        Permission::new("", "services", Vec::new(), &["get", "list", "watch"]),
+        Permission::new("discovery.k8s.io", "endpointslices", Vec::new(), &["list", "watch"]),
     ]
 }
 

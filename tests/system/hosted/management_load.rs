@@ -21,8 +21,16 @@ const MAX_WATCHES: i64 = 14;
 const HA_PODS: usize = 14;
 const TIMEOUT: Duration = Duration::from_secs(240);
 const SCHEMA_PREFIX: &str = "release-";
-const RESOURCES: [&str; 7] =
-    ["configmaps", "leases", "pods", "secrets", "serviceaccounts", "services", "statefulsets"];
+const RESOURCES: [&str; 8] = [
+    "configmaps",
+    "endpointslices",
+    "leases",
+    "pods",
+    "secrets",
+    "serviceaccounts",
+    "services",
+    "statefulsets",
+];
 
 /// A number for each verb and resource.
 type Counts = BTreeMap<String, i64>;

@@ -77,6 +77,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("hosted::remote_access::", SharedCluster(1)),
     ("hosted::resize::", SharedCluster(1)),
     ("hosted::routes::load_balancer::", SharedCluster(1)),
+    ("hosted::address_hints::wrong_or_missing", SharedCluster(3)),
     ("hosted::sizes::a_rollout", SharedCluster(3)),
     ("hosted::sizes::the_allowed", SharedCluster(1)),
     ("hosted::takeover::", SharedCluster(1)),

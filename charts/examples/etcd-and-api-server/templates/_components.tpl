@@ -25,6 +25,8 @@ etcd:
   resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 2Gi}}
   args:
     - --set=peers.etcd.statefulSet={{ $name }}-etcd
+    - --set=peers.kube-apiserver.service={{ $name }}-kube-apiserver-peers.{{ $domain }}
+    - --set=instance.hostsFile=/etc/hosts
     - --set=state.clusterRecord.object={{ $name }}-etcd-record
     - --set=etcd.quota={{ .Values.etcd.quota }}
     - --

@@ -29,11 +29,6 @@ spec:
   {{- if not $api.autoscaled }}
   replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $api.replicas) }}
   {{- end }}
-  {{- /* The last old Pod serves for this time once per replica, and then for its shutdown delay. */}}
-  {{- $overlap := sub (include "pilothouse.dnsCacheTime" .) (include "pilothouse.apiServerShutdownDelay" .) }}
-  {{- if gt $overlap 0 }}
-  minReadySeconds: {{ include "pilothouse.hasSeveralApiServers" . | empty | ternary $overlap (div (add1 $overlap) 2) }}
-  {{- end }}
   {{- include "pilothouse.rollout" (dict "maxSurge" 1) | nindent 2 }}
   selector:
     matchLabels:

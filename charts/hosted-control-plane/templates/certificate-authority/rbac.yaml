@@ -52,8 +52,11 @@ rules:
     verbs: [get]
   - apiGroups: [""]
     resources: [services]
-    resourceNames: [{{ $release }}-kube-apiserver, {{ $release }}-konnectivity]
-    verbs: [get, watch]
+    verbs: [get, list, watch]
+  # The supervisors get the addresses of new Pods from here, ahead of DNS.
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, watch]
   # Pods are read to authenticate callers, and listed to track a rotation.
   - apiGroups: [""]
     resources: [pods]

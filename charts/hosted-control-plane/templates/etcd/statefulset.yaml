@@ -56,6 +56,7 @@
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
             - {name: data, mountPath: /var/lib/etcd}
+            - {name: supervisor, mountPath: /etc/hosts, subPath: hosts}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
         {{- if $restore.url }}
@@ -153,7 +154,11 @@ etcd:
            minus the shutdown timeout, minus 10 s to confirm the shutdown with a peer and exit.
            The schema requires a grace period that leaves at least 10 s. */}}
     maxShutdownDelay: {{ sub (int .Values.etcd.terminationGracePeriodSeconds) (add $shutdownTimeout 10) }}s
+instance:
+  hostsFile: /etc/hosts
 peers:
+  kube-apiserver:
+    service: {{ $release }}-kube-apiserver-addresses.{{ .Release.Namespace }}.svc
   etcd:
     statefulSet: {{ $release }}-etcd
     service: {{ $release }}-etcd-peers.{{ .Release.Namespace }}.svc

@@ -12,7 +12,10 @@ metadata:
   {{- include "pilothouse.workloadMetadata" $component | nindent 2 }}
 spec:
   replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $values.replicas) }}
-  minReadySeconds: {{ include "pilothouse.dnsCacheTime" . }}
+  {{- if ne (include "pilothouse.konnectivityService" . | fromYaml).type "ClusterIP" }}
+  {{- /* A load balancer sends agents to a new server only after its own health checks, commonly three in 30 s. */}}
+  minReadySeconds: 30
+  {{- end }}
   {{- /* All new servers start together, so that a tunnel does not first move to another old server. */}}
   {{- include "pilothouse.rollout" (dict "maxSurge" "100%") | nindent 2 }}
   selector:

@@ -13,7 +13,7 @@ etcd are allowed, because the presets set them.
   {{- /* Helm gives templates neither values.yaml nor values.schema.json, so this repeats their defaults. */}}
   {{- $defaults := dict
         "defragmentation" (dict "enabled" true "minFreeBytes" "100Mi" "minFreePercent" 50 "settleTime" "30s")
-        "updateSettleTime" "15s"
+        "updateSettleTime" "8s"
         "lostVolumeTimeout" "5m"
         "terminationGracePeriodSeconds" 120 }}
   {{- $isSetByKey := dict

@@ -3,6 +3,7 @@
 mod access;
 mod addresses;
 mod desired;
+pub(crate) mod hosts_file;
 mod local;
 pub(crate) mod objects;
 mod peer_status;

@@ -66,6 +66,12 @@ impl SupervisedComponent for EtcdConfiguration {
 impl EtcdSupervisor {
     /// Validates the configuration. Does not start etcd.
     fn new(configuration: &EtcdConfiguration, context: Context) -> Result<Self, RuntimeError> {
+        let config = &context.config;
+        if let Some((path, service)) =
+            config.instance.hosts_file.clone().zip(config.peer(Component::Etcd).service)
+        {
+            crate::cluster::hosts_file::maintain(path, &service.0.to_string());
+        }
         Ok(Self {
             binary: UpstreamBinary::new(context.child.program.clone()),
             member: Rc::new(Member::new(configuration, &context)?),

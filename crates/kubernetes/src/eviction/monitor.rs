@@ -72,7 +72,8 @@ impl Monitor {
             for service in [self.objects.apiserver_addresses(), self.objects.konnectivity_addresses()] {
                 let host = format!("{service}.{}.svc", self.api.namespace());
                 let found = tokio::net::lookup_host((host.as_str(), 0)).await;
-                let found: Vec<IpAddr> = found.into_iter().flatten().map(|it| it.ip()).collect();
+                let mut found: BTreeSet<IpAddr> = found.into_iter().flatten().map(|it| it.ip()).collect();
+                found.extend(net::address_hints::of(&host));
                 if found.len() < 2 {
                     continue;
                 }

@@ -25,8 +25,8 @@ pub(crate) fn health_url(address: IpAddr) -> String {
 
 /// Returns `None` for a Pod that is no component. [`probe`] sets the health.
 pub(crate) fn replica(pod: Pod) -> Option<Replica> {
-    let in_service = pod.is_in_service();
-    let (mut pod_labels, status) = (pod.metadata.labels?, pod.status?);
+    let (in_service, addresses) = (pod.is_in_service(), pod.addresses());
+    let mut pod_labels = pod.metadata.labels?;
     let terminating = pod.metadata.deletion_timestamp.is_some();
     Some(Replica {
         name: pod.metadata.name?,
@@ -34,7 +34,7 @@ pub(crate) fn replica(pod: Pod) -> Option<Replica> {
         component: Component::from_name(pod_labels.get(labels::COMPONENT)?)?,
         revision: pod_labels.remove("pod-template-hash").unwrap_or_default(),
         node: pod.spec?.node_name,
-        addresses: status.pod_ips.iter().flatten().filter_map(|it| it.ip.parse().ok()).collect(),
+        addresses,
         in_service,
         terminating,
         health: Health::Unreachable,

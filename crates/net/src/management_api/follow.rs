@@ -1,10 +1,12 @@
-//! Follows one named object by reading and then watching it, with unlimited retries.
+//! Follows one named object or a list of objects by reading and then watching, with unlimited retries.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base_wait::{Backoff, jitter};
 use futures_util::StreamExt as _;
-use kube::api::{WatchEvent, WatchParams};
+use kube::ResourceExt as _;
+use kube::api::{ListParams, WatchEvent, WatchParams};
 use tokio::time::Instant;
 
 use crate::management_api::object::{Object, find, with_timeout};
@@ -22,6 +24,8 @@ const FROM_NOW: &str = "";
 const FIRST_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Only a watch that has lasted this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(30);
+/// The longest pause before a forbidden list is tried again.
+const FORBIDDEN_RETRY: Duration = Duration::from_secs(120);
 
 /// An update about the followed object.
 #[derive(Debug)]
@@ -71,37 +75,111 @@ pub async fn follow<K: Object>(api: &ManagementApi, name: &str, mut on_update: i
     }
 }
 
-/// Runs one watch, and keeps `exists` up to date. The request timeout covers only the response
-/// headers, which an API server sends immediately.
+/// Calls `on_update` with all objects that match the label selector, by name, and again after every change.
+/// After an error, the last objects may still be current. Drop the future to stop.
+pub async fn follow_all<K: Object>(
+    api: &ManagementApi,
+    labels: &str,
+    mut on_update: impl FnMut(Result<&BTreeMap<String, K>, ManagementError>),
+) -> ! {
+    let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
+    let mut forbidden = Backoff::new(Duration::from_secs(1), FORBIDDEN_RETRY);
+    loop {
+        let began = Instant::now();
+        let error = list_and_watch(api, labels, &mut on_update).await.err();
+        if began.elapsed() >= STABLE_AFTER {
+            backoff.reset();
+        }
+        let is_forbidden = error.as_ref().is_some_and(ManagementError::is_forbidden);
+        if let Some(error) = error {
+            on_update(Err(error));
+        }
+        tokio::time::sleep(if is_forbidden { forbidden.next_delay() } else { backoff.next_delay() }).await;
+    }
+}
+
+/// Returns when a watch ends early. One that ran its full time is renewed without another list.
+async fn list_and_watch<K: Object>(
+    api: &ManagementApi,
+    labels: &str,
+    on_update: &mut impl FnMut(Result<&BTreeMap<String, K>, ManagementError>),
+) -> Result<(), ManagementError> {
+    let (objects, parameters) = (api.objects::<K>(), ListParams::default().labels(labels));
+    let list = with_timeout::<K, _>("list", api, labels, objects.list(&parameters)).await?;
+    let mut version = list.metadata.resource_version.unwrap_or_default();
+    let mut all: BTreeMap<_, _> = list.items.into_iter().map(|it| (it.name_any(), it)).collect();
+    on_update(Ok(&all));
+    loop {
+        let (began, parameters, from) =
+            (Instant::now(), WatchParams::default().labels(labels), version.clone());
+        let on_event = |event: WatchEvent<K>| {
+            let is_deleted = matches!(event, WatchEvent::Deleted(_));
+            match event {
+                WatchEvent::Added(object) | WatchEvent::Modified(object) | WatchEvent::Deleted(object) => {
+                    version = object.resource_version().unwrap_or_default();
+                    all.remove(&object.name_any());
+                    all.extend((!is_deleted).then(|| (object.name_any(), object)));
+                    on_update(Ok(&all));
+                }
+                WatchEvent::Bookmark(bookmark) => version = bookmark.metadata.resource_version,
+                WatchEvent::Error(_) => {}
+            }
+        };
+        watch_events(api, labels, parameters, from, None, on_event).await?;
+        if began.elapsed() < WATCH_TIMEOUT {
+            return Ok(());
+        }
+    }
+}
+
+/// Runs one watch of a named object, and keeps `exists` up to date.
 async fn watch<K: Object>(
     api: &ManagementApi,
     name: &str,
     exists: &mut bool,
     on_update: &mut impl FnMut(Followed<K>),
 ) -> Result<(), ManagementError> {
+    let parameters = WatchParams::default().fields(&format!("metadata.name={name}"));
+    let first_within = exists.then_some(FIRST_EVENT_TIMEOUT);
+    let on_event = |event| match event {
+        WatchEvent::Added(object) | WatchEvent::Modified(object) => {
+            *exists = true;
+            on_update(Followed::Present(Box::new(object)));
+        }
+        WatchEvent::Deleted(_) => {
+            *exists = false;
+            on_update(Followed::Absent);
+        }
+        WatchEvent::Bookmark(_) | WatchEvent::Error(_) => {}
+    };
+    watch_events(api, name, parameters, FROM_NOW.to_owned(), first_within, on_event).await
+}
+
+/// Runs one watch from a resource version. It ends early if no object arrives in `first_within`. The request
+/// timeout covers only the response headers, which an API server sends immediately.
+async fn watch_events<K: Object>(
+    api: &ManagementApi,
+    what: &str,
+    parameters: WatchParams,
+    from: String,
+    first_within: Option<Duration>,
+    mut on_event: impl FnMut(WatchEvent<K>),
+) -> Result<(), ManagementError> {
     let timeout = jitter(WATCH_TIMEOUT);
-    let parameters =
-        WatchParams::default().fields(&format!("metadata.name={name}")).timeout(timeout.as_secs() as u32);
-    let objects = api.objects::<K>();
-    let events = with_timeout::<K, _>("watch", api, name, objects.watch(&parameters, FROM_NOW)).await?;
+    let (objects, parameters) = (api.objects::<K>(), parameters.timeout(timeout.as_secs() as u32));
+    let events = with_timeout::<K, _>("watch", api, what, objects.watch(&parameters, &from)).await?;
     let mut events = std::pin::pin!(events);
     // TCP keepalive does not notice a hung server, or a dead one behind a live proxy.
     let end = Instant::now() + timeout + GRACE_PERIOD;
-    let mut deadline = if *exists { Instant::now() + FIRST_EVENT_TIMEOUT } else { end };
+    let mut deadline = first_within.map_or(end, |time| Instant::now() + time);
     while let Ok(Some(Ok(event))) = tokio::time::timeout_at(deadline, events.next()).await {
         match event {
-            WatchEvent::Added(object) | WatchEvent::Modified(object) => {
-                (*exists, deadline) = (true, end);
-                on_update(Followed::Present(Box::new(object)));
-            }
-            WatchEvent::Deleted(_) => {
-                (*exists, deadline) = (false, end);
-                on_update(Followed::Absent);
-            }
-            WatchEvent::Bookmark(_) => {}
             // The server is shutting down, for example.
             WatchEvent::Error(_) => break,
+            WatchEvent::Bookmark(_) => {}
+            _ => deadline = end,
         }
+        on_event(event);
     }
     Ok(())
 }

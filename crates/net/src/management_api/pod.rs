@@ -1,4 +1,6 @@
-//! Reads the phase and the conditions of a Pod. No I/O.
+//! Reads the phase, the addresses and the conditions of a Pod. No I/O.
+
+use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 
@@ -6,6 +8,9 @@ use k8s_openapi::api::core::v1::{Pod, PodCondition};
 pub trait PodExt {
     /// Returns the phase, such as `Running`.
     fn phase(&self) -> Option<&str>;
+
+    /// Returns the Pod's IP addresses. A dual-stack Pod has two.
+    fn addresses(&self) -> Vec<IpAddr>;
 
     /// Returns the condition of the type `kind`, such as `PodScheduled`.
     fn condition(&self, kind: &str) -> Option<&PodCondition>;
@@ -24,6 +29,11 @@ pub trait PodExt {
 impl PodExt for Pod {
     fn phase(&self) -> Option<&str> {
         self.status.as_ref()?.phase.as_deref()
+    }
+
+    fn addresses(&self) -> Vec<IpAddr> {
+        let listed = self.status.iter().flat_map(|it| it.pod_ips.iter().flatten());
+        listed.filter_map(|it| it.ip.parse().ok()).collect()
     }
 
     fn condition(&self, kind: &str) -> Option<&PodCondition> {

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::address_hints::{self, AddressHints};
 use crate::proxy::addresses::{LookupError, Resolved};
 use crate::proxy::pool::Pool;
 use crate::proxy::routing::{BackendState, DisconnectAfter, Routing};
@@ -132,17 +133,24 @@ impl<B: Backends> Driver<B> {
             backends.until_needed().await;
         };
         // While no backend serves, a replacement may be about to appear.
-        let lookup = async || {
+        let lookup_is_due = async || {
             let mut routing = routing.clone();
             tick().await;
             tokio::select! {
                 () = next_tick(SPARE_INTERVAL) => {}
                 _ = routing.wait_for(|it| !it.serving) => {}
             }
-            resolve(backends).await
         };
+        let lookup = async |mut hints: watch::Receiver<AddressHints>| {
+            tokio::select! {
+                () = lookup_is_due() => {}
+                _ = hints.changed() => {}
+            }
+            (resolve(backends).await, hints)
+        };
+        let hints = address_hints::subscribe();
         self.found(resolve(backends).await);
-        let (mut ticking, mut resolving) = (pin!(tick()), pin!(lookup()));
+        let (mut ticking, mut resolving) = (pin!(tick()), pin!(lookup(hints)));
         let mut has_ticked = true;
         loop {
             let now = self.began.elapsed();
@@ -170,9 +178,9 @@ impl<B: Backends> Driver<B> {
                         self.record_probe(address, &state, connection);
                     }
                 }
-                found = &mut resolving => {
+                (found, hints) = &mut resolving => {
                     self.found(found);
-                    resolving.set(lookup());
+                    resolving.set(lookup(hints));
                 }
                 () = &mut ticking => {
                     has_ticked = true;

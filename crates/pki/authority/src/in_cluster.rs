@@ -29,12 +29,14 @@ use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base_names::Component;
+use base_names::{Component, labels};
 use base_wait::{Backoff, Pace, jitter, wait_for};
 use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use net::address_hints;
 use net::health::{HealthClient, StatusRegistry};
-use net::management_api::{Followed, follow};
+use net::management_api::follow_all;
 use pki_certificates::{NamingSettings, Profile, Requester, SubjectAltName, TokenAlgorithm, pod_names};
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
@@ -150,7 +152,7 @@ pub(crate) async fn serve_release(
 
     let service = SigningService::new(Rc::clone(&callers), Rc::clone(&signer), OffsetDateTime::now_utc)
         .with_bundler(bundler)
-        .with_trust_version(Rc::clone(&release.trust_version));
+        .with_updates(Rc::clone(&release.updates));
     let issuer = Issuer { keys: &keys, signer: &signer, instance: &instance, registry: &registry, resync };
     tokio::select! {
         () = sign(listener, service, certificate, listen_address, registry.clone(), stop.clone()) => Ok(()),
@@ -160,7 +162,7 @@ pub(crate) async fn serve_release(
         never = rotations.run() => match never {},
         never = self_check(&release, &callers, &instance) => match never {},
         never = report_readiness(&release, &registry) => match never {},
-        never = close_trust_version(&release, &stop) => match never {},
+        never = close_updates(&release, &stop) => match never {},
     }
 }
 
@@ -171,10 +173,10 @@ fn client_secret_resync(lifetimes: &Lifetimes) -> Duration {
     RESYNC_INTERVAL.min(shortest / 12)
 }
 
-/// Ends the requests that wait for a new trust bundle, so that they do not delay the shutdown.
-async fn close_trust_version(release: &Release, stop: &CancellationToken) -> Infallible {
+/// Ends the requests that wait for an update, so that they do not delay the shutdown.
+async fn close_updates(release: &Release, stop: &CancellationToken) -> Infallible {
     stop.cancelled().await;
-    release.trust_version.close();
+    release.updates.close();
     pending().await
 }
 
@@ -194,7 +196,7 @@ async fn self_check(release: &Release, callers: &ServiceAccountCallers, own_pod:
     loop {
         let result = callers.self_check(own_pod).await;
         let failed = result.is_err();
-        release.trust_version.suspend(failed);
+        release.updates.suspend(failed);
         release.reports.required("callers", result.map_err(TaskError::Authentication));
         if !failed {
             backoff.reset();
@@ -242,7 +244,7 @@ impl Release {
             kubeconfig_due: Notify::new(),
             metrics_client_due: Notify::new(),
             self_check_due: Notify::new(),
-            trust_version: Rc::default(),
+            updates: Rc::default(),
             api,
             objects,
         })
@@ -320,15 +322,15 @@ impl Release {
         )
     }
 
-    /// Reconciles the trust bundles and the client Secrets, and watches the Services.
+    /// Reconciles the trust bundles and the client Secrets, and watches the Services and their endpoints.
     async fn reconcile_all(&self, issuer: &Issuer<'_>, trust_due: &Notify) -> Infallible {
         tokio::select! {
             never = self.maintain_trust(issuer.keys, trust_due) => never,
             never = self.maintain_admin_kubeconfig(issuer) => never,
             never = self.maintain_metrics_client(issuer), if self.metrics_client => never,
             never = self.maintain_client_secrets(issuer) => never,
-            never = self.follow_load_balancer(issuer.signer) => never,
-            never = self.follow_konnectivity_service(issuer.signer) => never,
+            never = self.follow_services(issuer.signer) => never,
+            never = self.follow_addresses() => never,
         }
     }
 
@@ -337,7 +339,7 @@ impl Release {
             &self.api,
             &self.objects.trust(),
             Triggers { wake: due, resync: RESYNC_INTERVAL },
-            |version| self.trust_version.set(version),
+            |version| self.updates.set_trust_version(version),
             |outcome| self.reports.required("trust", outcome),
             async || self.publish(keys).await,
         )
@@ -388,15 +390,19 @@ impl Release {
         .await
     }
 
-    /// Watches the addresses of the API servers' Service.
-    async fn follow_load_balancer(&self, signer: &Signer) -> Infallible {
+    /// Watches the addresses of the Services of the API servers and the konnectivity servers. One watch of the
+    /// namespace serves both, and needs no labels.
+    async fn follow_services(&self, signer: &Signer) -> Infallible {
         let name = self.objects.component(Component::KubeApiserver);
-        follow::<Service>(&self.api, &name, |seen| match seen {
-            Followed::Present(service) => self.set_load_balancer(signer, load_balancer_names(&service)),
-            Followed::Absent => self.set_load_balancer(signer, Vec::new()),
-            Followed::Unavailable(error) => {
-                self.reports.optional(LOAD_BALANCER_TASK, Err(TaskError::Watch(error)));
+        follow_all::<Service>(&self.api, "", |seen| match seen {
+            Ok(all) => {
+                self.set_load_balancer(signer, all.get(&name).map(load_balancer_names).unwrap_or_default());
+                // Without that Service the names stay, because new ones would only restart the servers.
+                if let Some(service) = self.konnectivity_service.as_ref().and_then(|name| all.get(name)) {
+                    signer.set_discovered_konnectivity_names(reachable_names(service));
+                }
             }
+            Err(error) => self.reports.optional(LOAD_BALANCER_TASK, Err(TaskError::Watch(error))),
         })
         .await
     }
@@ -411,13 +417,25 @@ impl Release {
         }
     }
 
-    /// Watches the address of the konnectivity servers' Service.
-    async fn follow_konnectivity_service(&self, signer: &Signer) -> Infallible {
-        let Some(name) = &self.konnectivity_service else { return pending().await };
-        follow::<Service>(&self.api, name, |seen| match seen {
-            Followed::Present(service) => signer.set_discovered_konnectivity_names(reachable_names(&service)),
-            // New names restart the servers, which would not help agents without a Service.
-            Followed::Absent | Followed::Unavailable(_) => {}
+    /// Passes the addresses of the release's Pods to the supervisors
+    /// (`docs/design/management-cluster.md#address-hints`).
+    async fn follow_addresses(&self) -> Infallible {
+        let selector =
+            format!("{}={},service.kubernetes.io/headless", labels::INSTANCE, self.objects.release());
+        let mut has_warned = false;
+        follow_all::<EndpointSlice>(&self.api, &selector, |seen| {
+            if let Err(error) = &seen
+                && error.is_forbidden()
+                && !std::mem::replace(&mut has_warned, true)
+            {
+                tracing::warn!(
+                    error = error.summary(),
+                    "cannot watch EndpointSlices, so rollouts wait for DNS"
+                );
+            }
+            let hints = seen.map(|all| address_hints::from_slices(all.values())).unwrap_or_default();
+            self.updates.set_addresses(hints.clone());
+            address_hints::set(hints);
         })
         .await
     }

@@ -27,7 +27,7 @@ mod serving_certificate;
 mod settings;
 mod signer;
 mod token_key;
-mod trust_version;
+mod updates;
 
 pub use directory_store::{PublishError, StateError, publish_bundles};
 pub use generate::GenerateError;

@@ -11,8 +11,8 @@ use base_names::Component;
 use http::{HeaderValue, Method, StatusCode, header};
 use net::http::{Request, Response, respond};
 use pki_certificates::{
-    BACKUP_KEYS_PATH, ErrorResponse, KNOWN_GENERATION, Profile, SharedKeySet, TRUST_VERSION_PATH,
-    TRUST_VERSION_WAIT, may_request_certificate, may_request_keys,
+    BACKUP_KEYS_PATH, ErrorResponse, KNOWN_GENERATION, Profile, SharedKeySet, UPDATE_WAIT, UPDATES_PATH,
+    may_request_certificate, may_request_keys,
 };
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -22,7 +22,7 @@ use crate::authn::{Authenticator, AuthnError, Caller, RateLimit};
 use crate::backup::Bundler;
 use crate::csr::{CsrError, public_key};
 use crate::signer::{IssueError, Signer};
-use crate::trust_version::{Answer, TrustVersion};
+use crate::updates::{Answer, Updates};
 
 /// How long a request waits for the keys to be read again. Clients wait 4 s in total.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ pub struct SigningService<I> {
     /// `None` if backups are not configured.
     bundler: Option<Rc<Bundler>>,
     /// `None` outside a management cluster.
-    trust_version: Option<Rc<TrustVersion>>,
+    updates: Option<Rc<Updates>>,
 }
 
 /// A request by which a supervisor checks for changes. It grants nothing and discloses no secret,
@@ -74,11 +74,7 @@ struct Rejection {
 
 impl<I> Clone for SigningService<I> {
     fn clone(&self) -> Self {
-        Self {
-            inner: Rc::clone(&self.inner),
-            bundler: self.bundler.clone(),
-            trust_version: self.trust_version.clone(),
-        }
+        Self { inner: Rc::clone(&self.inner), bundler: self.bundler.clone(), updates: self.updates.clone() }
     }
 }
 
@@ -96,7 +92,7 @@ impl<I: Authenticator> SigningService<I> {
                 started: Instant::now(),
             }),
             bundler: None,
-            trust_version: None,
+            updates: None,
         }
     }
 
@@ -105,15 +101,15 @@ impl<I: Authenticator> SigningService<I> {
         Self { bundler: (!bundler.recipients.is_empty()).then(|| Rc::new(bundler)), ..self }
     }
 
-    /// Serves the version of the trust ConfigMap.
-    pub(crate) fn with_trust_version(self, version: Rc<TrustVersion>) -> Self {
-        Self { trust_version: Some(version), ..self }
+    /// Serves the supervisors' long poll.
+    pub(crate) fn with_updates(self, updates: Rc<Updates>) -> Self {
+        Self { updates: Some(updates), ..self }
     }
 
     /// Handles one request.
     pub async fn handle(self, request: Request) -> Response {
-        if let Some(version) = self.trust_version.as_ref().filter(|_| request.path == TRUST_VERSION_PATH) {
-            return next_trust_version(version, known(&request)).await;
+        if let Some(updates) = self.updates.as_ref().filter(|_| request.path == UPDATES_PATH) {
+            return next_update(updates, known(&request).and_then(|it| it.parse().ok())).await;
         }
         let poll = self.as_poll(&request);
         let caller = match self.caller(&request, poll.is_some()).await {
@@ -302,16 +298,16 @@ fn segments(request: &Request) -> Vec<&str> {
     request.path.trim_start_matches('/').split('/').collect()
 }
 
-/// The generation or version that the caller has.
+/// The generation or tag that the caller has.
 fn known(request: &Request) -> Option<&str> {
     request.query.as_deref()?.strip_prefix(KNOWN_GENERATION)?.strip_prefix('=')
 }
 
-async fn next_trust_version(version: &TrustVersion, known: Option<&str>) -> Response {
-    let (status, error) = match version.next(known, TRUST_VERSION_WAIT).await {
-        Answer::Version(version) => return json_response(&version),
+async fn next_update(updates: &Updates, known: Option<u64>) -> Response {
+    let (status, error) = match updates.next(known, UPDATE_WAIT).await {
+        Answer::Changed(update) => return json_response(&update),
         Answer::Unchanged => return not_modified(),
-        Answer::Unknown => (StatusCode::SERVICE_UNAVAILABLE, "this replica does not know the version"),
+        Answer::Unknown => (StatusCode::SERVICE_UNAVAILABLE, "this replica has no current update"),
         Answer::TooManyWaiting => (StatusCode::TOO_MANY_REQUESTS, "too many clients are waiting"),
     };
     reject(status, error, RETRY_REMEDY).response()

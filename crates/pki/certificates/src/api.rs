@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use net::address_hints::AddressHints;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
@@ -19,11 +20,23 @@ pub fn certificate_path(profile: Profile) -> String {
 /// Query parameter with the client's generation. If it is current, the response is 304.
 pub const KNOWN_GENERATION: &str = "known";
 
-/// GET returns the resource version of the trust ConfigMap as a JSON string, and needs no token. If
-/// [`KNOWN_GENERATION`] is that version, the response waits for a change.
-pub const TRUST_VERSION_PATH: &str = "/v1/trust-version";
+/// GET returns an [`Update`], and needs no token. If [`KNOWN_GENERATION`] is its [tag](Update::tag), the
+/// response waits for a change.
+pub const UPDATES_PATH: &str = "/v1/updates";
 /// The longest wait for such a change. It bounds how long a dead replica stays unnoticed.
-pub const TRUST_VERSION_WAIT: Duration = Duration::from_secs(25);
+pub const UPDATE_WAIT: Duration = Duration::from_secs(25);
+
+/// What the certificate-authority watches in the management cluster for all supervisors.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Update {
+    /// A hash of the other fields.
+    pub tag: u64,
+    /// The resource version of the trust ConfigMap. Empty if it does not exist.
+    pub trust_version: String,
+    /// The records of the release's headless Services. Empty if they cannot be read.
+    pub addresses: AddressHints,
+}
 
 /// The path of a key set. GET returns [`SharedKeys`].
 #[must_use]

@@ -16,7 +16,7 @@ use time::OffsetDateTime;
 
 use crate::api::{
     BACKUP_KEYS_PATH, BackupKeys, CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION,
-    SharedKeys, TRUST_VERSION_PATH, TRUST_VERSION_WAIT, certificate_path, shared_keys_path,
+    SharedKeys, UPDATE_WAIT, UPDATES_PATH, Update, certificate_path, shared_keys_path,
 };
 use crate::store::MAX_FILE_SIZE;
 use crate::{Profile, SharedKeySet};
@@ -146,15 +146,12 @@ impl AuthorityClient {
         self.send(Method::GET, BACKUP_KEYS_PATH, None).await
     }
 
-    /// Fetches the resource version of the trust ConfigMap.
-    pub async fn trust_version(&self) -> Result<String, RequestError> {
-        self.send(Method::GET, TRUST_VERSION_PATH, None).await
-    }
-
-    /// Returns the version once it is not `known`, or `None` after [`TRUST_VERSION_WAIT`].
-    pub async fn next_trust_version(&self, known: &str) -> Result<Option<String>, RequestError> {
-        let path = format!("{TRUST_VERSION_PATH}?{KNOWN_GENERATION}={known}");
-        self.send_conditional(Method::GET, &path, None, TRUST_VERSION_WAIT + REQUEST_TIMEOUT).await
+    /// Returns the update once its tag is not `known`, or `None` after [`UPDATE_WAIT`].
+    pub async fn next_update(&self, known: Option<u64>) -> Result<Option<Update>, RequestError> {
+        let (query, wait) =
+            known.map(|tag| (format!("?{KNOWN_GENERATION}={tag}"), UPDATE_WAIT)).unwrap_or_default();
+        self.send_conditional(Method::GET, &format!("{UPDATES_PATH}{query}"), None, wait + REQUEST_TIMEOUT)
+            .await
     }
 
     async fn send<T: DeserializeOwned>(

@@ -3,3 +3,4 @@
 pub(crate) mod files;
 pub(crate) mod loaded;
 pub(crate) mod trust_mirror;
+mod updates;

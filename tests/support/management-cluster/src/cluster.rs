@@ -121,7 +121,7 @@ impl ManagementCluster {
             node.join(&self.record).await
         });
         try_join_all(joined).await?;
-        self.apply_own_objects().await?;
+        self.apply_own_objects(options.dns_cache_seconds).await?;
         hub.send_command(&format!("start {}", hub::VOLUME_RECYCLER)).await?;
         options.progress("waiting for the nodes");
         for node in self.nodes() {
@@ -131,13 +131,18 @@ impl ManagementCluster {
         self.wait_for_dns().await
     }
 
-    async fn apply_own_objects(&self) -> Result<()> {
+    async fn apply_own_objects(&self, dns_cache_seconds: u32) -> Result<()> {
         if self.record.binaries.unsupervised.is_some() {
             self.kubectl(unsupervised::GRANT_KUBELET_ACCESS).await?;
         }
         let enforced = self.record.binaries.policy_tools.is_some();
-        let list =
-            objects::all(&self.record.numbers(), self.record.family, self.record.volumes_per_node, enforced);
+        let list = objects::all(
+            &self.record.numbers(),
+            self.record.family,
+            self.record.volumes_per_node,
+            enforced,
+            dns_cache_seconds,
+        );
         let file = self.layout.manifests().join("own.json");
         base_fs::write_private(&file, list.to_string().as_bytes())?;
         self.kubectl([OsStr::new("apply"), OsStr::new("--server-side"), OsStr::new("-f"), file.as_os_str()])

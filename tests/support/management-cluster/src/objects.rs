@@ -22,11 +22,12 @@ pub(crate) fn all(
     family: Family,
     volumes_per_node: u32,
     policies_enforced: bool,
+    dns_cache_seconds: u32,
 ) -> Value {
     let mut items = if policies_enforced { policies::objects() } else { Vec::new() };
     items.push(storage_class());
     items.extend(nodes.iter().flat_map(|node| (1..=volumes_per_node).map(|index| volume(*node, index))));
-    items.extend(cluster_dns(family));
+    items.extend(cluster_dns(family, dns_cache_seconds));
     json!({ "apiVersion": "v1", "kind": "List", "items": items })
 }
 
@@ -64,7 +65,7 @@ fn volume(node: NodeNumber, index: u32) -> Value {
     })
 }
 
-fn cluster_dns(family: Family) -> [Value; 6] {
+fn cluster_dns(family: Family, cache_seconds: u32) -> [Value; 6] {
     let meta =
         |name: &str| json!({ "name": name, "namespace": "kube-system", "labels": { "k8s-app": "kube-dns" } });
     [
@@ -89,7 +90,7 @@ fn cluster_dns(family: Family) -> [Value; 6] {
             "apiVersion": "v1",
             "kind": "ConfigMap",
             "metadata": meta("coredns"),
-            "data": { "Corefile": corefile() },
+            "data": { "Corefile": corefile(cache_seconds) },
         }),
         json!({
             "apiVersion": "v1",
@@ -108,12 +109,11 @@ fn cluster_dns(family: Family) -> [Value; 6] {
     ]
 }
 
-fn corefile() -> String {
-    // A port above 1024 needs no capability. The cache keeps answers and missing names for the TTL of
-    // 30 s, as on AKS.
+fn corefile(seconds: u32) -> String {
+    // A port above 1024 needs no capability. The cache keeps answers and missing names for their TTL.
     format!(
         ".:1053 {{\n  errors\n  health :8080\n  ready :8181\n  kubernetes {CLUSTER_DOMAIN} in-addr.arpa ip6.arpa {{\n    \
-         pods insecure\n    ttl 30\n  }}\n  cache 30\n  loadbalance\n}}\n"
+         pods insecure\n    ttl {seconds}\n  }}\n  cache {seconds}\n  loadbalance\n}}\n"
     )
 }
 
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn every_node_has_its_pool() {
-        let list = all(&[NodeNumber(1), NodeNumber(2)], Family::V4, 3, false);
+        let list = all(&[NodeNumber(1), NodeNumber(2)], Family::V4, 3, false, 30);
         let volumes: Vec<_> = list["items"]
             .as_array()
             .unwrap()

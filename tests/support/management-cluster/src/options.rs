@@ -66,6 +66,8 @@ pub struct Options {
     pub audit_denials: bool,
     /// Faster detection of dead nodes. Defaults to upstream's timing.
     pub node_monitor: Option<NodeMonitor>,
+    /// Seconds for which cluster DNS caches answers and missing names, up to 3600. The default is 30, as on AKS.
+    pub dns_cache_seconds: u32,
     /// Directories with some or all components of other versions, whose images are loaded too.
     pub extra_components: Vec<PathBuf>,
     /// Additional OCI archives to load during `up`.
@@ -97,6 +99,7 @@ impl Options {
             cloud: false,
             audit_denials: false,
             node_monitor: None,
+            dns_cache_seconds: 30,
             extra_components: Vec::new(),
             images: Vec::new(),
             print_progress: false,

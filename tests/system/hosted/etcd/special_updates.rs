@@ -19,7 +19,7 @@ impl EtcdTest<'_> {
         let load = self.load().await;
         let started = Instant::now();
         self.release.upgrade(&chart(), &[CHANGED_ANNOTATION]).await;
-        // Patch after the upgrade, because Helm owns the budget. The first eviction is 15 s away.
+        // Patch after the upgrade, because Helm owns the budget. The first eviction is 8 s away.
         self.budget(0).await;
         let reported = async |words: &str| {
             eventually(&format!("the leader reports {words:?}"), TIMEOUT, async || {

@@ -24,8 +24,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const RESTART_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_NOTE_SIZE: u64 = 1024;
 const RECORD_INTERVAL: Duration = Duration::from_secs(2);
-/// Time for which all API servers must serve one version before it is recorded. Cluster DNS often
-/// lags by 5 s, and an API server that has just become unready may return.
+/// Time for which all API servers must serve one version before it is recorded. A new Pod's address can
+/// be late, and an API server that has just become unready may return.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
 const RECORD_DETAIL: &str = "versionRecord";
 

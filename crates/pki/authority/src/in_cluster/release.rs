@@ -14,7 +14,7 @@ use super::addresses::Addresses;
 use super::import::KeySource;
 use super::ownership::Owner;
 use super::readiness::Reports;
-use crate::trust_version::TrustVersion;
+use crate::updates::Updates;
 
 /// The longest pause between attempts of a task that readiness depends on, before jitter.
 pub(super) const LONGEST_RETRY: Duration = Duration::from_secs(10);
@@ -47,7 +47,7 @@ pub(super) struct Release {
     pub(super) metrics_client_due: Notify,
     /// Wakes the self-check after a request to the management API has failed.
     pub(super) self_check_due: Notify,
-    pub(super) trust_version: Rc<TrustVersion>,
+    pub(super) updates: Rc<Updates>,
 }
 
 /// A Secret for a controller that runs beside the control plane.

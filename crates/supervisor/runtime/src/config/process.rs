@@ -21,6 +21,7 @@ pub struct Instance {
     pub ports: Ports,
     pub runtime_directory: PathBuf,
     pub data_directory: PathBuf,
+    pub hosts_file: Option<PathBuf>,
     pub termination_message_path: PathBuf,
 }
 

@@ -28,6 +28,9 @@ instance:
   runtimeDirectory: /run/pilothouse
   # -- Volume of an etcd member.
   dataDirectory: /var/lib/etcd
+  # -- For etcd: the Pod's `/etc/hosts`, if it is writable. The supervisor adds the addresses of new members
+  # to it, so that etcd does not wait for DNS.
+  hostsFile: ""
   # -- File to which a supervisor writes the reason when it exits with an error.
   terminationMessagePath: /dev/termination-log
 

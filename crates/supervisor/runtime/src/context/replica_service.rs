@@ -1,5 +1,5 @@
-//! A DNS name with one address per replica, such as a headless Service. Addresses are never cached,
-//! because Pods come and go.
+//! A DNS name with one address per replica, such as a headless Service. Its addresses are those of DNS
+//! and of the [address hints](net::address_hints). Either source can be stale, so neither replaces the other.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,6 +9,8 @@ use std::time::Duration;
 use crate::config::HostPort;
 
 const DNS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a name that has hints. It is below the time that a proxy allows for one name.
+const DNS_TIMEOUT_WITH_HINTS: Duration = Duration::from_millis(800);
 
 /// `HOST:PORT`, where the host has one address per replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,12 +71,15 @@ impl ReplicaService {
     /// Returns the current addresses, sorted and deduplicated. There is at least one.
     pub async fn resolve(&self) -> Result<Vec<SocketAddr>, ResolveError> {
         let host = self.host.trim_start_matches('[').trim_end_matches(']');
-        let found = tokio::time::timeout(DNS_TIMEOUT, tokio::net::lookup_host((host, self.port))).await;
-        let mut addresses: Vec<SocketAddr> = match found {
-            Ok(Ok(addresses)) => addresses.collect(),
+        let hints = net::address_hints::of(host);
+        let limit = if hints.is_empty() { DNS_TIMEOUT } else { DNS_TIMEOUT_WITH_HINTS };
+        let mut addresses: Vec<_> = hints.into_iter().map(|it| SocketAddr::new(it, self.port)).collect();
+        match tokio::time::timeout(limit, tokio::net::lookup_host((host, self.port))).await {
+            Ok(Ok(found)) => addresses.extend(found),
+            _ if !addresses.is_empty() => {}
             Ok(Err(error)) => return Err(ResolveError::NoAddress(host.to_owned(), Some(error))),
             Err(_elapsed) => return Err(ResolveError::Timeout(host.to_owned())),
-        };
+        }
         addresses.sort();
         addresses.dedup();
         if addresses.is_empty() { Err(ResolveError::NoAddress(host.to_owned(), None)) } else { Ok(addresses) }
@@ -105,5 +110,18 @@ mod tests {
         let missing: ReplicaService = format!("{}.invalid:1", "n".repeat(64)).parse().unwrap();
         let why = missing.resolve().await.unwrap_err().to_string();
         assert!(why.contains("has no address yet"), "{why}");
+    }
+
+    #[tokio::test]
+    async fn hints_add_to_dns_and_replace_a_failed_lookup() {
+        let missing = format!("{}.invalid", "h".repeat(64));
+        let hints = ["127.0.0.9", &missing].map(|name| (name.to_owned(), [[10, 0, 0, 1].into()].into()));
+        net::address_hints::set(hints.into());
+        let resolve = async |host| {
+            let found = format!("{host}:1").parse::<ReplicaService>().unwrap().resolve().await;
+            format!("{:?}", found.unwrap())
+        };
+        assert_eq!(resolve("127.0.0.9").await, "[10.0.0.1:1, 127.0.0.9:1]");
+        assert_eq!(resolve(&missing).await, "[10.0.0.1:1]");
     }
 }

@@ -5,27 +5,31 @@
 //! The mirror then waits for a change there, which costs the management API nothing
 //! (`docs/design/management-cluster.md#api-load`).
 
+use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base_fs::{read_limited, write_public};
 use base_names::files;
-use base_wait::{Backoff, CheckResult, Condition, jitter};
+use base_wait::{CheckResult, Condition, jitter};
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use net::health::StatusRegistry;
 use net::management_api::{Followed, ManagementApi, follow};
-use pki_certificates::{Authority, AuthorityClient, RequestError};
+use pki_certificates::{Authority, AuthorityClient};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+
+use crate::credentials::updates::{self, TrustVersion};
 
 /// Largest bundle, in bytes. A ConfigMap holds 1 MiB in total.
 const MAX_BUNDLE_SIZE: u64 = 256 * 1024;
 /// The shortest time for which the ConfigMap is watched. Changes come in bursts.
 const MIN_WATCH_TIME: Duration = Duration::from_secs(5);
-/// The longest pause between requests to a certificate authority that cannot confirm the copy.
-const LONGEST_RETRY: Duration = Duration::from_secs(15);
+/// How long a start waits for the first address hints. They normally take milliseconds.
+const FIRST_UPDATE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the files are rewritten if the ConfigMap does not change.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -34,7 +38,10 @@ pub(crate) struct TrustMirror {
     object: String,
     directory: PathBuf,
     seen: watch::Receiver<Seen>,
+    version: watch::Receiver<TrustVersion>,
+    may_poll: CancellationToken,
     _following: AbortOnDropHandle<()>,
+    _polling: AbortOnDropHandle<Infallible>,
 }
 
 /// The last observed state of the ConfigMap.
@@ -58,6 +65,13 @@ impl TrustMirror {
         let object = format!("ConfigMap {}/{name}", api.namespace());
         let (sender, seen) = watch::channel(Seen { status: "not read yet".to_owned(), ..Seen::default() });
         let (name, into, describe) = (name.to_owned(), directory.clone(), object.clone());
+        let (report, version) = watch::channel(TrustVersion::default());
+        let (mut reported, may_poll) = (version.clone(), CancellationToken::new());
+        let until_allowed = may_poll.clone().cancelled_owned();
+        let polling = tokio::task::spawn_local(async move {
+            until_allowed.await;
+            updates::follow(&authority, &report).await
+        });
         let following = tokio::task::spawn_local(async move {
             loop {
                 let watching = follow::<ConfigMap>(&api, &name, |followed| {
@@ -66,12 +80,27 @@ impl TrustMirror {
                 });
                 let version = tokio::select! {
                     never = watching => match never {},
-                    version = until_confirmed(&authority, &sender) => version,
+                    version = until_confirmed(&reported, &sender) => version,
                 };
-                let _resync = timeout(jitter(RESYNC_INTERVAL), until_in_doubt(&authority, &version)).await;
+                let _resync = timeout(jitter(RESYNC_INTERVAL), until_in_doubt(&mut reported, &version)).await;
             }
         });
-        Self { object, directory, seen, _following: AbortOnDropHandle::new(following) }
+        Self {
+            object,
+            directory,
+            seen,
+            version,
+            may_poll,
+            _following: AbortOnDropHandle::new(following),
+            _polling: AbortOnDropHandle::new(polling),
+        }
+    }
+
+    /// Starts the long poll, and waits briefly for its first result. Call this once the process has its
+    /// certificates, so that the poll does not begin with a backoff.
+    pub(crate) async fn follow_updates(&self) {
+        self.may_poll.cancel();
+        let _is_late = timeout(FIRST_UPDATE_TIMEOUT, self.version.clone().changed()).await;
     }
 
     /// Returns the condition that all of `bundles` are in the directory.
@@ -119,30 +148,27 @@ impl Condition for Mirrored<'_> {
 }
 
 /// Returns the version of the files once the certificate authority reports the same version.
-async fn until_confirmed(authority: &AuthorityClient, seen: &watch::Sender<Seen>) -> String {
-    let mut backoff = Backoff::new(MIN_WATCH_TIME, LONGEST_RETRY);
+async fn until_confirmed(reported: &watch::Receiver<TrustVersion>, seen: &watch::Sender<Seen>) -> String {
     loop {
-        sleep(backoff.next_delay()).await;
-        let Ok(version) = authority.trust_version().await else { continue };
-        if seen.borrow().version.as_ref() == Some(&version) {
-            return version;
+        sleep(jitter(MIN_WATCH_TIME)).await;
+        if let TrustVersion::Known(version) = &*reported.borrow()
+            && seen.borrow().version.as_ref() == Some(version)
+        {
+            return version.clone();
         }
     }
 }
 
 /// Returns when the ConfigMap has another version, or the certificate authority is unreachable. The
 /// cause of that may be an outdated bundle.
-async fn until_in_doubt(authority: &AuthorityClient, version: &str) {
-    let mut backoff = Backoff::new(Duration::from_millis(250), LONGEST_RETRY);
-    loop {
-        match authority.next_trust_version(version).await {
-            Ok(None) => backoff.reset(),
-            // The replica is stopping or cannot reach the management API. Watching would add load
-            // to an API that is in trouble.
-            Err(RequestError::Rejected { status: 503, .. }) => sleep(backoff.next_delay()).await,
-            Ok(Some(_)) | Err(_) => return,
-        }
-    }
+async fn until_in_doubt(reported: &mut watch::Receiver<TrustVersion>, version: &str) {
+    let is_in_doubt = |it: &TrustVersion| match it {
+        TrustVersion::Known(known) => known != version,
+        // Watching would add load to an API that is in trouble.
+        TrustVersion::Withheld => false,
+        TrustVersion::Unreachable => true,
+    };
+    drop(reported.wait_for(is_in_doubt).await);
 }
 
 fn apply_update(followed: Followed<ConfigMap>, object: &str, directory: &Path, sender: &watch::Sender<Seen>) {

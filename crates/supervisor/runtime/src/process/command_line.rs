@@ -1,7 +1,7 @@
 //! The `main` function of every supervisor and service, with the subcommands `run`, `check` and `install`.
 
 use std::future::Future;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -175,9 +175,7 @@ pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<Fa
     };
     net::tls::install_provider();
     let result: Result<u8, FatalError> = match action {
-        Action::Install { directory } => base_fs::install_running_binary(&directory, component.supervisor())
-            .map(|_path| 0)
-            .map_err(Into::into),
+        Action::Install { directory } => install(component, &directory).map(|()| 0).map_err(Into::into),
         Action::Check(arguments) => check(*arguments, false).map(|_settings| 0).map_err(Into::into),
         Action::Run(arguments) => {
             block_on(signals, async |signals| run(check(*arguments, true)?, signals).await)
@@ -186,6 +184,15 @@ pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<Fa
         Action::Extra(command) => block_on(signals, async |signals| execute(command, signals).await),
     };
     result.map_or_else(|error| report_fatal(component, error.as_ref()), ExitCode::from)
+}
+
+/// For etcd, also copies the kubelet's hosts file, which only root can write. The Pod mounts the copy in its place.
+fn install(component: Component, directory: &Path) -> Result<(), base_fs::FileError> {
+    if component == Component::Etcd {
+        let hosts = base_fs::read_limited(Path::new("/etc/hosts"), 1 << 20).unwrap_or_default();
+        base_fs::write_public(&directory.join("hosts"), &hosts)?;
+    }
+    base_fs::install_running_binary(directory, component.supervisor()).map(drop)
 }
 
 async fn execute<C: ExtraCommand>(command: C, signals: Signals) -> Result<u8, FatalError> {

@@ -157,6 +157,9 @@ impl Process {
                 }
                 renewer.obtain(&progress).await?;
             }
+            if let Some(mirror) = &self.mirror {
+                mirror.follow_updates().await;
+            }
             Ok(true)
         };
         tokio::select! {

@@ -84,7 +84,7 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
         kubeconfig_due: Notify::new(),
         metrics_client_due: Notify::new(),
         self_check_due: Notify::new(),
-        trust_version: Rc::default(),
+        updates: Rc::default(),
         api,
         objects,
     };
