@@ -89,4 +89,4 @@ tests:
           path: 'spec.ingress[3].from[4].podSelector.matchLabels["app.kubernetes.io/component"]'
           value: cluster-bootstrap
       - equal: {path: "spec.ingress[3].ports", value: [{protocol: TCP, port: 8686}]}
-      - lengthEqual: {path: "spec.ingress[3].from", count: 5}
+      - lengthEqual: {path: "spec.ingress[3].from", count: 6}

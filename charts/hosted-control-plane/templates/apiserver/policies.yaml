@@ -36,8 +36,8 @@
 {{- if $hibernates }}
   {{- $readers = append $readers "konnectivity" }}
 {{- end }}
-{{- /* cluster-bootstrap also asks for the room in etcd. */}}
-{{- $readers = append $readers "cluster-bootstrap" }}
+{{- /* cluster-bootstrap reads etcd's free space. etcd's leader reads which members are in use. */}}
+{{- $readers = concat $readers (list "cluster-bootstrap" "etcd") }}
 {{- $health := dict "root" $ "components" $readers "ports" (list 8686) }}
 {{- $ingress = append $ingress (include "pilothouse.ingressRule" $health | fromYaml) }}
 {{ include "pilothouse.networkPolicy" (dict

@@ -6,10 +6,11 @@ mod replacement;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base_names::labels;
+use base_names::{Component, labels, ports};
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{
     EvictionReason, EvictionTarget, ListedMember, PeerIntent, PodState, RolloutMember, RolloutPlanner,
@@ -19,7 +20,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use net::health::{Problem, Reason};
+use net::health::{Problem, Reason, StatusDocument};
 use net::management_api::{
     Evicted, Followed, ManagementError, PodExt as _, delete_pod, evict, find, follow, is_claim_terminating,
     list,
@@ -264,13 +265,17 @@ impl Rollout<'_> {
             Err(error) => return Update::Running(format!("paused: {}", error.summary())),
         };
         let others = if pods.is_empty() { Vec::new() } else { member.desired.others() };
-        let mut serving = member.peers.serving_among(others).await;
+        let api_servers = member.config.peer(Component::KubeApiserver).service_at(ports::HEALTH);
+        let api_servers =
+            member.peers.api_servers(api_servers.filter(|_| !others.is_empty()).map(Into::into));
+        let (mut serving, api_servers) = tokio::join!(member.peers.serving_among(others), api_servers);
         serving.insert(member.name.clone());
         let rollout_member = |known: &KnownMember| RolloutMember {
             name: known.name.clone(),
             pod: pods.get(&known.name).map_or(PodState::Missing, pod_state),
             votes: listed.iter().any(|listed| known.is(listed) && listed.started && !listed.learner),
             serves: serving.contains(&known.name),
+            unused_by: pods.get(&known.name).and_then(|pod| unused_by(pod, &pods, &api_servers)),
             ephemeral: is_volume_deleted
                 || pods.get(&known.name).is_some_and(|pod| is_ephemeral(pod, &member.volume.data())),
         };
@@ -360,6 +365,17 @@ impl Rollout<'_> {
         }
         self.eviction_error.clone()
     }
+}
+
+/// Returns an API server that serves clients, and whose proxy cannot use the member in `pod`. One that uses none
+/// of `pods` does not count, because it may reach them through Services.
+fn unused_by(pod: &Pod, pods: &BTreeMap<String, Pod>, api_servers: &[StatusDocument]) -> Option<String> {
+    let has = |usable: &[IpAddr], pod: &Pod| pod.addresses().iter().any(|it| usable.contains(it));
+    let lacks_it = |usable: &Vec<IpAddr>| !has(usable, pod) && pods.values().any(|other| has(usable, other));
+    let server = api_servers
+        .iter()
+        .find(|it| it.is_serving() && it.signals.usable_etcd_members.as_ref().is_some_and(lacks_it));
+    server.map(|it| it.name.clone())
 }
 
 fn update_blocked(pod: &str) -> Problem {

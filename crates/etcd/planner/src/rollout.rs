@@ -1,8 +1,8 @@
 //! Decides which Pod to evict next during a rollout of the etcd StatefulSet. No I/O.
 //!
 //! Pods are evicted one at a time: unhealthy members first, the leader last. An eviction must leave
-//! a quorum, and the same Pod must remain the right choice for the settle time. A Pod that holds
-//! the only copy of the data is never evicted.
+//! a quorum that the API servers can use. The same Pod must remain the right choice for the settle time,
+//! which reveals a new member that crashes. A Pod that holds the only copy of the data is never evicted.
 
 use std::time::Duration;
 
@@ -34,6 +34,8 @@ pub struct RolloutMember {
     pub votes: bool,
     /// Whether the member answers a linearizable read.
     pub serves: bool,
+    /// An API server that serves clients, but cannot use this member.
+    pub unused_by: Option<String>,
     /// Whether the member's data is deleted with its Pod, as with an emptyDir or a deleted claim.
     pub ephemeral: bool,
 }
@@ -144,10 +146,20 @@ impl RolloutPlanner {
             }
             Choice::Evict(target) => {
                 let same = self.chosen.as_ref().filter(|(its, known, _)| its == revision && *known == target);
+                let is_healthy =
+                    matches!(target.reason, EvictionReason::OthersHealthy | EvictionReason::Leader);
                 let since = same.map_or(now, |(_, _, since)| *since);
                 self.chosen = Some((revision.clone(), target.clone(), since));
                 let settled =
                     target.reason == EvictionReason::OnlyMember || now.saturating_sub(since) >= self.settle;
+                // This wait does not restart the settle time, because a busy API server misses single probes.
+                let mut others = view.members.iter().filter(|it| is_healthy && it.name != target.name);
+                if let Some((server, member)) = others.find_map(|it| Some((it.unused_by.as_ref()?, &it.name)))
+                {
+                    let status =
+                        format!("{progress}; next: {}, waiting for {server} to reach {member}", target.name);
+                    return RolloutPlan { status: Some(status), ..RolloutPlan::default() };
+                }
                 let status = format!("{progress}; next: {}", target.describe(self.settle));
                 RolloutPlan { status: Some(status), evict: settled.then_some(target), blocked: None }
             }
@@ -158,7 +170,10 @@ impl RolloutPlanner {
 fn choose<'a>(view: &'a RolloutView, revision: &str) -> Choice<'a> {
     let old = || view.members.iter().rev().filter(|member| member.is_outdated(revision));
     let unhealthy = old().find(|member| member.name != view.me && !member.is_healthy());
-    let next = unhealthy.or_else(|| old().find(|member| member.name != view.me)).or_else(|| old().next());
+    // All other evictions would wait for a member that an API server cannot use.
+    let followers = old().filter(|member| member.name != view.me);
+    let follower = followers.min_by_key(|member| member.unused_by.is_none());
+    let next = unhealthy.or(follower).or_else(|| old().next());
     let Some(next) = next else { return Choice::Nothing };
     match blocker(view, next, unhealthy.is_some()) {
         Some(waiting_for) => Choice::Wait { next, waiting_for },

@@ -6,6 +6,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::pending;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -314,6 +315,9 @@ impl Supervised for Apiserver {
         let probes = Rc::clone(child.probes.borrow_mut().get_or_insert_with(|| self.new_probes()));
         let ((mut health, readyz), thawed) = tokio::join!(probes.poll(), Box::pin(self.check_thawed(&child)));
         health.ready = thawed.and(health.ready);
+        let members =
+            self.etcd.quorum.proxy.as_ref().map(|it| it.serving().iter().map(SocketAddr::ip).collect());
+        self.context.registry.signal(|it| it.usable_etcd_members = members);
         if let Some(response) = &readyz {
             self.checks.first_start.observe(response, child.cluster);
         }

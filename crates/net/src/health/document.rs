@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 
 use base_names::{Component, Serving};
 use serde::{Deserialize, Serialize};
@@ -316,6 +317,9 @@ pub struct Signals {
     /// How well an API server or an etcd member serves. Omitted for other components.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serving: Option<Serving>,
+    /// The addresses of the etcd members that an API server's proxy can use. Omitted without a proxy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usable_etcd_members: Option<Vec<IpAddr>>,
     /// Whether a rotation waits for this API server's scan of etcd for objects that need the old
     /// encryption key. Omitted if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -40,6 +40,13 @@ impl ProxyWatch {
         Some(self.summary.borrow().clone())
     }
 
+    /// Returns the backends that pass their probes.
+    #[must_use]
+    pub fn serving(&self) -> Vec<SocketAddr> {
+        let routing = self.routing.borrow();
+        if routing.serving { routing.usable.clone() } else { Vec::new() }
+    }
+
     /// Returns the backends whose connections are closed because they fail while others serve.
     #[must_use]
     pub fn lost(&self) -> Vec<SocketAddr> {

@@ -142,7 +142,7 @@ fn needed(from: &PodView, to: &PodView, port: u16) -> bool {
         // for the keys in use.
         (Component::KubeApiserver | Component::Etcd, ports::HEALTH) if from == component(to) => true,
         // Controllers ask the API servers' supervisors if RBAC blocks their own probes.
-        // cluster-bootstrap asks them for the room in etcd.
+        // cluster-bootstrap asks them for the room in etcd, and etcd's leader for the members in use.
         (Component::KubeApiserver, ports::HEALTH) => matches!(
             from,
             Component::KubeControllerManager
@@ -150,6 +150,7 @@ fn needed(from: &PodView, to: &PodView, port: u16) -> bool {
                 | Component::CloudControllerManager
                 | Component::CertificateAuthority
                 | Component::ClusterBootstrap
+                | Component::Etcd
         ),
         (Component::Konnectivity, ports::HEALTH) => {
             matches!(

@@ -12,6 +12,7 @@ use etcd_planner::recovery::OtherMember;
 use etcd_planner::{LiveView, MemberId, PeerIntent, PeerState, PeerView, PeerVolume, Quorum};
 use net::health::{HealthClient, State, StatusDocument};
 use net::tls::TlsFiles;
+use supervisor_runtime::ReplicaService;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
@@ -142,6 +143,17 @@ impl Peers {
             Some((peer.member.name, document))
         };
         self.query(self.desired.others(), query).await.into_iter().collect()
+    }
+
+    /// The status of each API server's supervisor that responds.
+    pub(crate) async fn api_servers(&self, service: Option<ReplicaService>) -> Vec<StatusDocument> {
+        let Some(service) = service else { return Vec::new() };
+        let query = |address| {
+            let health = self.health.clone();
+            async move { health.summary(&format!("http://{address}")).await.ok() }
+        };
+        let queries: JoinSet<_> = service.resolve().await.into_iter().flatten().map(query).collect();
+        queries.join_all().await.into_iter().flatten().collect()
     }
 
     /// The leader according to the peers, unless it is `me`.

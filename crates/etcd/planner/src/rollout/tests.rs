@@ -13,7 +13,7 @@ const MAX_EVICTION_DELAY: Duration = Duration::from_secs(7);
 
 fn healthy(name: &str, revision: &str) -> RolloutMember {
     let pod = PodState::Present { uid: format!("{name}-{revision}"), revision: revision.into(), ready: true };
-    RolloutMember { name: name.into(), pod, votes: true, serves: true, ephemeral: false }
+    RolloutMember { name: name.into(), pod, votes: true, serves: true, unused_by: None, ephemeral: false }
 }
 
 fn view(me: &str, members: &[RolloutMember]) -> RolloutView {
@@ -127,6 +127,23 @@ fn waits_for_missing_pods_membership_changes_and_the_controller() {
 }
 
 #[test]
+fn a_healthy_member_stays_until_the_api_servers_can_use_the_others() {
+    let unused = |member| RolloutMember { unused_by: Some("api".into()), ..member };
+    let waiting = view("e-0", &[healthy("e-0", "old"), healthy("e-1", "old"), unused(healthy("e-2", "new"))]);
+    let (status, evict) = after_settling(&waiting);
+    assert_eq!(
+        (evict, status.ends_with("next: e-1, waiting for api to reach e-2")),
+        (None, true),
+        "{status}"
+    );
+    let itself = view("e-0", &[healthy("e-0", "old"), unused(healthy("e-1", "old")), healthy("e-2", "old")]);
+    assert_eq!(after_settling(&itself).1, Some(("e-1".into(), EvictionReason::OthersHealthy)));
+    let mut repair = waiting;
+    repair.members[1].serves = false;
+    assert_eq!(after_settling(&repair).1, Some(("e-1".into(), EvictionReason::Unhealthy)));
+}
+
+#[test]
 fn settle_time_restarts_when_the_choice_changes() {
     let members = [healthy("e-0", "old"), healthy("e-1", "old"), healthy("e-2", "old")];
     let now = view("e-0", &members);
@@ -228,6 +245,7 @@ impl World {
 
     fn view(&self, me: usize) -> RolloutView {
         let member = |(number, real): (usize, &Real)| RolloutMember {
+            unused_by: None,
             ephemeral: false,
             name: format!("e-{number}"),
             pod: match &real.pod {
