@@ -132,7 +132,7 @@ fn json_type(rust: &str) -> String {
         }
     }
     match rust {
-        "String" | "Component" => "string".into(),
+        "String" | "Component" | "IpAddr" => "string".into(),
         "bool" => "boolean".into(),
         "u16" | "u32" | "u64" | "usize" => "integer".into(),
         "f64" => "number".into(),

@@ -125,7 +125,7 @@ mod tests {
     async fn waiting_clients_cannot_take_all_connections() {
         let updates = Updates::default();
         let known = reset(&updates);
-        let waiting = join_all((0..MAX_WAITING + 1).map(|_| updates.next(known, TIMEOUT)));
+        let waiting = join_all((0..=MAX_WAITING).map(|_| updates.next(known, TIMEOUT)));
         let (answers, first) = tokio::join!(biased; waiting, async {
             tokio::time::sleep(TIMEOUT / 2).await;
             updates.next(None, TIMEOUT).await
