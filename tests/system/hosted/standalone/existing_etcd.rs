@@ -40,7 +40,7 @@ async fn a_running_etcd_gains_the_supervisor_and_goes_back_without_losing_a_writ
         etcd.enable_authentication().await;
         let original = etcd.check("plain").await;
         let patch = GUIDE.split("--patch '").nth(1).unwrap().split('\'').next().unwrap();
-        tenant.kubectl(&["patch", "statefulset", "db", "--patch", patch]).await.unwrap();
+        tenant.kubectl(&["patch", "statefulset", "db", "--type=json", "--patch", patch]).await.unwrap();
 
         let is_done = Cell::new(false);
         let steps = async {
