@@ -60,7 +60,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 fn prepare(name: &str, arguments: &Arguments) -> Result<Command> {
     let mut command = match name {
         "idle" | "backup" | "restore" | "large-tenant" => on_this_machine(arguments)?,
-        "density" | "idle-in-pods" | "wake" | "disruption" | "restore-in-place" => on_nodes(arguments, &[])?,
+        "density" | "idle-in-pods" | "wake" | "disruption" | "restore-in-place" | "rollout" => {
+            on_nodes(arguments, &[])?
+        }
         "conformance" | "soak" | "tunnel" => on_nodes(arguments, &[Need::Workers])?,
         "node-failure" => on_nodes(arguments, &[Need::Workers, Need::Routes])?,
         _ => bail!("the needs of the benchmark {name} are unknown: add them to xtask/src/bench.rs"),

@@ -11,8 +11,7 @@ use crate::sample::Sample;
 /// The builds to measure.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Builds {
-    /// Also measure the build in this directory, which has bin/, images/ and chart/. Its results are
-    /// only printed
+    /// Also measure the build in this directory, which has bin/, images/ and chart/
     #[arg(long, value_name = "DIR", value_parser = parse)]
     compare_with: Option<Build>,
 }

@@ -22,6 +22,7 @@ mod page;
 mod plot;
 mod restore;
 mod restore_in_place;
+mod rollout;
 mod sample;
 mod soak;
 mod timeout;
@@ -52,6 +53,8 @@ enum Command {
     Wake,
     /// Measure the effect of changes and failures on clients
     Disruption(disruption::Arguments),
+    /// Measure the time of installs and rollouts
+    Rollout(rollout::Arguments),
     /// Measure the effect of rollouts on webhooks, logs and aggregated APIs
     Tunnel(tunnel::Arguments),
     /// Measure the effect of a dead management node on clients and workers
@@ -89,6 +92,7 @@ async fn main() -> Result<()> {
         Command::Disruption(options) => disruption::run(options).await,
         Command::Restore(options) => Box::pin(restore::run(options)).await,
         Command::RestoreInPlace(options) => restore_in_place::run(options).await,
+        Command::Rollout(options) => Box::pin(rollout::run(options)).await,
         Command::Tunnel(options) => tunnel::run(options).await,
         Command::NodeFailure(options) => Box::pin(node_failure::run(options)).await,
         Command::Backup(options) => backup::run(options).await,
@@ -113,6 +117,7 @@ fn saved_pages() -> Result<Vec<Page>> {
         "node-failure",
         "restore",
         "restore-in-place",
+        "rollout",
         "soak",
         "tunnel",
         "wake",
