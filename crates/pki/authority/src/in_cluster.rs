@@ -430,7 +430,7 @@ impl Release {
             {
                 tracing::warn!(
                     error = error.summary(),
-                    "cannot watch EndpointSlices, so rollouts wait for DNS"
+                    "cannot watch EndpointSlices, so rollouts wait for DNS; grant list and watch on endpointslices"
                 );
             }
             let hints = seen.map(|all| address_hints::from_slices(all.values())).unwrap_or_default();

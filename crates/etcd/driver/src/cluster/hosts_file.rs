@@ -14,7 +14,11 @@ pub(crate) fn maintain(path: PathBuf, domain: &str) {
     let (suffix, mut hints) = (format!(".{domain}"), address_hints::subscribe());
     let update = move |hints: &AddressHints| {
         if let Err(error) = write(&path, hints, &suffix) {
-            tracing::warn!(path = %path.display(), %error, "cannot update the hosts file, so etcd waits for DNS");
+            tracing::warn!(
+                path = %path.display(),
+                %error,
+                "cannot update the hosts file, so etcd waits for DNS; mount a writable copy, or remove instance.hostsFile"
+            );
         }
     };
     update(&hints.borrow());
