@@ -62,7 +62,10 @@ fn each_preset_renders_with_each_way_to_store_the_data() -> Result<()> {
             let check = || {
                 let rendered =
                     Rendered::of(CHART, &[preset, &[&file.path().to_string_lossy()]].concat(), &[])?;
-                Process::all(&rendered).try_for_each(|it| anyhow::Ok(drop(Config::new(&it.settings()?)?)))
+                for process in Process::all(&rendered) {
+                    Config::new(&process.settings()?)?;
+                }
+                anyhow::Ok(())
             };
             check().with_context(|| format!("{preset:?} with {values}"))?;
         }

@@ -35,7 +35,7 @@ async fn every_pod_is_replaced_behind_a_dns_cache_of_an_hour() {
 async fn wrong_or_missing_hints_fail_no_request() {
     with_release_on(TestNodes::shared(3).await, &[], PODS, async |plane, tenant| {
         let load = Load::start(plane.cluster, 1, plane.hosted).await;
-        Box::pin(with_wrong_addresses(plane, tenant)).await;
+        with_wrong_addresses(plane, tenant).await;
 
         // The certificate authority does not see the endpoints of a Service without this label.
         tenant.kubectl(&["label", "services", "--all", "app.kubernetes.io/instance-"]).await.unwrap();

@@ -38,6 +38,6 @@ pub async fn with_release_on(
     let hosted = HostedApi::new(&nodes.cluster, &tenant, &release, TIMEOUT).await;
     let plane = HostedPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted, pods };
     plane.until_healthy(TIMEOUT).await;
-    change(&plane, &tenant).await;
+    Box::pin(change(&plane, &tenant)).await;
     nodes.finish().await;
 }
