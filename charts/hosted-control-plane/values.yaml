@@ -587,8 +587,8 @@ apiServer:
     omitStages: [RequestReceived]
   shutdown:
     # -- Time that an API server keeps accepting requests after SIGTERM, so that load balancers and
-    # kube-proxy can remove it first. Defaults to 15s for Service type ClusterIP, and to 30s
-    # for the other types.
+    # kube-proxy can remove it first. Defaults to 8s for Service type ClusterIP, to 15s if that
+    # has `externalAddresses`, and to 30s for the other types.
     # @schema {is: duration}
     # @change safe
     delay: ""

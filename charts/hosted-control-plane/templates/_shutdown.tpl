@@ -1,9 +1,11 @@
 {{/* Shutdown timing. Every template here takes the context and returns a number of seconds. */}}
 
 {{/* Time that an API server keeps serving after SIGTERM. kube-proxy notices a deleted Pod within
-     1 to 2 s. Load balancers run their own health checks, commonly three at 10 s intervals. */}}
+     1 to 2 s, and 8 s allow for a busy node. An external address adds a router that has to notice it too.
+     Load balancers run their own health checks, commonly three at 10 s intervals. */}}
 {{- define "pilothouse.apiServerShutdownDelay" }}
-  {{- $default := eq .Values.apiServer.service.type "ClusterIP" | ternary "15s" "30s" }}
+  {{- $inCluster := empty .Values.apiServer.externalAddresses | ternary "8s" "15s" }}
+  {{- $default := eq .Values.apiServer.service.type "ClusterIP" | ternary $inCluster "30s" }}
   {{- include "pilothouse.seconds" (.Values.apiServer.shutdown.delay | default $default) }}
 {{- end }}
 

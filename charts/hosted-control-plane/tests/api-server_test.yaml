@@ -5,10 +5,15 @@ tests:
   - it: derives the grace period from the shutdown settings
     template: apiserver/deployment.yaml
     asserts:
-      - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 85}
+      - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 78}
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
-          pattern: '"delay":"15s"'
+          pattern: '"delay":"8s"'
+  - it: delays shutdown longer behind a router
+    template: apiserver/deployment.yaml
+    set: {apiServer.externalAddresses: [api.example.com]}
+    asserts:
+      - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 85}
   - it: delays shutdown longer behind a load balancer
     template: apiserver/deployment.yaml
     set: {apiServer.service.type: LoadBalancer}

@@ -52,7 +52,7 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "/apiServer/audit/rules/0/level"}}]
   - it: rejects a grace period shorter than the shutdown
     set: {apiServer.terminationGracePeriodSeconds: 60}
-    asserts: [{failedTemplate: {errorPattern: "set it to at least 85"}}]
+    asserts: [{failedTemplate: {errorPattern: "set it to at least 78"}}]
   - it: accepts a long shutdown delay with the default grace period
     set: {apiServer.shutdown.delay: 300s}
     asserts: [{notFailedTemplate: {}}]
