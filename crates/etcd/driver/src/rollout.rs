@@ -68,7 +68,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         eviction_error: None,
         update_status: StatusLine::new(&member.status, "update", "rolling update"),
         surplus_status: StatusLine::new(&member.status, "surplus", "scale-down"),
-        only_copy_problem: ProblemGuard::new(&member.status, "onlyCopy"),
+        plan_problem: ProblemGuard::new(&member.status, "rolloutPlan"),
         rejection_problem: ProblemGuard::new(&member.status, "template"),
         held_since: None,
         replacement_problem: ProblemGuard::new(&member.status, "replacement"),
@@ -107,7 +107,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         }
         rollout.reset();
         child.maintenance.borrow_mut().pod_change = None;
-        rollout.only_copy_problem.set(None);
+        rollout.plan_problem.set(None);
         rollout.rejection_problem.set(None);
         rollout.replacement_problem.set(None);
     }
@@ -138,7 +138,7 @@ struct Rollout<'a> {
     eviction_error: Option<String>,
     update_status: StatusLine,
     surplus_status: StatusLine,
-    only_copy_problem: ProblemGuard,
+    plan_problem: ProblemGuard,
     rejection_problem: ProblemGuard,
     /// The preflight Job for which the only member waits, and when that wait began.
     held_since: Option<(String, Instant)>,
@@ -288,7 +288,8 @@ impl Rollout<'_> {
         };
         let plan = self.planner.plan(&view, self.started.elapsed());
         // A blocked update has no status, so it neither polls nor delays a defragmentation.
-        self.only_copy_problem.set(plan.blocked.as_deref().map(update_blocked));
+        let problem = plan.blocked.as_deref().map(update_blocked);
+        self.plan_problem.set(problem.or(plan.unreached.map(member_unreached)));
         let Some(status) = plan.status else { return Update::Idle };
         let Some(target) = plan.evict else { return Update::Running(status) };
         if target.reason == EvictionReason::OnlyMember
@@ -376,6 +377,14 @@ fn unused_by(pod: &Pod, pods: &BTreeMap<String, Pod>, api_servers: &[StatusDocum
         .iter()
         .find(|it| it.is_serving() && it.signals.usable_etcd_members.as_ref().is_some_and(lacks_it));
     server.map(|it| it.name.clone())
+}
+
+fn member_unreached((server, member): (String, String)) -> Problem {
+    Problem::new(
+        Reason::InstanceNotReady,
+        format!("the rollout of etcd waits, because {server} does not reach {member}"),
+        format!("allow traffic from the API servers to etcd's port 2379; `pilothouse logs {server}` has the error"),
+    )
 }
 
 fn update_blocked(pod: &str) -> Problem {

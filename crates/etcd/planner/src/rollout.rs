@@ -68,7 +68,12 @@ pub struct RolloutPlan {
     pub evict: Option<EvictionTarget>,
     /// An outdated Pod that stays, because it holds the only copy of the data.
     pub blocked: Option<String>,
+    /// An API server that has not reached an updated member for too long, and that member.
+    pub unreached: Option<(String, String)>,
 }
+
+/// How long an API server may take to reach a new member. Without address hints, it waits for a DNS cache.
+const REACH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A Pod to evict.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -158,10 +163,12 @@ impl RolloutPlanner {
                 {
                     let status =
                         format!("{progress}; next: {}, waiting for {server} to reach {member}", target.name);
-                    return RolloutPlan { status: Some(status), ..RolloutPlan::default() };
+                    let is_late = now.saturating_sub(since) >= REACH_TIMEOUT;
+                    let unreached = is_late.then(|| (server.clone(), member.clone()));
+                    return RolloutPlan { status: Some(status), unreached, ..RolloutPlan::default() };
                 }
                 let status = format!("{progress}; next: {}", target.describe(self.settle));
-                RolloutPlan { status: Some(status), evict: settled.then_some(target), blocked: None }
+                RolloutPlan { status: Some(status), evict: settled.then_some(target), ..RolloutPlan::default() }
             }
         }
     }
