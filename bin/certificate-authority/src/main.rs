@@ -43,7 +43,7 @@ async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals
     let health = health.serve(registry.clone(), stop.clone());
     let stopping = async {
         let signal = signals.stop_requested().await;
-        registry.enter(State::Draining, signal.as_ref());
+        registry.enter(State::Draining, &format!("received {signal}"));
         stop.cancel();
         std::future::pending::<()>().await;
     };

@@ -25,6 +25,6 @@ pub use document::{
 };
 pub use outcome::ProbeOutcome;
 pub use problem::{Effect, OnWait, Problem, Reason};
-pub use registry::{SLOW_INTERVAL, StatusRegistry};
+pub use registry::{READY, SLOW_INTERVAL, StatusRegistry};
 pub use server::{BindError, HealthServer};
 pub use validity::ValidityError;

@@ -86,6 +86,7 @@ pub(crate) async fn serve(service: &Service, listener: &UnixListener) -> Infalli
         match purpose {
             Purpose::Restore => {
                 let _held = client.lock(&restores).await?;
+                service.expects_restore.set(true);
                 Box::pin(in_place::respond(service, client)).await
             }
             Purpose::Command(request) => {

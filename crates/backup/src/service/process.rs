@@ -269,9 +269,6 @@ struct Waiting<'a>(&'a Context, State);
 
 impl Progress for Waiting<'_> {
     fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
-        self.0.registry.enter(self.1, awaits);
-        if let Some(seen) = last_seen {
-            self.0.registry.observed(seen);
-        }
+        self.0.registry.waiting(self.1, awaits, last_seen);
     }
 }

@@ -33,16 +33,14 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
         };
         status.rpo_seconds = (status.rpo_seconds * 1000.0).round() / 1000.0;
         status.uploads = service.uploads.get();
-        status.failure = service.failure();
+        status.failure = service.lasting_failure();
+        registry.signal(|it| it.awaits_etcd = service.awaits_etcd());
         if stop.is_cancelled() {
             // The runtime has set the state.
         } else if status.latest.is_none() {
             is_running = false;
-            registry.enter(
-                State::Waiting,
-                if session.is_some() { "the first base" } else { "the store and etcd" },
-            );
-            status.failure.as_ref().inspect(|failure| registry.observed(failure));
+            let awaited = if session.is_some() { "the first base" } else { "the store and etcd" };
+            registry.waiting(State::Waiting, awaited, service.failure().as_deref());
         } else {
             if !std::mem::replace(&mut is_running, true) {
                 registry.enter(State::Running, "the backup can be restored");

@@ -22,8 +22,17 @@ use crate::store::{DataKey, Store, StoreConfig, StoreError};
 /// The longest pause between attempts, before jitter. With jitter, the store is tried again at most
 /// 4 s after it has returned.
 const LONGEST_RETRY: Duration = Duration::from_secs(2);
-/// An ongoing failure is logged again after this time.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a task may fail because of etcd before that is reported. It covers the restart of a member.
+const ETCD_GRACE: Duration = Duration::from_secs(20);
+
+/// The latest error of a task that keeps failing.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    error: String,
+    is_from_etcd: bool,
+    since: Instant,
+    has_warned: bool,
+}
 
 /// The settings of the service.
 #[derive(Debug, Clone)]
@@ -73,7 +82,9 @@ pub(crate) struct Service {
     /// Whether a flush waits for the current key bundle to be stored.
     pub(crate) bundle_requested: watch::Sender<bool>,
     /// The current failure of each task, and when it was last logged.
-    pub(crate) failures: RefCell<BTreeMap<Task, (String, Instant)>>,
+    /// Whether `pilothouse restore` has connected since the timeline began.
+    pub(crate) expects_restore: Cell<bool>,
+    pub(crate) failures: RefCell<BTreeMap<Task, Failure>>,
     store: RefCell<Option<Store>>,
     pub(crate) clock: RefCell<Clock>,
     started: Instant,
@@ -97,6 +108,7 @@ impl Service {
             uploads: Cell::default(),
             revocation: Cell::default(),
             bundle_requested: watch::Sender::default(),
+            expects_restore: Cell::default(),
             failures: RefCell::default(),
             store: RefCell::default(),
             clock: RefCell::default(),
@@ -176,18 +188,44 @@ impl Service {
             // The next attempt reads the credentials again, which may have been replaced.
             self.store.take();
         }
+        let is_from_etcd = matches!(
+            error,
+            Error::DefragmentationFirst
+                | Error::Connect(_)
+                | Error::Response(_)
+                | Error::Etcd { .. }
+                | Error::Unresponsive { .. }
+        );
         let (error, mut failures) = (error_chain(error), self.failures.borrow_mut());
-        let logged = failures.get(&task).map(|(_, at)| *at).filter(|at| at.elapsed() < LOG_INTERVAL);
-        if logged.is_none() {
+        let (since, was_logged) =
+            failures.get(&task).map_or((Instant::now(), false), |it| (it.since, it.has_warned));
+        // etcd logs its own outage, and is also unreachable during an install or a restore.
+        let has_warned = was_logged || !is_from_etcd || since.elapsed() >= base_wait::LONG_WAIT;
+        if has_warned && !was_logged {
             tracing::warn!(?task, error, "backup task failed; retrying");
+        } else if !failures.contains_key(&task) {
+            tracing::info!(?task, error, "backup task is waiting for etcd");
         }
-        failures.insert(task, (error, logged.unwrap_or_else(Instant::now)));
+        failures.insert(task, Failure { error, is_from_etcd, since, has_warned });
     }
 
     pub(crate) fn succeeded(&self, task: Task) {
         if self.failures.borrow_mut().remove(&task).is_some() {
             tracing::info!(?task, "backup task recovered");
         }
+    }
+
+    /// Whether etcd has caused all current failures, and there is one.
+    pub(crate) fn awaits_etcd(&self) -> bool {
+        let failures = self.failures.borrow();
+        !failures.is_empty() && failures.values().all(|it| it.is_from_etcd)
+    }
+
+    /// Like [`Self::failure`], but `None` during a short outage of etcd.
+    pub(crate) fn lasting_failure(&self) -> Option<String> {
+        let lasts =
+            self.failures.borrow().values().any(|it| !it.is_from_etcd || it.since.elapsed() >= ETCD_GRACE);
+        self.failure().filter(|_| lasts)
     }
 
     /// Whether a task fails that new states depend on. Maintenance does not count.
@@ -199,7 +237,7 @@ impl Service {
     pub(crate) fn failure(&self) -> Option<String> {
         let failures = self.failures.borrow();
         let shown = failures.range(..Task::Clock).take(1).chain(failures.get_key_value(&Task::Clock));
-        shown.map(|(_, (error, _))| error.clone()).reduce(|first, clock| format!("{first}; {clock}"))
+        shown.map(|(_, it)| it.error.clone()).reduce(|first, clock| format!("{first}; {clock}"))
     }
 }
 

@@ -43,10 +43,14 @@ async fn run_sessions(service: &Service) -> std::convert::Infallible {
                 never = maintenance::maintain(service, &session) => match never {},
             }
             session.ended.cancel();
-            tracing::warn!(
-                timeline = session.id,
-                "etcd may have been restored or rolled back; beginning a new timeline"
-            );
+            if service.expects_restore.take() {
+                tracing::info!(timeline = session.id, "etcd was restored; beginning a new timeline");
+            } else {
+                tracing::warn!(
+                    timeline = session.id,
+                    "etcd may have been restored or rolled back; beginning a new timeline"
+                );
+            }
             // These changes exist nowhere else now, and a new timeline needs the store too.
             upload::drain(&session).await;
         };

@@ -39,9 +39,12 @@ impl Store {
         let mut parts = vec![Listing::from(&self.catalog().await?).render(json)];
         if !json {
             let ignored = self.folders().await?.into_iter().filter(|it| self.key(&it.to_string()).is_err());
-            parts.extend(
-                ignored.map(|it| format!("Ignored:    {it} (another cluster's key, or not authentic)\n")),
-            );
+            parts.extend(ignored.map(|it| {
+                format!(
+                    "Ignored:    {it} (these keys cannot verify it; to list the backup of an earlier \
+                                         installation, give --store-url and --identity)\n"
+                )
+            }));
         }
         Ok(parts.join("\n"))
     }

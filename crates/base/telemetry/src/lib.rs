@@ -2,11 +2,12 @@
 //! standard error.
 
 mod logs;
+mod repeats;
 mod standard_error;
 mod terminal;
 mod unquoted;
 
-pub use logs::{LogFormat, Logging, TelemetryError, error_chain, print_stderr, root_cause};
+pub use logs::{LogFormat, Logging, TelemetryError, error_chain, print_stderr, root_cause, seconds};
 pub use terminal::{printable, quoted};
 pub use unquoted::Unquoted;
 

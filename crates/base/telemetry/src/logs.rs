@@ -3,12 +3,15 @@
 use std::error::Error;
 use std::fs::File;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::time::SystemTime;
+use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+use crate::repeats::WithoutRepeats;
 use crate::standard_error::StandardError;
 
 /// The format of log lines.
@@ -76,8 +79,11 @@ impl Logging {
             .log_internal_errors(false)
             .with_ansi(false);
         match self.format {
-            LogFormat::Text => lines.finish().try_init(),
-            LogFormat::Json => lines.json().flatten_event(true).with_current_span(false).finish().try_init(),
+            LogFormat::Text => lines.finish().with(WithoutRepeats::default()).try_init(),
+            LogFormat::Json => {
+                let lines = lines.json().flatten_event(true).with_current_span(false);
+                lines.finish().with(WithoutRepeats::default()).try_init()
+            }
         }
         .map_err(TelemetryError::Twice)
     }
@@ -104,6 +110,12 @@ pub fn error_chain(error: &dyn Error) -> String {
         cause = error.source();
     }
     explain(line)
+}
+
+/// Formats a measured duration to a tenth of a second, such as `0.3s` or `12s`.
+#[must_use]
+pub fn seconds(duration: Duration) -> String {
+    format!("{}s", (duration.as_secs_f64() * 10.0).round() / 10.0)
 }
 
 /// Formats only the innermost cause of an error.

@@ -9,4 +9,4 @@ mod wait;
 
 pub use retry::{Backoff, jitter};
 pub use tick::next_tick;
-pub use wait::{CheckResult, Condition, Pace, Progress, Silent, wait_for};
+pub use wait::{CheckResult, Condition, LONG_WAIT, Pace, Progress, Silent, WaitLog, wait_for};

@@ -7,6 +7,9 @@ use tokio::time::Instant;
 
 use crate::Backoff;
 
+/// How long one step of a healthy start can take, including image pulls. A longer wait needs attention.
+pub const LONG_WAIT: Duration = Duration::from_secs(120);
+
 /// A condition that [`wait_for`] can poll.
 pub trait Condition {
     /// The value that a successful check produces.
@@ -60,8 +63,8 @@ pub struct Pace {
     pub growth: f32,
     /// A check that takes longer counts as failed.
     pub probe_timeout: Duration,
-    /// The interval at which an unfinished wait is logged.
-    pub report_every: Duration,
+    /// A wait that takes longer is logged as a warning.
+    pub warn_after: Duration,
 }
 
 impl Pace {
@@ -83,8 +86,14 @@ impl Pace {
         longest: Duration::from_secs(1),
         growth: 2.0,
         probe_timeout: Duration::from_secs(5),
-        report_every: Duration::from_secs(10),
+        warn_after: LONG_WAIT,
     };
+
+    /// Returns this pace for a wait while other instances restart one by one, which takes minutes.
+    #[must_use]
+    pub const fn during_rollout(self) -> Self {
+        Self { warn_after: Duration::from_mins(15), ..self }
+    }
 
     /// Returns the pauses alone, for a loop whose condition changes between checks.
     #[must_use]
@@ -99,6 +108,39 @@ impl Default for Pace {
     }
 }
 
+/// Logs an unfinished wait after 10 s, and then whenever its length has doubled.
+#[derive(Debug)]
+pub struct WaitLog {
+    began: Instant,
+    next: Duration,
+    /// `None` after the warning.
+    warn_after: Option<Duration>,
+}
+
+impl WaitLog {
+    /// Begins a wait.
+    #[must_use]
+    pub fn begin(pace: Pace) -> Self {
+        Self { began: Instant::now(), next: Duration::from_secs(10), warn_after: Some(pace.warn_after) }
+    }
+
+    /// Call this after each failed check. The first line after [`Pace::warn_after`] is a warning.
+    pub fn not_yet(&mut self, awaited: &str, last_seen: &str) {
+        let elapsed = self.began.elapsed();
+        let is_overdue = self.warn_after.take_if(|limit| elapsed >= *limit).is_some();
+        if elapsed < self.next && !is_overdue {
+            return;
+        }
+        self.next = elapsed * 2;
+        let waited = format!("{}s", elapsed.as_secs());
+        if is_overdue {
+            tracing::warn!(last_seen, waited, "waiting too long for {awaited}");
+        } else {
+            tracing::info!(last_seen, waited, "still waiting for {awaited}");
+        }
+    }
+}
+
 /// Waits until `condition` is met. There is no deadline. Drop the future to cancel the wait.
 pub async fn wait_for<C: Condition>(
     condition: &mut C,
@@ -107,26 +149,19 @@ pub async fn wait_for<C: Condition>(
 ) -> C::Output {
     let awaits = condition.awaits();
     progress.waiting(&awaits, None);
-    let began = Instant::now();
     let mut backoff = pace.backoff();
     let mut last_seen: Option<String> = None;
-    let mut next_report = began + pace.report_every;
+    let mut log = WaitLog::begin(pace);
     loop {
         let seen = match tokio::time::timeout(pace.probe_timeout, condition.check()).await {
-            Ok(CheckResult::Met(output)) => {
-                tracing::debug!(awaits, waited = ?began.elapsed(), "condition met");
-                return output;
-            }
+            Ok(CheckResult::Met(output)) => return output,
             Ok(CheckResult::NotYet(seen)) => seen,
             Err(_elapsed) => format!("no answer within {:?}", pace.probe_timeout),
         };
         if last_seen.as_deref() != Some(seen.as_str()) {
             progress.waiting(&awaits, Some(&seen));
         }
-        if Instant::now() >= next_report {
-            tracing::info!(awaits, last_seen = seen, waited = ?began.elapsed(), "still waiting");
-            next_report = Instant::now() + pace.report_every;
-        }
+        log.not_yet(&awaits, &seen);
         last_seen = Some(seen);
         let pause = backoff.next_delay();
         let changed = async {

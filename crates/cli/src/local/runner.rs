@@ -7,6 +7,7 @@ use std::time::Duration;
 use base_process::{Child, ChildExit, Output, Signal, Spawn, SpawnError};
 use base_telemetry::error_chain;
 use net::health::HealthClient;
+use supervisor_runtime::fence_file;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -78,7 +79,16 @@ pub(crate) async fn run(instance: Rc<Instance>, context: RunnerContext, stop: St
             break;
         }
         let delay = policy.delay_after(started.elapsed(), was_ready, from_outside);
-        tracing::warn!(instance = name, reason, ?delay, "supervisor exited unexpectedly; restarting it");
+        let pause = base_telemetry::seconds(delay);
+        if from_outside && fence_file(&context.paths.version_record()).exists() {
+            tracing::info!(instance = name, "a restore has stopped the supervisor; restarting it in {pause}");
+        } else {
+            tracing::warn!(
+                instance = name,
+                reason,
+                "supervisor exited unexpectedly; restarting it in {pause}"
+            );
+        }
         context.views.change(name, |view| view.process = Process::BackingOff { reason, config_rejected });
         tokio::select! {
             () = tokio::time::sleep(delay) => {}

@@ -245,7 +245,7 @@ impl SpaceManager<'_> {
                 }
                 self.last_error = None;
                 self.no_space.clear();
-                tracing::warn!("cleared the NOSPACE alarm; etcd accepts writes again");
+                tracing::info!("cleared the NOSPACE alarm; etcd accepts writes again");
             }
         }
         Ok(())
@@ -477,7 +477,13 @@ async fn defragment_and_log(
     let summary = match &result {
         Ok(after) => {
             let (bytes_after, took) = (after.database_bytes, started.elapsed());
-            tracing::info!(name, bytes_before, bytes_after, ?took, "defragmented");
+            tracing::info!(
+                name,
+                bytes_before,
+                bytes_after,
+                took = base_telemetry::seconds(took),
+                "defragmented"
+            );
             format!(
                 "{name}, from {} to {} MiB in {:.1} s",
                 bytes_before / MIB,

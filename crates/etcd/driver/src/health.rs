@@ -40,7 +40,11 @@ pub(crate) async fn poll(member: &Rc<Member>, child: &Child) -> Health {
         }
         decision = child.observe(Observation::Waited(member.disk.get()));
     }
-    member.status.signal(|it| it.serving = Some(decision.serving));
+    member.status.signal(|it| {
+        it.serving = Some(decision.serving);
+        it.awaits_etcd = child.health().lacks_quorum(child.now());
+        it.defragmenting = !child.serves() && child.health().is_defragmenting(child.now());
+    });
     let outcome =
         |result: Result<(), String>| result.map_or_else(ProbeOutcome::Failed, |()| ProbeOutcome::Passed);
     Health { alive: outcome(decision.alive), ready: outcome(decision.ready) }

@@ -359,7 +359,10 @@ impl Rollout<'_> {
         };
         maintenance.borrow_mut().evicting = false;
         match result {
-            Ok(Evicted::Yes) => tracing::info!(pod = name, ?reason, "evicted Pod to update it"),
+            Ok(Evicted::Yes) if *reason == EvictionReason::Unhealthy => {
+                tracing::warn!(pod = name, "removed an unhealthy Pod to update it");
+            }
+            Ok(Evicted::Yes) => tracing::info!(pod = name, "evicted Pod to update it"),
             Ok(Evicted::Gone) => tracing::info!(pod = name, "Pod was already deleted"),
             Ok(Evicted::NotNow(message)) => self.eviction_error = Some(format!("eviction denied: {message}")),
             Err(error) => self.eviction_error = Some(format!("eviction failed: {}", error.summary())),
@@ -383,7 +386,9 @@ fn member_unreached((server, member): (String, String)) -> Problem {
     Problem::new(
         Reason::InstanceNotReady,
         format!("the rollout of etcd waits, because {server} does not reach {member}"),
-        format!("allow traffic from the API servers to etcd's port 2379; `pilothouse logs {server}` has the error"),
+        format!(
+            "allow traffic from the API servers to etcd's port 2379; `pilothouse logs {server}` has the error"
+        ),
     )
 }
 

@@ -46,7 +46,7 @@ impl StatusLine {
         }
     }
 
-    /// Logs changes as warnings.
+    /// Logs the first text as a warning.
     pub(crate) fn warning(mut self) -> Self {
         self.is_warning = true;
         self
@@ -67,7 +67,7 @@ impl StatusLine {
         if let Some(update) = self.signal {
             self.registry.signal(|signals| update(signals, !text.is_empty()));
         }
-        if !text.is_empty() && self.is_warning {
+        if self.text.is_empty() && self.is_warning {
             tracing::warn!(status = text, "{}", self.log_message);
         } else if !text.is_empty() {
             tracing::info!(status = text, "{}", self.log_message);

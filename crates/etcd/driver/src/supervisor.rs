@@ -247,6 +247,10 @@ impl Supervised for EtcdSupervisor {
         "a recovery has replaced its cluster".to_owned()
     }
 
+    fn is_kill_planned(&self) -> bool {
+        self.child().abandoned.get()
+    }
+
     /// Restarts a member that crashes before it has left the cluster. The kubelet restarts nothing
     /// in a terminating Pod, and of two remaining voters, one cannot remove the other alone. A
     /// member that was removed exits with 0.
@@ -270,7 +274,10 @@ impl Supervised for EtcdSupervisor {
     async fn on_exit(&self, exit: ChildExit, stopping: bool) {
         let (member, child) = (&self.member, self.child());
         drop(self.tasks.take());
-        member.status.signal(|it| (it.leader, it.serving) = (None, None));
+        member.status.signal(|it| {
+            (it.leader, it.serving) = (None, None);
+            (it.awaits_etcd, it.defragmenting) = (false, false);
+        });
         for key in ["clusterId", "memberId", "learner", "members"] {
             member.status.detail(key, "");
         }

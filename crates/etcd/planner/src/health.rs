@@ -194,6 +194,15 @@ impl MemberHealth {
         self.data_deleted
     }
 
+    /// Whether etcd responds, but neither it nor any peer serves.
+    #[must_use]
+    pub fn lacks_quorum(&self, now: Duration) -> bool {
+        !self.serves()
+            && self.reads.why_unresponsive().is_none()
+            && self.defragmenting_since.is_none()
+            && self.recent_diagnosis(now).is_some_and(|found| found.peers_serving == 0)
+    }
+
     /// Whether the decision needs a [`Diagnosis`] in every [`PROBE_INTERVAL`].
     #[must_use]
     pub fn needs_diagnosis(&self) -> bool {
@@ -204,10 +213,7 @@ impl MemberHealth {
     /// disk. The request would slow down an etcd that `is_busy`.
     #[must_use]
     pub fn needs_metrics(&self, is_busy: bool, now: Duration) -> bool {
-        let only_lacks_quorum = self.reads.why_unresponsive().is_none()
-            && self.defragmenting_since.is_none()
-            && self.recent_diagnosis(now).is_some_and(|found| found.peers_serving == 0);
-        !(is_busy || only_lacks_quorum || self.defrag_file.is_active(now))
+        !(is_busy || self.lacks_quorum(now) || self.defrag_file.is_active(now))
     }
 
     fn record_files(&mut self, files: Files, now: Duration) {

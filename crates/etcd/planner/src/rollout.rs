@@ -168,7 +168,11 @@ impl RolloutPlanner {
                     return RolloutPlan { status: Some(status), unreached, ..RolloutPlan::default() };
                 }
                 let status = format!("{progress}; next: {}", target.describe(self.settle));
-                RolloutPlan { status: Some(status), evict: settled.then_some(target), ..RolloutPlan::default() }
+                RolloutPlan {
+                    status: Some(status),
+                    evict: settled.then_some(target),
+                    ..RolloutPlan::default()
+                }
             }
         }
     }

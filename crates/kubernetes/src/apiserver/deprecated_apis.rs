@@ -70,7 +70,10 @@ impl DeprecatedApis {
             match scrape(&url, &identity, &[METRIC]).await {
                 Ok(lines) => registry.problem("deprecatedAPIs", in_use(&requested.borrow_mut().add(&lines))),
                 Err(error) => {
-                    tracing::warn!(why = error_chain(&error), "cannot check for requests to deprecated APIs");
+                    tracing::info!(
+                        error = error_chain(&error),
+                        "cannot check for requests to deprecated APIs"
+                    );
                 }
             }
         });

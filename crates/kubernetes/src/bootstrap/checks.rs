@@ -35,17 +35,18 @@ pub(crate) const DENIED_MANIFESTS: Check =
 pub(crate) const ADDONS: Check = Check::retried(
     "addons",
     Reason::AddonNotReady,
-    "check the add-on's Pods in the hosted cluster's kube-system namespace",
+    "in the hosted cluster, find the add-on's Pods with `kubectl -n kube-system get pods -o wide`",
 );
 pub(crate) const DNS: Check = Check::new(
     "dns",
     Reason::DNSUnavailable,
-    "check the network plugin, and the coredns Pods in the hosted cluster's kube-system namespace",
+    "in the hosted cluster, check the network plugin, and run `kubectl -n kube-system describe pods -l k8s-app=kube-dns`",
 );
 pub(crate) const NODES: Check = Check::new(
     "nodes",
     Reason::NodesNotReady,
-    "check the node's kubelet and network plugin, or delete the Node if its machine is gone",
+    "in the hosted cluster, run `kubectl describe nodes`; repair the node's kubelet or network plugin, or delete \
+     the Node if its machine is gone",
 );
 pub(crate) const NEW_NODES: Check = Check::new(
     "newNodes",
@@ -65,11 +66,8 @@ pub(crate) const KUBELET_VERSIONS: Check = Check::new(
 );
 pub(crate) const NODE_MONITOR: Check = Check::retried("nodeMonitor", Reason::NodesNotMonitored, CHECK_API);
 pub(crate) const OUTAGE_GUARD: Check = Check::retried("outageGuard", Reason::NodesNotMonitored, CHECK_API);
-pub(crate) const REVOCATIONS: Check = Check::retried(
-    "revocations",
-    Reason::RevocationBlocked,
-    "remove the admission webhook, policy or finalizer in the hosted cluster that blocks the change",
-);
+pub(crate) const REVOCATIONS: Check =
+    Check::retried("revocations", Reason::RevocationBlocked, REMOVE_BLOCKER);
 pub(crate) const BINDINGS: Check = Check::retried(
     "bindings",
     Reason::KubeconfigNotBound,
@@ -92,19 +90,19 @@ pub(crate) const REENCRYPTION: Check = Check::retried(
     Reason::ReencryptionFailed,
     "correct the cause in the message, such as a broken webhook; the old key stays in use until this succeeds",
 );
-pub(crate) const RETIRED_AUTHORITY: Check = Check::retried(
-    "retiredAuthority",
-    Reason::RetiredCATrusted,
-    "remove the admission webhook, policy or finalizer in the hosted cluster that blocks the change",
-);
+pub(crate) const RETIRED_AUTHORITY: Check =
+    Check::retried("retiredAuthority", Reason::RetiredCATrusted, REMOVE_BLOCKER);
 pub(crate) const API_SERVICES: Check = Check::new(
     "apiServices",
     Reason::APIServiceUnavailable,
     "run `kubectl get apiservices` in the hosted cluster; repair the Pods of its Service, or delete the APIService",
 );
 
-const CHECK_ADMISSION: &str = "check the admission webhooks, policies and quotas in the hosted cluster";
-const CHECK_API: &str = "check the API servers, and the hosted cluster's admission webhooks and flow control";
+const CHECK_ADMISSION: &str = "check the admission webhooks, policies and quotas in the hosted cluster, with \
+     `kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations,validatingadmissionpolicybindings`";
+const REMOVE_BLOCKER: &str = "remove the admission webhook, policy or finalizer in the hosted cluster that blocks the \
+     change; `kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations` lists the webhooks";
+const CHECK_API: &str = "check the hosted cluster's admission webhooks and flow control";
 
 impl Check {
     const fn new(name: &'static str, reason: Reason, remedy: &'static str) -> Self {

@@ -138,7 +138,7 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
             }
             let changed = last.borrow().error != failure;
             if changed {
-                tracing::info!(failure, "reconciliation failed; retrying");
+                tracing::info!(error = failure, "reconciliation failed; retrying");
                 registry.observed(&failure);
             }
             last.borrow_mut().error = failure;

@@ -268,7 +268,7 @@ impl Supervised for Controller {
                 registry: &self.context.registry,
                 own,
             };
-            wait_for(&mut servers, Pace::EAGER, progress).await;
+            wait_for(&mut servers, Pace::EAGER.during_rollout(), progress).await;
         }
         wait_for_port(self.configuration.listen_address(), progress).await?;
         let mut environment = match self.proxy {
@@ -327,7 +327,7 @@ impl Supervised for Controller {
         tokio::select! {
             () = self.leadership.release(RELEASE_TIMEOUT, &Silent) => {}
             why = no_api_server_remains(async || any_remains(servers, &self.identity).await) => {
-                tracing::info!(why, "no API server remains; leaving the leader Lease to expire");
+                tracing::info!(reason = why, "no API server remains; leaving the leader Lease to expire");
             }
         }
     }

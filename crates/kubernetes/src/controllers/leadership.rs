@@ -26,8 +26,7 @@ const POLL_INTERVAL: Duration = LeaseTimings::UPSTREAM.retry_period;
 const SKIPPED_WHILE_LEADING: u32 = 4;
 /// How often the release of the Lease is retried. Retries are fast, because a standby is waiting
 /// and failures must be logged before the timeout.
-const RELEASE_PACE: Pace =
-    Pace { longest: Duration::from_millis(500), report_every: Duration::from_secs(1), ..Pace::DEFAULT };
+const RELEASE_PACE: Pace = Pace { longest: Duration::from_millis(500), ..Pace::DEFAULT };
 
 /// The supervisor's view of the component's leader Lease.
 pub(crate) struct Leadership {

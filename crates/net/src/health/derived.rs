@@ -10,7 +10,7 @@ use crate::health::document::{ALARM_DETAIL, NodeCount, NodeOutage, RESTART_DETAI
 use crate::health::problem::{Problem, Reason};
 
 const CHECK_ADDRESS: &str = "check that the nodes run, and the load balancer, DNS name and network through \
-                             which they reach the API";
+                             which they reach the API; on a node, run `journalctl -u kubelet`";
 
 impl StatusDocument {
     /// Returns `problems`, and those that the other fields imply. The metrics and all commands use this.
@@ -73,7 +73,12 @@ impl StatusDocument {
             let remedy = "run `pilothouse backup verify`, and find out what changes objects in the store";
             Problem::new(Reason::BackupDamaged, format!("verification failed: {damage}"), remedy)
         });
-        let remedy = "check the object store, its credentials and the log of etcd-backup";
+        let remedy = if self.signals.awaits_etcd {
+            "check etcd, and that etcd-backup can reach its port 2379"
+        } else {
+            "if the message names the store, correct backup.url or its credentials, or repair the store; \
+             `pilothouse logs etcd-backup` has the details"
+        };
         let failing = backup.failure.iter().map(|why| Problem::new(Reason::BackupFailing, why, remedy));
         damaged.chain(failing).collect()
     }

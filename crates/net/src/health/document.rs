@@ -287,7 +287,7 @@ pub struct Signals {
     /// The version of the child's binary. Omitted unless the child emulates an older version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub binary_version: Option<String>,
-    /// Whether the child has crashed, and no later child has been ready.
+    /// Whether the child has crashed or hung, and no later child has been ready.
     pub crashed: bool,
     /// The last time that the kernel killed a child of this supervisor for lack of memory.
     pub out_of_memory: Option<OutOfMemory>,
@@ -317,6 +317,19 @@ pub struct Signals {
     /// How well an API server or an etcd member serves. Omitted for other components.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serving: Option<Serving>,
+    /// Whether an API server has not responded for 9 s, and stays ready because no other one serves. Omitted
+    /// if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unresponsive: bool,
+    /// Whether an etcd member or etcd-backup works, but gets no response from a quorum of etcd. Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_etcd: bool,
+    /// Whether a defragmentation keeps an etcd member from serving. Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub defragmenting: bool,
+    /// When an instance in the state `Running` stopped being ready. Omitted while it is ready.
+    #[serde(skip_serializing_if = "Option::is_none", with = "time::serde::rfc3339::option")]
+    pub unready_since: Option<OffsetDateTime>,
     /// The addresses of the etcd members that an API server's proxy can use. Omitted without a proxy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usable_etcd_members: Option<Vec<IpAddr>>,
@@ -386,7 +399,7 @@ pub struct StatusDocument {
     pub version: String,
     /// The lifecycle state.
     pub state: State,
-    /// Why the instance is in this state. During a wait, the dependency that it is waiting for.
+    /// Why the instance is in this state. During a wait, it names the dependency.
     pub reason: String,
     /// When the instance entered this state.
     #[serde(with = "time::serde::rfc3339")]

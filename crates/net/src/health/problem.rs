@@ -63,7 +63,7 @@ pub enum Reason {
     EtcdDiskSlow,
     /// An API server works, but responds too slowly because of its load or a lack of CPU time.
     APIServerOverloaded,
-    /// No etcd member is ready, or an external etcd does not respond.
+    /// etcd has no quorum or has not started yet, or an external etcd does not respond.
     EtcdUnavailable,
     /// No API server is ready and responds, or `pilothouse up` is not running.
     APIServerUnavailable,
@@ -107,7 +107,7 @@ pub enum Reason {
     PodsEvicted,
     /// An instance cannot connect to the API of the hosted cluster or of the management cluster.
     ConnectionFailed,
-    /// A replica is missing or not ready, or a new Pod does not start.
+    /// A replica has crashed, does not respond or is no longer ready, or its start takes too long.
     InstanceNotReady,
     /// The hosted cluster denies requests of the control plane, for example by RBAC or an admission webhook.
     RequestsDenied,
@@ -281,6 +281,14 @@ impl Reason {
             | Self::SlowFailover
             | Self::NoNodes => (Effect::Notice, OnWait::Report),
         }
+    }
+}
+
+impl Effect {
+    /// Returns whether something is broken or at risk, as opposed to progress and notices.
+    #[must_use]
+    pub fn is_fault(self) -> bool {
+        matches!(self, Self::Unavailable | Self::Degraded)
     }
 }
 

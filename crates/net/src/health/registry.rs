@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base_names::Component;
+use base_telemetry::seconds;
+use base_wait::LONG_WAIT;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -36,6 +38,13 @@ const MAX_WAKE_TIME: Duration = Duration::from_secs(30);
 /// How long a failure that is retried counts as progress. It covers the restart of an API server.
 const RETRY_GRACE: Duration = Duration::from_secs(20);
 
+/// How long a running instance is unready before that is a warning. The kubelet acts after 2 s, and an etcd
+/// member needs as long to find out that it is being defragmented.
+const UNREADY_GRACE: Duration = Duration::from_secs(3);
+
+/// The reason of a running instance that has nothing else to say.
+pub const READY: &str = "ready";
+
 /// A shared handle to the status document of this process. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct StatusRegistry {
@@ -56,6 +65,10 @@ struct Inner {
     is_asleep: watch::Sender<bool>,
     /// When the instance left `Asleep`, until the wake has succeeded or failed.
     woken_at: Option<Instant>,
+    /// When a running instance stopped being ready.
+    unready_at: Option<Instant>,
+    /// When a fault began that was logged as a warning, until the instance is ready again.
+    failed_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -63,9 +76,17 @@ struct Reported {
     problem: Problem,
     /// When the check began to fail, if it is retried.
     failing_since: Option<Instant>,
+    has_warned: bool,
 }
 
 impl Reported {
+    /// Returns whether the problem deserves a warning by now. A server that cannot be reached logs its own,
+    /// and is also unreachable during an install or a restore.
+    fn is_alarming(&self) -> bool {
+        let grace = if self.problem.reason == Reason::ConnectionFailed { LONG_WAIT } else { RETRY_GRACE };
+        self.problem.effect.is_fault() && self.failing_since.is_none_or(|at| at.elapsed() >= grace)
+    }
+
     fn is_in_grace(&self) -> bool {
         self.failing_since.is_some_and(|at| at.elapsed() < RETRY_GRACE)
     }
@@ -73,7 +94,7 @@ impl Reported {
     fn current(&self) -> Problem {
         let problem = self.problem.clone();
         if self.is_in_grace() {
-            Problem { effect: Effect::Progressing, on_wait: OnWait::Wait, ..problem }
+            Problem { effect: Effect::Progressing, on_wait: OnWait::Wait, remedy: String::new(), ..problem }
         } else {
             problem
         }
@@ -142,6 +163,8 @@ impl StatusRegistry {
             alive: ProbeOutcome::Passed,
             is_asleep: watch::Sender::new(false),
             woken_at: None,
+            unready_at: None,
+            failed_at: None,
         };
         Self { inner: Arc::new(Mutex::new(inner)) }
     }
@@ -151,6 +174,21 @@ impl StatusRegistry {
     /// Clears the last observation, which belonged to the previous reason. A change to any state
     /// but `Running` also clears readiness.
     pub fn enter(&self, state: State, reason: &str) {
+        self.change_state(state, reason, false);
+    }
+
+    /// Like [`Self::enter`], for a crash or a kill. It is logged as a warning.
+    pub fn enter_after_fault(&self, state: State, reason: &str) {
+        self.change_state(state, reason, true);
+    }
+
+    /// Shows a wait. `awaited` is a noun phrase, such as "the first base".
+    pub fn waiting(&self, state: State, awaited: &str, last_seen: Option<&str>) {
+        self.enter(state, &format!("waiting for {awaited}"));
+        self.lock().document.last_observation = last_seen.map(str::to_owned);
+    }
+
+    fn change_state(&self, state: State, reason: &str, is_fault: bool) {
         let mut inner = self.lock();
         inner.document.last_observation = None;
         if inner.document.state == state && inner.document.reason == reason {
@@ -159,6 +197,7 @@ impl StatusRegistry {
         let from = inner.document.state;
         if from != state {
             inner.document.since = OffsetDateTime::now_utc();
+            inner.document.signals.unready_since = None;
             inner.is_asleep.send_replace(state == State::Asleep);
             inner.woken_at = match (from, state) {
                 (State::Asleep, State::Waiting | State::Starting) => Some(Instant::now()),
@@ -177,12 +216,18 @@ impl StatusRegistry {
             inner.document.ready = false;
             reason.clone_into(&mut inner.document.not_ready_reason);
         }
+        if is_fault {
+            inner.failed_at.get_or_insert_with(Instant::now);
+        }
         drop(inner);
-        if from == state && matches!(state, State::Bootstrapping | State::Waiting) {
-            // `/statusz` shows each step of a wait. The wait itself logs every ten seconds.
-            tracing::debug!(%state, reason, "reason");
+        // `/statusz` shows each step of a wait, and a long wait logs itself. Readiness has its own line.
+        let is_step = from == state && matches!(state, State::Bootstrapping | State::Waiting);
+        if is_fault {
+            tracing::warn!(%from, to = %state, "{reason}");
+        } else if is_step || reason == READY {
+            tracing::debug!(%from, to = %state, "{reason}");
         } else {
-            tracing::info!(%from, to = %state, reason, "state");
+            tracing::info!(%from, to = %state, "{reason}");
         }
     }
 
@@ -191,7 +236,8 @@ impl StatusRegistry {
         self.lock().document.last_observation = Some(seen.to_owned());
     }
 
-    /// Records the result of a readiness probe, and logs it if readiness has changed.
+    /// Records the result of a readiness probe, and logs it if readiness has changed. An unplanned loss
+    /// that lasts for 3 s is a warning.
     pub fn readiness(&self, result: ProbeOutcome) {
         let mut inner = self.lock();
         let ready = result.passed();
@@ -210,9 +256,25 @@ impl StatusRegistry {
         let changed = inner.document.ready != ready;
         inner.document.ready = ready;
         inner.document.not_ready_reason.clone_from(&reason);
-        drop(inner);
+        let (name, is_running) = (inner.document.component, inner.document.state == State::Running);
         if changed {
-            tracing::info!(ready, reason, "readiness");
+            let is_lost = !ready && is_running;
+            inner.document.signals.unready_since = is_lost.then(OffsetDateTime::now_utc);
+            let unready_at = std::mem::replace(&mut inner.unready_at, is_lost.then(Instant::now));
+            let ended = inner.failed_at.take_if(|_| ready).or(unready_at);
+            drop(inner);
+            match ended {
+                _ if !ready => tracing::info!(ready, "{name} is no longer ready: {reason}"),
+                Some(at) => tracing::info!(ready, "{name} is ready again after {}", seconds(at.elapsed())),
+                None => tracing::info!(ready, "{name} is ready"),
+            }
+        } else if let Some(at) = inner.unready_at.filter(|at| at.elapsed() >= UNREADY_GRACE)
+            && is_running
+            && !inner.document.signals.defragmenting
+            && inner.failed_at.replace(at).is_none()
+        {
+            drop(inner);
+            tracing::warn!("{name} has not been ready for {}: {reason}", seconds(at.elapsed()));
         }
     }
 
@@ -260,12 +322,12 @@ impl StatusRegistry {
         let Some(problem) = problem else { return drop(self.lock().document.rejected_files.remove(name)) };
         let previous = self.lock().document.rejected_files.insert(name.to_owned(), problem.to_owned());
         if previous.as_deref() != Some(problem) {
-            tracing::warn!(name, problem, "a credential file is not used");
+            tracing::warn!(name, error = problem, "a credential file is not used");
         }
     }
 
-    /// Sets or clears the problem that one check has found, and logs a new one. `check` is any name
-    /// that is unique in this process. The state and readiness do not change.
+    /// Sets or clears the problem that one check has found, and logs its start and end. `check` is any
+    /// name that is unique in this process. The state and readiness do not change.
     pub fn problem(&self, check: &str, problem: Option<Problem>) {
         self.report(check, problem, false);
     }
@@ -280,13 +342,35 @@ impl StatusRegistry {
     fn report(&self, check: &str, problem: Option<Problem>, is_retried: bool) {
         let mut inner = self.lock();
         let previous = inner.problems.remove(check);
-        let Some(problem) = problem else { return };
-        let failed_before = previous.as_ref().and_then(|previous| previous.failing_since);
-        let failing_since = is_retried.then(|| failed_before.unwrap_or_else(Instant::now));
-        inner.problems.insert(check.to_owned(), Reported { problem: problem.clone(), failing_since });
+        let failed_before = previous.as_ref().and_then(|it| it.failing_since);
+        let is_new =
+            |it: &&Problem| previous.as_ref().is_none_or(|previous| previous.problem.reason != it.reason);
+        let noticed = problem.as_ref().filter(is_new).filter(|it| it.effect != Effect::Progressing).cloned();
+        let warned = previous.filter(|it| it.has_warned).map(|it| it.problem);
+        let mut current = problem.map(|problem| Reported {
+            has_warned: warned.as_ref().is_some_and(|it| it.reason == problem.reason),
+            failing_since: is_retried.then(|| failed_before.unwrap_or_else(Instant::now)),
+            problem,
+        });
+        let ended = warned.filter(|_| current.as_ref().is_none_or(|it| !it.has_warned));
+        let begun = current.as_mut().filter(|it| !it.has_warned && it.is_alarming()).map(|it| {
+            it.has_warned = true;
+            it.problem.clone()
+        });
+        // Several checks can report one failed connection.
+        let is_only = |problem: &Problem| {
+            !inner.problems.values().any(|it| it.has_warned && it.problem.message == problem.message)
+        };
+        let (ended, begun) = (ended.filter(is_only), begun.filter(is_only));
+        inner.problems.extend(current.map(|it| (check.to_owned(), it)));
         drop(inner);
-        if problem.effect != Effect::Progressing && previous.is_none_or(|it| it.problem != problem) {
-            tracing::warn!(reason = %problem.reason, remedy = %problem.remedy, "{}", problem.message);
+        if let Some(Problem { reason, message, .. }) = ended {
+            tracing::info!(%reason, "a problem has ended: {message}");
+        }
+        if let Some(Problem { reason, message, remedy, .. }) = begun {
+            tracing::warn!(%reason, remedy, "{message}");
+        } else if let Some(Problem { reason, message, .. }) = noticed {
+            tracing::info!(%reason, "{message}");
         }
     }
 

@@ -122,6 +122,8 @@ struct Target<B: Backends> {
     backend: Rc<B::Backend>,
     connection: Option<B::Connection>,
     probe: Option<AbortHandle>,
+    /// Whether the backend served at its last probe.
+    serves: bool,
 }
 
 impl<B: Backends> Driver<B> {
@@ -212,7 +214,12 @@ impl<B: Backends> Driver<B> {
                 }
                 for (address, backend) in replicas {
                     let backend = Rc::new(backend);
-                    let new = || Target { backend: Rc::clone(&backend), connection: None, probe: None };
+                    let new = || Target {
+                        backend: Rc::clone(&backend),
+                        connection: None,
+                        probe: None,
+                        serves: false,
+                    };
                     let target = self.targets.entry(address).or_insert_with(new);
                     if target.backend != backend {
                         (target.backend, target.connection) = (backend, None);
@@ -223,7 +230,8 @@ impl<B: Backends> Driver<B> {
             }
             // Keep probing the known backends. A DNS outage must not remove any.
             Err(why) if self.lookup_error.as_ref() != Some(&why) => {
-                tracing::warn!(kind = self.kind, reason = why, "cannot resolve backends");
+                // A Service has no address during an install. If that harms the child, it loses its readiness.
+                tracing::info!(error = why, "cannot look up the {}s", self.kind);
                 self.lookup_error = Some(why);
             }
             Err(_as_before) => {}
@@ -231,17 +239,22 @@ impl<B: Backends> Driver<B> {
     }
 
     fn record_probe(&mut self, address: SocketAddr, state: &BackendState, connection: Option<B::Connection>) {
-        self.targets.entry(address).and_modify(|it| it.connection = connection);
-        if self.pool.record_probe(address, state.clone(), self.began.elapsed()) {
-            tracing::info!(kind = self.kind, backend = %address, ?state, "backend state changed");
+        let Some(target) = self.targets.get_mut(&address) else { return };
+        target.connection = connection;
+        if std::mem::replace(&mut target.serves, state.serves()) != target.serves {
+            tracing::info!("{} {address} {state}", self.kind);
         }
+        self.pool.record_probe(address, state.clone(), self.began.elapsed());
     }
 
     fn publish(&self, now: Duration, report: impl Fn(&str)) {
         let routing = self.pool.routing(now);
         for address in routing.lost.iter().filter(|it| self.pool.last_received.contains_key(it)) {
             if !self.routing.borrow().lost.contains(address) {
-                tracing::warn!(kind = self.kind, backend = %address, "closing connections to failed backend; others are serving");
+                tracing::warn!(
+                    "closing the connections to {} {address}, which has failed; others serve",
+                    self.kind
+                );
             }
         }
         self.routing.send_if_modified(|it| std::mem::replace(it, routing) != *it);

@@ -2,7 +2,6 @@
 //! (`docs/design/supervisors.md#proxy`). Times are measured from any fixed point. No I/O.
 
 use std::collections::BTreeMap;
-use std::mem::discriminant;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -183,13 +182,11 @@ impl Pool {
         }
     }
 
-    /// Records the result of a backend's open probe. Returns whether the kind of its state has changed.
-    pub(crate) fn record_probe(&mut self, address: SocketAddr, state: BackendState, now: Duration) -> bool {
-        let Some(backend) = self.known.get_mut(&address) else { return false };
+    /// Records the result of a backend's open probe.
+    pub(crate) fn record_probe(&mut self, address: SocketAddr, state: BackendState, now: Duration) {
+        let Some(backend) = self.known.get_mut(&address) else { return };
         (backend.is_probing, backend.ended_at) = (false, now);
-        let has_changed = backend.state.as_ref().map(discriminant) != Some(discriminant(&state));
         self.set_state(address, state, now);
-        has_changed
     }
 
     fn set_state(&mut self, address: SocketAddr, state: BackendState, now: Duration) {
@@ -300,11 +297,7 @@ impl Pool {
     pub(crate) fn summary(&self) -> String {
         let one = |(address, backend): (&SocketAddr, &Backend)| match &backend.state {
             None => format!("{address} was not probed yet"),
-            Some(BackendState::Serving) => format!("{address} is serving"),
-            Some(BackendState::Slow) => format!("{address} is serving slowly"),
-            Some(BackendState::Leader) => format!("{address} is the leader"),
-            Some(BackendState::NotServing(why)) => format!("{address} is not serving: {why}"),
-            Some(BackendState::Unresponsive(why)) => format!("{address} is unresponsive: {why}"),
+            Some(state) => format!("{address} {state}"),
         };
         self.known.iter().map(one).collect::<Vec<_>>().join("; ")
     }

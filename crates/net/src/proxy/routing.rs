@@ -1,5 +1,6 @@
 //! The inputs and the result of a proxy's decision. No I/O.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -21,6 +22,19 @@ pub enum BackendState {
 impl BackendState {
     pub(crate) fn serves(&self) -> bool {
         matches!(self, Self::Serving | Self::Slow | Self::Leader)
+    }
+}
+
+/// Completes a sentence that begins with the backend's address.
+impl fmt::Display for BackendState {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Serving => formatter.write_str("is serving"),
+            Self::Slow => formatter.write_str("is serving slowly"),
+            Self::Leader => formatter.write_str("is the leader"),
+            Self::NotServing(why) => write!(formatter, "is not serving: {why}"),
+            Self::Unresponsive(why) => write!(formatter, "is unresponsive: {why}"),
+        }
     }
 }
 

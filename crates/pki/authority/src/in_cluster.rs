@@ -53,7 +53,7 @@ use self::secret_store::{OpenedSecrets, SecretStore};
 use self::startup::{AuthenticationWorks, KeysOpened, ServiceRead, StatusProgress};
 use crate::authn::ServiceAccountCallers;
 use crate::backup::{Bundler, RecordLocation};
-use crate::listener::{CHECK_INTERVAL, ServeError, serving_reason, sign};
+use crate::listener::{CHECK_INTERVAL, ServeError, sign};
 use crate::rotation::Rotations;
 use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
 use crate::settings::{ReleaseSettings, ServerSettings};
@@ -146,8 +146,7 @@ pub(crate) async fn serve_release(
         keys: Rc::clone(&keys),
         backed_up: !bundler.recipients.is_empty(),
     };
-    let rotations =
-        Rotations::new(Rc::clone(&keys), backend, rotation, registry.clone(), serving_reason(listen_address));
+    let rotations = Rotations::new(Rc::clone(&keys), backend, rotation, registry.clone());
     release.published.replace(rotations.published());
 
     let service = SigningService::new(Rc::clone(&callers), Rc::clone(&signer), OffsetDateTime::now_utc)
@@ -411,7 +410,8 @@ impl Release {
         self.reports.optional(LOAD_BALANCER_TASK, Ok(()));
         let has_changed = self.addresses.set_load_balancer(names.clone());
         if has_changed {
-            tracing::info!(addresses = ?names, "API server load balancer changed");
+            let addresses = names.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            tracing::info!(addresses, "API server load balancer changed");
             signer.set_discovered_names(names);
             self.kubeconfig_due.notify_one();
         }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use net::health::{HealthClientError, State, StatusRegistry};
+use net::health::{HealthClientError, READY, State, StatusRegistry};
 use net::http::Limits;
 use net::management_api::ManagementError;
 use time::OffsetDateTime;
@@ -48,11 +48,6 @@ pub enum ServeError {
     },
 }
 
-/// The status reason of a healthy replica.
-pub(crate) fn serving_reason(address: SocketAddr) -> String {
-    format!("serving on https://{address}")
-}
-
 /// Serves the API until `stop` is canceled, and renews the serving certificate.
 pub(crate) async fn sign<I: Authenticator + 'static>(
     listener: TcpListener,
@@ -64,7 +59,8 @@ pub(crate) async fn sign<I: Authenticator + 'static>(
 ) {
     let handler = move |request| service.clone().handle(request);
     let serving = net::http::serve(listener, Some(cert.source()), Limits::default(), handler, stop);
-    registry.enter(State::Running, &serving_reason(address));
+    tracing::info!("serving on https://{address}");
+    registry.enter(State::Running, READY);
     let renewing = async {
         loop {
             cert.renew_if_due(OffsetDateTime::now_utc());

@@ -14,7 +14,7 @@ use crate::backup::{Bundler, RecordLocation};
 use crate::directory_store::publish_bundles;
 use crate::in_cluster::serve_release;
 use crate::keys::{AuthorityKeys, Origin};
-use crate::listener::{CHECK_INTERVAL, ServeError, serving_reason, sign};
+use crate::listener::{CHECK_INTERVAL, ServeError, sign};
 use crate::rotation::{LocalBackend, Rotations};
 use crate::service::SigningService;
 use crate::serving_certificate::ServingCertificate;
@@ -98,9 +98,7 @@ async fn serve_directories(
         instances.clone(),
         kubeconfig.clone(),
     )?;
-    let idle_reason = serving_reason(settings.listen_address);
-    let rotations =
-        Rotations::new(Rc::clone(&keys), backend, settings.rotation, registry.clone(), idle_reason);
+    let rotations = Rotations::new(Rc::clone(&keys), backend, settings.rotation, registry.clone());
     let service = SigningService::new(callers, ca, OffsetDateTime::now_utc).with_bundler(bundler);
     let serving = sign(listener, service, cert, settings.listen_address, registry.clone(), stop);
     let publishing = async {

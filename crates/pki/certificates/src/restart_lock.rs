@@ -56,7 +56,7 @@ pub async fn acquire_restart_lock<T: RestartLock>(lock: &mut T, progress: &dyn P
     let mut condition = LockAcquired { lock };
     let pace =
         Pace { first: Duration::from_millis(200), longest: Duration::from_millis(500), ..Pace::default() };
-    let waiting = wait_for(&mut condition, pace, progress);
+    let waiting = wait_for(&mut condition, pace.during_rollout(), progress);
     let Some(timeout) = timeout else { return Some(waiting.await) };
     match tokio::time::timeout(timeout, waiting).await {
         Ok(guard) => Some(guard),

@@ -9,7 +9,7 @@ use time::format_description::well_known::Rfc3339;
 use crate::sample::Sample;
 
 /// The supervisor logs this once the restored data is installed.
-pub(super) const ETCD_STARTS: &str = "starting etcd step=";
+pub(super) const ETCD_STARTS: &str = "startup: starting etcd ";
 
 /// Seconds by the name of the step, in the order of a restore.
 #[derive(Debug, Default)]

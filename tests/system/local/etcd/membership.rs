@@ -75,7 +75,7 @@ async fn learner_is_not_killed_when_its_transfer_exceeds_the_startup_timeout() {
     cluster.lose_volume(1);
     cluster.start(1);
     println!("three voters again after {:?}", cluster.until_healthy(SOON).await);
-    let starts = cluster.supervisor(1).log().matches("starting etcd step=StartJoining").count();
+    let starts = cluster.supervisor(1).log().matches("starting etcd as a learner").count();
     assert_eq!(starts, 1);
 }
 
@@ -309,7 +309,7 @@ async fn frozen_majority_is_not_killed_and_shutdown_waits_for_a_frozen_peer() {
             all.iter().any(|it| it.name == "etcd-0" && !it.ready)
         })
         .await;
-    let times_ready = |cluster: &Cluster| cluster.supervisor(0).log().matches("readiness ready=true").count();
+    let times_ready = |cluster: &Cluster| cluster.supervisor(0).log().matches(" ready=true").count();
     let before = times_ready(&cluster);
     cluster.supervisor(1).signal(Signal::SIGTERM);
     cluster

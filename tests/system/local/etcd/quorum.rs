@@ -112,7 +112,7 @@ async fn no_child_is_started_without_a_quorum(plane: &LocalPlane) {
     let waits = |now: &Instance| {
         now.name == server.name
             && now.state == RowState::Waiting
-            && now.reason.starts_with("a linearizable read from etcd at ")
+            && now.reason.starts_with("waiting for a linearizable read from etcd at ")
             && now.last_observation.is_some()
     };
     let what = "the API server waits for a linearizable read";

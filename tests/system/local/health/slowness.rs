@@ -201,8 +201,5 @@ fn log(plane: &LocalPlane, instance: &Instance) -> String {
 /// Returns the log lines in which a proxy has closed the connections to a backend.
 fn closures(plane: &LocalPlane, instances: &[Instance]) -> Vec<String> {
     let logs: String = instances.iter().map(|it| log(plane, it)).chain([plane.output()]).collect();
-    logs.lines()
-        .filter(|line| line.contains("closing connections to failed backend"))
-        .map(str::to_owned)
-        .collect()
+    logs.lines().filter(|line| line.contains("closing the connections to")).map(str::to_owned).collect()
 }

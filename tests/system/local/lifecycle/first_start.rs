@@ -44,7 +44,7 @@ async fn one_api_server_initializes_an_empty_etcd_and_later_starts_are_parallel(
     plane.until_ready(Duration::from_secs(120)).await;
     for name in &names {
         let log = log_of(&plane, name);
-        let again = log.rsplit("state from=Bootstrapping").next().unwrap();
+        let again = log.rsplit(" from=Bootstrapping").next().unwrap();
         assert!(!again.contains("first_start"), "a restart must not wait for a first start: {again}");
     }
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use base_telemetry::error_chain;
-use base_wait::{Backoff, Pace, Progress};
+use base_wait::{Backoff, Pace, Progress, WaitLog};
 use etcd_api::{LockAttempt, MemberClient, RejoinLock};
 use etcd_planner::{
     Data, Identity, Observation, PeerVolume, QuarantineReason, Record, RecordEntry, Step, needs_disk_space,
@@ -12,7 +12,6 @@ use etcd_planner::{
 };
 use net::health::{Problem, Reason};
 use supervisor_runtime::lifecycle::PrepareError;
-use tokio::time::Instant;
 
 use super::command_line::Start;
 use super::downgrade;
@@ -28,7 +27,6 @@ use crate::volume::{ABANDONED, VolumeFiles};
 /// record only to detect that it was deleted or that a recovery abandoned the cluster. A serving
 /// peer reveals that too, so the member does not wait long.
 const RECORD_TIMEOUT_WITH_DATA: Duration = Duration::from_secs(1);
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The result of one iteration.
 enum Outcome {
@@ -93,7 +91,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     match Box::pin(recovery::advance(member, recovery)).await? {
         Advance::Idle => {}
         Advance::Completed(step) => {
-            tracing::warn!(?step, "completed recovery step");
+            tracing::info!(?step, "completed recovery step");
             return Ok(Outcome::Progress);
         }
         Advance::Wait(detail) => {
@@ -160,7 +158,12 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
             member.volume.blocking(VolumeFiles::remove_identity).await?;
         }
         tokio::time::sleep(start.delay(&member.name)).await;
-        tracing::info!(?step, "starting etcd");
+        let how = match step {
+            Step::StartNew => "as a member of a new cluster",
+            Step::StartJoining(_) => "as a learner without data",
+            _ => "with its data",
+        };
+        tracing::info!("starting etcd {how}");
         return Ok(Outcome::Start(start));
     }
     Box::pin(execute(member, step, &observation)).await
@@ -192,7 +195,11 @@ async fn refresh_members(member: &Member) -> Result<Option<Outcome>, StepError> 
     };
     let waiting_for = format!("the replica count of {}", desired.source());
     if has_data && let Some(known) = volume.blocking(VolumeFiles::members).await? {
-        tracing::info!(source = desired.source(), detail, "starting with the last known member list");
+        tracing::info!(
+            source = desired.source(),
+            reason = detail,
+            "starting with the last known member list"
+        );
         desired.replace(known);
         return Ok(None);
     }
@@ -275,12 +282,15 @@ async fn execute(member: &Member, step: Step, observation: &Observation) -> Resu
         }
         Step::TakeRejoinLock => Box::pin(acquire_rejoin_lock(member)).await?,
         Step::ReleaseRejoinLock => release_rejoin_lock(member).await?,
-        Step::RemoveSelf(id) => serving_client(member).await?.remove(id).await?,
+        Step::RemoveSelf(id) => {
+            serving_client(member).await?.remove(id).await?;
+            tracing::warn!(member = %id, "removed this member from the cluster, so that it can rejoin with new data");
+        }
         Step::AddSelfAsLearner => add_as_learner(member).await?,
         // `iterate` handles these.
         Step::QueryPeers | Step::StartNew | Step::StartExisting | Step::StartJoining(_) => {}
     }
-    tracing::info!(?step, "completed startup step");
+    tracing::debug!(?step, "completed startup step");
     Ok(Outcome::Progress)
 }
 
@@ -306,11 +316,12 @@ async fn quarantine(member: &Member, reason: QuarantineReason) -> Result<(), Ste
         QuarantineReason::Abandoned => ABANDONED,
     };
     let directory = member.volume.blocking(move |volume| volume.quarantine(label, unix_time())).await?;
-    tracing::warn!(
-        reason = label,
-        directory = %directory.display(),
-        "quarantined the data directory; this member will rejoin the cluster"
-    );
+    let directory = directory.display();
+    if reason == QuarantineReason::Abandoned {
+        tracing::info!(%directory, "quarantined the data of the old cluster; this member will join the new one");
+    } else {
+        tracing::warn!(reason = label, %directory, "quarantined the data directory; this member will rejoin the cluster");
+    }
     member.save_crashes(member.crashes().after_quarantine(reason == QuarantineReason::Corrupt)).await;
     Ok(())
 }
@@ -353,29 +364,18 @@ async fn serving_client(member: &Member) -> Result<MemberClient, StepError> {
 struct Waiter<'a> {
     progress: &'a dyn Progress,
     backoff: Backoff,
-    started: Instant,
-    next_log: Instant,
+    log: WaitLog,
     reported: Option<(String, String)>,
 }
 
 impl<'a> Waiter<'a> {
     fn new(progress: &'a dyn Progress) -> Self {
-        let now = Instant::now();
         // Poll eagerly: bootstrapping needs all members, and the whole control plane waits for it.
-        Self {
-            progress,
-            backoff: Pace::EAGER.backoff(),
-            started: now,
-            next_log: now + LOG_INTERVAL,
-            reported: None,
-        }
+        Self { progress, backoff: Pace::EAGER.backoff(), log: WaitLog::begin(Pace::EAGER), reported: None }
     }
 
     async fn wait(&mut self, waiting_for: String, detail: String) {
-        if Instant::now() >= self.next_log {
-            tracing::info!(waiting_for, detail, waited = ?self.started.elapsed(), "still waiting");
-            self.next_log = Instant::now() + LOG_INTERVAL;
-        }
+        self.log.not_yet(&waiting_for, &detail);
         let reason = (waiting_for, detail);
         if self.reported.as_ref() != Some(&reason) {
             self.progress.waiting(&reason.0, Some(&reason.1));

@@ -46,7 +46,7 @@ pub(super) async fn build(
         highest_revision: own.max(recorded.unwrap_or(0)).max(request.highest_revision),
         bump_revision: request.bump_revision,
     };
-    tracing::warn!(database = %database.display(), revision, "restoring into a new cluster");
+    tracing::info!(database = %database.display(), revision, "restoring into a new cluster");
     let builder = Box::pin(Builder::start(member, recovery, input)).await?;
     if request.staged {
         check_still_staged(&member.volume, &database)?;

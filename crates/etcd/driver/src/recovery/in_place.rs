@@ -286,7 +286,7 @@ impl Session<'_> {
         {
             return Err(SessionError::Changed);
         }
-        tracing::warn!(revision = checkpoint.first_revision, "a restore in place has replaced the cluster");
+        tracing::info!(revision = checkpoint.first_revision, "a restore in place has replaced the cluster");
         self.running_child().inspect(|child| child.abandon());
         Ok(())
     }

@@ -36,8 +36,9 @@ pub(super) async fn handle_request(member: &Member, etcdutl: &Etcdutl) -> Result
         (true, false) => Stage::Planned,
         (true, true) => Stage::InProgress,
     };
-    tracing::warn!(?stage, request = ?request.options, rejections = describe(&rejections), "recovery requested");
+    tracing::info!(?stage, rejections = describe(&rejections), "recovery requested");
     if stage == Stage::InProgress {
+        tracing::warn!(plan = text, "a recovery begins");
         let previous = match view.record {
             RecordState::Present { recovery } => recovery,
             RecordState::Absent | RecordState::Unreadable(_) => None,

@@ -72,7 +72,7 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
         }
         RecoveryStep::QuarantineData => {
             let directory = volume.blocking(|volume| volume.quarantine(RECOVERED, unix_time())).await?;
-            tracing::warn!(directory = %directory.display(), "quarantined the data of the old cluster");
+            tracing::info!(directory = %directory.display(), "quarantined the data of the old cluster");
         }
         RecoveryStep::InstallData => {
             volume.blocking(VolumeFiles::install_built).await?;

@@ -51,7 +51,7 @@ impl Obstacle {
                 format!("see `kubectl -n {namespace} describe pod {job}`; {undo}; {no_room}")
             }
             Self::AuthorityNotReady => {
-                "see the rows of the certificate authority in `pilothouse status`".to_owned()
+                format!("`pilothouse logs certificate-authority` has the cause; {undo}")
             }
         };
         Some(Problem::new(Reason::InstanceNotReady, self.status(), remedy))

@@ -106,7 +106,7 @@ fn quarantined_at(entry: &Path) -> Option<i64> {
 }
 
 fn remove(entry: &Path) -> Result<(), VolumeError> {
-    tracing::warn!(directory = %entry.display(), "deleting quarantined data");
+    tracing::info!(directory = %entry.display(), "deleting quarantined data");
     remove_directory(entry)
 }
 

@@ -68,8 +68,9 @@ impl Reads {
         let patience = self.patience(disk);
         match self.open {
             Some((Probe::QuorumRead, sent)) if now >= sent + patience => {
-                self.quorum =
-                    Some(Err(format!("it did not serve a linearizable read within {patience:.1?}")));
+                self.quorum = Some(Err(format!(
+                    "it did not serve a linearizable read within {patience:.1?}, which needs a quorum"
+                )));
             }
             Some((Probe::LocalRead, sent)) if now >= sent + LATE_AFTER => self.local = None,
             _ if self.why_unready().is_none() => self.last_served = Some(now),

@@ -263,7 +263,7 @@ impl ApiServerHealth {
         let leaves = match doubt {
             _ if !self.has_replacement => None,
             _ if self.storage.is_failing() => Some(format!("the API server {CANNOT_READ}")),
-            Some(time) if time >= POLL_WAIT => Some("slow or failing; another replica serves".into()),
+            Some(time) if time >= POLL_WAIT => Some("it is slow or failing; another replica serves".into()),
             _ => None,
         };
         let serving = if failure.is_some() { Serving::No } else { self.serving(now) };
@@ -291,7 +291,7 @@ impl ApiServerHealth {
             Checks::NotProbed => Some("not probed yet".to_owned()),
             Checks::Fail(response) => Some(response.to_string()),
             Checks::EtcdFails { response, is_confirmed: true } if self.has_lost_etcd(now) => {
-                Some(response.to_string())
+                Some(format!("it cannot read from etcd ({response})"))
             }
             Checks::Pass | Checks::EtcdFails { .. } => self.livez_failure.clone(),
         }

@@ -82,7 +82,8 @@ impl<S: Surroundings> Probes<S> {
 
     fn observe(&self, seen: Observation) -> Decision {
         let decision = self.health.borrow_mut().observe(seen, self.began.elapsed());
-        self.registry.signal(|it| it.serving = Some(decision.serving));
+        let is_frozen = decision.serving == Serving::No && decision.fault == Some(Fault::Unresponsive);
+        self.registry.signal(|it| (it.serving, it.unresponsive) = (Some(decision.serving), is_frozen));
         self.registry.problem(CHECK, decision.fault.map(|it| self.problem(it)));
         if decision.restart {
             self.surroundings.restart(&format!("the API server {CANNOT_READ}"));
@@ -133,7 +134,11 @@ impl<S: Surroundings> Probes<S> {
             Fault::Unresponsive => Problem::new(
                 Reason::InstanceNotReady,
                 "the API server has not responded for several seconds",
-                "if this lasts, its supervisor restarts it",
+                format!(
+                    "its supervisor restarts it within a minute, unless it is short of CPU time; follow that \
+                     with `pilothouse logs {}`",
+                    self.registry.document().name
+                ),
             ),
         }
     }
@@ -141,7 +146,7 @@ impl<S: Surroundings> Probes<S> {
 
 impl<S> Drop for Probes<S> {
     fn drop(&mut self) {
-        self.registry.signal(|it| it.serving = None);
+        self.registry.signal(|it| (it.serving, it.unresponsive) = (None, false));
         self.registry.problem(CHECK, None);
     }
 }

@@ -115,7 +115,7 @@ impl Upgrades {
         let record = match record {
             Ok(record) => record,
             Err(why) if known => {
-                tracing::info!(why, "starting a version that was allowed before");
+                tracing::info!(reason = why, "starting a version that was allowed before");
                 return CheckResult::Met(());
             }
             Err(why) => return CheckResult::NotYet(why),

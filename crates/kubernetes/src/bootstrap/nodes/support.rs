@@ -283,7 +283,7 @@ impl NodeSupport {
         }
         match webhooks {
             Ok(problem) => self.registry.problem(tunnel_webhooks::CHECK, problem),
-            Err(why) => tracing::warn!("{}", error_chain(&why)),
+            Err(why) => tracing::warn!(error = error_chain(&why), "cannot check the webhooks"),
         }
         let is_ready = result.as_ref().is_ok_and(|unready| *unready == Unready::default());
         state.addons_due = Some(Instant::now() + if is_ready { READY_INTERVAL } else { UNREADY_INTERVAL });

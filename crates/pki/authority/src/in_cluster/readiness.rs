@@ -39,15 +39,7 @@ impl Reports {
 
     fn record(&self, task: &str, required: bool, outcome: Result<(), TaskError>) {
         let error = outcome.err().map(|error| error.to_string());
-        let before =
-            self.last.borrow_mut().insert(task.to_owned(), Report { required, error: error.clone() });
-        let before = before.and_then(|report| report.error);
-        if before == error {
-            return;
-        }
-        if error.is_none() {
-            tracing::info!(task, "task recovered");
-        }
+        self.last.borrow_mut().insert(task.to_owned(), Report { required, error: error.clone() });
         let remedy = "check the management cluster's API, and the permissions and quotas in the namespace";
         let problem =
             error.map(|error| Problem::new(Reason::StateNotStored, format!("{task}: {error}"), remedy));

@@ -210,7 +210,7 @@ impl Release {
             let (generation, stage) = (position.generation, position.stage);
             // Do not log updates of the elapsed time.
             if known.is_none_or(|known| (known.generation, known.stage) != (generation, stage)) {
-                tracing::info!(key_set = %id, generation, ?stage, "another replica advanced the rotation");
+                tracing::info!(key_set = %id, generation, "another replica advanced the rotation");
             }
             match keys.adopt(id, stored) {
                 Ok(()) => drop(contents.borrow_mut().insert(id, data.clone())),

@@ -133,9 +133,6 @@ impl Progress for StatusProgress<'_> {
             Some(seen) => format!("{awaits}: {seen}"),
             None => awaits.to_owned(),
         };
-        self.registry.enter(State::Waiting, &reason);
-        if let Some(seen) = last_seen {
-            self.registry.observed(seen);
-        }
+        self.registry.waiting(State::Waiting, &reason, last_seen);
     }
 }

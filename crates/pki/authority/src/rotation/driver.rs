@@ -12,7 +12,7 @@ use base_fs::FileError;
 use base_names::timings::REQUEST_TIMEOUT;
 use base_telemetry::error_chain;
 use net::health::{
-    CertificateStatus, Problem, Reason, ReloadBehavior, RotationStatus, State, StatusRegistry,
+    CertificateStatus, Problem, READY, Reason, ReloadBehavior, RotationStatus, State, StatusRegistry,
 };
 use net::management_api::ManagementError;
 use pki_certificates::{
@@ -139,8 +139,6 @@ pub(crate) struct Rotations<P> {
     backend: P,
     settings: RotationSettings,
     registry: StatusRegistry,
-    /// The status reason while no rotation is in progress.
-    idle_reason: String,
     last_logged: RefCell<BTreeMap<RotationTarget, String>>,
     started: Instant,
     timers: RefCell<StageTimers>,
@@ -156,7 +154,6 @@ impl<P: RotationBackend> Rotations<P> {
         backend: P,
         settings: RotationSettings,
         registry: StatusRegistry,
-        idle_reason: String,
     ) -> Self {
         keys.raise_admin_kubeconfig(settings.desired.admin_kubeconfig);
         Self {
@@ -164,7 +161,6 @@ impl<P: RotationBackend> Rotations<P> {
             backend,
             settings,
             registry,
-            idle_reason,
             last_logged: RefCell::default(),
             started: Instant::now(),
             timers: RefCell::default(),
@@ -522,8 +518,7 @@ impl<P: RotationBackend> Rotations<P> {
             .collect();
         let rotations = last_logged.iter().filter(|(target, _)| in_progress.contains(&target.key_set()));
         let rotations = rotations.map(|(_, line)| line.as_str());
-        let reason =
-            std::iter::once(self.idle_reason.as_str()).chain(rotations).collect::<Vec<_>>().join("; ");
+        let reason = std::iter::once(READY).chain(rotations).collect::<Vec<_>>().join("; ");
         // Do not overwrite the reason of a replica that is shutting down.
         if self.registry.document().state == State::Running {
             self.registry.reason(&reason);

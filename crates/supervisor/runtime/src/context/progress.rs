@@ -11,9 +11,6 @@ pub(crate) struct StatusProgress<'a> {
 
 impl Progress for StatusProgress<'_> {
     fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
-        self.registry.enter(self.state, awaits);
-        if let Some(seen) = last_seen {
-            self.registry.observed(seen);
-        }
+        self.registry.waiting(self.state, awaits, last_seen);
     }
 }

@@ -74,6 +74,10 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
         self.component.shutdown_is_futile().await
     }
 
+    fn is_kill_planned(&self) -> bool {
+        self.component.is_kill_planned()
+    }
+
     async fn until_sleep(&self) -> String {
         self.component.until_sleep().await
     }

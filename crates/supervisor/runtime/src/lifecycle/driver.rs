@@ -119,7 +119,7 @@ struct Reporter<'a> {
 }
 
 impl Reporter<'_> {
-    fn enter(&self, state: State, reason: &str) {
+    fn enter(&self, state: State, reason: &str, is_fault: bool) {
         self.state.set(state);
         if state == State::Running {
             self.registry.detail(LAST_CRASH_DETAIL, "");
@@ -131,14 +131,23 @@ impl Reporter<'_> {
             self.registry
                 .detail(LAST_RESTART_DETAIL, &describe_restart(time::OffsetDateTime::now_utc(), why));
         }
-        self.registry.enter(state, reason);
+        if is_fault {
+            self.registry.enter_after_fault(state, reason);
+        } else {
+            self.registry.enter(state, reason);
+        }
+    }
+
+    fn crashed(&self, description: &str) {
+        self.registry.detail(LAST_CRASH_DETAIL, description);
+        self.registry.signal(|it| it.crashed = true);
     }
 }
 
 impl Progress for Reporter<'_> {
     fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
         match self.state.get() {
-            State::Waiting => self.registry.enter(State::Waiting, awaits),
+            State::Waiting => self.registry.waiting(State::Waiting, awaits, None),
             state => self.registry.enter(state, &format!("delaying SIGTERM, waiting for {awaits}")),
         }
         if let Some(seen) = last_seen {
@@ -164,6 +173,8 @@ struct Driver<'a, S> {
     /// Whether the child was sent a signal since its spawn or thaw. If not, its exit is reported as
     /// a crash.
     signaled: bool,
+    /// Whether a crash, a failed spawn or a kill causes the next state.
+    is_fault: bool,
     /// The cgroup's out-of-memory kills that the child has survived, and when they were counted. `None`
     /// if they are unknown, or after the supervisor's own SIGKILL.
     survived_kills: Option<(u64, Instant)>,
@@ -201,6 +212,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             stderr: None,
             starting_since: None,
             signaled: false,
+            is_fault: false,
             survived_kills: None,
             probing: OptionalFuture::default(),
             was_busy: false,
@@ -228,7 +240,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             }
             // Report readiness after the actions, because a state change clears it.
             if let Some(ready) = ready.take() {
-                let ready = self.explain_long_start(ready);
+                let ready = self.explain_start(ready);
                 self.report_readiness(ready);
             }
             let observation = self.next(signals, stop_seen, &mut restarts).await;
@@ -314,6 +326,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
 
     /// Returns the report if one of the actions is [`Action::Exit`].
     fn execute(&mut self, actions: Vec<Action>) -> Option<ExitReport> {
+        self.is_fault |= actions.contains(&Action::SendKill)
+            && !(self.machine.is_kill_planned() || self.supervised.is_kill_planned());
         let mut queue = std::collections::VecDeque::from(actions);
         while let Some(action) = queue.pop_front() {
             match action {
@@ -323,6 +337,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                     // The machine gets the result at once, so no other event arrives while it is
                     // `Spawning`.
                     let outcome = self.spawn();
+                    self.is_fault = outcome != Observation::Spawned;
                     queue.extend(self.observe(outcome));
                 }
                 Action::BeginDelay => self.delaying.begin(self.supervised.delay_shutdown(self.reporter)),
@@ -339,6 +354,9 @@ impl<'a, S: Supervised> Driver<'a, S> {
                     self.draining.cancel();
                     self.survived_kills = None;
                     self.send(Signal::SIGKILL);
+                    if let Some(why) = self.machine.hang() {
+                        self.reporter.crashed(&format!("it hung, and was killed: {why}"));
+                    }
                 }
                 Action::Freeze => self.send(Signal::SIGSTOP),
                 Action::Thaw => {
@@ -355,7 +373,9 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 }
                 Action::FailLiveness(after) => self.fail_liveness(after),
                 Action::RestoreLiveness => self.reporter.registry.liveness(ProbeOutcome::Passed),
-                Action::EnterState(state, reason) => self.reporter.enter(state, &reason),
+                Action::EnterState(state, reason) => {
+                    self.reporter.enter(state, &reason, std::mem::take(&mut self.is_fault));
+                }
                 Action::Exit { code, reason } => {
                     let (restarts, last_exit) = (self.restarts, self.last_exit);
                     return Some(ExitReport { code, reason, restarts, last_exit });
@@ -429,8 +449,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
             self.supervised.record_exit(&format!("stopped by the supervisor, {description}"));
         } else {
             self.supervised.record_exit(&description);
-            self.reporter.registry.detail(LAST_CRASH_DETAIL, &description);
-            self.reporter.registry.signal(|it| it.crashed = true);
+            self.reporter.crashed(&description);
+            self.is_fault = true;
         }
         self.machine.explain_exit(error);
         if was_delayed && self.supervised.restart_after_crash(exit) {
@@ -455,13 +475,17 @@ impl<'a, S: Supervised> Driver<'a, S> {
         Some(kill)
     }
 
-    /// Adds the last logged error if the child does not get ready. A failed check has only a name.
-    fn explain_long_start(&mut self, ready: ProbeOutcome) -> ProbeOutcome {
+    /// Says that a failed probe belongs to a start. Adds the last logged error if the child does not get
+    /// ready, because a failed check has only a name.
+    fn explain_start(&mut self, ready: ProbeOutcome) -> ProbeOutcome {
         self.starting_since.take_if(|_| ready.passed());
         let stderr = self.starting_since.filter(|it| it.elapsed() >= LONG_START).and(self.stderr.as_ref());
         match (ready, stderr.and_then(|(_, error)| error.lock().ok()?.message())) {
             (ProbeOutcome::Failed(why), Some(error)) => {
                 ProbeOutcome::Failed(format!("{why}; its last error: {error}"))
+            }
+            (ProbeOutcome::Failed(why), None) if self.starting_since.is_some() => {
+                ProbeOutcome::Failed(format!("waiting for its first successful probe ({why})"))
             }
             (ready, _) => ready,
         }

@@ -65,8 +65,16 @@ impl LastError {
 
 /// Returns `None` for a line that is not an error.
 fn severity(line: &str) -> Option<Severity> {
-    const FATAL: [&str; 5] =
-        ["panic: ", "fatal error: ", "Error: ", r#"{"level":"fatal""#, r#"{"level":"panic""#];
+    const FATAL: [&str; 8] = [
+        "panic: ",
+        "fatal error: ",
+        "SIGSEGV: ",
+        "SIGABRT: ",
+        "SIGQUIT: ",
+        "Error: ",
+        r#"{"level":"fatal""#,
+        r#"{"level":"panic""#,
+    ];
     if FATAL.iter().any(|prefix| line.starts_with(prefix)) {
         return Some(Severity::Fatal);
     }
@@ -131,6 +139,10 @@ mod tests {
     fn the_error_is_found_in_each_log_format() {
         let stack = "main.main()\n\t/src/main.go:3\n".repeat(100);
         for (output, expected) in [
+            (
+                format!("SIGSEGV: segmentation violation\n{stack}gs     0x0\n"),
+                "SIGSEGV: segmentation violation",
+            ),
             (
                 format!(
                     "{INFO}E1122 19:30:11.1   19 run.go:72] \"command failed\" err=\"no file \\\"a\\\"\"\n{stack}"

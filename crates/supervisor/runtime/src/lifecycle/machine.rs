@@ -21,7 +21,8 @@ mod tests;
 use std::time::Duration;
 
 use base_process::ChildExit;
-use net::health::{ProbeOutcome, State};
+use base_telemetry::seconds;
+use net::health::{ProbeOutcome, READY, State};
 
 use self::crashes::Crashes;
 use crate::lifecycle::exit::{EXIT_CODE_CONFIG, describe, exit_code};
@@ -318,6 +319,16 @@ impl Machine {
         )
     }
 
+    /// Returns why the child is being killed as hung, if it is.
+    pub(crate) fn hang(&self) -> Option<&str> {
+        if let Some(Replacement::Hung(why)) = &self.replacement { Some(why) } else { None }
+    }
+
+    /// Returns whether SIGKILL is the normal way to end this child, because it sleeps or is frozen.
+    pub(crate) fn is_kill_planned(&self) -> bool {
+        self.discarded || matches!(self.replacement, Some(Replacement::Wake(_)))
+    }
+
     /// Returns whether [`Observation::SleepRequested`] would take effect.
     pub(crate) fn may_sleep(&self) -> bool {
         !self.stop_requested
@@ -416,7 +427,7 @@ impl Machine {
             return self.act(Action::BeginDelay);
         }
         self.phase = Phase::Starting { spawned: now, last_alive: now };
-        self.enter(State::Starting, "started; waiting for the readiness probe to pass");
+        self.enter(State::Starting, "started the child; waiting for its readiness probe to pass");
         if self.stop_requested {
             self.enter(State::Draining, "stop requested while the child was being spawned");
             self.delay_shutdown(now);
@@ -432,7 +443,7 @@ impl Machine {
         } else if failure.permanent {
             self.exit(failure.code, failure.reason);
         } else if let Some(pause) = self.crashes.count(now, None, &self.timings) {
-            self.enter(State::Restarting, format!("{}; retrying in {pause:?}", failure.reason));
+            self.enter(State::Restarting, format!("{}; retrying in {}", failure.reason, seconds(pause)));
             self.phase = Phase::BackingOff { until: now + pause };
         } else {
             self.exit(failure.code, self.crashes.describe(&failure.reason, &self.timings));
@@ -449,12 +460,12 @@ impl Machine {
                     let failing =
                         (!health.alive.passed()).then_some(Failing { since: now, times: 1, busy: 0 });
                     self.phase = Phase::Running { spawned: *spawned, failing };
-                    self.enter(State::Running, "ready");
+                    self.enter(State::Running, READY);
                 }
             }
             Phase::Thawing { spawned, .. } if health.ready.passed() => {
                 self.phase = Phase::Running { spawned: *spawned, failing: None };
-                self.enter(State::Running, "ready");
+                self.enter(State::Running, READY);
             }
             // A stop proceeds at the end of its delay, whatever the child's health.
             Phase::Delaying { .. } if self.stop_requested => {}
@@ -689,7 +700,7 @@ impl Machine {
 
     fn after_crash(&mut self, now: Duration, spawned: Duration, exit: ChildExit, what: &str) -> Then {
         if let Some(pause) = self.crashes.count(now, Some(now.saturating_sub(spawned)), &self.timings) {
-            self.enter(State::Restarting, format!("{what}; restarting in {pause:?}"));
+            self.enter(State::Restarting, format!("{what}; restarting in {}", seconds(pause)));
             Then::Start { not_before: now + pause }
         } else {
             let reason = self.crashes.describe(what, &self.timings);

@@ -105,6 +105,11 @@ pub trait Supervised {
         std::future::pending()
     }
 
+    /// Returns whether SIGKILL would now be part of a planned change, so that it is no warning.
+    fn is_kill_planned(&self) -> bool {
+        false
+    }
+
     /// Resolves with a reason once the child is not needed. The driver then signals the child before any
     /// other task runs.
     fn until_sleep(&self) -> impl Future<Output = String> {

@@ -165,7 +165,7 @@ impl Process {
         tokio::select! {
             obtained = obtain => obtained,
             signal = signals.stop_requested() => {
-                self.context.registry.enter(State::Stopped, &format!("{signal} during startup"));
+                self.context.registry.enter(State::Stopped, &format!("received {signal} during startup"));
                 Ok(false)
             }
         }
@@ -218,7 +218,6 @@ async fn linger_with_error(context: &Context, error: Option<&RuntimeError>, sign
     let why = context.registry.document().reason;
     context.events.report_rejection(&why);
     context.registry.problem("configuration", Some(Problem::rejected(&why)));
-    tracing::error!(why, "invalid configuration; serving the error on /statusz before exiting");
     tokio::time::timeout(ERROR_LINGER, signals.stop_requested()).await.is_ok()
 }
 
@@ -331,7 +330,7 @@ pub(crate) async fn run_service<S: Service>(
     let serve = service.serve(process.context.clone(), stop);
     let watch = async {
         let signal = signals.stop_requested().await;
-        registry.enter(State::Draining, &format!("{signal}"));
+        registry.enter(State::Draining, &format!("received {signal}"));
         cancel.cancel();
         std::future::pending::<()>().await;
     };

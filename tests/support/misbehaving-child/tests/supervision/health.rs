@@ -14,7 +14,9 @@ async fn a_child_that_becomes_ready_late_is_starting_until_then() {
     run.child.ready_by = Some(late.clone());
     let mut supervised = run.start();
     let status = supervised
-        .until_status("an observation", |status| status.last_observation.as_deref() == Some("unready"))
+        .until_status("an observation", |status| {
+            status.last_observation.as_ref().is_some_and(|it| it.ends_with("(unready)"))
+        })
         .await;
     assert_eq!((status.state, status.ready), (State::Starting, false));
     touch(&late);
@@ -51,6 +53,10 @@ async fn a_child_that_hangs_after_being_ready_is_killed_and_restarted() {
     assert_eq!(supervised.count("exits", "Signaled(9) stopping=false"), 1);
     supervised.terminate();
     assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
+    let log = supervised.read("log");
+    let kills: Vec<_> = log.lines().filter(|it| it.contains(" WARN ") && it.contains("child")).collect();
+    assert!(matches!(kills[..], [only] if only.contains("killing the hung child")), "{log}");
+    assert!(log.contains("is ready again after"), "{log}");
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ async fn a_stop_before_the_spawn_starts_nothing_and_exits_with_zero() {
     let mut supervised = run.start();
     let status = supervised.until_status("an observation", |status| status.last_observation.is_some()).await;
     assert_eq!(status.state, State::Waiting);
-    assert!(status.reason.starts_with("the file "), "{}", status.reason);
+    assert!(status.reason.starts_with("waiting for the file "), "{}", status.reason);
     supervised.terminate();
     assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
     assert_eq!(supervised.read("record"), "", "no child was started");

@@ -79,7 +79,7 @@ fn new_run(keys: &Rc<AuthorityKeys>, writes: &Rc<Cell<usize>>, responds: &'stati
         wait_for_nodes: true,
     };
     let registry = StatusRegistry::new("certificate-authority-0", Component::CertificateAuthority, "0");
-    Rotations::new(Rc::clone(keys), backend, settings, registry, String::new())
+    Rotations::new(Rc::clone(keys), backend, settings, registry)
 }
 
 fn initial() -> Rc<AuthorityKeys> {
