@@ -16,5 +16,5 @@ pub use helm_test::{TestOutcome, check_release};
 pub use release::{Answer, NoAnswer, Observation, component_of_pod, main_container, status_port};
 pub use remedy::{Cause, Installation};
 pub use row::{ControlPlaneStatus, InstanceStatus, RowState};
-pub use table::{problem_list, table, table_for_terminal};
+pub use table::{Screen, problem_list, table, table_for_terminal};
 pub use verdict::{Condition, ConditionType, Finding, Health, Report, Verdict};

@@ -75,16 +75,14 @@ impl Installation {
         match cause {
             Cause::Rollout | Cause::Terminating => String::new(),
             Cause::Missing => {
-                format!(
-                    "if this lasts, look for a quota or admission error with `{kubectl} events --types=Warning`"
-                )
+                format!("look for a quota or admission error with `{kubectl} events --types=Warning`")
             }
             Cause::PodRejected => format!(
                 "change the quota or admission policy in the message, or give the Pod what it requires, for \
                  example in {resources}"
             ),
             Cause::NoVolume if component == Component::Etcd => format!(
-                "if this lasts, read the claim's Events with `{kubectl} describe pvc data-{name}`, and set {} \
+                "read the claim's Events with `{kubectl} describe pvc data-{name}`, and set {} \
                  to a StorageClass that can provide the volume",
                 self.setting("etcd.storage.className".to_owned(), "the claim's storageClassName")
             ),
@@ -103,13 +101,32 @@ impl Installation {
                 )
             ),
             Cause::Preparing | Cause::Kubelet => {
-                format!("if this lasts, read the Pod's Events with `{kubectl} describe pod {name}`")
+                format!("read the Pod's Events with `{kubectl} describe pod {name}`")
             }
-            Cause::NodeLost => "check the Pod's node in the management cluster".to_owned(),
+            Cause::NodeLost => format!(
+                "have the Pod's node repaired or deleted; `{kubectl} get pod {name} -o wide` names it"
+            ),
             Cause::Waiting | Cause::Exited => {
-                format!("if this lasts, read the instance's log with `pilothouse logs {name}`")
+                format!("read the instance's log with `pilothouse logs {name}`")
             }
         }
+    }
+
+    /// Returns the remedy for a Pod whose supervisor does not respond. Its log has stopped too.
+    pub(crate) fn await_restart(&self, name: &str) -> Option<String> {
+        matches!(self, Self::Release { .. }).then(|| {
+            format!(
+                "the kubelet restarts an unresponsive container within a minute; if it does not, find the node \
+                 and the Events with `{} describe pod {name}`",
+                self.kubectl()
+            )
+        })
+    }
+
+    /// Returns the remedy for a component without replicas.
+    pub(crate) fn scale_up(&self, component: Component) -> String {
+        let value = format!("{}.replicas", component.descriptor().values_key);
+        format!("set {} to 1 or more, and apply the values again", self.setting(value, "spec.replicas"))
     }
 
     /// Returns how to stop the old Pods that fill a quota (`docs/design/settings.md#first-install`).
@@ -158,8 +175,14 @@ impl Installation {
         )
     }
 
-    /// Adds how to undo a rejected change, and points `pilothouse` commands at this control plane.
-    pub(crate) fn adapt(&self, problem: &mut Problem) {
+    /// Makes sure that the remedy of a fault of `instance` has a command or a value. Adds how to undo a
+    /// rejected change, and points `pilothouse` commands at this control plane.
+    pub(crate) fn adapt(&self, problem: &mut Problem, instance: Option<&str>) {
+        let lacks_step = problem.effect.is_fault() && !names_command_or_value(&problem.remedy);
+        if let Some(name) = instance.filter(|_| lacks_step && problem.reason != Reason::ChangeRejected) {
+            let separator = if problem.remedy.is_empty() { "" } else { "; " };
+            problem.remedy = format!("{}{separator}`pilothouse logs {name}` has the details", problem.remedy);
+        }
         let flags = match self {
             Self::Local { flags } => flags.clone(),
             Self::Release { namespace, name, .. } => format!(" -n {namespace} --release {name}"),
@@ -195,4 +218,13 @@ impl Installation {
             Self::Release { namespace, .. } => format!("kubectl -n {namespace}"),
         }
     }
+}
+
+/// Commands are in backticks. The name of a value has a dot or a capital letter in it, as in `etcd.quota`.
+fn names_command_or_value(remedy: &str) -> bool {
+    let is_in_name = |it: &[u8]| {
+        it[0].is_ascii_lowercase()
+            && (it[1].is_ascii_uppercase() || (it[1] == b'.' && it[2].is_ascii_lowercase()))
+    };
+    remedy.contains('`') || remedy.as_bytes().windows(3).any(is_in_name)
 }

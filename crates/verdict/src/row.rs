@@ -140,7 +140,7 @@ pub struct InstanceStatus {
     /// The kind of that reason. Meaningless while the instance is ready.
     #[serde(skip)]
     pub cause: Cause,
-    /// When the instance entered the state.
+    /// When the instance entered the state, or stopped being ready in it.
     #[serde(with = "time::serde::rfc3339::option")]
     pub since: Option<OffsetDateTime>,
     /// The last result of the check that the supervisor is waiting for.
@@ -245,10 +245,15 @@ impl InstanceStatus {
 
     /// Returns the reason with all that is known about its cause.
     pub(crate) fn explanation(&self) -> String {
-        let seen = self.last_observation.as_ref().filter(|seen| !self.ready && **seen != self.reason);
+        let seen = self.last_observation.as_ref().filter(|seen| !self.ready && !self.reason.contains(*seen));
         let seen = seen.map(|seen| format!(" (last seen: {seen})")).unwrap_or_default();
         let crash = self.unexplained_crash().map(|it| format!("; last crash: {it}")).unwrap_or_default();
         format!("{}{seen}{crash}", self.reason)
+    }
+
+    /// Returns whether the instance works. The last API server stays ready while it is frozen.
+    pub(crate) fn responds(&self) -> bool {
+        self.ready && !self.signals.unresponsive
     }
 
     /// Returns whether the supervisor responds and reports `state`.
@@ -278,7 +283,7 @@ impl InstanceStatus {
             state: RowState::Reported(document.state),
             ready: document.ready,
             reason,
-            since: Some(document.since),
+            since: Some(document.signals.unready_since.unwrap_or(document.since)),
             last_observation: document.last_observation,
             leader: document.signals.leader,
             pid: document.pid,

@@ -8,19 +8,38 @@ use tabwriter::TabWriter;
 use time::OffsetDateTime;
 
 use crate::row::{ControlPlaneStatus, InstanceStatus};
-use crate::verdict::{Finding, Health, ROOT_CAUSES, Verdict};
+use crate::verdict::{Finding, Health, Verdict};
 
 /// The reason comes last, so that it can be cut.
 const HEADINGS: [&str; 9] =
     ["NAME", "STATE", "READY", "LEADER", "RESTARTS", "SINCE", "CERT EXPIRY", "NODE", "REASON"];
-/// The columns that a narrow terminal loses, in that order.
-const OPTIONAL: [&str; 5] = ["CERT EXPIRY", "SINCE", "NODE", "LEADER", "RESTARTS"];
+/// The columns that a narrow terminal loses, in that order. The problems repeat every reason that matters.
+const OPTIONAL: [&str; 6] = ["CERT EXPIRY", "SINCE", "NODE", "RESTARTS", "REASON", "STATE"];
 /// The most columns of the text around the table.
 const TEXT_WIDTH: usize = 100;
 /// The most columns of a table that is not shown in a terminal, unless that leaves the reason less than
 /// [`MIN_REASON_WIDTH`].
 const TABLE_WIDTH: usize = 120;
 const MIN_REASON_WIDTH: usize = 24;
+/// The most characters of the first line. That fits a cause with three names of Pods or nodes.
+const HEADLINE_LENGTH: usize = 240;
+
+/// The size of a terminal.
+#[derive(Debug, Clone, Copy)]
+pub struct Screen {
+    /// The number of characters in a line.
+    pub columns: usize,
+    /// The number of lines.
+    pub lines: usize,
+}
+
+impl Screen {
+    /// The terminal wraps long lines, and the cursor needs a line too.
+    fn fits(self, text: &str) -> bool {
+        let heights = text.lines().map(|line| line.chars().count().div_ceil(self.columns.max(1)).max(1));
+        heights.sum::<usize>() < self.lines
+    }
+}
 
 /// Formats the verdict in one line, a line for each instance, and the problems with their remedies.
 #[must_use]
@@ -28,82 +47,126 @@ pub fn table(status: &ControlPlaneStatus, verdict: &Verdict, now: OffsetDateTime
     table_for_terminal(status, verdict, now, None)
 }
 
-/// Like [`table`], for a terminal with this number of columns.
+/// Like [`table`], but leaves out what does not fit on the screen. The verdict, the leaders and the first
+/// problem always stay.
 #[must_use]
 pub fn table_for_terminal(
     status: &ControlPlaneStatus,
     verdict: &Verdict,
     now: OffsetDateTime,
-    columns: Option<usize>,
+    screen: Option<Screen>,
 ) -> String {
+    let columns = screen.map(|it| it.columns);
     let width = columns.map_or(TEXT_WIDTH, |columns| columns.clamp(MIN_REASON_WIDTH, TEXT_WIDTH));
-    let parts = [
-        headline(verdict, width),
-        if status.is_paused() && status.instances.is_empty() {
-            String::new()
-        } else {
-            rows(&status.instances, now, columns)
-        },
-        notes(status, width),
-        paragraphs(&verdict.problems, width),
-    ];
-    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
+    let (steps, problems): (Vec<_>, Vec<_>) =
+        verdict.problems.iter().partition(|it| it.problem.reason == Reason::RollingOut);
+    let is_at_fault = |row: &InstanceStatus| {
+        problems.iter().any(|it| it.problem.effect.is_fault() && it.instances.contains(&row.name))
+    };
+    let mut instances: Vec<_> = status.instances.iter().collect();
+    instances.sort_by_key(|it| !is_at_fault(it));
+    let join =
+        |parts: [String; 4]| parts.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join("\n");
+    let steps: String = steps.iter().map(|it| wrapped(&format!("In progress: {it}"), "", width)).collect();
+    let mut text = join([
+        headline(verdict),
+        rows(&instances, now, columns),
+        notes(status, width) + &steps,
+        paragraphs(&problems, width, usize::MAX),
+    ]);
+    let Some(screen) = screen else { return text };
+
+    // First the notes and the other instances go, then the later problems, and then the instances at fault.
+    let mut ranked = instances.clone();
+    ranked.sort_by_key(|it| (it.leader != Some(true), !is_at_fault(it), it.ready));
+    let leaders = ranked.iter().filter(|it| it.leader == Some(true)).count();
+    let important = ranked.iter().filter(|it| it.leader == Some(true) || is_at_fault(it)).count();
+    let sizes = (important..=ranked.len()).rev().map(|rows| (rows, problems.len()));
+    let sizes = sizes.chain((1..problems.len()).rev().map(|problems| (important, problems)));
+    let sizes = sizes.chain((leaders..important).rev().map(|rows| (rows, problems.len().min(1))));
+    for (row_count, problem_count) in sizes {
+        if screen.fits(&text) {
+            break;
+        }
+        let is_kept = |row: &&InstanceStatus| ranked[..row_count].iter().any(|it| std::ptr::eq(*it, *row));
+        let kept: Vec<_> = instances.iter().copied().filter(is_kept).collect();
+        let omitted = format!(
+            "Showing {row_count} of {} rows, {problem_count} of {} problems. Add `| less` to see everything.\n",
+            ranked.len(),
+            problems.len()
+        );
+        let problems = paragraphs(&problems[..problem_count], width, HEADLINE_LENGTH);
+        text = join([headline(verdict), rows(&kept, now, columns), problems, omitted]);
+    }
+    text
 }
 
 /// Formats a wrapped paragraph for each problem.
 #[must_use]
 pub fn problem_list<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> String {
-    paragraphs(findings, TEXT_WIDTH)
+    paragraphs(&findings.into_iter().collect::<Vec<_>>(), TEXT_WIDTH, usize::MAX)
 }
 
-fn paragraphs<'a>(findings: impl IntoIterator<Item = &'a Finding>, width: usize) -> String {
-    let paragraph = |Finding { problem, instances }: &Finding| {
+/// Cuts each heading and message to `max_length` characters. An outage shares the remedy of its cause, which is shown once.
+fn paragraphs(findings: &[&Finding], width: usize, max_length: usize) -> String {
+    let paragraph = |(index, Finding { problem, instances }): (usize, &&Finding)| {
         let place = if instances.is_empty() { String::new() } else { format!(": {}", instances.join(", ")) };
-        let mut text = wrapped(&format!("{} ({}){place}", problem.effect, problem.reason), "", width);
-        text += &wrapped(&problem.message, "  ", width);
-        if !problem.remedy.is_empty() {
-            text += &remedy(&problem.remedy, width);
+        let mut text =
+            wrapped(&cut(&format!("{} ({}){place}", problem.effect, problem.reason), max_length), "", width);
+        text += &wrapped(&cut(&problem.message, max_length), "  ", width);
+        if !problem.remedy.is_empty()
+            && findings[..index].iter().all(|it| it.problem.remedy != problem.remedy)
+        {
+            let label =
+                if problem.effect.is_fault() && problem.reason != Reason::Paused { "Remedy" } else { "Hint" };
+            text += &advice(&format!("{label}: {}", problem.remedy), width);
         }
         text
     };
-    findings.into_iter().map(paragraph).collect::<Vec<_>>().join("\n")
+    findings.iter().enumerate().map(paragraph).collect::<Vec<_>>().join("\n")
 }
 
 /// Keeps each command in backticks on one line. A line break could separate a deletion from its check.
-fn remedy(text: &str, width: usize) -> String {
+fn advice(text: &str, width: usize) -> String {
     // A private-use character.
     const UNBREAKABLE_SPACE: &str = "\u{e000}";
     let spaces = [" ", UNBREAKABLE_SPACE].into_iter().cycle();
     let parts: Vec<_> = text.split('`').zip(spaces).map(|(part, space)| part.replace(' ', space)).collect();
-    wrapped(&format!("Remedy: {}", parts.join("`")), "  ", width).replace(UNBREAKABLE_SPACE, " ")
+    wrapped(&parts.join("`"), "  ", width).replace(UNBREAKABLE_SPACE, " ")
 }
 
-fn headline(verdict: &Verdict, width: usize) -> String {
+fn headline(verdict: &Verdict) -> String {
     let line = match (verdict.cause(), verdict.health) {
         (Some(cause), Health::Paused) => format!("Paused: {cause}"),
-        // This line is never cut, because the name of a node alone can fill it.
-        (Some(cause @ Finding { problem, instances }), health) if ROOT_CAUSES.contains(&problem.reason) => {
-            let names_object = problem.reason == Reason::ManagementNodeNotReady
-                || instances.iter().any(|name| problem.message.contains(name));
-            let text = if names_object { problem.message.clone() } else { cause.to_string() };
-            return format!("{health} ({}): {}\n", problem.reason, one_line(&text));
+        (Some(cause @ Finding { problem, instances }), health) => {
+            // cluster-bootstrap reports problems of the hosted cluster, so its name would mislead.
+            let needs_name = match problem.reason {
+                Reason::InstanceNotReady | Reason::RollingOut => true,
+                Reason::EtcdDiskSlow | Reason::APIServerOverloaded => {
+                    !instances.iter().any(|name| problem.message.contains(name))
+                }
+                _ => false,
+            };
+            let text = if needs_name { cause.to_string() } else { problem.message.clone() };
+            format!("{health} ({}): {text}", problem.reason)
         }
-        // cluster-bootstrap reports problems of the hosted cluster, so its name would mislead.
-        (Some(Finding { problem, .. }), health) if problem.reason != Reason::InstanceNotReady => {
-            format!("{health} ({}): {}", problem.reason, problem.message)
-        }
-        (Some(cause), health) => format!("{health} ({}): {cause}", cause.problem.reason),
         (None, Health::Asleep) => "Asleep: the next connection to the API wakes the control plane".to_owned(),
         (None, health) => format!("{health}: the control plane is available and up to date"),
     };
-    cut(&one_line(&line), width) + "\n"
+    cut(&one_line(&line), HEADLINE_LENGTH) + "\n"
 }
 
-fn rows(instances: &[InstanceStatus], now: OffsetDateTime, columns: Option<usize>) -> String {
+fn rows(instances: &[&InstanceStatus], now: OffsetDateTime, columns: Option<usize>) -> String {
+    if instances.is_empty() {
+        return String::new();
+    }
     let cells: Vec<_> = instances.iter().map(|status| cells(status, now)).collect();
     let has_nodes = instances.iter().any(|status| status.node.is_some());
     let mut omitted = if has_nodes { Vec::new() } else { vec!["NODE"] };
-    let min_width = |text: &str| text.find("REASON").unwrap_or(0) + MIN_REASON_WIDTH;
+    let min_width = |text: &str| {
+        let heading = text.lines().next().unwrap_or_default();
+        heading.find("REASON").map_or(heading.len(), |start| start + MIN_REASON_WIDTH)
+    };
     let mut text = aligned(&cells, &omitted);
     for heading in OPTIONAL {
         if columns.is_some_and(|columns| min_width(&text) > columns) {
@@ -112,7 +175,7 @@ fn rows(instances: &[InstanceStatus], now: OffsetDateTime, columns: Option<usize
         }
     }
     let width = columns.unwrap_or(TABLE_WIDTH.max(min_width(&text))).max(MIN_REASON_WIDTH);
-    text.lines().map(|line| cut(line, width) + "\n").collect()
+    text.lines().map(|line| cut(line.trim_end(), width) + "\n").collect()
 }
 
 fn aligned(rows: &[[String; 9]], omitted: &[&str]) -> String {

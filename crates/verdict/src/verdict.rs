@@ -1,7 +1,9 @@
 //! Decides the conditions of a control plane from the status of its instances. No I/O.
 
 mod causes;
+mod outage;
 mod problems;
+mod progress;
 
 use std::fmt;
 
@@ -9,7 +11,6 @@ use net::health::{Effect, OnWait, Problem, Reason};
 use serde::Serialize;
 use time::OffsetDateTime;
 
-pub(crate) use self::causes::ROOT_CAUSES;
 use self::causes::{Causes, Located};
 use crate::row::{ControlPlaneStatus, InstanceStatus};
 
@@ -107,7 +108,7 @@ impl Verdict {
     fn from_problems(status: &ControlPlaneStatus, all: Vec<Located<'_>>) -> Self {
         let mut problems = Vec::new();
         for (mut problem, instance) in all {
-            status.installation.adapt(&mut problem);
+            status.installation.adapt(&mut problem, instance.map(|it| it.name.as_str()));
             problems
                 .push(Finding { problem, instances: instance.iter().map(|it| it.name.clone()).collect() });
         }

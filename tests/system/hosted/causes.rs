@@ -40,7 +40,7 @@ async fn the_status_names_memory_evictions_quotas_and_an_incomplete_backup() {
         tenant.kubectl(&["get", "configmap/demo-pause-record"]).await.unwrap();
         release.change(&["--set=paused=false,backup.url=/read-only"]).await;
         let outage = until_reported(release, tenant, Reason::EtcdUnavailable, "").await;
-        assert!(outage.remedy.contains("is starting"), "{outage:?}");
+        assert!(outage.message.contains("not ready yet") && outage.remedy.is_empty(), "{outage:?}");
         tenant.kubectl(&["get", "configmap/demo-pause-record"]).await.unwrap_err();
         until_reported(release, tenant, Reason::BackupFailing, "/read-only").await;
         release.change(&["--set=paused=true"]).await;

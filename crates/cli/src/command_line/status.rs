@@ -3,7 +3,7 @@
 use anyhow::Result;
 use base_process::Signals;
 use time::OffsetDateTime;
-use verdict::{ControlPlaneStatus, Health, Report, Verdict, problem_list, table_for_terminal};
+use verdict::{ControlPlaneStatus, Health, Report, Screen, Verdict, problem_list, table_for_terminal};
 
 use super::args::{ListArguments, Output, StatusArguments};
 use super::exit_code::{FAILURE, NOT_READY, SUCCESS};
@@ -55,12 +55,9 @@ fn render_status(output: Output, status: &ControlPlaneStatus, verdict: &Verdict)
     Ok(match output {
         Output::Table => {
             let size = terminal_size::terminal_size_of(std::io::stdout());
-            table_for_terminal(
-                status,
-                verdict,
-                OffsetDateTime::now_utc(),
-                size.map(|(width, _)| width.0.into()),
-            )
+            let screen =
+                size.map(|(width, height)| Screen { columns: width.0.into(), lines: height.0.into() });
+            table_for_terminal(status, verdict, OffsetDateTime::now_utc(), screen)
         }
         Output::Json => {
             serde_json::to_string_pretty(&Report { verdict, instances: &status.instances })? + "\n"

@@ -125,8 +125,27 @@ impl Blocked {
 #[cfg(test)]
 mod tests {
     use net::health::Problem;
+    use verdict::{InstanceStatus, RowState};
 
     use super::*;
+
+    #[test]
+    fn a_ready_api_server_must_also_reach_etcd() {
+        let reaches = |states: &[Option<Serving>]| {
+            let server = |serving: &Option<Serving>| {
+                let mut row = InstanceStatus::new("api", Component::KubeApiserver, RowState::Absent, "");
+                (row.ready, row.signals.serving) = (true, *serving);
+                row
+            };
+            reaches_etcd(&ControlPlaneStatus {
+                instances: states.iter().map(server).collect(),
+                ..Default::default()
+            })
+        };
+        assert!(!reaches(&[Some(Serving::InDoubt), Some(Serving::No)]));
+        assert!(reaches(&[Some(Serving::InDoubt), Some(Serving::Slowly)]));
+        assert!(reaches(&[None]), "a sleeping API server reports no state");
+    }
 
     #[test]
     fn only_a_lasting_rejection_fails_the_wait() {

@@ -283,6 +283,8 @@ impl<W: Write> Renderer<W> {
             }
             tracked.row = row;
         }
+        // A replica that is added later belongs to the line of its component.
+        self.instances.sort_by_key(|tracked| tracked.row.component);
         self.is_live = true;
         self.draw(now);
     }
@@ -401,6 +403,23 @@ mod tests {
         let steps = [(0, "a"), (15, "b"), (16, "c"), (30, "d"), (90, "d")];
         let lines = rendered(&steps.map(|(second, detail)| (second, [Ready, NotReady], detail)));
         assert_eq!(lines, ["etcd: starting", "etcd-1: b", "etcd-1: d"]);
+    }
+
+    #[test]
+    fn a_replica_that_is_added_later_shares_the_line_of_its_component() {
+        let (mut renderer, now) = (Renderer::new(Vec::new(), false), Instant::now());
+        let row = |component: Component, ordinal, phase| Row {
+            name: component.instance(ordinal),
+            component,
+            phase,
+            detail: String::new(),
+        };
+        renderer.update(vec![row(Component::Etcd, 0, Ready), row(Component::KubeApiserver, 0, Ready)], now);
+        for _ in 0..2 {
+            renderer.update(vec![row(Component::Etcd, 1, NotReady)], now);
+        }
+        let output = String::from_utf8(renderer.output).unwrap();
+        assert_eq!(output.lines().skip(2).collect::<Vec<_>>(), ["etcd: not ready (1/2 ready)"]);
     }
 
     #[test]

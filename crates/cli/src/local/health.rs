@@ -1,7 +1,7 @@
 //! Collects what the verdict needs to know about a local control plane.
 
 use net::health::{HealthClientError, Problem, Reason};
-use verdict::{ControlPlaneStatus, Installation};
+use verdict::{Cause, ControlPlaneStatus, Installation};
 
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::pid_file::PidFile;
@@ -14,11 +14,16 @@ pub(crate) async fn control_plane_status(
     plan: &Plan,
     paths: &StatePaths,
 ) -> Result<ControlPlaneStatus, HealthClientError> {
-    let instances = collect_status(plan, paths).await?;
+    let mut instances = collect_status(plan, paths).await?;
     // Clients reach the API servers through `up`, and supervisors can outlive it.
     let problem = match PidFile::read_running(paths, SELF) {
         Some(up) if up.ready => None,
-        Some(_) => Some(Problem::new(Reason::RollingOut, "`pilothouse up` is still starting", "")),
+        Some(_) => {
+            for new in instances.iter_mut().filter(|it| it.since.is_none() && it.supervisor_restarts == 0) {
+                (new.cause, new.reason) = (Cause::Preparing, "its supervisor is starting".to_owned());
+            }
+            Some(Problem::new(Reason::RollingOut, "`pilothouse up` is still starting", ""))
+        }
         None => Some(Problem::new(
             Reason::APIServerUnavailable,
             "`pilothouse up` is not running",

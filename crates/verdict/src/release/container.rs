@@ -6,7 +6,7 @@ use net::health::{OutOfMemory, Problem, Reason, describe_restart};
 use net::management_api::PodExt as _;
 use time::OffsetDateTime;
 
-use super::fields::{main_container, main_status, name_of, node, since, timestamp};
+use super::fields::{main_container, main_status, node, since, timestamp};
 use crate::remedy::{Cause, Installation};
 use crate::row::RowState;
 
@@ -129,11 +129,7 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
     let waiting = state.waiting?;
     let word = waiting.reason.unwrap_or_else(|| "Pending".to_owned());
     if matches!(word.as_str(), "ContainerCreating" | "PodInitializing" | "Pending") {
-        let text = format!(
-            "{} is preparing volumes, network and images; see `kubectl describe pod {}`",
-            node(pod),
-            name_of(&pod.metadata)
-        );
+        let text = format!("{} is preparing volumes, network and images", node(pod));
         return Some(PodState::new(Cause::Preparing, RowState::Pending, text, since_not_ready));
     }
     let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
@@ -159,7 +155,9 @@ pub(super) fn describe_exit(terminated: &ContainerStateTerminated) -> String {
         _ => format!("exited with code {}", terminated.exit_code),
     };
     let why = terminated.reason.as_deref().filter(|reason| !matches!(*reason, "Error" | "Completed"));
-    [why, last_line(terminated)].into_iter().flatten().fold(how, |text, more| text + ": " + more)
+    // A killed process has not logged why.
+    let line = last_line(terminated).filter(|_| terminated.exit_code != EXIT_CODE_KILLED);
+    [why, line].into_iter().flatten().fold(how, |text, more| text + ": " + more)
 }
 
 /// A Pod's state according to Kubernetes.

@@ -60,7 +60,10 @@ fn failure(
         Problem::new(
             Reason::ManagementNodeNotReady,
             format!("no Pod on management node {node} responds"),
-            "ask the management cluster's administrator to check the node, its kubelet and its network",
+            format!(
+                "ask the management cluster's administrator to check the node, its kubelet and its network, \
+                 starting with `kubectl describe node {node}`"
+            ),
         )
     })
 }

@@ -40,7 +40,8 @@ pub(super) fn row(
     let PodState { cause, state, reason, since } = pod_state(pod, component, failure, now);
     let known = InstanceStatus {
         cause,
-        since,
+        // Without a time, a normal step could never take too long.
+        since: since.or_else(|| timestamp(pod.metadata.creation_timestamp.as_ref()?)),
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         endpoint: endpoint(pod),
         data_directory: data_directory(pod).filter(|_| component == Component::Etcd).map(Into::into),
@@ -112,18 +113,20 @@ fn terminating(pod: &Pod, now: OffsetDateTime) -> Option<PodState> {
     // The deletion timestamp is the end of the grace period.
     let due = timestamp(pod.metadata.deletion_timestamp.as_ref()?)?;
     let grace = Duration::seconds(pod.metadata.deletion_grace_period_seconds.unwrap_or(0));
-    let reason = if now > due + DELETION_MARGIN {
+    let is_overdue = now > due + DELETION_MARGIN;
+    let reason = if is_overdue {
         format!(
             "{} has not confirmed the deletion; if the node is dead, delete the Node object, or taint it \
              node.kubernetes.io/out-of-service",
             node(pod)
         )
     } else if lost_node_condition(pod).is_some() {
-        format!("is being deleted, and {} has stopped reporting", node(pod))
+        format!("the Pod is being deleted, and {} has stopped reporting", node(pod))
     } else {
-        "is being deleted".to_owned()
+        "the Pod is being deleted".to_owned()
     };
-    Some(PodState::new(Cause::Terminating, RowState::Terminating, reason, Some(due - grace)))
+    let cause = if is_overdue { Cause::NodeLost } else { Cause::Terminating };
+    Some(PodState::new(cause, RowState::Terminating, reason, Some(due - grace)))
 }
 
 fn finished(pod: &Pod) -> Option<PodState> {
@@ -134,7 +137,7 @@ fn finished(pod: &Pod) -> Option<PodState> {
     Some(PodState::new(
         Cause::Kubelet,
         RowState::Kubernetes(status.reason.clone().unwrap_or(phase)),
-        reported.unwrap_or_else(|| "has terminated".to_owned()),
+        reported.unwrap_or_else(|| "the Pod has terminated".to_owned()),
         terminated.and_then(|terminated| timestamp(terminated.finished_at.as_ref()?)),
     ))
 }
@@ -154,7 +157,7 @@ fn unscheduled(pod: &Pod) -> Option<PodState> {
     Some(PodState::new(
         cause,
         state.map_or(RowState::Pending, RowState::Kubernetes),
-        reason.unwrap_or_else(|| "not scheduled yet".to_owned()),
+        reason.unwrap_or_else(|| "the Pod is not scheduled yet".to_owned()),
         scheduled.and_then(since),
     ))
 }
@@ -213,7 +216,10 @@ impl NoAnswer {
 
 impl fmt::Display for NoAnswer {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&error_chain(self.cause.as_ref()))
+        // The container runtime wraps the error of a port forward in several lines' worth of IDs.
+        let chain = error_chain(self.cause.as_ref());
+        let cause = chain.rsplit_once(": ").filter(|_| chain.contains("error forwarding port"));
+        formatter.write_str(cause.map_or(&chain, |(_, cause)| cause))
     }
 }
 

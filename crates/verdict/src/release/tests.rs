@@ -5,4 +5,5 @@ mod cluster;
 mod nodes;
 mod pods;
 mod rollouts;
+mod situations;
 mod workloads;

@@ -4,8 +4,9 @@ use base_names::{Component, labels};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use time::OffsetDateTime;
 
-use super::fields::{component_of, name_of};
+use super::fields::{component_of, name_of, timestamp};
 use super::pod;
 use crate::remedy::Cause;
 use crate::row::{InstanceStatus, RowState};
@@ -33,6 +34,7 @@ pub(super) struct Workload {
     blocked_by: Option<String>,
     /// Whether the controller reports that it cannot create a Pod. A StatefulSet has only Events for that.
     is_rejected: bool,
+    changed: Option<OffsetDateTime>,
 }
 
 #[derive(Debug)]
@@ -66,6 +68,7 @@ impl Workload {
             updated: status.updated_replicas.unwrap_or(0),
             observed: is_observed(&deployment.metadata, status.observed_generation),
             is_rejected: failed.is_some(),
+            changed: last_change(&deployment.metadata),
             blocked_by: failed.and_then(|condition| condition.message).or(paused),
         })
     }
@@ -87,6 +90,7 @@ impl Workload {
             updated: status.updated_replicas.unwrap_or(0),
             observed: is_observed(&set.metadata, status.observed_generation),
             is_rejected: false,
+            changed: last_change(&set.metadata),
             blocked_by: None,
         })
     }
@@ -124,7 +128,7 @@ impl Workload {
         let exists = |name: &str| pods.iter().any(|pod| name_of(&pod.metadata) == name);
         let names =
             (first..first.saturating_add(self.desired)).map(|ordinal| format!("{}-{ordinal}", self.name));
-        let reason = format!("the Pod does not exist yet; {}", self.hint());
+        let reason = self.explained("the Pod does not exist yet");
         names
             .filter(|name| !exists(name))
             .take(MAX_MISSING)
@@ -139,7 +143,7 @@ impl Workload {
         if missing == 0 {
             return Vec::new();
         }
-        let reason = format!("{missing} of {} Pods are missing; {}", self.desired, self.hint());
+        let reason = self.explained(&format!("{missing} of {} Pods are missing", self.desired));
         vec![self.row(&self.name, Cause::Missing, RowState::Absent, &reason)]
     }
 
@@ -161,22 +165,27 @@ impl Workload {
         } else {
             return None;
         };
-        let reason = self.blocked_by.iter().fold(reason, |reason, blocked_by| reason + "; " + blocked_by);
-        Some(self.row(&self.name, Cause::Rollout, RowState::Updating, &reason))
+        Some(self.row(&self.name, Cause::Rollout, RowState::Updating, &self.explained(&reason)))
     }
 
     fn row(&self, name: &str, cause: Cause, state: RowState, reason: &str) -> InstanceStatus {
         let cause = if self.is_rejected && self.observed { Cause::PodRejected } else { cause };
-        InstanceStatus { cause, ..InstanceStatus::new(name, self.component, state, reason) }
+        InstanceStatus {
+            cause,
+            since: self.changed,
+            ..InstanceStatus::new(name, self.component, state, reason)
+        }
     }
 
-    fn hint(&self) -> String {
-        let kind = match self.kind {
-            Kind::Deployment => "deployment",
-            Kind::StatefulSet { .. } => "statefulset",
-        };
-        self.blocked_by.clone().unwrap_or_else(|| format!("see `kubectl describe {kind} {}`", self.name))
+    fn explained(&self, reason: &str) -> String {
+        self.blocked_by.as_ref().map_or_else(|| reason.to_owned(), |why| format!("{reason}; {why}"))
     }
+}
+
+/// Returns when the spec or the status was last written. The status changes with every Pod.
+fn last_change(metadata: &ObjectMeta) -> Option<OffsetDateTime> {
+    let writes = metadata.managed_fields.iter().flatten().filter_map(|it| it.time.as_ref());
+    writes.chain(&metadata.creation_timestamp).filter_map(timestamp).max()
 }
 
 fn containers(spec: Option<&PodSpec>) -> impl Iterator<Item = &Container> {

@@ -142,8 +142,9 @@ proptest::proptest! {
         row.problems.push(net::health::Problem { remedy: text.clone(), ..net::health::Problem::rejected(&text) });
         let table = table(&[row], now());
         proptest::prop_assert_eq!(table.lines().nth(1), Some(""));
-        for line in table.lines() {
-            proptest::prop_assert!(line.chars().count() <= TABLE_WIDTH && !line.contains(char::is_control));
+        for (index, line) in table.lines().enumerate() {
+            let limit = if index == 0 { HEADLINE_LENGTH } else { TABLE_WIDTH };
+            proptest::prop_assert!(line.chars().count() <= limit && !line.contains(char::is_control));
         }
     }
 }
@@ -191,8 +192,9 @@ fn a_narrow_terminal_loses_columns_and_keeps_the_reason() {
     let now = OffsetDateTime::UNIX_EPOCH;
     let status = ControlPlaneStatus { instances: rows().to_vec(), ..ControlPlaneStatus::default() };
     for columns in [80, 100] {
-        let text = table_for_terminal(&status, &Verdict::of(&status, now), now, Some(columns));
-        assert!(text.lines().all(|line| line.chars().count() <= columns), "{text}");
+        let text =
+            table_for_terminal(&status, &Verdict::of(&status, now), now, Some(Screen { columns, lines: 50 }));
+        assert!(text.lines().skip(1).all(|line| line.chars().count() <= columns), "{text}");
         let heading = text.lines().find(|line| line.starts_with("NAME")).unwrap();
         assert!(heading.find("REASON").unwrap() + MIN_REASON_WIDTH <= columns, "{text}");
     }
@@ -201,6 +203,6 @@ fn a_narrow_terminal_loses_columns_and_keeps_the_reason() {
 #[test]
 fn a_command_in_a_remedy_stays_on_one_line() {
     let command = "`kubectl wait --for=condition=Ready pod/a pod/b && kubectl delete pvc/c pod/c`";
-    let text = remedy(&format!("if the node is gone, run {command} and wait"), 40);
+    let text = advice(&format!("Remedy: if the node is gone, run {command} and wait"), 40);
     assert_eq!(text, format!("  Remedy: if the node is gone, run\n    {command}\n    and wait\n"));
 }

@@ -6,12 +6,13 @@ use base_names::Component::{self, CertificateAuthority, Etcd, EtcdBackup, KubeAp
 use net::health::{Effect, LAST_CRASH_DETAIL, Problem, Reason, State};
 use time::OffsetDateTime;
 
-use super::problems::START_PATIENCE;
+use super::outage::awaits_quorum;
+use super::progress::START_PATIENCE;
 use crate::remedy::Cause;
 use crate::row::{ControlPlaneStatus, InstanceStatus};
 
 /// The causes that lie outside the control plane's processes.
-pub(crate) const ROOT_CAUSES: [Reason; 3] =
+pub(super) const ROOT_CAUSES: [Reason; 3] =
     [Reason::ManagementNodeNotReady, Reason::EtcdDiskSlow, Reason::APIServerOverloaded];
 
 /// The checks that fail whenever the API does, with a remedy that would then mislead.
@@ -35,6 +36,8 @@ pub(super) type Located<'a> = (Problem, Option<&'a InstanceStatus>);
 pub(super) struct Causes<'a> {
     status: &'a ControlPlaneStatus,
     now: OffsetDateTime,
+    /// Why no certificate authority is ready.
+    authority: Option<&'a Problem>,
     /// Why etcd as a whole is down or slow.
     etcd: Option<&'a Problem>,
     /// Why the API as a whole is down or slow.
@@ -49,11 +52,17 @@ impl<'a> Causes<'a> {
         // A disk can be slow for good, and explains nothing while the API is fast enough.
         let api_works =
             status.of(KubeApiserver).any(|it| it.ready && !it.signals.is_slow() && root_cause(it).is_none());
+        let of_authority = |(problem, instance): &&Located<'_>| {
+            problem.effect.is_fault() && instance.is_some_and(|it| it.component == CertificateAuthority)
+        };
+        let authority = all.iter().filter(of_authority).map(|(it, _)| it).min_by_key(|it| it.reason);
+        let authority = authority.filter(|_| status.ready(CertificateAuthority) == 0);
         let etcd = of_quorum(status)
             .filter(|it| !(api_works && it.reason == Reason::EtcdDiskSlow))
+            .or(authority.filter(|_| lacks_certificates(status)))
             .or_else(|| outage(Reason::EtcdUnavailable))
             .or_else(|| outage(Reason::EtcdRejectsWrites));
-        let causes = Self { status, now, etcd, api: None };
+        let causes = Self { status, now, authority, etcd, api: None };
         let api =
             etcd.or_else(|| causes.of_all(KubeApiserver)).or_else(|| outage(Reason::APIServerUnavailable));
         Self { api, ..causes }
@@ -62,16 +71,14 @@ impl<'a> Causes<'a> {
     /// Returns the problem from which `problem` follows. A reason that is not named here never does.
     pub(super) fn of(&self, problem: &Problem, instance: Option<&'a InstanceStatus>) -> Option<&'a Problem> {
         match problem.reason {
+            Reason::EtcdUnavailable if lacks_certificates(self.status) => self.authority,
             Reason::EtcdUnavailable | Reason::APIServerOverloaded => of_quorum(self.status),
+            Reason::BackupFailing if instance?.signals.awaits_etcd => self.etcd,
             Reason::APIServerUnavailable => self.of_all(KubeApiserver),
             // What an instance reports with this reason is about another Pod.
             Reason::InstanceNotReady | Reason::RollingOut => {
                 let instance = instance.filter(|it| !it.ready && !it.problems.contains(problem))?;
-                let is_quoted = |it: &&Problem| {
-                    matches!(it.reason, Reason::ConnectionFailed | Reason::NodeObjectsFailed)
-                        && problem.message.contains(&it.message)
-                };
-                self.of_instance(instance).or_else(|| instance.problems.iter().find(is_quoted))
+                self.of_instance(instance).or_else(|| keeps_service_unready(instance))
             }
             // The other components report only their connection to the management cluster.
             Reason::ConnectionFailed if instance?.component == Component::ClusterBootstrap => self.api,
@@ -96,11 +103,13 @@ impl<'a> Causes<'a> {
     fn of_instance(&self, instance: &'a InstanceStatus) -> Option<&'a Problem> {
         let cause = match instance.component {
             CertificateAuthority => None,
+            _ if instance.is_in(State::Bootstrapping) => return failed_node(instance).or(self.authority),
             // A member that does not run may be asking for a recovery.
             Etcd => root_cause(instance)
-                .or_else(|| of_quorum(self.status).filter(|_| instance.is_in(State::Running))),
-            // During a restore, etcd can be waiting for the backup, so its outage explains nothing.
-            EtcdBackup => of_quorum(self.status),
+                .or_else(|| of_quorum(self.status).filter(|_| instance.is_in(State::Running)))
+                .or(self.etcd.filter(|it| it.effect == Effect::Unavailable && awaits_quorum(instance))),
+            // During a restore, etcd can be waiting for the backup, so its outage does not explain every wait.
+            EtcdBackup => of_quorum(self.status).or(self.etcd.filter(|_| instance.signals.awaits_etcd)),
             KubeApiserver => self
                 .etcd
                 .or_else(|| root_cause(instance))
@@ -134,6 +143,21 @@ fn of_quorum(status: &ControlPlaneStatus) -> Option<&Problem> {
     }
     let leaders = status.of(Etcd).filter(|it| it.leader == Some(true));
     leaders.filter_map(root_cause).find(|it| it.reason == Reason::EtcdDiskSlow)
+}
+
+/// Returns whether all of etcd is waiting for its first certificates.
+fn lacks_certificates(status: &ControlPlaneStatus) -> bool {
+    status.of(Etcd).next().is_some() && status.of(Etcd).all(|it| it.is_in(State::Bootstrapping))
+}
+
+/// Returns the problem with which a running service cannot get ready. Readiness of a supervisor depends on
+/// its child instead.
+fn keeps_service_unready(instance: &InstanceStatus) -> Option<&Problem> {
+    let is_service = matches!(instance.component, CertificateAuthority | Component::ClusterBootstrap);
+    let problems = instance.problems.iter().filter(|_| is_service && only_waits(instance));
+    let causes =
+        problems.filter(|it| matches!(it.reason, Reason::ConnectionFailed | Reason::NodeObjectsFailed));
+    causes.min_by_key(|it| it.reason)
 }
 
 fn root_cause(instance: &InstanceStatus) -> Option<&Problem> {

@@ -1,19 +1,16 @@
 //! Finds the problems that no instance can report about itself. No I/O.
 
-use base_names::{Component, Serving};
+use base_names::Component;
 use net::health::{Effect, OnWait, Problem, Reason, State};
 use pki_certificates::RotationTarget;
 use time::{Duration, OffsetDateTime};
 
+use super::{outage, progress};
 use crate::remedy::Cause;
-use crate::row::{ControlPlaneStatus, InstanceStatus};
+use crate::row::{ControlPlaneStatus, InstanceStatus, RowState};
 
-/// How long a surplus Pod may stay in one state before its rollout counts as stuck.
-const ROLLOUT_PATIENCE: Duration = Duration::minutes(5);
 /// How long after a start a leader or an agent may be missing. A Lease expires after 15 s.
 const SETTLE_TIME: Duration = Duration::seconds(30);
-/// How long the instances of a starting control plane normally stay in one state, including image pulls.
-pub(super) const START_PATIENCE: Duration = Duration::minutes(2);
 
 /// Returns what an instance reports, and why it is not ready.
 pub(super) fn of_instance(
@@ -34,6 +31,14 @@ pub(super) fn of_instance(
     if instance.component == Component::KubeApiserver && has_working_api_server(status) {
         for problem in problems.iter_mut().filter(|it| it.effect == Effect::Unavailable) {
             problem.effect = Effect::Degraded;
+        }
+    }
+    // cluster-bootstrap backs off while the API is down, so its last failure outlasts the outage.
+    let api_is_new =
+        !status.of(Component::KubeApiserver).any(|it| has_settled(it, now) || it.is_in(State::Asleep));
+    if instance.component == Component::ClusterBootstrap && api_is_new && has_working_api_server(status) {
+        for problem in problems.iter_mut().filter(|it| it.reason == Reason::ConnectionFailed) {
+            (problem.effect, problem.remedy) = (Effect::Progressing, String::new());
         }
     }
     if let Some(problem) = problems.iter_mut().find(|it| it.remedy == Problem::RAISE_MEMORY_LIMIT) {
@@ -57,11 +62,15 @@ pub(super) fn of_instance(
         problems.extend(unconfirmed_keys(instance, status));
     } else if is_explained {
         // A second problem would only repeat the first.
-    } else if instance.cause == Cause::Rollout || is_part_of_rollout(instance, status, now) {
+    } else if progress::is_expected(instance, status, now) {
         problems.push(Problem::new(Reason::RollingOut, instance.explanation(), ""));
     } else {
         let mut remedy = more_memory.unwrap_or_else(|| {
-            status.installation.remedy(instance.cause, &instance.name, instance.component)
+            let restart = status.installation.await_restart(&instance.name);
+            let restart = restart.filter(|_| instance.state == RowState::Unresponsive);
+            restart.unwrap_or_else(|| {
+                status.installation.remedy(instance.cause, &instance.name, instance.component)
+            })
         });
         // This command would interrupt an API that works.
         if may_exceed_quota(instance) && status.ready(Component::KubeApiserver) == 0 {
@@ -85,15 +94,7 @@ fn has_working_api_server(status: &ControlPlaneStatus) -> bool {
     let blames_etcd = |it: &Problem| {
         matches!(it.reason, Reason::EtcdUnavailable | Reason::EtcdRejectsWrites | Reason::EtcdDataLost)
     };
-    status.of(Component::KubeApiserver).any(|it| responds(it) && !it.problems.iter().any(blames_etcd))
-}
-
-/// Returns whether an unready Pod is just starting or stopping while all desired replicas serve.
-fn is_part_of_rollout(instance: &InstanceStatus, status: &ControlPlaneStatus, now: OffsetDateTime) -> bool {
-    let is_surplus = status.ready(instance.component) >= status.desired(instance.component);
-    let is_starting = matches!(instance.cause, Cause::Preparing | Cause::Waiting);
-    let is_recent = instance.since.is_none_or(|since| now - since < ROLLOUT_PATIENCE);
-    is_surplus && is_recent && (instance.superseded || is_starting)
+    status.of(Component::KubeApiserver).any(|it| it.responds() && !it.problems.iter().any(blames_etcd))
 }
 
 fn unconfirmed_keys(instance: &InstanceStatus, status: &ControlPlaneStatus) -> Option<Problem> {
@@ -101,10 +102,10 @@ fn unconfirmed_keys(instance: &InstanceStatus, status: &ControlPlaneStatus) -> O
     match (instance.component, instance.admin_number()) {
         // The number appears after the first report of all rotations.
         (Component::CertificateAuthority, None) => {
-            Some(Problem::new(Reason::RollingOut, "has not reported its keys yet", ""))
+            Some(Problem::new(Reason::RollingOut, "it has not reported its keys yet", ""))
         }
         (Component::ClusterBootstrap | Component::EtcdBackup, applied) if applied.unwrap_or(1) < wanted => {
-            let message = format!("does not have admin kubeconfig number {wanted} yet");
+            let message = format!("it does not have admin kubeconfig number {wanted} yet");
             Some(Problem::new(Reason::RevocationPending, message, ""))
         }
         _ => None,
@@ -120,68 +121,20 @@ pub(super) fn of_control_plane(status: &ControlPlaneStatus, now: OffsetDateTime)
         }
         return problems;
     }
-    problems.extend(unavailable(status, now).filter(|_| !status.is_stopped()));
+    problems.extend(outage::find(status, now).filter(|_| !status.is_stopped()));
     problems.extend(etcd_members(status));
     problems.extend(konnectivity(status, now));
     problems.extend(RotationTarget::ALL.into_iter().filter_map(|target| rotation(status, target)));
     for component in Component::ALL {
         problems.extend(no_leader(status, component, now));
         let (ready, desired) = (status.ready(component), status.desired(component));
-        if ready > desired {
+        // A rollout also has surplus Pods.
+        if ready > desired && status.of(component).all(|it| it.cause != Cause::Rollout) {
             let message = format!("{component} is scaling down from {ready} to {desired} Pods");
             problems.push(Problem::new(Reason::RollingOut, message, ""));
         }
     }
     problems
-}
-
-/// Returns whether all unready instances are new and none has failed, as after an install or a resume.
-fn is_starting(status: &ControlPlaneStatus, now: OffsetDateTime) -> bool {
-    status.instances.iter().filter(|it| !it.ready).all(|it| {
-        matches!(it.cause, Cause::Rollout | Cause::Missing | Cause::Preparing | Cause::Waiting)
-            && (it.restarts, it.supervisor_restarts) == (0, 0)
-            && it.since.is_none_or(|since| now - since < START_PATIENCE)
-            && it.problems.iter().all(|it| matches!(it.effect, Effect::Progressing | Effect::Notice))
-    })
-}
-
-fn unavailable(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Problem> {
-    let remedy = |component| {
-        if status.has(component) && status.desired(component) == 0 {
-            "scale it up"
-        } else if is_starting(status, now) {
-            "the control plane is starting; wait for it with `pilothouse wait`"
-        } else {
-            "follow the remedies of the instances that are not ready"
-        }
-    };
-    // A member is ready only with a quorum. API servers stay ready for a while without one, or sleep.
-    if status.has(Component::Etcd) && status.ready(Component::Etcd) == 0 {
-        // The row of a member with an alarm is not ready, and has its own problem.
-        let has_alarm = status.of(Component::Etcd).any(|it| it.signals.rejects_writes);
-        return (!has_alarm).then(|| {
-            Problem::new(Reason::EtcdUnavailable, "no etcd member is ready", remedy(Component::Etcd))
-        });
-    }
-    // A custom chart can consist of etcd alone.
-    let needs_server = status.has(Component::KubeApiserver) || !status.has(Component::Etcd);
-    if status.ready(Component::KubeApiserver) == 0 {
-        let remedy = remedy(Component::KubeApiserver);
-        return needs_server
-            .then(|| Problem::new(Reason::APIServerUnavailable, "no API server is ready", remedy));
-    }
-    (!status.of(Component::KubeApiserver).any(responds)).then(|| {
-        let remedy = "if this lasts, the supervisors restart them";
-        Problem::new(Reason::APIServerUnavailable, "no API server responds", remedy)
-    })
-}
-
-/// Readiness is not enough, because the last API server stays ready while it is frozen. Its state is also
-/// `No` after one failed read, so its supervisor must have reported the freeze too.
-fn responds(server: &InstanceStatus) -> bool {
-    let is_frozen = server.signals.serving == Some(Serving::No)
-        && server.problems.iter().any(|it| it.reason == Reason::InstanceNotReady);
-    server.ready && !is_frozen
 }
 
 fn etcd_members(status: &ControlPlaneStatus) -> Option<Problem> {
@@ -202,15 +155,18 @@ fn no_leader(status: &ControlPlaneStatus, component: Component, now: OffsetDateT
     let is_required = matches!(component, Component::KubeControllerManager | Component::KubeScheduler);
     if is_required && status.has(component) && status.desired(component) == 0 {
         let message = format!("{component} has no replicas");
-        return Some(Problem::new(Reason::NoLeader, message, "scale it up"));
+        return Some(Problem::new(Reason::NoLeader, message, status.installation.scale_up(component)));
     }
     let is_elected = is_required || component == Component::CloudControllerManager;
     let all_follow = status.of(component).all(|it| it.leader == Some(false));
     // Without writes, no replica can take the Lease, and another problem names the cause.
     let can_write =
         has_working_api_server(status) && (!status.has(Component::Etcd) || status.ready(Component::Etcd) > 0);
-    (is_elected && all_follow && can_write && has_settled(status, component, now)).then(|| {
-        let remedy = "check who holds its Lease in the hosted cluster's kube-system namespace";
+    // A replica that has just restarted may have been the leader.
+    let have_settled = status.ready(component) > 0 && status.of(component).all(|it| has_settled(it, now));
+    (is_elected && all_follow && can_write && have_settled).then(|| {
+        let remedy =
+            "in the hosted cluster, see who holds its Lease with `kubectl -n kube-system get leases`";
         Problem::new(Reason::NoLeader, format!("no replica of {component} leads"), remedy)
     })
 }
@@ -224,17 +180,16 @@ fn konnectivity(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Prob
     if status.of(Component::ClusterBootstrap).any(|it| it.signals.new_nodes == nodes.total) {
         return Some(Problem::new(Reason::NodesJoining, MESSAGE, ""));
     }
-    (nodes.ready > 0 && has_settled(status, Component::Konnectivity, now)).then(|| {
-        let remedy = "check the konnectivity-agent Pods in the hosted cluster's kube-system namespace, and \
-                      that the nodes can reach the address in their arguments";
+    (nodes.ready > 0 && status.of(Component::Konnectivity).any(|it| it.ready && has_settled(it, now))).then(|| {
+        let remedy = "in the hosted cluster, run `kubectl -n kube-system describe daemonset konnectivity-agent`, and \
+                      check that the nodes can reach the address in their arguments";
         Problem::new(Reason::NoKonnectivityAgent, MESSAGE, remedy)
     })
 }
 
-/// Returns whether a replica of the component has been running for a while.
-fn has_settled(status: &ControlPlaneStatus, component: Component, now: OffsetDateTime) -> bool {
-    let mut running = status.of(component).filter(|it| it.ready && it.is_in(State::Running));
-    running.any(|it| it.since.is_some_and(|since| now - since >= SETTLE_TIME))
+/// Returns whether an instance has been running for a while.
+fn has_settled(instance: &InstanceStatus, now: OffsetDateTime) -> bool {
+    instance.is_in(State::Running) && instance.since.is_some_and(|since| now - since >= SETTLE_TIME)
 }
 
 /// Describes a rotation that runs, or that the certificate authority has yet to notice.

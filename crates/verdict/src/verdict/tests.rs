@@ -12,6 +12,7 @@ use net::health::{
 use pki_certificates::{PublishedGenerations, RotationTarget};
 use proptest::prelude::*;
 
+use super::causes::ROOT_CAUSES;
 use super::*;
 use crate::row::RowState;
 
@@ -458,7 +459,8 @@ proptest! {
 fn a_frozen_last_api_server_is_an_outage_although_it_is_ready() {
     let with_server = |serving, is_reported: bool| {
         with_fault(false, KubeApiserver, |it| {
-            it.signals.serving = Some(serving);
+            (it.signals.serving, it.signals.unresponsive) =
+                (Some(serving), is_reported && serving == Serving::No);
             it.problems
                 .extend(is_reported.then(|| Problem::new(Reason::InstanceNotReady, "no response", "")));
         })

@@ -73,7 +73,8 @@ async fn check_deleted_member(tenant: &Tenant, release: &Release<'_>) {
     tenant.objects::<Pod>().delete(MEMBER, &DeleteParams::default()).await.unwrap();
     let row = eventually("status shows the deleted member", TIMEOUT, async || {
         let status = Status::of(release, tenant.kubeconfig()).await;
-        let row = status.row(MEMBER).filter(|row| status.code == NOT_READY && !row.ready).cloned();
+        let is_progress = (status.code, status.verdict.health) == (READY, Health::Progressing);
+        let row = status.row(MEMBER).filter(|row| is_progress && !row.ready).cloned();
         row.ok_or((status.code, status.output))
     })
     .await;

@@ -41,7 +41,10 @@ fn only_a_container_that_has_run_has_a_log_to_read() {
         ),
     ] {
         let mut cluster = Cluster::healthy();
-        cluster.silence(API_SERVER, json!({"containerStatuses": [container("kube-apiserver", &state)]}));
+        let conditions =
+            json!([{"type": "Ready", "status": "False", "lastTransitionTime": "2026-11-23T01:00:00Z"}]);
+        let containers = [container("kube-apiserver", &state)];
+        cluster.silence(API_SERVER, json!({"conditions": conditions, "containerStatuses": containers}));
         assert_remedy(&cluster.status(), Reason::InstanceNotReady, expected);
     }
 }
@@ -54,7 +57,7 @@ fn a_quota_is_the_cause_of_a_stuck_rollout_or_install() {
         json!([{"type": "ReplicaFailure", "status": "True", "message": "must specify limits.cpu"}]);
     assert_remedy(&cluster.status(), Reason::InstanceNotReady, "apiServer.resources");
     cluster.pods.clear();
-    assert_remedy(&cluster.status(), Reason::EtcdUnavailable, "follow the remedies");
+    assert_remedy(&cluster.status(), Reason::EtcdUnavailable, "events --types=Warning");
     for finding in Verdict::of(&in_custom_chart(cluster), NOW).problems.iter().skip(1) {
         let remedy = &finding.problem.remedy;
         assert!(remedy.contains("quota") && !remedy.contains("apiServer"), "{remedy}");
@@ -90,14 +93,15 @@ fn only_a_claim_without_a_volume_needs_another_storage_class() {
 
 #[test]
 fn a_resume_needs_no_repair_unless_it_fails_or_is_stuck() {
-    for (minutes, crashed, expected) in [(0, false, "is starting"), (0, true, "follow"), (2, false, "follow")]
+    for (minutes, crashed, expected) in [(0, false, None), (0, true, Some("logs")), (2, false, Some("logs"))]
     {
         let mut cluster = Cluster::healthy();
         for it in cluster.answers.values_mut().flatten() {
             (it.state, it.ready, it.since) = (State::Waiting, false, NOW - Duration::minutes(minutes));
             it.signals.crashed = crashed;
         }
-        assert_remedy(&cluster.status(), Reason::EtcdUnavailable, expected);
+        let remedy = find(&cluster.status(), Reason::EtcdUnavailable).unwrap().remedy;
+        assert!(expected.map_or(remedy.is_empty(), |it| remedy.contains(it)), "{remedy}");
     }
 }
 

@@ -161,7 +161,6 @@ fn a_pending_pod_shows_its_current_step() {
     let (state, reason) = state_and_reason(creating);
     assert_eq!(state, "Pending");
     assert!(reason.starts_with("node node-1 is preparing volumes"), "{reason}");
-    assert!(reason.contains("`kubectl describe pod demo-kube-apiserver-5c4b-aaaaa`"), "{reason}");
     let mut installing = with_container(&json!({"waiting": {"reason": "PodInitializing"}}));
     installing["initContainerStatuses"] = json!([container("install", &json!({"running": {}}))]);
     assert_eq!(
@@ -219,7 +218,7 @@ fn a_terminating_pod_on_a_lost_node_shows_both_facts() {
         json!("2026-11-23T02:01:00Z");
     let row = cluster.row(API_SERVER);
     assert_eq!(row.state, RowState::Terminating);
-    assert_eq!(row.reason, "is being deleted, and node node-1 has stopped reporting");
+    assert_eq!(row.reason, "the Pod is being deleted, and node node-1 has stopped reporting");
 }
 
 #[test]
@@ -256,7 +255,7 @@ fn a_terminating_pod_is_never_ready() {
     metadata["deletionGracePeriodSeconds"] = json!(120);
     let row = cluster.row(ETCD);
     assert_eq!((row.state.clone(), row.ready), (RowState::Reported(State::Running), false));
-    assert_eq!(row.reason, "is being deleted");
+    assert_eq!(row.reason, "the Pod is being deleted");
 
     let mut draining = document(ETCD, Component::Etcd);
     (draining.state, draining.ready) = (State::Draining, false);
@@ -266,7 +265,7 @@ fn a_terminating_pod_is_never_ready() {
 
     cluster.answers.remove(ETCD);
     let row = cluster.row(ETCD);
-    assert_eq!((row.state.clone(), row.reason.as_str()), (RowState::Terminating, "is being deleted"));
+    assert_eq!((row.state.clone(), row.reason.as_str()), (RowState::Terminating, "the Pod is being deleted"));
     assert_eq!(row.since, Some(datetime!(2026-11-23 01:59:00 UTC)));
 }
 

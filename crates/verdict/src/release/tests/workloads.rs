@@ -13,7 +13,7 @@ fn a_missing_member_has_a_row_with_its_name() {
     cluster.pods.remove("demo-etcd-1");
     let row = cluster.row("demo-etcd-1");
     assert_eq!((row.state.clone(), row.ready, row.component), (RowState::Absent, false, Component::Etcd));
-    assert_eq!(row.reason, "the Pod does not exist yet; see `kubectl describe statefulset demo-etcd`");
+    assert_eq!(row.reason, "the Pod does not exist yet");
     assert_eq!(cluster.rows().len(), 5);
 }
 
@@ -42,7 +42,7 @@ fn missing_pods_of_a_deployment_share_a_row_that_says_how_many_and_why() {
     cluster.pods.retain(|name, _| !name.starts_with("demo-kube-apiserver"));
     let row = cluster.row("demo-kube-apiserver");
     assert_eq!(row.state, RowState::Absent);
-    assert_eq!(row.reason, "2 of 2 Pods are missing; see `kubectl describe deployment demo-kube-apiserver`");
+    assert_eq!(row.reason, "2 of 2 Pods are missing");
     cluster.deployments[0]["status"]["conditions"] = json!([{
         "type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
         "message": "pods \"demo-kube-apiserver-5c4b-\" is forbidden: exceeded quota: cpu",

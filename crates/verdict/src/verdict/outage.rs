@@ -1,0 +1,87 @@
+//! Finds out whether the API is unavailable, and names the instances at fault. No I/O.
+
+use base_names::Component::{self, Etcd, KubeApiserver};
+use net::health::{Problem, Reason, State};
+use time::OffsetDateTime;
+
+use super::problems::of_instance;
+use super::severity;
+use crate::remedy::Cause;
+use crate::row::{ControlPlaneStatus, InstanceStatus, RowState};
+
+/// Returns the problem of a control plane in which no etcd member or no API server works.
+pub(super) fn find(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Problem> {
+    // A member is ready only with a quorum. API servers stay ready for a while without one, or sleep.
+    if status.has(Etcd) && status.ready(Etcd) == 0 {
+        // The row of a member with an alarm is not ready, and has its own problem.
+        let has_alarm = status.of(Etcd).any(|it| it.signals.rejects_writes);
+        let failed = if status.desired(Etcd) > 1 { "etcd has no quorum" } else { "etcd is down" };
+        let texts = [failed, "etcd is not ready yet"];
+        return (!has_alarm).then(|| describe(status, Etcd, Reason::EtcdUnavailable, texts, now));
+    }
+    // A custom chart can consist of etcd alone.
+    let needs_server = status.has(KubeApiserver) || !status.has(Etcd);
+    let failed =
+        if status.ready(KubeApiserver) == 0 { "no API server is ready" } else { "no API server responds" };
+    let texts = [failed, "no API server is ready yet"];
+    (needs_server && !status.of(KubeApiserver).any(InstanceStatus::responds))
+        .then(|| describe(status, KubeApiserver, Reason::APIServerUnavailable, texts, now))
+}
+
+/// Returns whether an etcd member would serve if enough others did. A starting etcd answers nothing without a
+/// quorum.
+pub(super) fn awaits_quorum(member: &InstanceStatus) -> bool {
+    member.component == Etcd
+        && (member.signals.awaits_etcd || (member.is_in(State::Starting) && !member.signals.crashed))
+}
+
+/// Builds the problem from that of the first instance at fault. Without one, the component is only starting.
+fn describe(
+    status: &ControlPlaneStatus,
+    component: Component,
+    reason: Reason,
+    [failed, starting]: [&str; 2],
+    now: OffsetDateTime,
+) -> Problem {
+    if status.has(component) && status.desired(component) == 0 {
+        let message = format!("{component} has no replicas");
+        return Problem::new(reason, message, status.installation.scale_up(component));
+    }
+    let main_problem = |instance| {
+        let all = of_instance(instance, status, now);
+        Some((instance, all.into_iter().min_by_key(|it| (severity(it.effect), it.reason))?))
+    };
+    let mut rows: Vec<_> =
+        status.of(component).filter(|it| it.cause != Cause::Rollout).filter_map(main_problem).collect();
+    let is_failure = rows.iter().any(|(_, problem)| problem.effect.is_fault());
+    if rows.iter().any(|(it, _)| !awaits_quorum(it)) {
+        rows.retain(|(it, _)| !awaits_quorum(it));
+    }
+    rows.sort_by_key(|(it, problem)| {
+        (!problem.effect.is_fault(), it.cause == Cause::Waiting, problem.reason)
+    });
+    let Some((first, problem)) = rows.first() else { return Problem::new(reason, failed, "") };
+    let names: Vec<_> = rows.iter().map(|(it, _)| it.name.as_str()).collect();
+    let none_responds =
+        rows.iter().all(|(it, _)| it.state == RowState::Unresponsive || it.signals.unresponsive);
+    let cause = match names.split_last() {
+        Some((last, others @ [_, ..])) if none_responds => {
+            format!("{} and {last} do not respond", others.join(", "))
+        }
+        Some((last, others @ [_, ..])) if is_failure => {
+            format!("{} and {last} are not ready; {}: {}", others.join(", "), first.name, problem.message)
+        }
+        _ => format!("{}: {}", first.name, problem.message),
+    };
+    // The cause may then be the reader's own network, and a recovery would destroy a healthy cluster's data.
+    let is_unknown =
+        none_responds && !status.instances.iter().any(|it| matches!(it.state, RowState::Reported(_)));
+    let summary = match (is_failure, is_unknown) {
+        (true, true) => {
+            "no instance reports its status, so either all are down, or this client cannot reach them"
+        }
+        (true, false) => failed,
+        (false, _) => starting,
+    };
+    Problem::new(reason, format!("{summary}: {cause}"), &problem.remedy)
+}
