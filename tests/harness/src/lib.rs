@@ -38,6 +38,7 @@ mod leftovers;
 mod listener;
 mod load;
 mod local;
+mod logs;
 mod milliseconds;
 mod minio;
 mod namespaces;
@@ -90,6 +91,7 @@ pub use local::{
     LocalPlane, NetworkFault, PacketDelay, SMALLEST, START_TIMEOUT, SmallVolume, in_own_namespaces,
     pilothouse,
 };
+pub use logs::without_warnings;
 pub use minio::Minio;
 pub use namespaces::{reexec_in_namespaces, shell};
 pub use net::health::BackupStatus;

@@ -85,6 +85,9 @@ pub trait Plane: Sized {
     /// Makes a change that differs between the places. Tests call [`Self::apply`].
     async fn apply_specific(&self, change: &Change);
 
+    /// Lists the files to which the instances log. Some may not exist yet.
+    fn log_files(&self) -> Vec<PathBuf>;
+
     /// Prints what a person needs after a failure.
     async fn print_diagnostics(&self);
 
@@ -164,6 +167,11 @@ pub trait Plane: Sized {
         })
         .await
     }
+}
+
+/// Lists a directory, which may be gone.
+pub(crate) fn entries(directory: PathBuf) -> impl Iterator<Item = PathBuf> {
+    std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 /// Returns the argument of `pilothouse rotate` for a target.

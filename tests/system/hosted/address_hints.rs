@@ -7,7 +7,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, DeleteParams, PostParams};
 use serde_json::json;
 use test_harness::hosted::{HostedPlane, Tenant, TestNodes, with_release_on};
-use test_harness::{Load, assert_leader_transfers, eventually};
+use test_harness::{Load, assert_leader_transfers, eventually, without_warnings};
 
 const PODS: usize = 14;
 const TIMEOUT: Duration = Duration::from_secs(240);
@@ -19,7 +19,7 @@ async fn every_pod_is_replaced_behind_a_dns_cache_of_an_hour() {
     with_release_on(nodes, &[], PODS, async |plane, _| {
         let load = Load::start(plane.cluster, 1, plane.hosted).await;
         plane.release.change(&["--set=pods.annotations.replaced=once"]).await;
-        plane.release.wait().await.unwrap();
+        without_warnings(plane, plane.release.wait()).await.unwrap();
         let report = load.finish("every Pod replaced").await;
         assert_leader_transfers(&report, 1);
 

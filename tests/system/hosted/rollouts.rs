@@ -9,7 +9,7 @@ use base_names::Component;
 use test_harness::hosted::{HostedPlane, Release, TestNodes, node_of, with_release_on};
 use test_harness::{
     Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
-    assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
+    assert_no_disruption, assert_no_failures, assert_scaled_to_one_member, without_warnings,
 };
 use test_load::Report;
 use tokio::time::Instant;
@@ -28,14 +28,15 @@ const MAX_GAP_WITH_ONE_SERVER: f64 = 20.0;
 async fn restarts_do_not_disrupt_clients() {
     let nodes = TestNodes::own("changes", |_| ()).await;
     with_release_on(nodes, &[&Release::values_file("values-ha.yaml")], HA_PODS, async |plane, _| {
-        Box::pin(restart_every_component(plane)).await;
+        without_warnings(plane, roll_every_component(plane)).await;
+        Box::pin(kill_the_leaders(plane)).await;
         Box::pin(scale_etcd_to_one_and_back(plane)).await;
         Box::pin(one_api_server(plane)).await;
     })
     .await;
 }
 
-async fn restart_every_component(plane: &HostedPlane<'_>) {
+async fn roll_every_component(plane: &HostedPlane<'_>) {
     without_disruption(plane, "API server flag changed", 1, async || {
         plane
             .replaced(Component::KubeApiserver, READY_TIMEOUT, async || {
@@ -54,6 +55,9 @@ async fn restart_every_component(plane: &HostedPlane<'_>) {
         plane.roll(Component::KubeScheduler, READY_TIMEOUT).await;
     })
     .await;
+}
+
+async fn kill_the_leaders(plane: &HostedPlane<'_>) {
     let leader = plane.leader(1, Component::KubeControllerManager).await;
     without_disruption(plane, "the leading controller-manager killed", 1, async || {
         assert!(plane.kill_child(&leader).await, "the Pod has a supervised process");

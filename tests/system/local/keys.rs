@@ -10,7 +10,9 @@ mod security;
 mod trust;
 
 use pki_certificates::RotationTarget;
-use test_harness::{Change, LocalPlane, Plane as _, SMALLEST, START_TIMEOUT, create_token, eventually};
+use test_harness::{
+    Change, LocalPlane, Plane as _, SMALLEST, START_TIMEOUT, create_token, eventually, without_warnings,
+};
 
 /// CI runs this test for every change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -29,7 +31,7 @@ async fn a_short_rotation_retires_the_old_tokens() {
     let old = create_token(&admin.client, "shop", "old").await;
     assert_eq!(status_with(&old).await, Ok(200));
 
-    plane.apply(&Change::Rotate(RotationTarget::ServiceAccount)).await;
+    without_warnings(&plane, plane.apply(&Change::Rotate(RotationTarget::ServiceAccount))).await;
     eventually("the old token is rejected", START_TIMEOUT, async || match status_with(&old).await {
         Ok(401) => Ok(()),
         other => Err(other),

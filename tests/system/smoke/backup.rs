@@ -2,6 +2,7 @@
 
 use test_harness::{
     Backups, Credentials, SMALLEST, START_TIMEOUT, client, create_secret, eventually, has_secret,
+    without_warnings,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -44,7 +45,8 @@ async fn an_earlier_state_is_restored_in_place() {
     let target = create_secret(&admin, "default", "before").await;
     backups.until_stored(create_secret(&admin, "default", "after").await).await;
 
-    backups.restore_in_place(&plane, &[&format!("--revision={target}"), "--yes"]).await.unwrap();
+    let revision = format!("--revision={target}");
+    without_warnings(&plane, backups.restore_in_place(&plane, &[&revision, "--yes"])).await.unwrap();
     let admin = client(&plane.kubeconfig()).await;
     assert!(has_secret(&admin, "default", "before").await && !has_secret(&admin, "default", "after").await);
 }

@@ -11,6 +11,7 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::api::Api;
 use test_harness::{
     Instance, LocalPlane, START_TIMEOUT, binary, client, component, eventually, lease_holder,
+    without_warnings,
 };
 
 /// Starts a control plane of the default size and checks its initial state.
@@ -19,7 +20,7 @@ pub(crate) async fn start() -> LocalPlane {
     // Supervisors must not override variables that the user has set for a component.
     plane.set_environment(&[(GOMEMLIMIT, "1900MiB"), (HTTP2_PING_TIMEOUT_SECONDS, "4")]);
     plane.start();
-    plane.until_ready(START_TIMEOUT).await;
+    without_warnings(&plane, plane.until_ready(START_TIMEOUT)).await;
 
     let instances = plane.instances().await.unwrap();
     for (component, count) in [

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::{HostedPlane, PodView, node_of};
 use crate::local::run_command;
+use crate::plane::entries;
 use crate::{Address, Change, Fault, Place, Plane, Replica, Values};
 
 /// Clients run on this node, so no fault may kill it.
@@ -79,6 +80,14 @@ impl Plane for HostedPlane<'_> {
 
     async fn apply_specific(&self, change: &Change) {
         super::changes::apply(self, change).await;
+    }
+
+    fn log_files(&self) -> Vec<PathBuf> {
+        let prefix = format!("{}_{}-", self.release.namespace(), self.release.name());
+        let is_own =
+            |pod: &PathBuf| pod.file_name().is_some_and(|it| it.to_string_lossy().starts_with(&prefix));
+        let pods = self.cluster.pod_logs().into_iter().flat_map(entries).filter(is_own);
+        pods.flat_map(entries).flat_map(entries).collect()
     }
 
     async fn print_diagnostics(&self) {

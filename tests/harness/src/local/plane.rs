@@ -78,6 +78,10 @@ impl Plane for LocalPlane {
         super::changes::apply(self, change).await;
     }
 
+    fn log_files(&self) -> Vec<PathBuf> {
+        crate::plane::entries(self.state_directory().join("instances")).map(|it| it.join("log")).collect()
+    }
+
     async fn print_diagnostics(&self) {
         self.print_logs();
         let (_, output, errors) = self.command(&["status"]).await;

@@ -275,6 +275,13 @@ impl ManagementCluster {
         self.node(number)?.machine.network()
     }
 
+    /// The directory of each node that has a folder `NAMESPACE_POD_UID/CONTAINER` with logs for each container.
+    #[must_use]
+    pub fn pod_logs(&self) -> Vec<PathBuf> {
+        let nodes = (1..).map_while(|number| self.node(number).ok());
+        nodes.map(|node| node.machine.layout.disk("/var/log").join("pods")).collect()
+    }
+
     /// The network namespace of the hub, which outlives all nodes.
     pub fn outside_network(&self) -> Result<PathBuf> {
         self.hub().network()
