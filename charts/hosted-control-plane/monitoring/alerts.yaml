@@ -28,6 +28,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value | humanizePercentage }} of API requests fail with a server error.'
+      # apiserver_request_sli_duration_seconds would omit the time in webhooks and queues. Each verb and resource
+      # counts separately, because fast Lease renewals would hide slow writes. The scope selects requests for
+      # one object, and CONNECT covers logs, exec and proxies. 1s is upstream's objective for such requests.
+      - alert: PilothouseAPIServerSlow
+        expr: >-
+          histogram_quantile(0.9, sum by (verb, resource, le) (rate(apiserver_request_duration_seconds_bucket{job="$job",
+          scope="resource", verb!~"WATCH|CONNECT|LIST"}[5m]))) > 1
+          and sum by (verb, resource) (increase(apiserver_request_duration_seconds_count{job="$job",
+          scope="resource"}[5m])) > 10
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 10% of the {{ $labels.verb }} requests for {{ $labels.resource }} take more than 1s.
       - alert: PilothouseControllerHasNoLeader
         expr: max by (container) (leader_election_master_status{job="$job"}) == 0
         for: 5m

@@ -28,6 +28,52 @@ tests:
     promql_expr_test:
       - {eval_time: 30m, expr: 'count(ALERTS{alertname="PilothouseAPIServerErrors", alertstate="firing"})', exp_samples: []}
       - {eval_time: 35m, expr: 'count(ALERTS{alertname="PilothouseAPIServerErrors", alertstate="firing"})', exp_samples: [{value: 1}]}
+  - name: A webhook delays four creates per minute from minute 20, next to many fast Lease renewals
+    interval: 1m
+    input_series:
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="POST", resource="configmaps", scope="resource", le="1"}', values: '0+4x20 80x40'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="POST", resource="configmaps", scope="resource", le="6"}', values: '0+4x60'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="POST", resource="configmaps", scope="resource", le="+Inf"}', values: '0+4x60'}
+      - {series: 'apiserver_request_duration_seconds_count{job="tenants/demo", verb="POST", resource="configmaps", scope="resource"}', values: '0+4x60'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="PUT", resource="leases", scope="resource", le="1"}', values: '0+600x60'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="PUT", resource="leases", scope="resource", le="6"}', values: '0+600x60'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="PUT", resource="leases", scope="resource", le="+Inf"}', values: '0+600x60'}
+      - {series: 'apiserver_request_duration_seconds_count{job="tenants/demo", verb="PUT", resource="leases", scope="resource"}', values: '0+600x60'}
+    promql_expr_test:
+      - {eval_time: 30m, expr: 'count(ALERTS{alertname="PilothouseAPIServerSlow", alertstate="firing"})', exp_samples: []}
+    alert_rule_test:
+      - eval_time: 32m
+        alertname: PilothouseAPIServerSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, verb: POST, resource: configmaps, namespace: tenants, control_plane: demo}
+            exp_annotations:
+              summary: 10% of the POST requests for configmaps take more than 1s.
+              runbook_url: docs/runbooks.md#pilothouseapiserverslow
+  - name: One slow request per minute, watches, logs and requests for collections do not count as a slow API
+    interval: 1m
+    input_series:
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="POST", resource="configmaps", scope="resource", le="1"}', values: '0x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="POST", resource="configmaps", scope="resource", le="6"}', values: '0+1x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="POST", resource="configmaps", scope="resource", le="+Inf"}', values: '0+1x30'}
+      - {series: 'apiserver_request_duration_seconds_count{job="tenants/demo", verb="POST", resource="configmaps", scope="resource"}', values: '0+1x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="WATCH", resource="secrets", scope="resource", le="1"}', values: '0x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="WATCH", resource="secrets", scope="resource", le="6"}', values: '0+60x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="WATCH", resource="secrets", scope="resource", le="+Inf"}', values: '0+60x30'}
+      - {series: 'apiserver_request_duration_seconds_count{job="tenants/demo", verb="WATCH", resource="secrets", scope="resource"}', values: '0+60x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="CONNECT", resource="pods", scope="resource", le="1"}', values: '0x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="CONNECT", resource="pods", scope="resource", le="6"}', values: '0+60x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="CONNECT", resource="pods", scope="resource", le="+Inf"}', values: '0+60x30'}
+      - {series: 'apiserver_request_duration_seconds_count{job="tenants/demo", verb="CONNECT", resource="pods", scope="resource"}', values: '0+60x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="LIST", resource="pods", scope="cluster", le="1"}', values: '0x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="LIST", resource="pods", scope="cluster", le="6"}', values: '0+60x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="LIST", resource="pods", scope="cluster", le="+Inf"}', values: '0+60x30'}
+      - {series: 'apiserver_request_duration_seconds_count{job="tenants/demo", verb="LIST", resource="pods", scope="cluster"}', values: '0+60x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="DELETE", resource="pods", scope="namespace", le="1"}', values: '0x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="DELETE", resource="pods", scope="namespace", le="6"}', values: '0+60x30'}
+      - {series: 'apiserver_request_duration_seconds_bucket{job="tenants/demo", verb="DELETE", resource="pods", scope="namespace", le="+Inf"}', values: '0+60x30'}
+      - {series: 'apiserver_request_duration_seconds_count{job="tenants/demo", verb="DELETE", resource="pods", scope="namespace"}', values: '0+60x30'}
+    promql_expr_test:
+      - {eval_time: 30m, expr: 'count(ALERTS{alertname="PilothouseAPIServerSlow"})', exp_samples: []}
   - name: The scheduler loses its leader at minute 10
     interval: 1m
     input_series:

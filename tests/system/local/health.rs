@@ -11,6 +11,7 @@ mod large_responses;
 mod list_burst;
 mod probes;
 mod real_size;
+mod slow_api;
 mod slowness;
 mod stall;
 mod storage;
