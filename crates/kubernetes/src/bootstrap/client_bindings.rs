@@ -104,11 +104,17 @@ impl<'a> ClientBindings<'a> {
             let round = timeout(ROUND_TIMEOUT, self.round()).await;
             let round = round.unwrap_or(Err(RoundError::Timeout));
             // The main loop reports API servers that are starting or down.
-            if round.is_ok() || self.support.registry.document().is_responsive() {
+            let api_is_up = self.support.registry.summary().is_responsive();
+            if round.is_ok() || api_is_up {
                 self.report(&round.as_ref().err().map(|error| error_chain(error)).unwrap_or_default());
             }
             let Ok((client, versions)) = round else {
-                let _elapsed = timeout(backoff.next_delay(), self.changed.notified()).await;
+                // An install waits for the bindings, and the backoff grows to 16 s while the API starts.
+                tokio::select! {
+                    () = sleep(backoff.next_delay()) => {}
+                    () = self.changed.notified() => {}
+                    () = self.support.until_api_is_up(), if !api_is_up => backoff.reset(),
+                }
                 continue;
             };
             backoff.reset();

@@ -23,10 +23,6 @@ pub(crate) mod support;
 mod tunnel_webhooks;
 mod used_settings;
 
-use std::time::Duration;
-
-use tokio::time::sleep;
-
 use self::monitor::NodeMonitor;
 use self::support::{NodeSupport, Shared};
 use crate::bootstrap::checks;
@@ -46,9 +42,7 @@ pub(crate) async fn run(support: &NodeSupport, manifest_files: &manifests::ReadF
     let shared = Shared::default();
     let loops = async {
         // Leave a starting API server to the objects that the control plane itself needs.
-        while !support.registry.document().is_responsive() {
-            sleep(Duration::from_millis(200)).await;
-        }
+        support.until_api_is_up().await;
         tokio::join!(
             support.maintain_objects(&shared),
             Box::pin(cluster_api::run(support, &shared)),

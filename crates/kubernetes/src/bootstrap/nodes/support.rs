@@ -222,6 +222,13 @@ impl NodeSupport {
         std::fs::read_to_string(path).map_err(|source| BundleError { path: path.clone(), source })
     }
 
+    /// Resolves once the main loop has applied the control plane's own objects.
+    pub(crate) async fn until_api_is_up(&self) {
+        while !self.registry.summary().is_responsive() {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+
     pub(super) async fn watch_version(&self, shared: &Shared) {
         let Some(record) = &self.version_record else { return };
         record.follow(|read| shared.recorded_version.set(RecordedVersion::of(read))).await;
