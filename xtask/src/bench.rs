@@ -60,22 +60,20 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 fn prepare(name: &str, arguments: &Arguments) -> Result<Command> {
     let mut command = match name {
         "idle" | "backup" | "restore" | "large-tenant" => on_this_machine(arguments)?,
-        "density" | "idle-in-pods" | "wake" | "disruption" | "restore-in-place" | "rollout" => {
-            on_nodes(arguments, &[])?
-        }
-        "conformance" | "soak" | "tunnel" => on_nodes(arguments, &[Need::Workers])?,
+        "idle-in-pods" | "disruption" | "rollout" => on_nodes(arguments, &[])?,
+        "conformance" | "soak" => on_nodes(arguments, &[Need::Workers])?,
         "node-failure" => on_nodes(arguments, &[Need::Workers, Need::Routes])?,
         _ => bail!("the needs of the benchmark {name} are unknown: add them to xtask/src/bench.rs"),
     };
     match name {
-        "backup" | "restore" | "restore-in-place" => crate::test::use_minio(&mut command)?,
+        "backup" | "restore" => crate::test::use_minio(&mut command)?,
         "large-tenant" => {
             command.env("PILOTHOUSE_KWOK", components::ensure_tools(Tools::Kwok)?);
         }
         "disruption" if measures_upgrade(&arguments.line) => {
             command.env("PILOTHOUSE_UPGRADE_FROM", components::ensure_previous_servers()?);
         }
-        "conformance" | "tunnel" => management_cluster::use_upstream_tests(&mut command)?,
+        "conformance" => management_cluster::use_upstream_tests(&mut command)?,
         "soak" => {
             management_cluster::use_workers(&mut command)?;
             crate::test::use_minio(&mut command)?;

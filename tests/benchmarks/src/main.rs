@@ -8,7 +8,6 @@ mod baseline;
 mod builds;
 mod cleanup;
 mod conformance;
-mod density;
 mod disruption;
 mod files;
 mod idle;
@@ -21,12 +20,10 @@ mod node_failure;
 mod page;
 mod plot;
 mod restore;
-mod restore_in_place;
 mod rollout;
 mod sample;
 mod soak;
 mod timeout;
-mod tunnel;
 mod usage;
 
 use anyhow::Result;
@@ -47,22 +44,14 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Measure many hibernating control planes on three nodes
-    Density(density::Arguments),
-    /// Compare the wakes of a frozen and a stopped control plane in Pods
-    Wake,
     /// Measure the effect of changes and failures on clients
     Disruption(disruption::Arguments),
     /// Measure the time of installs and rollouts
     Rollout(rollout::Arguments),
-    /// Measure the effect of rollouts on webhooks, logs and aggregated APIs
-    Tunnel(tunnel::Arguments),
     /// Measure the effect of a dead management node on clients and workers
     NodeFailure(node_failure::Arguments),
     /// Measure the time of a restore and of its steps
     Restore(restore::Arguments),
-    /// Measure for how long `pilothouse restore` interrupts writes
-    RestoreInPlace(restore_in_place::Arguments),
     /// Measure the RPO and the cost of backups
     Backup(backup::Arguments),
     /// Measure the CPU and memory use of idle and sleeping control planes on this machine
@@ -87,13 +76,9 @@ async fn main() -> Result<()> {
     }
     net::tls::install_provider();
     match &arguments.command {
-        Command::Density(options) => density::run(options).await,
-        Command::Wake => density::run_wake().await,
         Command::Disruption(options) => disruption::run(options).await,
         Command::Restore(options) => Box::pin(restore::run(options)).await,
-        Command::RestoreInPlace(options) => restore_in_place::run(options).await,
         Command::Rollout(options) => Box::pin(rollout::run(options)).await,
-        Command::Tunnel(options) => tunnel::run(options).await,
         Command::NodeFailure(options) => Box::pin(node_failure::run(options)).await,
         Command::Backup(options) => backup::run(options).await,
         Command::Idle(options) => idle::run(options).await,
@@ -109,19 +94,7 @@ async fn main() -> Result<()> {
 fn saved_pages() -> Result<Vec<Page>> {
     // These benchmarks can run in parts, so they save their measurements. The others save tables.
     let mut pages = vec![conformance::saved_page()?, disruption::saved_page()?, idle::saved_page()?];
-    for name in [
-        "backup",
-        "density",
-        "idle-in-pods",
-        "large-tenant",
-        "node-failure",
-        "restore",
-        "restore-in-place",
-        "rollout",
-        "soak",
-        "tunnel",
-        "wake",
-    ] {
+    for name in ["backup", "idle-in-pods", "large-tenant", "node-failure", "restore", "rollout", "soak"] {
         pages.push(Page::saved(name)?);
     }
     Ok(pages)

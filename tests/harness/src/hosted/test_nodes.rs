@@ -74,7 +74,6 @@ fn options(directory: &Path, name: &str) -> Options {
         name: name.to_owned(),
         images: Build::This.images(),
         print_progress: true,
-        // The density benchmark installs up to 32 control planes on three nodes.
         volumes_per_node: 16,
         ..Options::new(directory.to_owned(), variable("PILOTHOUSE_IMAGE_CACHE"), binaries())
     }
