@@ -1,4 +1,4 @@
-# The formats of strings in values.yaml, which selects one with `@schema {is: NAME}`.
+# The formats of strings in values.yaml. value-rules.yaml selects one with `schema: {is: NAME}`.
 # `cargo xtask chart generate` writes them to values.schema.json. The test `chart::formats` compares
 # them with the parsers of the binaries.
 #

@@ -1,30 +1,25 @@
-//! Parses the comments in values.yaml. No I/O.
+//! Reads the descriptions in values.yaml, and the rules in value-rules.yaml. No I/O.
 //!
-//! - `# -- text` describes the key below it. The text may continue on further comment lines.
-//! - `# @schema {...}` adds JSON Schema keywords to the key below it. It ends at its last brace.
-//!   These keywords are not part of JSON Schema:
-//!   - `is: NAME` selects a format from formats.yaml, and `or: [...]` lists other valid values.
-//!   - `like: PATH` reuses the schema of another value.
-//!   - `open` allows any keys in a map: `open: true`, or the type of its values, such as `open: string`.
-//!     A value in upstream-types.json takes only the fields of its type.
-//!   - `notNull: true` rejects null, with which Helm would remove the default.
-//! - `# @change CLASS. text` says what a change of the value does to a running cluster. It comes last,
-//!   and the text may continue on further comment lines.
+//! `# -- text` describes the key below it. The text may continue on further comment lines.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail};
+use serde::Deserialize;
 use serde_json::Value;
 
-/// The comments above a key.
-#[derive(Debug, Default, Clone, PartialEq)]
+/// The description of a key, and its entry in value-rules.yaml.
+#[derive(Debug, Default, Clone, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub(crate) struct Annotation {
     /// The text after `# -- `, joined into one line.
+    #[serde(skip)]
     pub(crate) description: String,
-    /// The object after `# @schema `.
     pub(crate) schema: BTreeMap<String, Value>,
-    /// The text after `# @change `, joined into one line.
+    /// The class of a change.
     pub(crate) change: String,
+    /// Only the explorer reads this.
+    needs_consent: bool,
 }
 
 /// A chart's default values and their annotations.
@@ -42,8 +37,20 @@ impl Annotated {
         for (number, line) in text.lines().enumerate() {
             reader.line(line).with_context(|| format!("values.yaml, line {}", number + 1))?;
         }
-        reader.closed().context("values.yaml, at its end")?;
         Ok(Self { values, keys: reader.keys })
+    }
+
+    /// Adds the text of value-rules.yaml. Fails for a rule whose value does not exist.
+    pub(crate) fn with_rules(mut self, rules: &str) -> Result<Self> {
+        let rules: BTreeMap<String, Annotation> =
+            serde_saphyr::from_str(rules).context("cannot parse value-rules.yaml")?;
+        for (path, rule) in rules {
+            let Some((_, annotation)) = self.keys.iter_mut().find(|(key, _)| *key == path) else {
+                bail!("value-rules.yaml has a rule for {path}, which is not in values.yaml");
+            };
+            *annotation = Annotation { description: std::mem::take(&mut annotation.description), ..rule };
+        }
+        Ok(self)
     }
 
     pub(crate) fn annotation(&self, path: &str) -> Option<&Annotation> {
@@ -62,8 +69,6 @@ struct Reader {
     /// The keys that enclose the current line, with their indentation.
     above: Vec<(usize, String)>,
     pending: Option<Annotation>,
-    /// The text of an unfinished `@schema` object.
-    schema: Option<String>,
 }
 
 impl Reader {
@@ -71,9 +76,9 @@ impl Reader {
         let content = line.trim_start();
         let indentation = line.len() - content.len();
         if let Some(comment) = content.strip_prefix('#') {
-            return self.comment(comment.trim_start());
+            self.comment(comment.trim_start());
+            return Ok(());
         }
-        self.closed()?;
         let Some((key, _)) = content.split_once(':').filter(|(key, _)| is_key(key)) else {
             if self.pending.is_some() {
                 bail!("the annotation belongs to no value; put it directly above a key");
@@ -87,40 +92,13 @@ impl Reader {
         Ok(())
     }
 
-    fn comment(&mut self, comment: &str) -> Result<()> {
-        if let Some(begun) = self.schema.take() {
-            return self.schema(format!("{begun} {comment}"));
-        }
+    fn comment(&mut self, comment: &str) {
         if let Some(description) = comment.strip_prefix("-- ") {
             let description = description.to_owned();
             self.pending = Some(Annotation { description, ..Annotation::default() });
-        } else if let Some(schema) = comment.strip_prefix("@schema ") {
-            return self.schema(schema.to_owned());
-        } else if let Some(change) = comment.strip_prefix("@change ") {
-            change.clone_into(&mut self.pending.get_or_insert_default().change);
-        } else if let Some(Annotation { description, change, .. }) = &mut self.pending {
-            let text = if change.is_empty() { description } else { change };
-            *text = format!("{text} {comment}");
+        } else if let Some(Annotation { description, .. }) = &mut self.pending {
+            *description = format!("{description} {comment}");
         }
-        Ok(())
-    }
-
-    /// Parses the object once all its braces are closed.
-    fn schema(&mut self, text: String) -> Result<()> {
-        if text.matches('{').count() > text.matches('}').count() {
-            self.schema = Some(text);
-            return Ok(());
-        }
-        let schema = serde_saphyr::from_str(&text).context("@schema is not followed by a YAML object")?;
-        self.pending.get_or_insert_default().schema = schema;
-        Ok(())
-    }
-
-    fn closed(&self) -> Result<()> {
-        if self.schema.is_some() {
-            bail!("the object after @schema is not closed");
-        }
-        Ok(())
     }
 }
 
@@ -135,9 +113,10 @@ mod tests {
     #[test]
     fn annotations_belong_to_the_next_key() {
         let read = Annotated::parse(
-            "# A title.\n\n# -- How many,\n# at most.\n# @schema {enum: [1, 3]}\nsize: 3\nouter:\n  # -- Inner.\n  inner: {a: 1}\nlast: x\n",
+            "# A title.\n\n# -- How many,\n# at most.\nsize: 3\nouter:\n  # -- Inner.\n  inner: {a: 1}\nlast: x\n",
         )
         .unwrap();
+        let read = read.with_rules("size: {schema: {enum: [1, 3]}}").unwrap();
         let size = read.annotation("size").unwrap();
         assert_eq!(size.description, "How many, at most.");
         assert_eq!(size.schema["enum"], serde_json::json!([1, 3]));
@@ -147,17 +126,9 @@ mod tests {
     }
 
     #[test]
-    fn schema_may_span_several_lines() {
-        let read =
-            Annotated::parse("# -- A.\n# @schema {enum: [\n#   left,\n#   right],\n#   like: b}\na: x\n")
-                .unwrap();
-        let annotation = read.annotation("a").unwrap();
-        assert_eq!(annotation.schema["enum"], serde_json::json!(["left", "right"]));
-        assert_eq!(annotation.description, "A.");
-        for open in ["# -- A.\n# @schema {enum: [x]\na: x\n", "# -- A.\n# @schema {enum: [x]\n"] {
-            let error = format!("{:#}", Annotated::parse(open).unwrap_err());
-            assert!(error.contains("not closed"), "{error}");
-        }
+    fn a_rule_without_a_value_is_rejected() {
+        let error = Annotated::parse("# -- A.\na: x\n").unwrap().with_rules("b: {change: safe}").unwrap_err();
+        assert!(error.to_string().contains("rule for b"), "{error}");
     }
 
     #[test]

@@ -86,7 +86,7 @@ fn resolve(schema: &mut Value, formats: &Formats) -> Result<()> {
     let Some(keywords) = schema.as_object_mut() else { return Ok(()) };
     if let Some(name) = keywords.get("is").and_then(Value::as_str).map(str::to_owned) {
         let exists = formats.get(&name).is_some_and(|it| it.expected.is_some());
-        ensure!(exists, "`@schema is` names {name}; add it to formats.yaml, with `expected`");
+        ensure!(exists, "value-rules.yaml names the format {name}; add it to formats.yaml, with `expected`");
         keywords.remove("is");
         // The format has the better message for a wrong type.
         keywords.remove("type");

@@ -22,7 +22,8 @@ pub(super) struct Generated {
 }
 
 pub(super) fn annotated() -> Result<Annotated> {
-    Annotated::parse(&read(&folder().join("values.yaml"))?)
+    Annotated::parse(&read(&folder().join("values.yaml"))?)?
+        .with_rules(&read(&folder().join("value-rules.yaml"))?)
 }
 
 pub(super) fn generated() -> Result<[Generated; 4]> {

@@ -58,7 +58,7 @@ fn property(annotated: &Annotated, path: &str, value: &Value) -> Result<Value> {
     let annotation = annotated.annotation(path).cloned().unwrap_or_default();
     if let Some(like) = annotation.schema.get("like").and_then(Value::as_str) {
         if annotated.default(like).is_none() {
-            bail!("{path}: `@schema like` refers to {like}, which does not exist");
+            bail!("{path}: `like` refers to {like}, which does not exist");
         }
         return Ok(json!({ "$ref": format!("#/properties/{}", like.replace('.', "/properties/")) }));
     }
@@ -94,7 +94,7 @@ fn additional(path: &str, open: &Value) -> Result<Value> {
     match open {
         Value::Bool(true) => Ok(json!(true)),
         Value::String(name) => Ok(json!({ "type": name })),
-        _ => bail!("{path}: `@schema open` is {open}; set it to true or to the type of the map's values"),
+        _ => bail!("{path}: `open` is {open}; set it to true or to the type of the map's values"),
     }
 }
 
@@ -107,7 +107,7 @@ fn typed(path: &str, value: &Value, annotation: &Annotation) -> Result<Value> {
         Value::Array(_) if annotation.schema.contains_key("items") => "array",
         _ if annotation.schema.contains_key("type") => return Ok(json!({})),
         _ => bail!(
-            "cannot infer the type of {path}; add `# @schema {{type: ...}}` or `{{items: ...}}` above it"
+            "cannot infer the type of {path}; add `schema: {{type: ...}}` or `{{items: ...}}` to value-rules.yaml"
         ),
     };
     Ok(json!({ "type": name }))
@@ -117,13 +117,13 @@ fn typed(path: &str, value: &Value, annotation: &Annotation) -> Result<Value> {
 mod tests {
     use super::*;
 
-    fn of(text: &str) -> Result<Value> {
-        schema(&Annotated::parse(text)?)
+    fn of(text: &str, rules: &str) -> Result<Value> {
+        schema(&Annotated::parse(text)?.with_rules(rules)?)
     }
 
     #[test]
     fn maps_reject_unknown_keys_unless_marked_open() {
-        let schema = of("a:\n  # -- B.\n  b: 1\n# -- C.\n# @schema {open: string}\nc: {}\n").unwrap();
+        let schema = of("a:\n  # -- B.\n  b: 1\n# -- C.\nc: {}\n", "c: {schema: {open: string}}").unwrap();
         assert_eq!(schema["additionalProperties"], false);
         assert_eq!(schema["properties"]["a"]["additionalProperties"], false);
         assert_eq!(schema["properties"]["a"]["properties"]["b"]["type"], "integer");
@@ -133,12 +133,15 @@ mod tests {
 
     #[test]
     fn only_values_that_templates_need_are_required() {
-        let schema = of(concat!(
-            "a:\n  # -- B.\n  b: 1\n  # -- C.\n  # @schema {items: {type: string}, minItems: 1}\n  c: [x]\n",
-            "  # -- D.\n  # @schema {items: {type: string}}\n  d: [x]\n",
-            "image:\n  # -- T.\n  tag: \"\"\n# -- O.\n# @schema {open: true}\no: {p: 1}\n# -- L.\n# @schema {like: a}\nl: {b: 2}\n",
-        ))
-        .unwrap();
+        let values = concat!(
+            "a:\n  # -- B.\n  b: 1\n  # -- C.\n  c: [x]\n  # -- D.\n  d: [x]\n",
+            "image:\n  # -- T.\n  tag: \"\"\n# -- O.\no: {p: 1}\n# -- L.\nl: {b: 2}\n",
+        );
+        let rules = concat!(
+            "a.c: {schema: {items: {type: string}, minItems: 1}}\na.d: {schema: {items: {type: string}}}\n",
+            "o: {schema: {open: true}}\nl: {schema: {like: a}}\n",
+        );
+        let schema = of(values, rules).unwrap();
         assert_eq!(schema["required"], json!(["a"]));
         assert_eq!(schema["properties"]["a"]["required"], json!(["c"]));
         assert!(schema["properties"]["image"]["required"].is_null());
@@ -146,15 +149,15 @@ mod tests {
 
     #[test]
     fn like_refers_to_an_existing_value() {
-        let schema = of("a:\n  # -- B.\n  b: x\n# -- C.\n# @schema {like: a.b}\nc: y\n").unwrap();
+        let schema = of("a:\n  # -- B.\n  b: x\n# -- C.\nc: y\n", "c: {schema: {like: a.b}}").unwrap();
         assert_eq!(schema["properties"]["c"]["$ref"], "#/properties/a/properties/b");
-        assert!(of("# -- C.\n# @schema {like: a.b}\nc: y\n").is_err());
+        assert!(of("# -- C.\nc: y\n", "c: {schema: {like: a.b}}").is_err());
     }
 
     #[test]
     fn values_without_description_or_type_are_rejected() {
-        assert!(of("a: 1\n").unwrap_err().to_string().contains("no description"));
-        assert!(of("# -- A.\na: []\n").unwrap_err().to_string().contains("cannot infer"));
-        assert!(of("# -- A.\na:\n").unwrap_err().to_string().contains("cannot infer"));
+        assert!(of("a: 1\n", "{}").unwrap_err().to_string().contains("no description"));
+        assert!(of("# -- A.\na: []\n", "{}").unwrap_err().to_string().contains("cannot infer"));
+        assert!(of("# -- A.\na:\n", "{}").unwrap_err().to_string().contains("cannot infer"));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
 use super::annotated::{Annotated, Annotation};
@@ -34,8 +34,6 @@ For some losses, `helm upgrade` asks for your [consent](../how-to/change-values.
 |---|---|---|---|
 ";
 
-const CLASSES: [&str; 4] = ["safe", "conditional", "one-way", "fixed"];
-
 /// Returns the content of docs/reference/values.md. Fails if a value has no class of change.
 pub(crate) fn page(annotated: &Annotated) -> Result<String> {
     let mut page = HEADER.to_owned();
@@ -60,15 +58,15 @@ fn cells(annotated: &Annotated, path: &str, annotation: &Annotation) -> String {
     format!("| `{path}` | {default} | {} |", annotation.description.replace('|', "\\|"))
 }
 
-fn change(annotation: &Annotation) -> Result<String> {
-    let (class, rule) = annotation.change.split_once(". ").unwrap_or((&annotation.change, ""));
-    ensure!(
-        CLASSES.contains(&class),
-        "add `# @change CLASS` above the key, with one of {}",
-        CLASSES.join(", ")
-    );
-    ensure!(rule.is_empty() == (class == "safe"), "state a rule after every class except `safe`");
-    Ok(if rule.is_empty() { class.to_owned() } else { format!("**{class}.** {rule}") })
+fn change(Annotation { change, description, .. }: &Annotation) -> Result<String> {
+    let words = match change.as_str() {
+        "safe" => return Ok(change.clone()),
+        "conditional" | "one-way" => "Changing it:",
+        "fixed" => "Cannot be changed later.",
+        _ => bail!("add `change` to its entry in value-rules.yaml: safe, conditional, one-way or fixed"),
+    };
+    ensure!(description.contains(words), "end its description with \"{words}\" and the details");
+    Ok(format!("**{change}**"))
 }
 
 fn rendered(value: &Value) -> String {
@@ -79,23 +77,25 @@ fn rendered(value: &Value) -> String {
 mod tests {
     use super::*;
 
+    fn page_of(values: &str, rules: &str) -> Result<String> {
+        page(&Annotated::parse(values)?.with_rules(rules)?)
+    }
+
     #[test]
     fn lists_described_values_and_escapes_pipes() {
-        let values = "# -- One | two.\n# @change fixed. It is\n#   stored.\na: 1\nb: {}\n";
-        let page = page(&Annotated::parse(values).unwrap()).unwrap();
+        let values = "# -- One | two.\n# Cannot be changed later.\na: 1\nb: {}\n";
         assert_eq!(
-            page.strip_prefix(HEADER),
-            Some("| `a` | `1` | One \\| two. | **fixed.** It is stored. |\n")
+            page_of(values, "a: {change: fixed}").unwrap().strip_prefix(HEADER),
+            Some("| `a` | `1` | One \\| two. Cannot be changed later. | **fixed** |\n")
         );
     }
 
     #[test]
     fn every_value_has_a_class_of_change() {
         let values = include_str!("../../../charts/hosted-control-plane/values.yaml");
-        page(&Annotated::parse(values).unwrap()).unwrap();
-        for change in ["", "# @change harmless\n", "# @change fixed\n"] {
-            let annotated = Annotated::parse(&format!("# -- A.\n{change}a: 1\n")).unwrap();
-            assert_eq!(page(&annotated).unwrap_err().to_string(), "values.yaml: a");
+        page_of(values, include_str!("../../../charts/hosted-control-plane/value-rules.yaml")).unwrap();
+        for rules in ["{}", "a: {change: harmless}", "a: {change: fixed}"] {
+            assert_eq!(page_of("# -- A.\na: 1\n", rules).unwrap_err().to_string(), "values.yaml: a");
         }
     }
 }

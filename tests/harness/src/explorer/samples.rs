@@ -7,11 +7,11 @@ use serde::Deserialize;
 
 use crate::{Place, Values};
 
-const CHART_VALUES: &str = include_str!("../../../../charts/hosted-control-plane/values.yaml");
+const VALUE_RULES: &str = include_str!("../../../../charts/hosted-control-plane/value-rules.yaml");
 
 static TABLE: LazyLock<Table> =
     LazyLock::new(|| serde_saphyr::from_str(include_str!("samples.yaml")).expect("samples.yaml is valid"));
-static CLASSES: LazyLock<BTreeMap<String, Class>> = LazyLock::new(|| classes(CHART_VALUES));
+static CLASSES: LazyLock<BTreeMap<String, Class>> = LazyLock::new(|| classes(VALUE_RULES));
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -82,31 +82,22 @@ fn is_within(key: &str, parent: &str) -> bool {
     key.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// Reads the `# @change CLASS` comment above each key of a values file.
-fn classes(values_file: &str) -> BTreeMap<String, Class> {
-    let mut classes = BTreeMap::new();
-    let mut path: Vec<&str> = Vec::new();
-    let mut pending = None;
-    for line in values_file.lines() {
-        let text = line.trim_start();
-        if let Some(class) = text.strip_prefix("# @change ") {
-            pending = Some(match class.split('.').next().unwrap_or_default() {
-                "safe" => Class::Safe,
-                // The explorer gives no consent, so it cannot go back.
-                "conditional" if class.ends_with("needs consent.") => Class::OneWay,
-                "conditional" => Class::Conditional,
-                "one-way" => Class::OneWay,
-                "fixed" => Class::Fixed,
-                other => panic!("unknown class {other}"),
-            });
-        } else if let Some((key, _)) = text.split_once(':').filter(|_| !text.starts_with('#')) {
-            let depth = (line.len() - text.len()) / 2;
-            path.truncate(depth);
-            path.push(key);
-            classes.extend(pending.take().map(|class| (path.join("."), class)));
-        }
-    }
-    classes
+/// Reads the class of each value from the chart's value-rules.yaml.
+fn classes(rules: &str) -> BTreeMap<String, Class> {
+    let rules: BTreeMap<String, serde_json::Value> = serde_saphyr::from_str(rules).expect("valid YAML");
+    let class = |(path, rule): (String, serde_json::Value)| {
+        let class = match rule["change"].as_str()? {
+            "safe" => Class::Safe,
+            // The explorer gives no consent, so it cannot go back.
+            "conditional" if rule["needsConsent"] == true => Class::OneWay,
+            "conditional" => Class::Conditional,
+            "one-way" => Class::OneWay,
+            "fixed" => Class::Fixed,
+            other => panic!("unknown class {other}"),
+        };
+        Some((path, class))
+    };
+    rules.into_iter().filter_map(class).collect()
 }
 
 #[cfg(test)]
