@@ -12,6 +12,7 @@ use serde::Serialize;
 use time::OffsetDateTime;
 
 use self::causes::{Causes, Located};
+use self::problems::severity;
 use crate::row::{ControlPlaneStatus, InstanceStatus};
 
 /// The health of a control plane. Every command that judges health uses this.
@@ -190,7 +191,11 @@ impl fmt::Display for Finding {
 fn all_problems(status: &ControlPlaneStatus, now: OffsetDateTime) -> Vec<Located<'_>> {
     let mut all: Vec<_> = problems::of_control_plane(status, now).into_iter().map(|it| (it, None)).collect();
     // One remedy is enough for a control plane that was stopped.
-    for instance in status.instances.iter().filter(|_| !status.is_stopped() && !status.is_paused()) {
+    if status.is_stopped() || status.is_paused() {
+        return all;
+    }
+    all.extend(outage::find(status, now).map(|it| (it, None)));
+    for instance in &status.instances {
         all.extend(problems::of_instance(instance, status, now).into_iter().map(|it| (it, Some(instance))));
     }
     all
@@ -213,16 +218,6 @@ fn merged(sorted: Vec<Finding>) -> Vec<Finding> {
         }
     }
     findings
-}
-
-/// Returns 0 for the most severe effect.
-fn severity(effect: Effect) -> u8 {
-    match effect {
-        Effect::Unavailable => 0,
-        Effect::Degraded => 1,
-        Effect::Progressing => 2,
-        Effect::Notice => 3,
-    }
 }
 
 #[cfg(test)]

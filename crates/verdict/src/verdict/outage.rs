@@ -4,8 +4,7 @@ use base_names::Component::{self, Etcd, KubeApiserver};
 use net::health::{Problem, Reason, State};
 use time::OffsetDateTime;
 
-use super::problems::of_instance;
-use super::severity;
+use super::problems::{of_instance, severity};
 use crate::remedy::Cause;
 use crate::row::{ControlPlaneStatus, InstanceStatus, RowState};
 

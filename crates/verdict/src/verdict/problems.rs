@@ -5,7 +5,7 @@ use net::health::{Effect, OnWait, Problem, Reason, State};
 use pki_certificates::RotationTarget;
 use time::{Duration, OffsetDateTime};
 
-use super::{outage, progress};
+use super::progress;
 use crate::remedy::Cause;
 use crate::row::{ControlPlaneStatus, InstanceStatus, RowState};
 
@@ -121,7 +121,6 @@ pub(super) fn of_control_plane(status: &ControlPlaneStatus, now: OffsetDateTime)
         }
         return problems;
     }
-    problems.extend(outage::find(status, now).filter(|_| !status.is_stopped()));
     problems.extend(etcd_members(status));
     problems.extend(konnectivity(status, now));
     problems.extend(RotationTarget::ALL.into_iter().filter_map(|target| rotation(status, target)));
@@ -200,4 +199,14 @@ fn rotation(status: &ControlPlaneStatus, target: RotationTarget) -> Option<Probl
     let awaited = rotation.waiting_for.as_deref().unwrap_or("the next stage");
     let message = format!("rotation of the {}: {}; waiting for {awaited}", target.plural(), rotation.stage);
     Some(Problem::new(Reason::RotationInProgress, message, ""))
+}
+
+/// Returns 0 for the most severe effect.
+pub(super) fn severity(effect: Effect) -> u8 {
+    match effect {
+        Effect::Unavailable => 0,
+        Effect::Degraded => 1,
+        Effect::Progressing => 2,
+        Effect::Notice => 3,
+    }
 }
