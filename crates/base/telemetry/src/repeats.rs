@@ -1,4 +1,5 @@
 //! Drops a warning that repeats the previous log line, so that a retry loop logs its error once a minute.
+#![expect(clippy::disallowed_types, reason = "logging also works without a tokio runtime")]
 
 use std::fmt::{Debug, Write as _};
 use std::sync::{Mutex, PoisonError};
