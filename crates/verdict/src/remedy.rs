@@ -112,15 +112,19 @@ impl Installation {
         }
     }
 
-    /// Returns the remedy for a Pod whose supervisor does not respond. Its log has stopped too.
-    pub(crate) fn await_restart(&self, name: &str) -> Option<String> {
-        matches!(self, Self::Release { .. }).then(|| {
-            format!(
+    /// Returns the remedy for a supervisor that does not respond. Its own log has stopped too.
+    pub(crate) fn await_restart(&self, name: &str) -> String {
+        match self {
+            Self::Local { .. } => {
+                "`pilothouse up` restarts an unresponsive supervisor, and `pilothouse logs pilothouse` then says so"
+                    .to_owned()
+            }
+            Self::Release { .. } => format!(
                 "the kubelet restarts an unresponsive container within a minute; if it does not, find the node \
                  and the Events with `{} describe pod {name}`",
                 self.kubectl()
-            )
-        })
+            ),
+        }
     }
 
     /// Returns the remedy for a component without replicas.

@@ -141,7 +141,7 @@ fn headline(verdict: &Verdict) -> String {
         (Some(cause @ Finding { problem, instances }), health) => {
             // cluster-bootstrap reports problems of the hosted cluster, so its name would mislead.
             let needs_name = match problem.reason {
-                Reason::InstanceNotReady | Reason::RollingOut => true,
+                Reason::InstanceNotReady | Reason::RollingOut | Reason::EtcdDataDeleted => true,
                 Reason::EtcdDiskSlow | Reason::APIServerOverloaded => {
                     !instances.iter().any(|name| problem.message.contains(name))
                 }
@@ -252,7 +252,9 @@ fn cells(status: &InstanceStatus, now: OffsetDateTime) -> [String; 9] {
         since,
         expires,
         status.node.clone().unwrap_or_default(),
-        if status.ready && status.signals.is_slow() {
+        if status.signals.unresponsive {
+            "it does not respond".to_owned()
+        } else if status.ready && status.signals.is_slow() {
             "slow to respond".to_owned()
         } else {
             status.reason.clone()

@@ -66,11 +66,11 @@ pub(super) fn of_instance(
         problems.push(Problem::new(Reason::RollingOut, instance.explanation(), ""));
     } else {
         let mut remedy = more_memory.unwrap_or_else(|| {
-            let restart = status.installation.await_restart(&instance.name);
-            let restart = restart.filter(|_| instance.state == RowState::Unresponsive);
-            restart.unwrap_or_else(|| {
+            if instance.state == RowState::Unresponsive {
+                status.installation.await_restart(&instance.name)
+            } else {
                 status.installation.remedy(instance.cause, &instance.name, instance.component)
-            })
+            }
         });
         // This command would interrupt an API that works.
         if may_exceed_quota(instance) && status.ready(Component::KubeApiserver) == 0 {

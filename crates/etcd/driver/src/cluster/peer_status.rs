@@ -147,7 +147,8 @@ fn data_deleted() -> Problem {
         Reason::EtcdDataDeleted,
         "the data directory was deleted while etcd runs; the member is replaced once the others have a \
          quorum without it",
-        "if no other member has the data, run `pilothouse restore --identity FILE --discard-data`; without a \
+        "if the other members are ready, only run `pilothouse wait`; if no other member has the data, \
+                 run `pilothouse restore --identity FILE --discard-data`; without a \
          continuous backup, save it with `etcd-supervisor snapshot` before etcd exits",
     )
 }

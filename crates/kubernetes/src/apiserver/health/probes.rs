@@ -135,8 +135,8 @@ impl<S: Surroundings> Probes<S> {
                 Reason::InstanceNotReady,
                 "the API server has not responded for several seconds",
                 format!(
-                    "its supervisor restarts it within a minute, unless it is short of CPU time; follow that \
-                     with `pilothouse logs {}`",
+                    "its supervisor restarts it within a minute, unless it is short of CPU time; to watch that, \
+                     run `pilothouse logs -f {}`",
                     self.registry.document().name
                 ),
             ),
