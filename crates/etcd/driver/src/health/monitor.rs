@@ -120,11 +120,6 @@ impl Monitor<'_> {
             let _recreated = member.volume.blocking(VolumeFiles::recreate_directories).await;
             return;
         }
-        tracing::error!(
-            directory = %member.volume.data().display(),
-            "the data directory was deleted while etcd is running; the member will be replaced once the others have \
-             a quorum without it; until then, `etcd-supervisor snapshot` can save its data"
-        );
         member.peer_status.update(|status| status.data_deleted = true);
     }
 
