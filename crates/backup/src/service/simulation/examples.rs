@@ -143,7 +143,9 @@ fn an_urgent_defragmentation_cancels_a_slow_base() {
         world.change(|state| state.snapshot_delay = std::time::Duration::from_secs(200));
         let during = status_after(300).await;
         world.change(|state| state.needs_defragmentation = true);
-        assert!(status_after(3).await.failure.is_some_and(|it| it.contains("defragmented")));
+        assert_eq!(status_after(3).await.failure, None, "a short wait for etcd is no failure");
+        assert!(world.writers[0].registry.signals().awaits_etcd, "the base was not canceled");
+        assert!(status_after(20).await.failure.is_some_and(|it| it.contains("defragmented")));
         world.change(|state| state.needs_defragmentation = false);
         assert!(status_after(250).await.last_base > during.last_base);
     });
