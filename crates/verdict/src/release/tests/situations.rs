@@ -238,6 +238,7 @@ fn a_pod_that_no_scheduler_sees_becomes_a_problem() {
 #[test]
 fn many_problems_leave_the_leaders_and_the_first_remedy_on_the_screen() {
     let mut cluster = Cluster::complete();
+    cluster.deployments.push(workload(Component::KubeControllerManager, 30));
     for index in 0..30 {
         let name = format!("demo-kube-controller-manager-7456bb677c-{index:05}");
         cluster.add(&name, Component::KubeControllerManager);
