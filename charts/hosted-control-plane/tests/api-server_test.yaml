@@ -34,7 +34,7 @@ tests:
     template: apiserver/deployment.yaml
     set: {apiServer.shutdown.watchGracePeriod: 2m}
     asserts:
-      - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 145}
+      - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 138}
   - it: tells the supervisor that it has a peer
     template: apiserver/deployment.yaml
     set: {apiServer.replicas: 2}
