@@ -13,8 +13,11 @@ use crate::Plane;
 
 /// The kubelet removes the log of a deleted Pod, but no container lives for less than this.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Parts of the true warnings about a machine that runs several tests.
-const BUSY_MACHINE: [&str; 5] = [
+/// Parts of the true warnings about a machine that runs several tests. The restart of a single API server can
+/// outlast a controller's Lease there.
+const BUSY_MACHINE: [&str; 7] = [
+    "eaderelection lost",
+    "cannot release the leader Lease in time",
     "EtcdDiskSlow",
     "APIServerOverloaded",
     "it is slow or failing",
