@@ -1,5 +1,5 @@
-//! The whole status of a release in ten situations, on a screen of 80 by 24. The reasons and signals are
-//! those that real supervisors reported.
+//! The whole status of a release in ten situations, on a screen of 80 by 24. The inputs are built by
+//! hand, and most of their texts come from runs on real nodes.
 
 use base_names::Component::{self, Etcd, EtcdBackup, KubeScheduler};
 use net::health::{ALARM_DETAIL, BackupStatus, LAST_CRASH_DETAIL, State, StatusDocument};
