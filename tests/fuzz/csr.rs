@@ -9,7 +9,7 @@
 
 #[path = "../../crates/pki/authority/src/csr.rs"]
 mod csr;
-#[path = "../../crates/kubernetes/src/bootstrap/nodes/signing_request.rs"]
+#[path = "../../crates/kubernetes/bootstrap/src/nodes/signing_request.rs"]
 #[allow(dead_code, reason = "only the parser is used here")]
 mod signing_request;
 mod support;

@@ -1,9 +1,9 @@
-//! The supervisor of kube-apiserver. The logic is in `kubernetes::apiserver`.
+//! The supervisor of kube-apiserver. The logic is in `kubernetes_supervisors::apiserver`.
 
 use std::process::ExitCode;
 
 use base_names::Component;
-use kubernetes::apiserver::Mode;
+use kubernetes_supervisors::apiserver::Mode;
 use supervisor_runtime::{NoExtraCommand, supervisor_main};
 
 const ABOUT: &str =

@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use args::{ABOUT, Extra, Inspect, Output};
 use base_names::{Component, ReleaseObjects};
 use base_process::Signals;
-use kubernetes::eviction::{Monitor, StrandedPods};
+use kubernetes_eviction::{Monitor, StrandedPods};
 use net::health::{HealthServer, State, StatusRegistry};
 use pki_authority::{ServerSettings, inspect, serve};
 use supervisor_runtime::config::{Config, ValueArguments};

@@ -1,9 +1,9 @@
-//! The supervisor of any cloud-controller-manager. The logic is in `kubernetes::controllers`.
+//! The supervisor of any cloud-controller-manager. The logic is in `kubernetes_supervisors::controllers`.
 
 use std::process::ExitCode;
 
 use base_names::Component;
-use kubernetes::controllers::ControllerConfiguration;
+use kubernetes_supervisors::controllers::ControllerConfiguration;
 use supervisor_runtime::{NoExtraCommand, supervisor_main};
 
 const ABOUT: &str = "Supervises a cloud-controller-manager: waits for the API server, renews its certificates and releases its leader Lease on exit";

@@ -1,12 +1,14 @@
-//! Rule: no supervisor links the code that handles CA keys, backup keys or object stores
-//! (`docs/design/builds-and-tests.md#crates`).
+//! Rule: no supervisor links the code that handles CA keys, backup keys or object stores, or the
+//! code of a service (`docs/design/builds-and-tests.md#crates`).
 
 use std::collections::{BTreeSet, VecDeque};
 
 use super::finding::Finding;
 use crate::cargo_metadata::{Package, Workspace};
 
-const FORBIDDEN: [&str; 3] = ["pki-authority", "age", "object_store"];
+const FORBIDDEN: [&str; 5] = ["pki-authority", "age", "object_store", BOOTSTRAP, "kubernetes-eviction"];
+/// Only cluster-bootstrap may link this crate. That service must not link the other forbidden crates.
+const BOOTSTRAP: &str = "kubernetes-bootstrap";
 /// The rule applies to every other binary, so that it also covers a new one.
 const NOT_SUPERVISORS: [&str; 3] = ["certificate-authority", "etcd-backup", "pilothouse"];
 
@@ -27,7 +29,7 @@ fn forbidden_chain<'a>(workspace: &'a Workspace, start: &'a Package) -> Option<V
     let mut seen = BTreeSet::new();
     while let Some(chain) = chains.pop_front() {
         let last = *chain.last()?;
-        if FORBIDDEN.contains(&last) {
+        if FORBIDDEN.contains(&last) && chain != ["cluster-bootstrap", BOOTSTRAP] {
             return Some(chain);
         }
         let Some(package) = workspace.packages.iter().find(|package| package.name == last) else { continue };
@@ -61,6 +63,7 @@ mod tests {
                 package("bin/etcd-supervisor", "driver", None),
                 package("bin/scheduler-supervisor", "driver", Some("dev")),
                 package("bin/etcd-backup", "driver", None),
+                package("bin/cluster-bootstrap", BOOTSTRAP, None),
                 package("crates/driver", forbidden, None),
             ];
             let workspace =

@@ -1,4 +1,4 @@
-//! Example and property tests of the decision. The table of faults in the crate `kubernetes` tests its timing.
+//! Example and property tests of the decision. The table of faults in `kubernetes-supervisors` tests its timing.
 
 use proptest::prelude::*;
 

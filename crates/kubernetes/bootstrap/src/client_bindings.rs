@@ -1,0 +1,205 @@
+//! Grants roles to the scoped kubeconfigs that are in their Secrets now, and to no earlier ones
+//! (`docs/design/keys.md#scoped-kubeconfigs`).
+
+mod plan;
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use base_names::ReleaseObjects;
+use base_telemetry::error_chain;
+use base_wait::Backoff;
+use futures_util::future::join_all;
+use http::Method;
+use k8s_openapi::api::core::v1::Secret;
+use kube::Client;
+use kube::api::{ListParams, WatchParams};
+use net::management_api::{Followed, ManagementApi, follow};
+use net::tls::TlsError;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use self::plan::{LABEL, Plan, Secrets};
+use crate::bounded::{self, Projection, Query, RequestError, failed, next_change, one_line};
+use crate::checks::{BINDINGS, REVOCATIONS};
+use crate::nodes::support::NodeSupport;
+use crate::reconcile::FIELD_MANAGER;
+
+const LISTS: [&str; 2] = [
+    "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings",
+    "/apis/rbac.authorization.k8s.io/v1/rolebindings",
+];
+const ROUND_TIMEOUT: Duration = Duration::from_secs(60);
+/// Ends a watch whose server has died.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
+/// Limits the load if another controller fights back.
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
+/// Memory for the fields of one binding. Ours have a single subject.
+const MAX_BINDING_BYTES: usize = 16 * 1024;
+
+/// The bindings of all scoped kubeconfigs.
+pub(crate) struct ClientBindings<'a> {
+    support: &'a NodeSupport,
+    secrets: RefCell<Secrets>,
+    changed: Notify,
+    is_pending: Cell<bool>,
+}
+
+impl<'a> ClientBindings<'a> {
+    pub(crate) fn new(support: &'a NodeSupport) -> Self {
+        let bindings = Self {
+            support,
+            secrets: RefCell::default(),
+            changed: Notify::new(),
+            is_pending: Cell::new(false),
+        };
+        // A new Pod may have fewer grants than the previous one.
+        if support.release.is_some() {
+            bindings.set_pending();
+        }
+        bindings
+    }
+
+    fn set_pending(&self) {
+        self.is_pending.set(true);
+        REVOCATIONS.pending(&self.support.registry, "updating the bindings of the scoped kubeconfigs");
+    }
+
+    /// Returns whether a change has yet to be sent, for which sleeping API servers must wake.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.is_pending.get()
+    }
+
+    /// Follows the Secrets, if there are any.
+    pub(crate) async fn watch_secrets(&self) {
+        let Some((api, objects)) = &self.support.release else { return };
+        let clients = self.support.settings.kubeconfigs.keys();
+        join_all(clients.map(|client| self.watch_secret(api, objects, client))).await;
+    }
+
+    async fn watch_secret(&self, api: &ManagementApi, objects: &ReleaseObjects, client: &str) {
+        follow::<Secret>(api, &objects.scoped_kubeconfig(client), |followed| {
+            let uid = match followed {
+                // A finalizer must not delay a revocation.
+                Followed::Present(it) => it.metadata.uid.filter(|_| it.metadata.deletion_timestamp.is_none()),
+                Followed::Absent => None,
+                Followed::Unavailable(_) => return,
+            };
+            if self.secrets.borrow_mut().insert(client.to_owned(), uid.clone()) != Some(uid) {
+                self.set_pending();
+                self.changed.notify_one();
+            }
+        })
+        .await;
+    }
+
+    /// Maintains the bindings of a release. It also runs without clients, to revoke the last one.
+    pub(crate) async fn run(&self) {
+        if self.support.release.is_none() {
+            return;
+        }
+        let mut backoff = Backoff::new(MIN_PAUSE, MAX_BACKOFF);
+        loop {
+            let round = timeout(ROUND_TIMEOUT, self.round()).await;
+            let round = round.unwrap_or(Err(RoundError::Timeout));
+            // The main loop reports API servers that are starting or down.
+            let api_is_up = self.support.registry.summary().is_responsive();
+            if round.is_ok() || api_is_up {
+                self.report(&round.as_ref().err().map(|error| error_chain(error)).unwrap_or_default());
+            }
+            let Ok((client, versions)) = round else {
+                // An install waits for the bindings, and the backoff grows to 16 s while the API starts.
+                tokio::select! {
+                    () = sleep(backoff.next_delay()) => {}
+                    () = self.changed.notified() => {}
+                    () = self.support.until_api_is_up(), if !api_is_up => backoff.reset(),
+                }
+                continue;
+            };
+            backoff.reset();
+            let drift = |list: usize| {
+                next_change(&client, LISTS[list], WatchParams::default().labels(LABEL), &versions[list])
+            };
+            tokio::select! {
+                _ = drift(0) => sleep(MIN_PAUSE).await,
+                _ = drift(1) => sleep(MIN_PAUSE).await,
+                () = self.changed.notified() => {}
+                () = sleep(RESYNC_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Reports the result of a round. `failure` is empty after a success.
+    fn report(&self, failure: &str) {
+        let NodeSupport { registry, settings, .. } = self.support;
+        let all_are_read = self.secrets.borrow().len() == settings.kubeconfigs.len();
+        BINDINGS.report(registry, if self.is_pending() { "" } else { failure });
+        if self.is_pending() && !failure.is_empty() {
+            REVOCATIONS.report(registry, &format!("a revoked kubeconfig may still work: {failure}"));
+        } else if !self.is_pending() && all_are_read {
+            REVOCATIONS.report(registry, "");
+        }
+    }
+
+    /// Returns the resource versions at which both lists were correct.
+    async fn round(&self) -> Result<(Client, [String; 2]), RoundError> {
+        let client = self.support.watching_client()?;
+        let secrets = self.secrets.borrow().clone();
+        let unlisted = |error| failed("list the bindings of the kubeconfigs", error);
+        let (mut plan, mut versions) = self.plan(&client, &secrets).await.map_err(unlisted)?;
+        let written = write(&client, &plan).await;
+        if plan.first().is_some() {
+            // A webhook or a finalizer can undo a write that succeeds.
+            (plan, versions) = self.plan(&client, &secrets).await.map_err(unlisted)?;
+        }
+        self.is_pending.set(plan.revokes() || *self.secrets.borrow() != secrets);
+        let Some(path) = plan.first() else { return Ok((client, versions)) };
+        written?;
+        Err(RoundError::NoEffect { path: one_line(path) })
+    }
+
+    async fn plan(&self, client: &Client, secrets: &Secrets) -> kube::Result<(Plan, [String; 2])> {
+        let mut plan = Plan::new(&self.support.settings.kubeconfigs, secrets);
+        let mut versions = <[String; 2]>::default();
+        for (path, version) in LISTS.into_iter().zip(&mut versions) {
+            let fields = ["metadata.name", "metadata.namespace", "roleRef", "subjects"];
+            let fields = Projection::new(&fields, MAX_BINDING_BYTES);
+            let query = Query::new(path, ListParams::default().labels(LABEL), fields);
+            *version = query.all(client, &mut |live| plan.observe(&live.value)).await?;
+        }
+        Ok((plan, versions))
+    }
+}
+
+/// Why a round has not brought the bindings up to date.
+#[derive(Debug, thiserror::Error)]
+enum RoundError {
+    #[error(transparent)]
+    Client(#[from] TlsError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("a change to {path} had no effect; check its finalizers and the admission webhooks")]
+    NoEffect { path: String },
+    #[error("the update of the kubeconfigs' bindings timed out")]
+    Timeout,
+}
+
+/// Tries every change, and returns the first failure.
+async fn write(client: &Client, plan: &Plan) -> Result<(), RequestError> {
+    let send = async |method, path: &str, content_type, body| {
+        bounded::write(client, bounded::request(method, path, content_type, body)?).await
+    };
+    let mut result = Ok(());
+    for path in &plan.delete {
+        let deleted = send(Method::DELETE, path, "application/json", String::new()).await;
+        result = result.and(deleted.map_err(|error| failed(&format!("delete {path}"), error)));
+    }
+    for (path, body) in &plan.apply {
+        let url = format!("{path}?fieldManager={FIELD_MANAGER}&force=true");
+        let applied = send(Method::PATCH, &url, bounded::APPLY, body.to_string()).await;
+        let action = format!("apply the binding {}", body["metadata"]["name"]);
+        result = result.and(applied.map_err(|error| failed(&action, error)));
+    }
+    result
+}

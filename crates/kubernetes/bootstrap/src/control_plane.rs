@@ -1,0 +1,274 @@
+//! The reconcile loop. It retries forever and reports its state in the status registry.
+
+pub(crate) mod objects;
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use base_fs::FileChanges;
+use base_names::files;
+use base_telemetry::error_chain;
+use base_wait::Backoff;
+use net::health::{ProbeOutcome, SLOW_INTERVAL, State, StatusRegistry};
+use pki_certificates::{PublishedGenerations, RuntimeDirectory};
+use supervisor_runtime::Context;
+use tokio::time::{Instant, sleep};
+
+use self::objects::HostedObjects;
+use crate::bounded::one_line;
+use crate::checks;
+use crate::endpoints::source::{EndpointSource, missing_record};
+use crate::rbac::components;
+use crate::reconcile::drift::Drift;
+use crate::reconcile::{Outcome, Reconciler};
+
+/// The shortest pause after a successful round. Drift is repaired within this time.
+const ROUND_INTERVAL: Duration = Duration::from_secs(5);
+/// Pauses after failed rounds, before jitter. They grow slowly, because the usual cause is an API
+/// server that is starting. When many start at once that takes minutes, and each round costs DNS
+/// lookups and a new client.
+const FIRST_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+const BACKOFF_GROWTH: f32 = 1.05;
+/// Number of consecutive rounds with rejections after which retries slow to the normal interval. A
+/// starting API server rejects objects briefly, until its namespaces exist. Longer rejections and
+/// missing addresses can last for days.
+const FAST_RETRY_ROUNDS: u32 = 20;
+/// The service is ready if the objects were known to be correct or denied at most this long ago.
+const READY_FOR: Duration = Duration::from_secs(30);
+/// How long a ready API server must deny the objects before an unready service becomes ready. One
+/// failed write must not end a first start before administrators have their permissions.
+const DENIAL_PATIENCE: Duration = Duration::from_secs(10);
+/// If /readyz takes longer, a write may have failed because the API server is slow.
+const SLOW_AFTER: Duration = Duration::from_millis(800);
+/// How often readiness is reported. The status registry treats readiness as stale after 2 s.
+const READINESS_INTERVAL: Duration = Duration::from_secs(1);
+const NOT_BOUND: &str = "cannot confirm the update of ClusterRoleBinding pilothouse:cluster-admins; check \
+                         for a mutating admission webhook or policy that changes it";
+
+/// Reconciles all objects forever, with endpoint addresses from `source`. The future can be dropped
+/// at any time.
+pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &EndpointSource, context: &Context) {
+    let Context { config, published, registry, authority, .. } = context;
+    let generations_file = published.join(files::GENERATIONS);
+    let last = RefCell::new(Last {
+        good: None,
+        denied_since: None,
+        error: "the first round has not finished".to_owned(),
+    });
+    let cloud = &config.cloud_controller_manager;
+    let (watch, number) = (RefCell::new(FileChanges::default()), Cell::new(None));
+    let inputs = async || {
+        let addresses = source.addresses().await;
+        checks::ENDPOINT_NAMES.notice(registry, &missing_record(&addresses));
+        let found = addresses.as_ref().ok();
+        if watch.borrow_mut().take() {
+            number.set(RuntimeDirectory::published_generations(published).admin_kubeconfig);
+        }
+        let objects = HostedObjects {
+            // Without an address the endpoints stay as they are.
+            api_server_addresses: found.map(|it| it.addresses.clone()).unwrap_or_default(),
+            api_server_port: found.and_then(|it| it.port).unwrap_or(config.advertise.endpoints.port),
+            anonymous_issuer_discovery: config.api_server.anonymous_issuer_discovery,
+            list_concurrency_shares: config.api_server.list_concurrency_shares,
+            cloud_accounts: if cloud.enabled { cloud.service_accounts.clone() } else { Vec::new() },
+            admin_kubeconfig: number.get(),
+        };
+        (addresses, objects)
+    };
+    let rounds = async {
+        let mut pauses = RetryDelays::new();
+        let mut bound = None;
+        loop {
+            let (addresses, applied) = inputs().await;
+            let (admin_kubeconfig, objects) = (applied.admin_kubeconfig, applied.desired());
+            let drift = Drift::from_now(reconciler, &objects).await;
+            let outcomes = reconciler.round(&objects).await;
+            // The stored kubeconfig follows this report, so only the binding itself counts. A round
+            // can fail for another object, or succeed although a webhook has undone the change.
+            if let Some(number) = admin_kubeconfig.filter(|_| bound != admin_kubeconfig)
+                && (reconciler.has_read() || bound.is_some())
+                && reconciler.is_applied(&components::administrators(number)).await
+            {
+                registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, number);
+                bound = admin_kubeconfig;
+            }
+            let lacks_number = admin_kubeconfig.is_none() && authority.is_some();
+            let has_inputs = addresses.is_ok() && !lacks_number;
+            let (failure, responded) = match (outcomes, addresses) {
+                (Ok(_), _) if bound < admin_kubeconfig => (NOT_BOUND.to_owned(), true),
+                // The authority can issue certificates before it publishes the number. Without the
+                // number, the binding is neither created nor repaired, so administrators may get 403.
+                (Ok(_), _) if lacks_number => {
+                    let failure = format!(
+                        "found no admin kubeconfig number in {}; check the logs of cluster-bootstrap and the \
+                         certificate authority",
+                        generations_file.display()
+                    );
+                    (failure, true)
+                }
+                (Ok(outcomes), Ok(_)) => {
+                    succeeded(&last, registry, &outcomes);
+                    pauses.has_succeeded = true;
+                    let drift = async { tokio::join!(drift.wait(reconciler), sleep(ROUND_INTERVAL)) };
+                    let other_inputs = async {
+                        sleep(ROUND_INTERVAL).await;
+                        while matches!(inputs().await, (Ok(_), now) if now == applied) {
+                            succeeded(&last, registry, &outcomes);
+                            base_wait::next_tick(SLOW_INTERVAL).await;
+                        }
+                    };
+                    tokio::select! {
+                        biased;
+                        _ = drift => {}
+                        () = other_inputs => {}
+                    }
+                    continue;
+                }
+                (Ok(_), Err(lacking)) => (error_chain(&lacking), true),
+                (Err(error), _) => (one_line(&error_chain(&error)), error.is_rejection()),
+            };
+            let probed = Instant::now();
+            // A webhook can respond with any status or with none, so the error does not show its origin.
+            let is_denied = has_inputs && reconciler.has_read() && reconciler.is_server_ready().await;
+            let is_reported = is_denied && probed.elapsed() < SLOW_AFTER;
+            checks::OBJECTS.report(registry, if is_reported { &failure } else { "" });
+            if last.borrow_mut().tolerate(is_denied) {
+                registry.enter(State::Running, &failure);
+            }
+            let changed = last.borrow().error != failure;
+            if changed {
+                tracing::info!(error = failure, "reconciliation failed; retrying");
+                registry.observed(&failure);
+            }
+            last.borrow_mut().error = failure;
+            sleep(pauses.next(responded)).await;
+        }
+    };
+    let reporting = async {
+        loop {
+            registry.readiness(last.borrow().readiness());
+            registry.next_check(READINESS_INTERVAL).await;
+        }
+    };
+    tokio::join!(rounds, reporting, source.watch());
+}
+
+/// The back-off after failed rounds.
+struct RetryDelays {
+    backoff: Backoff,
+    /// Consecutive failed rounds in which the API server responded.
+    responded: u32,
+    /// Only a start needs fast retries. Later, they would add to the load of a failing API server.
+    has_succeeded: bool,
+}
+
+impl RetryDelays {
+    fn new() -> Self {
+        Self {
+            backoff: Backoff::growing(FIRST_BACKOFF, MAX_BACKOFF, BACKOFF_GROWTH),
+            responded: 0,
+            has_succeeded: false,
+        }
+    }
+
+    fn next(&mut self, responded: bool) -> Duration {
+        self.responded = if responded { self.responded.saturating_add(1) } else { 0 };
+        if self.has_succeeded || self.responded > FAST_RETRY_ROUNDS {
+            ROUND_INTERVAL
+        } else {
+            self.backoff.next_delay()
+        }
+    }
+}
+
+struct Last {
+    good: Option<Instant>,
+    denied_since: Option<Instant>,
+    error: String,
+}
+
+impl Last {
+    /// Records a failed round. Returns whether it counts as a success for readiness
+    /// (`docs/design/supervisors.md#denials`).
+    fn tolerate(&mut self, is_denied: bool) -> bool {
+        self.denied_since = is_denied.then(|| self.denied_since.unwrap_or_else(Instant::now));
+        let is_ready = self.readiness().passed();
+        let is_tolerated = self.denied_since.is_some_and(|at| is_ready || at.elapsed() >= DENIAL_PATIENCE);
+        if is_tolerated {
+            self.good = Some(Instant::now());
+        }
+        is_tolerated
+    }
+
+    fn readiness(&self) -> ProbeOutcome {
+        match self.good {
+            Some(good) if good.elapsed() <= READY_FOR => ProbeOutcome::Passed,
+            _ => ProbeOutcome::Failed(self.error.clone()),
+        }
+    }
+}
+
+fn succeeded(last: &RefCell<Last>, registry: &StatusRegistry, outcomes: &[Outcome]) {
+    let mut last = last.borrow_mut();
+    last.good = Some(Instant::now());
+    last.denied_since = None;
+    last.error.clear();
+    checks::OBJECTS.report(registry, "");
+    registry.enter(State::Running, &format!("all {} objects are reconciled", outcomes.len()));
+    registry.readiness(ProbeOutcome::Passed);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retries_are_fast_during_startup_and_slow_after_repeated_rejections() {
+        let mut pauses = RetryDelays::new();
+        for _round in 0..100 {
+            assert!(pauses.next(false) <= 2 * MAX_BACKOFF);
+        }
+        for _round in 0..FAST_RETRY_ROUNDS {
+            assert!(pauses.next(true) <= 2 * MAX_BACKOFF);
+        }
+        assert_eq!(pauses.next(true), ROUND_INTERVAL);
+        assert!(pauses.next(false) <= 2 * MAX_BACKOFF);
+        pauses.has_succeeded = true;
+        assert_eq!(pauses.next(false), ROUND_INTERVAL);
+    }
+
+    #[test]
+    fn a_long_start_gets_few_rounds_and_a_short_one_little_delay() {
+        let (mut pauses, mut waited, mut rounds) = (RetryDelays::new(), Duration::ZERO, 0);
+        while waited < Duration::from_secs(200) {
+            let pause = pauses.next(false);
+            assert!(pause <= 2 * FIRST_BACKOFF + waited / 9, "{pause:?} after {waited:?}");
+            (waited, rounds) = (waited + pause, rounds + 1);
+        }
+        assert!(rounds <= 130, "{rounds} rounds");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_successful_round_keeps_the_service_ready_for_thirty_seconds() {
+        let mut last = Last { good: None, denied_since: None, error: "not yet".to_owned() };
+        assert_eq!(last.readiness(), ProbeOutcome::Failed("not yet".to_owned()));
+        last.good = Some(Instant::now());
+        tokio::time::advance(Duration::from_secs(30)).await;
+        assert_eq!(last.readiness(), ProbeOutcome::Passed);
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert!(!last.readiness().passed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_lasting_denial_makes_a_failing_service_ready() {
+        let mut last = Last { good: None, denied_since: None, error: String::new() };
+        let rounds =
+            [(false, false), (true, false), (false, false), (true, false), (true, true), (false, false)];
+        for (is_denied, is_ready) in rounds {
+            last.tolerate(is_denied);
+            assert_eq!(last.readiness().passed(), is_ready);
+            tokio::time::advance(2 * READY_FOR).await;
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Checks that the host names on a shared router lead to this control plane.
+//!
+//! A router accepts two routes with one host name, and a release cannot read the routes of other
+//! namespaces. The certificate at that name shows which route has won.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use net::health::StatusRegistry;
+use supervisor_runtime::config::{Config, HostPort};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::CertificateError::{
+    BadSignature, UnknownIssuer, UnsupportedSignatureAlgorithmForPublicKeyContext,
+};
+use tokio_rustls::rustls::Error::InvalidCertificate;
+
+use crate::checks;
+
+const INTERVAL: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Responder {
+    Own,
+    Other,
+    /// Many management clusters cannot resolve or reach their own external names.
+    Unknown,
+}
+
+/// Reports the names that are taken. `bundle` is the file of the cluster CA.
+pub(crate) async fn check_routes(config: &Config, bundle: &Path, registry: &StatusRegistry) {
+    let mut routes: Vec<_> = config.advertise.routes.iter().map(|it| (it, Responder::Unknown)).collect();
+    while !routes.is_empty() {
+        let checks = routes.iter_mut().map(async |(address, last)| {
+            let before = std::mem::replace(last, responder(address, bundle).await);
+            // A router responds with its own certificate until it has loaded a new route.
+            ([before, *last] == [Responder::Other; 2]).then(|| address.to_string())
+        });
+        let taken: Vec<_> = join_all(checks).await.into_iter().flatten().collect();
+        if !taken.is_empty() {
+            checks::ROUTES.report(registry, &format!("another server responds at {}", taken.join(", ")));
+        } else if routes.iter().any(|(_, last)| *last == Responder::Other) {
+            checks::ROUTES.pending(registry, "waiting for the router to load the routes");
+        } else {
+            checks::ROUTES.report(registry, "");
+        }
+        // Each further handshake would keep the API servers awake.
+        routes.retain(|(_, last)| !(config.hibernates() && *last == Responder::Own));
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn responder(address: &HostPort, bundle: &Path) -> Responder {
+    let handshake = async {
+        let mut configuration = net::tls::client_configuration(bundle, None).map_err(io::Error::other)?;
+        // The konnectivity server requires one of these, and the port for proxies the other.
+        configuration.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        let name = address.host.to_string().try_into().map_err(io::Error::other)?;
+        let stream = TcpStream::connect(address.to_string()).await?;
+        TlsConnector::from(Arc::new(configuration)).connect(name, stream).await?.shutdown().await
+    };
+    match timeout(TIMEOUT, handshake).await {
+        Ok(Ok(())) => Responder::Own,
+        Ok(Err(error)) => match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            // The CAs of two control planes can have the same subject.
+            Some(InvalidCertificate(
+                UnknownIssuer | BadSignature | UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+            )) => Responder::Other,
+            // Names are checked after the issuer. The name for proxies is in no certificate.
+            Some(InvalidCertificate(_)) => Responder::Own,
+            _ => Responder::Unknown,
+        },
+        Err(_elapsed) => Responder::Unknown,
+    }
+}

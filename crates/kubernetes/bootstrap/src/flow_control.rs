@@ -1,0 +1,61 @@
+//! The priority levels that bound concurrent lists (`docs/design/api-servers.md#bursts-of-lists`).
+//! No I/O.
+
+use serde_json::json;
+
+use crate::reconcile::desired::{Desired, Resource, object};
+
+/// The name, group and precedence of each level. Each comes just before upstream's general schema for
+/// its group, so the schemas for nodes and controllers, and a tenant's own, match first.
+const LEVELS: [(&str, &str, u16); 2] = [
+    ("pilothouse-service-account-lists", "system:serviceaccounts", 8999),
+    ("pilothouse-user-lists", "system:authenticated", 9899),
+];
+
+/// Returns the levels and their schemas. With 0 `shares`, they must not exist.
+pub(crate) fn desired(shares: u8) -> impl Iterator<Item = Desired> {
+    LEVELS
+        .into_iter()
+        .flat_map(move |(name, group, precedence)| [level(name, shares), schema(name, group, precedence)])
+        .map(move |desired| Desired { exists: shares > 0, ..desired })
+}
+
+fn level(name: &str, shares: u8) -> Desired {
+    // A client can queue 300 requests, as in upstream's levels. Queues take turns, so with two for each
+    // client instead of six, other clients wait less.
+    let queuing = json!({ "queues": 64, "handSize": 2, "queueLengthLimit": 150 });
+    let limited = json!({
+        "nominalConcurrencyShares": shares,
+        "borrowingLimitPercent": 0,
+        // Lent seats return only after up to 10 s, which would delay a starting operator.
+        "lendablePercent": 0,
+        "limitResponse": { "type": "Queue", "queuing": queuing },
+    });
+    let spec = json!({ "type": "Limited", "limited": limited });
+    object(Resource::PriorityLevelConfiguration, None, name, json!({ "spec": spec }))
+}
+
+fn schema(name: &str, group: &str, precedence: u16) -> Desired {
+    let lists = json!({
+        "verbs": ["list"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"], "clusterScope": true,
+    });
+    let spec = json!({
+        "matchingPrecedence": precedence,
+        "priorityLevelConfiguration": { "name": name },
+        "distinguisherMethod": { "type": "ByUser" },
+        "rules": [{ "subjects": [{ "kind": "Group", "group": { "name": group } }], "resourceRules": [lists] }],
+    });
+    object(Resource::FlowSchema, None, name, json!({ "spec": spec }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A level without seats would block every list.
+    #[test]
+    fn zero_shares_remove_the_objects() {
+        assert!(desired(0).all(|it| !it.exists));
+        assert!(desired(1).all(|it| it.exists));
+    }
+}

@@ -1,0 +1,81 @@
+//! Pauses cluster-bootstrap while the control plane sleeps, and wakes the control plane for the steps
+//! of a rotation that need an API server.
+
+use std::convert::Infallible;
+use std::path::Path;
+
+use base_names::files;
+use net::health::{Effect, Reason, State, StatusDocument, StatusRegistry};
+use pki_certificates::{PublishedGenerations, bundle_fingerprints};
+use supervisor_runtime::Hibernation;
+
+/// Runs `work` whenever the control plane is awake. `published` is the directory of the published
+/// generations, and `bundle` the file of the cluster CA's trust bundle.
+pub(crate) async fn while_awake<T>(
+    hibernation: &Hibernation,
+    registry: &StatusRegistry,
+    published: &Path,
+    bundle: &Path,
+    has_change: impl Fn() -> bool,
+    work: impl AsyncFn() -> T,
+) -> Infallible {
+    let has_work = || {
+        let read = |path: &Path| std::fs::read(path).unwrap_or_default();
+        let generations = PublishedGenerations::parse(&read(&published.join(files::GENERATIONS)));
+        let authorities = bundle_fingerprints(&read(bundle)).unwrap_or_default();
+        has_change() || is_awaited(&registry.document(), &generations, &authorities)
+    };
+    loop {
+        let why = tokio::select! {
+            _never = work() => continue,
+            why = hibernation.until_sleep(has_work) => why,
+        };
+        registry.enter(State::Asleep, &why);
+        let why = hibernation.until_wake(has_work).await;
+        registry.enter(State::Waiting, &format!("waking: {why}"));
+    }
+}
+
+/// Returns whether a change, a revocation or a rotation waits for the instance with this status.
+fn is_awaited(status: &StatusDocument, published: &PublishedGenerations, authorities: &[String]) -> bool {
+    let lacks = |name: &str, generation| status.key_generations.get(name).copied() < generation;
+    let nodes = status.signals.nodes_on_old_authority.as_ref();
+    status.problems.iter().any(|problem| problem.reason == Reason::ApplyingObjects)
+        // Nothing would retry the connection during sleep, so `pilothouse wait` would never return.
+        || status.problems.iter().any(|it| it.reason == Reason::ConnectionFailed && it.effect == Effect::Degraded)
+        || lacks(PublishedGenerations::ADMIN_KUBECONFIG, published.admin_kubeconfig)
+        || lacks(PublishedGenerations::REWRITTEN, published.rewrite_stored)
+        || lacks(PublishedGenerations::RETIRED_AUTHORITY, published.retired_authority)
+        || matches!(authorities, [_, .., new] if nodes.is_none_or(|it| it.new_authority != *new))
+}
+
+#[cfg(test)]
+mod tests {
+    use base_names::Component;
+    use net::health::NodesOnOldAuthority;
+
+    use super::*;
+
+    #[test]
+    fn revocations_and_rotations_are_work_until_they_are_reported() {
+        let registry = StatusRegistry::new("bootstrap", Component::ClusterBootstrap, "0");
+        let awaited = |admin_kubeconfig, rewrite_stored, authorities: &[&str]| {
+            let published = PublishedGenerations { admin_kubeconfig, rewrite_stored, ..Default::default() };
+            let authorities: Vec<_> = authorities.iter().map(ToString::to_string).collect();
+            is_awaited(&registry.document(), &published, &authorities)
+        };
+        let all = || {
+            [awaited(Some(2), None, &["a"]), awaited(None, Some(3), &["a"]), awaited(None, None, &["a", "b"])]
+        };
+        registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, 1);
+        assert!(!awaited(Some(1), None, &["a"]));
+        assert_eq!(all(), [true; 3]);
+        registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, 2);
+        registry.key_generation(PublishedGenerations::REWRITTEN, 3);
+        let report = NodesOnOldAuthority { new_authority: "b".to_owned(), count: 0, names: String::new() };
+        registry.signal(|it| it.nodes_on_old_authority = Some(report));
+        assert_eq!(all(), [false; 3]);
+        crate::checks::MANIFESTS.pending(&registry, "applying the manifests");
+        assert_eq!(all(), [true; 3]);
+    }
+}

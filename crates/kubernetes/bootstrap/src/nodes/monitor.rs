@@ -1,0 +1,327 @@
+//! Follows Nodes and their certificate requests. It approves serving certificates, and reports the
+//! nodes that are not ready, are too new, or still depend on an old CA.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use base_names::labels::NODE_AUTHORITY;
+use base_telemetry::{error_chain, quoted};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kube::Client;
+use kube::api::{ListParams, WatchParams};
+use net::health::{NodeCount, NodesOnOldAuthority};
+use net::tls::TlsError;
+use pki_certificates::identities::NODE_USER_PREFIX;
+use pki_certificates::{CertificateInfo, bundle_fingerprints};
+use serde_json::json;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::node::{self, NODES, Node, list_names, names};
+use super::pending::{Claims, Pending, Sample};
+use super::recorder::Recorder;
+use super::serving_policy::{Objection, Policy, Request};
+use super::signing_request::InvalidRequest;
+use super::support::{BundleError, NodeSupport, Shared, first_of};
+use super::{inventory, tunnel_webhooks};
+use crate::bounded::{self, Projected, Projection, Query, RequestError, failed, object_path, one_line};
+use crate::checks;
+use crate::events::Warning;
+
+const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
+const SERVING_SIGNER: &str = "spec.signerName=kubernetes.io/kubelet-serving";
+const CLIENT_SIGNER: &str = "spec.signerName=kubernetes.io/kube-apiserver-client-kubelet";
+/// The pause between passes doubles from the first value to the second. A change to a request ends
+/// the pause and resets it, because a joining node's status changes soon afterward.
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+const PASS_TIMEOUT: Duration = Duration::from_secs(60);
+/// How many Nodes get an Event about their version.
+const MAX_NODE_EVENTS: usize = 100;
+
+/// Why a pass has no current view of the nodes.
+#[derive(Debug, thiserror::Error)]
+enum PassError {
+    #[error(transparent)]
+    Bundle(#[from] BundleError),
+    #[error(transparent)]
+    Client(#[from] TlsError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Nodes(#[from] node::ListError),
+    #[error("checking the nodes took longer than {PASS_TIMEOUT:?}")]
+    Timeout,
+}
+
+/// Why a request for a serving certificate stays pending.
+#[derive(Debug, thiserror::Error)]
+enum NotApproved {
+    #[error(transparent)]
+    Invalid(InvalidRequest),
+    #[error("the control plane's own addresses are not known yet")]
+    AddressesUnknown,
+    #[error(transparent)]
+    Policy(Objection),
+}
+
+pub(crate) struct NodeMonitor<'a> {
+    support: &'a NodeSupport,
+    shared: &'a Shared,
+    /// The names of the Events whose cause persists, so that each is created once.
+    reported: BTreeSet<String>,
+    recorder: Recorder<'a>,
+}
+
+impl<'a> NodeMonitor<'a> {
+    pub(crate) fn new(support: &'a NodeSupport, shared: &'a Shared) -> Self {
+        Self { support, shared, reported: BTreeSet::new(), recorder: Recorder::new(support, shared) }
+    }
+
+    pub(crate) async fn run(mut self) {
+        let mut pause = MIN_PAUSE;
+        loop {
+            let started = Instant::now();
+            let passed = timeout(PASS_TIMEOUT, self.pass()).await.unwrap_or(Err(PassError::Timeout));
+            // While many nodes join, spend at most half of the time on passes. A watch can also end at once.
+            sleep(started.elapsed().clamp(MIN_PAUSE / 4, MIN_PAUSE * 5)).await;
+            let request_changed = async {
+                match &passed {
+                    Ok((client, version))
+                        if bounded::next_change(client, REQUESTS, WatchParams::default(), version)
+                            .await
+                            .is_ok() => {}
+                    _ => std::future::pending().await,
+                }
+            };
+            let registry = &self.support.registry;
+            let failure = passed.as_ref().err().map(|error| error_chain(error));
+            checks::NODE_MONITOR.report(registry, &failure.unwrap_or_default());
+            if passed.is_err() {
+                // An outdated report could let a CA rotation continue, or show dead nodes as ready.
+                registry.signal(|it| (it.nodes_on_old_authority, it.nodes) = (None, None));
+                // Nothing is watched now, so a joining node waits for the next pass.
+                pause = pause.min(MIN_PAUSE * 4);
+            }
+            let nodes = registry.document().signals.nodes;
+            if nodes.is_none_or(|it| it.total == 0) {
+                checks::DNS.report(registry, "");
+                checks::ADDONS.report(registry, "");
+                checks::NEW_ADDONS.report(registry, "");
+                registry.problem(tunnel_webhooks::CHECK, None);
+            }
+            if nodes.is_some_and(|it| it.ready < it.total) {
+                pause = pause.min(MAX_PAUSE / 4);
+            }
+            pause = tokio::select! {
+                () = request_changed => MIN_PAUSE,
+                () = self.shared.changed.notified() => MIN_PAUSE,
+                () = sleep(pause) => MAX_PAUSE.min(pause * 2),
+            };
+        }
+    }
+
+    /// Returns the client, and the resource version from which to watch the requests.
+    async fn pass(&mut self) -> Result<(Client, String), PassError> {
+        let NodeSupport { registry, settings, .. } = self.support;
+        let bundle = self.support.bundle()?;
+        let authorities = bundle_fingerprints(bundle.as_bytes()).unwrap_or_default();
+        // During a rotation, the bundle holds the old CA and then the new one.
+        let new_ca = authorities.last().filter(|_| authorities.len() > 1);
+        let client = self.support.watching_client()?;
+        // A node that joins gets the new CA only if cluster-info is current.
+        let published_ca = new_ca.filter(|_| *self.shared.published_bundle.borrow() == bundle);
+        let mut sample = Sample::default();
+        let version = list(&client, SERVING_SIGNER, Sample::fields(), &mut |it| sample.add(it)).await?;
+        let sample = if settings.nodes.serving_certificates.approve { sample } else { Sample::default() };
+        let (all_pending, pending) = (sample.count, sample.parse());
+        let (nodes, epoch) = self.list_nodes(&client, &pending).await?;
+
+        let mut problems = Vec::new();
+        let mut events = self.check_versions(&nodes);
+        for (object, request) in &pending {
+            let name = quoted(&format!("{:.63}", object.text("/metadata/name")));
+            let request = request.as_ref().map_err(|invalid| NotApproved::Invalid(*invalid));
+            match request.and_then(|it| self.check(it, &nodes)) {
+                Ok(()) => problems.extend(approve(&client, object).await.err().map(|it| it.to_string())),
+                Err(reason) => {
+                    let reason = one_line(&reason.to_string());
+                    problems.push(format!("CertificateSigningRequest {name} is not approved: {reason}"));
+                    events.push(not_approved(object, &reason));
+                }
+            }
+        }
+        let mut on_old_ca: Vec<&Node> =
+            nodes.iter().filter(|it| new_ca.is_some_and(|ca| it.needs_older_ca(ca))).collect();
+        if let Some(ca) = published_ca.filter(|_| !on_old_ca.is_empty()) {
+            let (fields, mut rejoined) =
+                (Projection::new(&["spec.username", "status.certificate"], 64 * 1024), Vec::new());
+            let mut add = |request| {
+                let name = joined_with(&request, &bundle, ca);
+                rejoined.extend(on_old_ca.extract_if(.., |node| name.as_ref() == Some(&node.name)));
+            };
+            list(&client, CLIENT_SIGNER, fields, &mut add).await?;
+            for node in rejoined {
+                if let Err(problem) = mark(&client, node, ca).await {
+                    problems.push(problem.to_string());
+                    on_old_ca.push(node);
+                }
+            }
+        }
+        // Without the record, machines could be missing unnoticed. The rotation then waits for a report.
+        let missing = self.recorder.update(&client, &nodes, epoch).await;
+        let report = new_ca.zip(missing).map(|(ca, missing)| NodesOnOldAuthority {
+            new_authority: ca.clone(),
+            count: on_old_ca.len() + missing.len(),
+            names: list_names(on_old_ca.iter().map(|node| &node.name).chain(&missing).map(String::as_str)),
+        });
+        registry.signal(|it| it.nodes_on_old_authority = report);
+        let summary = first_of(&problems, problems.len() + all_pending - pending.len());
+        checks::KUBELET_CERTIFICATES.report(registry, &summary);
+        self.create_events(&client, events).await;
+        Ok((client, version))
+    }
+
+    /// Reports the Nodes' readiness. Returns them with only the addresses that matter to `pending`, and
+    /// the epoch of the list.
+    async fn list_nodes(
+        &self,
+        client: &Client,
+        pending: &[Pending],
+    ) -> Result<(Vec<Node>, u64), node::ListError> {
+        let (mut nodes, mut claims) = (Vec::new(), Claims::new(pending));
+        let (mut first_unready, mut first_joining, now) = (None, None, time::OffsetDateTime::now_utc());
+        let mut add = |mut node: Node| {
+            claims.reduce(&mut node, pending);
+            let message = std::mem::take(&mut node.message);
+            if !node.ready {
+                let first = if node.is_new(now) { &mut first_joining } else { &mut first_unready };
+                first.get_or_insert_with(|| {
+                    format!("Node {} is not ready: {}", node.name, quoted(&format!("{message:.200}")))
+                });
+            }
+            nodes.push(node);
+        };
+        let version = node::list(client, &mut add).await?;
+        let (ready, total) = (nodes.iter().filter(|node| node.ready).count(), nodes.len());
+        let new = || nodes.iter().filter(|node| node.is_new(now));
+        let joining = new().filter(|node| !node.ready).count();
+        self.support
+            .registry
+            .signal(|it| (it.nodes, it.new_nodes) = (Some(NodeCount { ready, total }), new().count()));
+        checks::NEW_NODES.report(&self.support.registry, &first_of(first_joining.as_slice(), joining));
+        checks::NODES
+            .report(&self.support.registry, &first_of(first_unready.as_slice(), total - ready - joining));
+        Ok((nodes, inventory::epoch(&version)))
+    }
+
+    fn check(&self, request: &Request, nodes: &[Node]) -> Result<(), NotApproved> {
+        let NodeSupport { network, settings, join, tunnel, reserved_names, .. } = self.support;
+        let (Some(join), Some(tunnel)) = (join.hosts(), tunnel.hosts()) else {
+            return Err(NotApproved::AddressesUnknown);
+        };
+        let mut reserved = reserved_names.clone();
+        reserved.extend(join.iter().chain(&tunnel).map(ToString::to_string));
+        let policy = Policy { network, settings: &settings.nodes.serving_certificates, reserved: &reserved };
+        policy.check(request, nodes).map_err(NotApproved::Policy)
+    }
+
+    /// Reports kubelets that are newer than the control plane. Neither kubeadm nor the API server
+    /// stops a kubelet that is one minor version ahead.
+    fn check_versions(&self, nodes: &[Node]) -> Vec<Warning> {
+        let Some(version) = self.shared.version.get() else { return Vec::new() };
+        let message = |nodes: &str| {
+            format!("the kubelet on {nodes} is newer than the control plane, which is unsupported")
+        };
+        let remedy =
+            format!("install kubelet and kubeadm {}, or upgrade the control plane", version.series());
+        let too_new: Vec<&Node> = nodes.iter().filter(|node| node.is_newer_than(version)).collect();
+        let summary =
+            if too_new.is_empty() { String::new() } else { message(&names(too_new.iter().copied())) };
+        checks::KUBELET_VERSIONS.report(&self.support.registry, &summary);
+        let event = |node: &Node| Warning {
+            object: json!({ "apiVersion": "v1", "kind": "Node", "name": node.name, "uid": node.uid }),
+            reason: "KubeletTooNew",
+            message: format!("{}; {remedy}", message(&node.name)),
+        };
+        too_new.into_iter().take(MAX_NODE_EVENTS).map(event).collect()
+    }
+
+    /// Creates the Events that are new. A failure is retried in the next pass.
+    async fn create_events(&mut self, client: &Client, warnings: Vec<Warning>) {
+        let before = std::mem::take(&mut self.reported);
+        for warning in warnings {
+            if before.contains(&warning.name()) || warning.publish(client).await {
+                self.reported.insert(warning.name());
+            }
+        }
+    }
+}
+
+/// Returns the node that has joined with this request, if the CA `new_ca` signed it.
+///
+/// A node that presents a bootstrap token has just read the bundle from cluster-info. A renewal proves
+/// nothing, because the kubelet keeps the bundle with which it joined.
+fn joined_with(request: &Projected, bundle: &str, new_ca: &str) -> Option<String> {
+    let by_token = request.text("/spec/username").starts_with("system:bootstrap:");
+    let issued = STANDARD.decode(request.text("/status/certificate")).ok().filter(|_| by_token)?;
+    let info = CertificateInfo::parse(&issued, None, Some(bundle.as_bytes())).ok()?;
+    let node = info.contents.common_name.strip_prefix(NODE_USER_PREFIX)?;
+    (info.issued_by.as_deref() == Some(new_ca)).then(|| node.to_owned())
+}
+
+fn not_approved(request: &Projected, reason: &str) -> Warning {
+    let name = request.text("/metadata/name");
+    Warning {
+        object: json!({
+            "apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest",
+            "name": name, "uid": request.text("/metadata/uid"),
+        }),
+        reason: "NotApproved",
+        message: format!(
+            "Not approved automatically: {reason}. If the request is correct, run `kubectl certificate approve`."
+        ),
+    }
+}
+
+async fn approve(client: &Client, request: &Projected) -> Result<(), RequestError> {
+    let name = request.text("/metadata/name");
+    let patch = json!({
+        // Approve only the object that was checked, not a replacement with the same name.
+        "metadata": { "resourceVersion": request.text("/metadata/resourceVersion") },
+        "status": { "conditions": [{
+            "type": "Approved", "status": "True", "reason": "AutoApproved",
+            "message": "cluster-bootstrap checked the names against the requesting Node",
+        }] },
+    });
+    let object = object_path("certificates.k8s.io/v1", "certificatesigningrequests", "", name);
+    let written = bounded::patch(client, &format!("{object}/approval"), &patch).await;
+    if written.map_err(|error| failed(&format!("approve CertificateSigningRequest {name:.63}"), error))? {
+        tracing::info!(
+            request = name,
+            user = request.text("/spec/username"),
+            "approved a kubelet serving certificate"
+        );
+    }
+    Ok(())
+}
+
+/// Records on the Node that it has the new CA, because its request is deleted after an hour.
+async fn mark(client: &Client, node: &Node, new_ca: &str) -> Result<(), RequestError> {
+    let patch = json!({ "metadata": { "annotations": { NODE_AUTHORITY: new_ca } } });
+    let written = bounded::patch(client, &format!("{NODES}/{}", node.name), &patch).await;
+    written.map_err(|error| failed(&format!("annotate Node {}", node.name), error))?;
+    tracing::info!(node = node.name, "the node has joined with the new CA");
+    Ok(())
+}
+
+/// Passes the requests for a signer to `each`, and returns the resource version of the list.
+async fn list(
+    client: &Client,
+    signer: &str,
+    fields: Projection,
+    each: &mut dyn FnMut(Projected),
+) -> Result<String, RequestError> {
+    let query = Query::new(REQUESTS, ListParams::default().fields(signer), fields);
+    query.all(client, each).await.map_err(|error| failed("list the CertificateSigningRequests", error))
+}

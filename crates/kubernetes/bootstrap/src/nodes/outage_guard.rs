@@ -1,0 +1,272 @@
+//! Keeps Nodes ready while they cannot reach the API (`docs/design/nodes.md#outage-guard`).
+//!
+//! The node controller only checks that a Lease's `renewTime` grows. The guard adds one microsecond,
+//! so the Lease still shows the last real heartbeat.
+
+mod address;
+mod planner;
+mod taint;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use base_telemetry::error_chain;
+use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+use k8s_openapi::jiff::Timestamp;
+use kube::Client;
+use kube::api::ListParams;
+use net::tls::TlsError;
+use serde_json::json;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use self::planner::{Lease, Planner};
+use super::node::{self, MAX_NODES, Node};
+use super::support::{NodeSupport, Shared};
+use crate::bounded::{self, Projected, Projection, Query, RequestError, failed};
+use crate::checks;
+
+const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+/// `RENEW_TIME/SECONDS`: how long the Lease has been guarded. It is void once a kubelet has changed
+/// `renewTime`. It keeps a restart of this process from extending the guard.
+const GUARDED_FOR: &str = "pilothouse.io/guarded-for";
+/// Tells the next process that a probe of the API's address has succeeded. It is void with [`GUARDED_FOR`].
+const ADDRESS_WORKED: &str = "pilothouse.io/address-worked";
+/// Timeout of a probe, and of the changes to taints in one poll. Neither may delay the renewals much.
+const SIDE_TASK_TIMEOUT: Duration = Duration::from_secs(4);
+/// How often the nodes' Leases are read. The guard starts at most 30 s into an outage, and the node
+/// controller at least 40 s.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval while the cluster has too few nodes for an outage.
+const IDLE_INTERVAL: Duration = Duration::from_secs(20);
+/// Longest age of the list of ready Nodes while one of them is unresponsive.
+const NODES_INTERVAL: Duration = Duration::from_secs(30);
+const POLL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Renews 5,000 Leases in 10 s if a write takes 30 ms.
+const CONCURRENT_WRITES: usize = 16;
+
+/// Why a poll may have left Nodes unguarded.
+#[derive(Debug, thiserror::Error)]
+enum PollError {
+    #[error(transparent)]
+    Client(#[from] TlsError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Nodes(#[from] node::ListError),
+    #[error("kube-node-lease has more than {MAX_NODES} Leases; delete the unused ones")]
+    TooManyLeases,
+    #[error("checking the nodes' Leases took longer than {POLL_TIMEOUT:?}")]
+    Timeout,
+}
+
+struct Guard<'a> {
+    support: &'a NodeSupport,
+    shared: &'a Shared,
+    planner: Planner,
+    observed: Instant,
+    probed: Option<Instant>,
+    ready: BTreeSet<String>,
+    tainted: BTreeSet<String>,
+    /// When `ready` was read, and which nodes were unresponsive then.
+    listed: Option<(Instant, Vec<String>)>,
+    is_guarding: bool,
+}
+
+/// Runs forever, unless the guard is off. The future can be dropped at any time.
+pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
+    let observed = Instant::now();
+    let mut guard = Guard {
+        support,
+        shared,
+        planner: Planner::default(),
+        observed,
+        probed: None,
+        ready: BTreeSet::new(),
+        tainted: BTreeSet::new(),
+        listed: None,
+        is_guarding: false,
+    };
+    if support.settings.nodes.outage_guard.0.is_zero() {
+        while !matches!(timeout(POLL_TIMEOUT, guard.remove_taints()).await, Ok(Ok(true))) {
+            sleep(IDLE_INTERVAL).await;
+        }
+        return;
+    }
+    loop {
+        let started = Instant::now();
+        let result = timeout(POLL_TIMEOUT, guard.poll()).await.unwrap_or(Err(PollError::Timeout));
+        // Until the first response, the reconcile loop reports the API server.
+        let failure =
+            result.as_ref().err().filter(|_| guard.observed > observed || observed.elapsed() > IDLE_INTERVAL);
+        checks::OUTAGE_GUARD.report(
+            &support.registry,
+            &failure.map(|it| format!("the outage guard fails: {}", error_chain(it))).unwrap_or_default(),
+        );
+        if result.is_err() {
+            support.registry.signal(|it| it.node_outage.iter_mut().for_each(|outage| outage.guarded = 0));
+        }
+        sleep_until(started + result.unwrap_or(POLL_INTERVAL)).await;
+    }
+}
+
+impl Guard<'_> {
+    /// Returns the time until the next poll.
+    async fn poll(&mut self) -> Result<Duration, PollError> {
+        let client = &self.support.client(None)?;
+        let leases = list_leases(client).await?;
+        let interval = if leases.len() < 2 { IDLE_INTERVAL } else { POLL_INTERVAL };
+        self.planner.observe(leases, std::mem::replace(&mut self.observed, Instant::now()).elapsed());
+        // A list of Nodes that outlasts the poll must not stop the renewals of a running guard.
+        let renews_first = self.is_guarding;
+        let mut listed = if renews_first { Ok(()) } else { self.refresh_nodes(client).await };
+        let (outage, renewals) = self.planner.plan(&self.ready, self.support.settings.nodes.outage_guard.0);
+        let nodes = outage.map_or(0, |it| it.guarded);
+        match (std::mem::replace(&mut self.is_guarding, nodes > 0), nodes) {
+            (false, 1..) => {
+                tracing::warn!(nodes, "most nodes stopped sending heartbeats; keeping them ready");
+            }
+            (true, 0) => tracing::info!(outage_continues = outage.is_some(), "stopped keeping nodes ready"),
+            _ => {}
+        }
+        self.support.registry.signal(|it| it.node_outage = outage);
+        let writes = stream::iter(renewals).map(|(name, lease)| renew(client, name, lease));
+        let written =
+            writes.buffer_unordered(CONCURRENT_WRITES).fold(Ok(()), async |all, one| all.and(one)).await;
+        if written.is_err() {
+            self.planner.retry();
+        }
+        if renews_first {
+            listed = self.refresh_nodes(client).await;
+        }
+        // The next poll continues after a timeout.
+        let _ = timeout(SIDE_TASK_TIMEOUT, self.update_taints(client)).await;
+        self.probe_address().await;
+        written?;
+        listed?;
+        Ok(interval)
+    }
+
+    async fn probe_address(&mut self) {
+        if !self.planner.needs_probe(self.probed.map_or(Duration::MAX, |at| at.elapsed())) {
+            return;
+        }
+        let mut addresses = self.shared.node_addresses.borrow().clone();
+        if addresses.is_empty() {
+            addresses.extend(self.support.join.address().ok().flatten());
+        }
+        // A load balancer that has lost its address counts as a failure.
+        let mut succeeded = false;
+        if !addresses.is_empty() {
+            let probes =
+                join_all(addresses.iter().map(|it| address::is_reachable(it, &self.support.identity)));
+            succeeded =
+                timeout(SIDE_TASK_TIMEOUT, probes).await.is_ok_and(|results| !results.contains(&false));
+            self.probed = Some(Instant::now());
+            tracing::debug!(?addresses, succeeded, "probed the API's addresses for nodes");
+        }
+        self.planner.observe_probe(succeeded);
+    }
+
+    /// Adds and removes the planned taints, and only logs failures. The taint is only a preference,
+    /// so a failure is no failure of the guard.
+    async fn update_taints(&mut self, client: &Client) {
+        let write = |(name, is_tainted): (String, bool)| async move {
+            (taint::set(client, &name, is_tainted).await, name, is_tainted)
+        };
+        let changes = self.planner.taint_changes(&self.tainted);
+        let mut writes = stream::iter(changes).map(write).buffer_unordered(CONCURRENT_WRITES);
+        while let Some((result, name, is_tainted)) = writes.next().await {
+            match result {
+                Ok(true) if is_tainted => _ = self.tainted.insert(name),
+                Ok(true) => _ = self.tainted.remove(&name),
+                Ok(false) => {}
+                Err(error) => tracing::debug!("{error}"),
+            }
+        }
+    }
+
+    /// Removes the taints from before the guard was turned off. Returns whether none is left.
+    async fn remove_taints(&mut self) -> Result<bool, PollError> {
+        let client = &self.support.client(None)?;
+        self.refresh_nodes(client).await?;
+        self.update_taints(client).await;
+        Ok(self.tainted.is_empty())
+    }
+
+    /// Nodes are much larger than Leases, so they are read only at the start and while heartbeats are missing.
+    async fn refresh_nodes(&mut self, client: &Client) -> Result<(), node::ListError> {
+        let unresponsive: Vec<String> = self.planner.unresponsive().cloned().collect();
+        let is_current = self.listed.as_ref().is_some_and(|(at, before)| {
+            let is_due =
+                at.elapsed() >= NODES_INTERVAL && unresponsive.iter().any(|name| self.ready.contains(name));
+            unresponsive == *before && !is_due
+        });
+        if is_current {
+            return Ok(());
+        }
+        let (mut ready, mut tainted) = (BTreeSet::new(), BTreeSet::new());
+        let mut add = |node: Node| {
+            tainted.extend(node.has_guard_taint.then(|| node.name.clone()));
+            ready.extend(node.ready.then_some(node.name));
+        };
+        node::list(client, &mut add).await?;
+        if ready != self.ready || unresponsive.is_empty() {
+            self.shared.changed.notify_one();
+        }
+        (self.ready, self.tainted, self.listed) = (ready, tainted, Some((Instant::now(), unresponsive)));
+        Ok(())
+    }
+}
+
+async fn list_leases(client: &Client) -> Result<BTreeMap<String, Lease>, PollError> {
+    let paths = ["metadata.name", "metadata.resourceVersion", "spec.renewTime", "spec.leaseDurationSeconds"];
+    let fields = Projection::new(&paths, 8192)
+        .with_fields_of(&json!({"metadata": {"annotations": {GUARDED_FOR: "", ADDRESS_WORKED: ""}}}));
+    let mut leases = BTreeMap::new();
+    let mut add = |object: Projected| {
+        let lease = parse(&object, Timestamp::now()).filter(|_| leases.len() <= MAX_NODES);
+        leases.extend(lease.map(|lease| (object.text("/metadata/name").to_owned(), lease)));
+    };
+    let query = Query::new(LEASES, ListParams::default().limit(500), fields);
+    query.all(client, &mut add).await.map_err(|error| failed("list the nodes' Leases", error))?;
+    if leases.len() > MAX_NODES {
+        return Err(PollError::TooManyLeases);
+    }
+    Ok(leases)
+}
+
+fn parse(object: &Projected, now: Timestamp) -> Option<Lease> {
+    let renewed: Timestamp = object.text("/spec/renewTime").parse().ok()?;
+    let annotation = object.value["metadata"]["annotations"][GUARDED_FOR].as_str().unwrap_or_default();
+    let guarded_for = annotation.strip_prefix(&format!("{renewed}/")).and_then(|it| it.parse::<u32>().ok());
+    Some(Lease {
+        resource_version: object.text("/metadata/resourceVersion").parse().ok()?,
+        renewed: renewed.as_microsecond(),
+        age: now.duration_since(renewed).try_into().unwrap_or_default(),
+        duration: Duration::from_secs(object.value["spec"]["leaseDurationSeconds"].as_u64()?),
+        guarded_for: Duration::from_secs(guarded_for.unwrap_or_default().into()),
+        address_worked: guarded_for.is_some()
+            && object.value["metadata"]["annotations"][ADDRESS_WORKED] == "true",
+    })
+}
+
+/// Renews a node's Lease by one microsecond. Every write must advance `renewTime`. After any other
+/// write, Kubernetes 1.37 keeps a dead node ready.
+async fn renew(client: &Client, name: &str, lease: &Lease) -> Result<(), RequestError> {
+    let Ok(renewed) = Timestamp::from_microsecond(lease.renewed + 1) else { return Ok(()) };
+    let patch = json!({
+        "metadata": {
+            // Never overwrite a heartbeat.
+            "resourceVersion": lease.resource_version.to_string(),
+            "annotations": {
+                GUARDED_FOR: format!("{renewed}/{}", lease.guarded_for.as_secs()),
+                ADDRESS_WORKED: lease.address_worked.then_some("true"),
+            },
+        },
+        "spec": { "renewTime": MicroTime(renewed) },
+    });
+    let written = bounded::patch(client, &format!("{LEASES}/{name}"), &patch).await;
+    written.map(drop).map_err(|error| failed(&format!("renew the Lease of Node {name}"), error))
+}

@@ -1,0 +1,152 @@
+//! A bounded, fair sample of the pending requests for serving certificates. No I/O.
+//!
+//! One node can create any number of requests. It must not keep those of other nodes from being checked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, RandomState};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use pki_certificates::identities::NODE_USER_PREFIX;
+
+use super::node::Node;
+use super::serving_policy::{Request, normalized};
+use super::signing_request::{InvalidRequest, SigningRequest};
+use crate::bounded::{Projected, Projection};
+
+/// A pass checks the newest requests of this many users, chosen at random.
+const MAX_USERS: usize = 64;
+const MAX_PER_USER: usize = 4;
+/// Memory for the selected fields of one request. It is enough for 750 addresses, which the largest
+/// AWS instances have.
+const MAX_REQUEST_BYTES: usize = 16 * 1024;
+/// A pass takes no more requests once they have this many names together.
+const MAX_NAMES: usize = 10_000;
+
+#[derive(Default)]
+pub(super) struct Sample {
+    order: RandomState,
+    by_user: BTreeMap<u64, Vec<Projected>>,
+    /// The number of all pending requests.
+    pub(super) count: usize,
+}
+
+/// A request's object, and its content or the reason why it has none.
+pub(super) type Pending = (Projected, Result<Request, InvalidRequest>);
+
+/// Reduces the addresses of Nodes to those that decide about some requests.
+pub(super) struct Claims(BTreeMap<String, Claim>);
+
+#[derive(Default)]
+struct Claim {
+    /// Indexes of the requests that have the name.
+    requests: Vec<usize>,
+    ready_nodes: usize,
+}
+
+impl Sample {
+    pub(super) fn fields() -> Projection {
+        #[rustfmt::skip]
+        let paths = [
+            "metadata.name", "metadata.uid", "metadata.resourceVersion",
+            "spec.request", "spec.usages", "spec.username", "spec.groups", "status.conditions.type",
+        ];
+        Projection::new(&paths, MAX_REQUEST_BYTES)
+    }
+
+    pub(super) fn add(&mut self, request: Projected) {
+        if !request.items("/status/conditions").is_empty() {
+            return;
+        }
+        self.count += 1;
+        let requests = self.by_user.entry(self.order.hash_one(request.text("/spec/username"))).or_default();
+        requests.push(request);
+        requests
+            .sort_by_key(|it| std::cmp::Reverse(it.text("/metadata/resourceVersion").parse::<u64>().ok()));
+        requests.truncate(MAX_PER_USER);
+        if self.by_user.len() > MAX_USERS {
+            self.by_user.pop_last();
+        }
+    }
+
+    pub(super) fn parse(self) -> Vec<Pending> {
+        let mut names = 0;
+        let parse = |object| {
+            let request = (names < MAX_NAMES).then(|| content(&object))?;
+            names += request.as_ref().map_or(0, |it| it.content.names.len());
+            Some((object, request))
+        };
+        self.by_user.into_values().flatten().map_while(parse).collect()
+    }
+}
+
+fn content(object: &Projected) -> Result<Request, InvalidRequest> {
+    if !object.is_complete {
+        return Err(InvalidRequest::TooLarge);
+    }
+    let texts =
+        |pointer| object.items(pointer).iter().filter_map(|it| Some(it.as_str()?.to_owned())).collect();
+    let pem = STANDARD.decode(object.text("/spec/request")).unwrap_or_default();
+    Ok(Request {
+        user: object.text("/spec/username").to_owned(),
+        groups: texts("/spec/groups"),
+        usages: texts("/spec/usages"),
+        content: SigningRequest::parse(&pem)?,
+    })
+}
+
+impl Claims {
+    pub(super) fn new(pending: &[Pending]) -> Self {
+        let mut claims = BTreeMap::<_, Claim>::new();
+        for (index, (_, request)) in pending.iter().enumerate() {
+            for name in request.iter().flat_map(|it| &it.content.names) {
+                claims.entry(normalized(&name.to_string())).or_default().requests.push(index);
+            }
+        }
+        Self(claims)
+    }
+
+    /// Keeps an address for the node that requests it, and for two ready nodes. If the address is
+    /// disputed, one of those is not the requester.
+    pub(super) fn reduce(&mut self, node: &mut Node, pending: &[Pending]) {
+        let user = format!("{NODE_USER_PREFIX}{}", node.name);
+        let addresses: BTreeSet<String> = node.addresses.iter().map(|it| normalized(it)).collect();
+        let matters = |address: &String| {
+            let Some(claim) = self.0.get_mut(address) else { return false };
+            claim.ready_nodes += usize::from(node.ready);
+            (node.ready && claim.ready_nodes <= 2)
+                || claim
+                    .requests
+                    .iter()
+                    .any(|index| pending[*index].1.as_ref().is_ok_and(|it| it.user == user))
+        };
+        node.addresses = addresses.into_iter().filter(matters).collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn sample(users: impl Iterator<Item = usize>) -> BTreeSet<String> {
+        let mut sample = Sample::default();
+        for (version, user) in users.enumerate() {
+            let value = json!({"metadata": {"resourceVersion": version.to_string()}, "spec": {"username": user.to_string()}});
+            sample.add(Projected { value, is_complete: true });
+        }
+        sample.parse().iter().map(|(it, _)| it.text("/metadata/resourceVersion").to_owned()).collect()
+    }
+
+    #[test]
+    fn a_flood_displaces_only_the_older_requests_of_its_user() {
+        assert_eq!(Vec::from_iter(sample((0..1000).map(|it| it.min(1)))), ["0", "996", "997", "998", "999"]);
+    }
+
+    #[test]
+    fn each_pass_takes_other_users() {
+        assert_eq!(sample(0..1000).len(), MAX_USERS);
+        assert_ne!(sample(0..1000), sample(0..1000));
+    }
+}

@@ -1,0 +1,183 @@
+//! Decides whether a kubelet's request for a serving certificate is approved. No I/O.
+//!
+//! The cluster CA also vouches for the API servers, and a kubelet writes its own Node's addresses. So
+//! a node must not get a name of the control plane, of a Service or Pod, or of another node. Addresses
+//! in the Pod subnets are allowed, because nodes and Pods share a subnet in many clouds.
+
+use std::net::IpAddr;
+
+use base_names::is_dns_label;
+use pki_certificates::SubjectAltName;
+use pki_certificates::identities::{NODE_USER_PREFIX, NODES_GROUP};
+use supervisor_runtime::config::nodes::ServingCertificates;
+
+use super::node::Node;
+use super::signing_request::SigningRequest;
+use crate::node_inputs::Network;
+
+const REQUIRED_USAGES: [&str; 2] = ["digital signature", "server auth"];
+/// Requested for RSA keys.
+const OPTIONAL_USAGE: &str = "key encipherment";
+/// Names in every API server certificate that no suffix rule covers.
+const BUILT_IN_NAMES: [&str; 3] = ["localhost", "kubernetes", "kubernetes.default"];
+
+/// A request for the signer `kubernetes.io/kubelet-serving`.
+#[derive(Debug, Clone)]
+pub(crate) struct Request {
+    /// The requester, as the API server authenticated it.
+    pub(crate) user: String,
+    pub(crate) groups: Vec<String>,
+    pub(crate) usages: Vec<String>,
+    pub(crate) content: SigningRequest,
+}
+
+#[derive(Debug)]
+pub(crate) struct Policy<'a> {
+    pub(crate) network: &'a Network,
+    pub(crate) settings: &'a ServingCertificates,
+    /// The control plane's host names and IP addresses. A name may start with `*.`.
+    pub(crate) reserved: &'a [String],
+}
+
+/// Why a request is not approved.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Objection {
+    #[error("the requester {0:?} is not a node")]
+    NotANode(String),
+    #[error("the subject is not CN={0}, O=system:nodes, and a node may request only its own certificate")]
+    Subject(String),
+    #[error("the usages must be `digital signature` and `server auth`, and optionally `key encipherment`")]
+    Usages,
+    #[error("the request has no DNS name or IP address")]
+    NoNames,
+    #[error("Node {0} does not exist")]
+    NoNode(String),
+    #[error("{0:?} is not a valid host name")]
+    InvalidName(String),
+    #[error("{0} belongs to the control plane; give the node a name and address of its own")]
+    ControlPlane(SubjectAltName),
+    #[error("{0} is reserved for Services and Pods; give the node a name and address of its own")]
+    InsideCluster(SubjectAltName),
+    #[error("{0} is a loopback, unspecified or multicast address; set the kubelet's --node-ip")]
+    NotAHost(IpAddr),
+    #[error("{0} is outside nodes.servingCertificates.{1}")]
+    NotAllowed(SubjectAltName, &'static str),
+    #[error("{0} belongs to Node {1}; delete that Node if it no longer exists")]
+    OtherNode(SubjectAltName, String),
+    #[error("{0} is not in status.addresses of Node {1}")]
+    NotInStatus(SubjectAltName, String),
+}
+
+impl Policy<'_> {
+    /// Returns `Ok` if the request may be approved. `nodes` must be all Nodes of the cluster.
+    pub(crate) fn check(&self, request: &Request, nodes: &[Node]) -> Result<(), Objection> {
+        let Request { user, groups, usages, content } = request;
+        let name = user.strip_prefix(NODE_USER_PREFIX).filter(|_| groups.iter().any(|it| it == NODES_GROUP));
+        let name = name.ok_or_else(|| Objection::NotANode(user.clone()))?;
+        if content.common_name != *user || content.organization != NODES_GROUP {
+            return Err(Objection::Subject(user.clone()));
+        }
+        if !REQUIRED_USAGES.iter().all(|required| usages.iter().any(|usage| usage == required))
+            || !usages
+                .iter()
+                .all(|usage| REQUIRED_USAGES.contains(&usage.as_str()) || usage == OPTIONAL_USAGE)
+        {
+            return Err(Objection::Usages);
+        }
+        if content.names.is_empty() {
+            return Err(Objection::NoNames);
+        }
+        let own = nodes.iter().find(|node| node.name == name);
+        let own = own.ok_or_else(|| Objection::NoNode(name.to_owned()))?;
+        for requested in &content.names {
+            match requested {
+                SubjectAltName::Dns(host) => self.check_host_name(host, &own.name)?,
+                SubjectAltName::Ip(address) => self.check_address(*address)?,
+            }
+            let lists = |node: &Node| node.addresses.iter().any(|listed| is_same(listed, requested));
+            // The address of a node that is down may have been given to its replacement.
+            let claims = |node: &&Node| node.ready && (lists(node) || is_same(&node.name, requested));
+            if let Some(other) = nodes.iter().filter(|node| node.name != own.name).find(claims) {
+                return Err(Objection::OtherNode(requested.clone(), other.name.clone()));
+            }
+            if !lists(own) {
+                return Err(Objection::NotInStatus(requested.clone(), own.name.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_host_name(&self, host: &str, node: &str) -> Result<(), Objection> {
+        let name = || SubjectAltName::Dns(host.to_owned());
+        // DHCP and OpenStack give names with a trailing dot, and vSphere names with underscores.
+        let host = host.strip_suffix('.').unwrap_or(host);
+        if !host.replace('_', "x").split('.').all(is_dns_label) || host.parse::<IpAddr>().is_ok() {
+            return Err(Objection::InvalidName(host.to_owned()));
+        }
+        let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}")).unwrap_or_default();
+        // The management cluster's domain is unknown, so `SERVICE.NAMESPACE.svc.` counts in any domain.
+        let service = host.split_once(".svc.").map(|(service, _)| service).filter(|it| it.contains('.'));
+        let covers = |reserved: &str| {
+            [host, &wildcard].into_iter().chain(service).any(|it| reserved.eq_ignore_ascii_case(it))
+        };
+        if self.reserved.iter().map(String::as_str).chain(BUILT_IN_NAMES).any(covers) {
+            return Err(Objection::ControlPlane(name()));
+        }
+        let (domain, suffixes) = (&self.network.dns_domain, &self.settings.allowed_dns_suffixes);
+        let is_in_zone = ["svc".to_owned(), format!("svc.{domain}"), format!("pod.{domain}")]
+            .iter()
+            .any(|it| is_within(host, it));
+        let is_listed =
+            suffixes.iter().any(|it| is_within(host, it) && it.split('.').any(|label| label == "svc"));
+        if is_in_zone || (service.is_some() && !is_listed) {
+            return Err(Objection::InsideCluster(name()));
+        }
+        let is_short_name = node.split('.').next() == Some(host);
+        if !(suffixes.is_empty() || is_short_name || suffixes.iter().any(|suffix| is_within(host, suffix))) {
+            return Err(Objection::NotAllowed(name(), "allowedDNSSuffixes"));
+        }
+        Ok(())
+    }
+
+    fn check_address(&self, address: IpAddr) -> Result<(), Objection> {
+        let name = SubjectAltName::Ip(address);
+        if address.is_loopback() || address.is_unspecified() || address.is_multicast() {
+            return Err(Objection::NotAHost(address));
+        }
+        if self.reserved.iter().any(|reserved| is_same(reserved, &name)) {
+            return Err(Objection::ControlPlane(name));
+        }
+        if self.network.service_subnets.iter().any(|it| it.contains(&address)) {
+            return Err(Objection::InsideCluster(name));
+        }
+        let allowed = &self.settings.allowed_cidrs;
+        if !(allowed.is_empty() || allowed.iter().any(|subnet| subnet.contains(&address))) {
+            return Err(Objection::NotAllowed(name, "allowedCIDRs"));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the same text for all spellings of a host name or IP address.
+pub(super) fn normalized(text: &str) -> String {
+    match text.parse::<IpAddr>() {
+        Ok(address) => address.to_canonical().to_string(),
+        Err(_) => text.trim_end_matches('.').to_ascii_lowercase(),
+    }
+}
+
+fn is_same(text: &str, name: &SubjectAltName) -> bool {
+    match name {
+        SubjectAltName::Dns(host) => {
+            text.trim_end_matches('.').eq_ignore_ascii_case(host.trim_end_matches('.'))
+        }
+        SubjectAltName::Ip(address) => text.parse::<IpAddr>().is_ok_and(|it| it.to_canonical() == *address),
+    }
+}
+
+fn is_within(host: &str, domain: &str) -> bool {
+    host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,150 @@
+//! Decides whether a webhook can block a request that a new konnectivity agent needs. No I/O.
+
+use pki_certificates::identities::KONNECTIVITY_USER;
+use serde_json::{Value, json};
+
+use crate::nodes::selector::selects;
+
+/// From this minor version on, webhooks get no token reviews (`ExcludeAdmissionWebhookVirtualResources`).
+const REVIEWS_EXEMPT_SINCE: u32 = 37;
+const MAX_NAME_LENGTH: usize = 253;
+
+/// A request that creates an object.
+pub(super) struct Request<'a> {
+    group: &'static str,
+    pub(super) resource: &'static str,
+    /// `None` if the resource has no namespace.
+    namespace_labels: Option<&'a Value>,
+    labels: Option<&'a Value>,
+}
+
+/// Returns the requests without which no new agent connects, given the labels of kube-system and
+/// of an agent's Pod.
+pub(super) fn requests<'a>(namespace: &'a Value, pod: &'a Value, minor: u32) -> Vec<Request<'a>> {
+    let core = |resource, labels| Request { group: "", resource, namespace_labels: Some(namespace), labels };
+    let mut all =
+        vec![core("pods", Some(pod)), core("pods/binding", None), core("serviceaccounts/token", None)];
+    if minor < REVIEWS_EXEMPT_SINCE {
+        let group = "authentication.k8s.io";
+        all.push(Request { group, resource: "tokenreviews", namespace_labels: None, labels: None });
+    }
+    all
+}
+
+/// Returns the command that applies the [`exemption`], or `None` unless both names are DNS names.
+/// Kubernetes validates them, but a tenant's `APIService` can respond in its place.
+pub(super) fn exemption_command(kind: &str, configuration: &str, webhook: &str) -> Option<String> {
+    let is_safe = |name: &str| {
+        name.len() <= MAX_NAME_LENGTH
+            && name.starts_with(|it: char| it.is_ascii_alphanumeric())
+            && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.".contains(&it))
+    };
+    (is_safe(configuration) && is_safe(webhook))
+        .then(|| format!("kubectl patch {kind} {configuration} -p '{}'", exemption(webhook)))
+}
+
+/// Returns a strategic merge patch that exempts all [`requests`] from a webhook. It has no spaces,
+/// so that the status never breaks it across lines.
+fn exemption(webhook: &str) -> Value {
+    let expression = format!(
+        r#"request.?namespace.orValue("")!="kube-system"&&request.userInfo.username!="{KONNECTIVITY_USER}""#
+    );
+    json!({"webhooks": [{"name": webhook, "matchConditions": [{"name": "konnectivity", "expression": expression}]}]})
+}
+
+impl Request<'_> {
+    /// Follows `pkg/admission/plugin/webhook/predicates` of k8s.io/apiserver. CEL is not evaluated:
+    /// a match condition counts as an exemption if it mentions kube-system or konnectivity.
+    pub(super) fn is_blocked_by(&self, webhook: &Value) -> bool {
+        let conditions = webhook["matchConditions"].to_string();
+        webhook["failurePolicy"] != "Ignore"
+            && items(&webhook["rules"]).iter().any(|rule| self.matches(rule))
+            && selects(&webhook["objectSelector"], self.labels)
+            && !conditions.contains("konnectivity")
+            && self.namespace_labels.is_none_or(|labels| {
+                selects(&webhook["namespaceSelector"], Some(labels)) && !conditions.contains("kube-system")
+            })
+    }
+
+    fn matches(&self, rule: &Value) -> bool {
+        let covers = |pattern: &str, name: &str| pattern == "*" || pattern == name;
+        let has = |field: &str, name: &str| {
+            items(&rule[field]).iter().filter_map(Value::as_str).any(|it| covers(it, name))
+        };
+        let (resource, subresource) = split(self.resource);
+        let mut resources = items(&rule["resources"]).iter().filter_map(Value::as_str).map(split);
+        let scope = if self.namespace_labels.is_some() { "Namespaced" } else { "Cluster" };
+        has("operations", "CREATE")
+            && has("apiGroups", self.group)
+            && has("apiVersions", "v1")
+            && rule["scope"].as_str().is_none_or(|it| covers(it, scope))
+            && resources.any(|(first, second)| covers(first, resource) && covers(second, subresource))
+    }
+}
+
+fn split(resource: &str) -> (&str, &str) {
+    resource.split_once('/').unwrap_or((resource, ""))
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn webhook(resource: &str) -> Value {
+        json!({"rules": [{"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": [resource]}]})
+    }
+
+    fn blocked(webhook: &Value, minor: u32) -> String {
+        let (namespace, pod) = (json!({"name": "kube-system"}), json!({"app": "agent"}));
+        let all = requests(&namespace, &pod, minor);
+        all.iter().filter(|it| it.is_blocked_by(webhook)).map(|it| it.resource).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn a_command_has_only_dns_names() {
+        assert!(exemption_command("kind", "policy-1", "check.example.com").is_some());
+        for name in ["", "a;id", "a'$(id)'", "a b", "--all", "a".repeat(254).as_str()] {
+            assert_eq!(exemption_command("kind", name, "a"), None);
+            assert_eq!(exemption_command("kind", "a", name), None);
+        }
+    }
+
+    #[test]
+    fn rules_match_as_in_kubernetes() {
+        assert_eq!(blocked(&webhook("*"), 37), "pods");
+        assert_eq!(blocked(&webhook("*"), 36), "pods tokenreviews");
+        assert_eq!(blocked(&webhook("pods/*"), 37), "pods pods/binding");
+        assert_eq!(blocked(&webhook("*/token"), 37), "serviceaccounts/token");
+        for (field, value) in [
+            ("operations", json!(["UPDATE"])),
+            ("apiGroups", json!(["apps"])),
+            ("resources", json!(["pods/exec"])),
+            ("scope", json!("Cluster")),
+        ] {
+            let mut other = webhook("pods");
+            other["rules"][0][field] = value;
+            assert_eq!(blocked(&other, 37), "", "{field}");
+        }
+    }
+
+    #[test]
+    fn an_exemption_covers_only_its_own_requests() {
+        let not_system = json!({"key": "name", "operator": "NotIn", "values": ["kube-system"]});
+        for (field, value, expected) in [
+            ("failurePolicy", json!("Ignore"), ""),
+            ("namespaceSelector", json!({"matchExpressions": [not_system]}), "tokenreviews"),
+            ("objectSelector", json!({"matchLabels": {"app": "agent"}}), "pods"),
+            ("objectSelector", json!({"matchLabels": {"inject": "true"}}), ""),
+            ("matchConditions", json!([{"expression": "true"}]), "pods tokenreviews"),
+            ("matchConditions", exemption("a")["webhooks"][0]["matchConditions"].clone(), ""),
+        ] {
+            let mut changed = webhook("*");
+            changed[field] = value;
+            assert_eq!(blocked(&changed, 36), expected, "{changed}");
+        }
+    }
+}

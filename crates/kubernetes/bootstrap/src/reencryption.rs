@@ -1,0 +1,459 @@
+//! Re-encrypts the hosted cluster's Secrets and other encrypted objects after a rotation of the
+//! encryption key. Each object gets an empty patch, which makes the API server encrypt it
+//! with the current key or KMS plugin.
+
+mod quota;
+mod resources;
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base_fs::FileChanges;
+use base_names::ResourceName;
+use base_telemetry::error_chain;
+use base_wait::Backoff;
+use http::Method;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{ApiResource, ListParams};
+use net::health::StatusRegistry;
+use net::tls::{TlsFiles, kube_cause, kubernetes_client};
+use pki_certificates::{PublishedGenerations, RuntimeDirectory};
+
+use self::quota::Batch;
+pub(crate) use self::quota::Quota;
+use crate::bounded::{self, MERGE, Projected, Projection, Query, api_path, object_path, one_line, request};
+use crate::checks;
+use crate::reconcile::ReconcileError;
+
+/// Poll interval for a request from the certificate authority.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Longest pause after a failure, before jitter.
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// While a rotation waits after a pass: the time between checks for newly served resources.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+/// While a rotation waits after a pass: the time until the next one. A pass misses objects if their
+/// resource is briefly not served.
+const REPEAT_AFTER: Duration = Duration::from_mins(10);
+/// Objects per list request. The API server decodes a whole page, and a Secret can have 1 MiB.
+const PAGE: u32 = 10;
+/// The list pauses while the remaining names take this much memory, which is at about 20,000.
+const MAX_NAME_BYTES: usize = 2 * 1024 * 1024;
+/// The /statusz detail that shows the progress.
+const DETAIL: &str = "reencryptingSecrets";
+
+/// Re-encrypts all Secrets on request.
+#[derive(Debug)]
+pub(crate) struct Reencryptor {
+    server: String,
+    identity: TlsFiles,
+    published: PathBuf,
+    registry: StatusRegistry,
+    /// The encrypted resources other than Secrets.
+    resources: Vec<ResourceName>,
+    quota: Option<Quota>,
+}
+
+/// One pass over all Secrets. It resumes after a failure.
+#[derive(Debug)]
+struct Pass {
+    /// The generation of the encryption keys.
+    generation: u64,
+    /// The number of `resources` that are completely listed.
+    listed: usize,
+    /// Where the list of the next one continues.
+    continue_token: Option<String>,
+    /// The resources to re-encrypt, Secrets first.
+    resources: Vec<ApiResource>,
+    /// The index in `resources`, the namespace and the name of each remaining object.
+    left: VecDeque<(usize, String, String)>,
+    written: usize,
+    last_failure: Option<String>,
+}
+
+impl Reencryptor {
+    /// Returns a re-encryptor for the API server at `server`. The certificate authority publishes
+    /// its requests in the directory `published`.
+    #[must_use]
+    pub(crate) fn new(
+        server: String,
+        identity: TlsFiles,
+        published: PathBuf,
+        registry: StatusRegistry,
+    ) -> Self {
+        Self { server, identity, published, registry, resources: Vec::new(), quota: None }
+    }
+
+    /// Also re-encrypts the objects of these resources.
+    #[must_use]
+    pub(crate) fn with_resources(self, resources: Vec<ResourceName>) -> Self {
+        Self { resources, ..self }
+    }
+
+    /// Pauses while etcd is near its quota.
+    #[must_use]
+    pub(crate) fn with_quota(self, quota: Option<Quota>) -> Self {
+        Self { quota, ..self }
+    }
+
+    /// Runs forever. The future can be dropped at any time, and the next process starts a new pass.
+    pub(crate) async fn run(&self) {
+        let (mut in_progress, mut files) = (None, FileChanges::default());
+        let mut backoff = Backoff::new(POLL_INTERVAL, MAX_BACKOFF);
+        let mut recorded = self.resources.is_empty();
+        loop {
+            // The reconcile loop reports an API server that does not respond.
+            recorded = recorded || self.record_resources().await.is_some();
+            if let Some(generation) = self.requested() {
+                let pass = Pass::resume(&mut in_progress, generation);
+                let written_before = pass.written;
+                match self.reencrypt(pass).await {
+                    Ok(()) => {
+                        let count = pass.written;
+                        tracing::info!(generation, count, "re-encrypted all Secrets");
+                        self.registry.key_generation(PublishedGenerations::REWRITTEN, generation);
+                        self.registry.detail(DETAIL, "");
+                        self.report_failure("");
+                        let _repeat = tokio::time::timeout(REPEAT_AFTER, self.until_outdated(pass)).await;
+                        in_progress = None;
+                        backoff.reset();
+                    }
+                    Err(error) => {
+                        let why = one_line(&error_chain(&error));
+                        self.report_failure(&why);
+                        if pass.written > written_before {
+                            backoff.reset();
+                        }
+                        pass.last_failure = Some(why);
+                        self.registry.detail(DETAIL, &pass.summary());
+                        tokio::time::sleep(backoff.next_delay()).await;
+                    }
+                }
+            } else {
+                self.registry.detail(DETAIL, "");
+                self.report_failure("");
+                if recorded {
+                    files.changed().await;
+                }
+            }
+            base_wait::next_tick(POLL_INTERVAL).await;
+        }
+    }
+
+    /// An empty text clears the failure. The certificate authority quotes the detail in its rotation.
+    fn report_failure(&self, why: &str) {
+        self.registry.detail(PublishedGenerations::REWRITE_FAILURE_DETAIL, why);
+        checks::REENCRYPTION.report(&self.registry, why);
+    }
+
+    /// Resolves when the request has changed, or a resource is served that `pass` did not cover.
+    async fn until_outdated(&self, pass: &Pass) {
+        while self.requested() == Some(pass.generation) {
+            if let Ok(client) = kubernetes_client(&self.server, None, &self.identity)
+                && let Ok(served) = resources::served(&client, &self.resources).await
+                && served.iter().any(|resource| !pass.resources.contains(resource))
+            {
+                return;
+            }
+            tokio::time::sleep(DISCOVERY_INTERVAL).await;
+        }
+    }
+
+    async fn record_resources(&self) -> Option<()> {
+        let client = kubernetes_client(&self.server, None, &self.identity).ok()?;
+        resources::record(&client, &self.resources).await.ok()
+    }
+
+    fn requested(&self) -> Option<u64> {
+        RuntimeDirectory::published_generations(&self.published).rewrite_stored
+    }
+
+    /// Writes the remaining Secrets with a new client, because the certificate may have been
+    /// renewed.
+    async fn reencrypt(&self, pass: &mut Pass) -> Result<(), ReconcileError> {
+        let client = kubernetes_client(&self.server, None, &self.identity).map_err(ReconcileError::Client)?;
+        if pass.listed == 0 {
+            let others = resources::served(&client, &self.resources).await;
+            let failed = |source| self.failed(format!("the resources in {}", resources::RECORD), source);
+            pass.resources.truncate(1);
+            pass.resources.extend(others.map_err(failed)?);
+        }
+        self.reencrypt_with(&client, pass).await
+    }
+
+    async fn reencrypt_with(&self, client: &kube::Client, pass: &mut Pass) -> Result<(), ReconcileError> {
+        self.registry.detail(DETAIL, &pass.summary());
+        self.list_more(client, pass).await?;
+        let mut batch = Batch::default();
+        while let Some((index, namespace, name)) = pass.left.front() {
+            if let Some(quota) = &self.quota {
+                Box::pin(quota.reserve(&mut batch)).await?;
+            }
+            let written = self.reencrypt_one(client, &pass.resources[*index], namespace, name).await;
+            // Move it to the back, so that a rejected Secret does not block the others.
+            pass.left.rotate_left(1);
+            written?;
+            pass.left.pop_back();
+            pass.written += 1;
+            if pass.left.is_empty() {
+                self.list_more(client, pass).await?;
+            }
+            self.registry.detail(DETAIL, &pass.summary());
+        }
+        Ok(())
+    }
+
+    /// Continues the lists until they are complete or the names fill their memory. Objects that are
+    /// created later use the current key anyway.
+    async fn list_more(&self, client: &kube::Client, pass: &mut Pass) -> Result<(), ReconcileError> {
+        let size = |entry: &(usize, String, String)| size_of_val(entry) + entry.1.len() + entry.2.len();
+        let mut bytes: usize = pass.left.iter().map(size).sum();
+        while let Some(resource) = pass.resources.get(pass.listed).filter(|_| bytes < MAX_NAME_BYTES) {
+            let path = format!("{}/{}", api_path(&resource.api_version), resource.plural);
+            let parameters =
+                ListParams { continue_token: pass.continue_token.clone(), ..ListParams::default() };
+            let fields = Projection::new(&["metadata.namespace", "metadata.name"], 8192);
+            let mut query =
+                Query { metadata_only: true, ..Query::new(&path, parameters.limit(PAGE), fields) };
+            let mut page = Vec::new();
+            let mut add = |it: Projected| {
+                page.push((
+                    pass.listed,
+                    it.text("/metadata/namespace").to_owned(),
+                    it.text("/metadata/name").to_owned(),
+                ));
+            };
+            let result = query.page(client, &mut add).await;
+            // An aggregated API server can send empty pages or errors forever.
+            if page.is_empty() && pass.continue_token.is_some() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            match result {
+                Ok(_) => pass.continue_token = query.parameters.continue_token,
+                // A token expires after five to ten minutes. The error has one for the rest of the list.
+                Err(kube::Error::Api(status)) if status.code == 410 && pass.continue_token.is_some() => {
+                    pass.continue_token = status.metadata.and_then(|it| it.continue_);
+                    continue;
+                }
+                // The tenant has deleted the CustomResourceDefinition. The scan of etcd finds what remains.
+                Err(kube::Error::Api(status)) if status.code == 404 && pass.listed > 0 => {
+                    pass.continue_token = None;
+                }
+                Err(error) => return Err(self.failed(format!("the list of {}", resource.plural), error)),
+            }
+            pass.listed += usize::from(pass.continue_token.is_none());
+            bytes += page.iter().map(size).sum::<usize>();
+            pass.left.extend(page);
+        }
+        Ok(())
+    }
+
+    /// Sends an empty patch. The API server stores the object again if it was encrypted with another key.
+    async fn reencrypt_one(
+        &self,
+        client: &kube::Client,
+        resource: &ApiResource,
+        namespace: &str,
+        name: &str,
+    ) -> Result<(), ReconcileError> {
+        let path = object_path(&resource.api_version, &resource.plural, namespace, name);
+        let write =
+            async { bounded::write(client, request(Method::PATCH, &path, MERGE, "{}".to_owned())?).await };
+        let object = || format!("{} {namespace}/{name}", resource.kind);
+        match write.await {
+            // Before Kubernetes 1.37, admission rejects the update of an object that has outlived its namespace.
+            Err(kube::Error::Api(status)) if !namespace.is_empty() && is_missing_namespace(&status) => {
+                Err(ReconcileError::MissingNamespace { object: object(), namespace: namespace.to_owned() })
+            }
+            // Deleted in the meantime.
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            other => other.map_err(|source| self.failed(object(), source)),
+        }
+    }
+
+    fn failed(&self, object: String, source: kube::Error) -> ReconcileError {
+        ReconcileError::Request { server: self.server.clone(), object, source: kube_cause(source) }
+    }
+}
+
+fn is_missing_namespace(status: &kube::core::Status) -> bool {
+    status.code == 404 && status.details.as_ref().is_some_and(|it| it.kind == "namespaces")
+}
+
+impl Pass {
+    /// Returns the pass in progress for this generation, or a new one.
+    fn resume(in_progress: &mut Option<Self>, generation: u64) -> &mut Self {
+        if in_progress.as_ref().is_some_and(|pass| pass.generation != generation) {
+            *in_progress = None;
+        }
+        in_progress.get_or_insert_with(|| {
+            tracing::info!(generation, "re-encrypting all Secrets with the current key");
+            let resources = vec![ApiResource::erase::<Secret>(&())];
+            Self {
+                generation,
+                listed: 0,
+                continue_token: None,
+                resources,
+                left: VecDeque::new(),
+                written: 0,
+                last_failure: None,
+            }
+        })
+    }
+
+    /// Returns the progress, for the status.
+    fn summary(&self) -> String {
+        let (left, all) = (self.left.len(), self.left.len() + self.written);
+        let left = (self.listed == self.resources.len()).then(|| format!(", {left} of {all} left"));
+        let failure = self.last_failure.as_ref().map(|why| format!("; last failure: {why}"));
+        format!(
+            "for generation {} of the encryption keys{}{}",
+            self.generation,
+            left.unwrap_or_default(),
+            failure.unwrap_or_default()
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::collections::BTreeMap;
+    use std::rc::Rc;
+
+    use base_names::Component;
+    use net::http::Request;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::fake_api_server::{self, rejection, unused_files};
+
+    const SECRETS: usize = 600;
+
+    /// An API server whose continue tokens expire once a Secret has been read, as they do after
+    /// five minutes of writing.
+    #[derive(Default)]
+    struct Fake {
+        pages: usize,
+        expired: usize,
+        secret_was_read: bool,
+        written: BTreeMap<String, usize>,
+        /// The number of times each Secret is rejected before it is accepted.
+        rejections: BTreeMap<String, usize>,
+    }
+
+    impl Fake {
+        fn answer(&mut self, request: &Request) -> (u16, Value) {
+            if request.path == "/api/v1/secrets" {
+                return self.page(request.query.as_deref().unwrap_or_default());
+            }
+            let name = request.path.rsplit('/').next().unwrap_or_default().to_owned();
+            self.secret_was_read = true;
+            let rejections = self.rejections.entry(name.clone()).or_default();
+            match request.method {
+                Method::PATCH if *rejections > 0 => {
+                    *rejections -= 1;
+                    return rejection(403, "rejected by a webhook");
+                }
+                Method::PATCH => *self.written.entry(name.clone()).or_default() += 1,
+                _ => {}
+            }
+            let metadata = json!({"name": name, "namespace": "n", "resourceVersion": "1"});
+            (200, json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata}))
+        }
+
+        fn page(&mut self, query: &str) -> (u16, Value) {
+            let value = |name: &str| {
+                let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+                pairs.find(|(key, _)| *key == name).and_then(|(_, value)| value.parse::<usize>().ok())
+            };
+            let (from, limit) = (value("continue").unwrap_or(0), value("limit").unwrap_or(SECRETS));
+            if from > 0 && std::mem::take(&mut self.secret_was_read) {
+                let (code, mut status) = rejection(410, "Expired");
+                status["metadata"] = json!({"continue": from.to_string()});
+                self.expired += 1;
+                return (code, status);
+            }
+            self.pages += 1;
+            let until = SECRETS.min(from + limit);
+            // The names of all Secrets do not fit into memory together.
+            let namespace = "n".repeat(4000);
+            let item = |index| json!({"metadata": {"name": format!("s{index}"), "namespace": namespace}});
+            let items: Vec<Value> = (from..until).map(item).collect();
+            let next = if until < SECRETS { until.to_string() } else { String::new() };
+            (200, json!({"metadata": {"continue": next, "resourceVersion": "1"}, "items": items}))
+        }
+    }
+
+    /// Runs `test` with a re-encryptor and a client of the fake.
+    async fn against(fake: &Rc<RefCell<Fake>>, test: impl AsyncFnOnce(Reencryptor, kube::Client)) {
+        let fake = Rc::clone(fake);
+        let answer = move |request: &Request| fake.borrow_mut().answer(request);
+        fake_api_server::against(answer, async |server, client| {
+            let registry = StatusRegistry::new("cluster-bootstrap-0", Component::ClusterBootstrap, "0");
+            test(Reencryptor::new(server, unused_files(), PathBuf::new(), registry), client).await;
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn a_pass_outlasts_continue_tokens_and_retries_only_failed_secrets() {
+        let rejections = BTreeMap::from([("s7".to_owned(), 1), ("s300".to_owned(), 2)]);
+        let fake = Rc::new(RefCell::new(Fake { rejections, ..Fake::default() }));
+        against(&fake, async |reencryptor, client| {
+            let mut in_progress = None;
+            let mut failures = Vec::new();
+            while let Err(error) =
+                reencryptor.reencrypt_with(&client, Pass::resume(&mut in_progress, 3)).await
+            {
+                failures.push(error.to_string());
+                assert!(failures.len() < 10, "{failures:?}");
+            }
+            // Both are retried after all others, and s300 fails twice.
+            let status: Vec<bool> = ["s7", "s300", "s300"]
+                .iter()
+                .zip(&failures)
+                .map(|(name, status)| status.ends_with(name))
+                .collect();
+            assert_eq!((status, failures.len()), (vec![true; 3], 3), "{failures:?}");
+            assert_eq!(in_progress.as_ref().map(|pass| pass.written), Some(SECRETS));
+            assert_eq!(fake.borrow().pages, SECRETS / PAGE as usize);
+            assert!(fake.borrow().expired > 0);
+            let written = &fake.borrow().written;
+            assert!(written.len() == SECRETS && written.values().all(|times| *times == 1), "{written:?}");
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn a_secret_without_its_namespace_is_reported_and_a_deleted_one_is_skipped() {
+        let answer = |request: &Request| {
+            let (code, mut status) = rejection(404, "NotFound");
+            let missing = if request.path.ends_with("/orphan") { "namespaces" } else { "secrets" };
+            status["details"] = json!({"kind": missing});
+            (code, status)
+        };
+        Box::pin(fake_api_server::against(answer, async |server, client| {
+            let registry = StatusRegistry::new("cluster-bootstrap-0", Component::ClusterBootstrap, "0");
+            let reencryptor = Reencryptor::new(server, unused_files(), PathBuf::new(), registry);
+            let secrets = ApiResource::erase::<Secret>(&());
+            reencryptor.reencrypt_one(&client, &secrets, "gone", "deleted").await.unwrap();
+            let error = reencryptor.reencrypt_one(&client, &secrets, "gone", "orphan").await.unwrap_err();
+            let text = error.to_string();
+            assert!(text.contains("Secret gone/orphan") && text.contains("create namespace gone"), "{text}");
+        }))
+        .await;
+    }
+
+    #[test]
+    fn a_new_generation_starts_a_new_pass_and_progress_is_reported() {
+        let mut in_progress = None;
+        let pass = Pass::resume(&mut in_progress, 3);
+        assert_eq!(pass.summary(), "for generation 3 of the encryption keys");
+        pass.left = VecDeque::from([(0, "n".to_owned(), "s".to_owned())]);
+        (pass.listed, pass.written, pass.last_failure) = (1, 2, Some("refused".to_owned()));
+        let status = "for generation 3 of the encryption keys, 1 of 3 left; last failure: refused";
+        assert_eq!(Pass::resume(&mut in_progress, 3).summary(), status);
+        assert_eq!(Pass::resume(&mut in_progress, 6).summary(), "for generation 6 of the encryption keys");
+    }
+}

@@ -1,0 +1,79 @@
+//! Finds the resources other than Secrets whose objects may be encrypted in etcd.
+//!
+//! A resource that the operator removes from the list still has encrypted objects. A key rotation
+//! that skipped them could never remove the old key. So a ConfigMap in the hosted cluster remembers
+//! every resource that was ever listed, as one key each.
+
+use std::collections::BTreeSet;
+
+use base_names::ResourceName;
+use http::Method;
+use kube::api::{ApiResource, GroupVersionKind};
+use serde_json::json;
+
+use crate::bounded::{self, APPLY, Projection, object_path, request};
+
+/// Memory for the record, which holds about 1,000 names, and for the versions of a group.
+const MAX_BYTES: usize = 192 * 1024;
+/// The name of the ConfigMap.
+pub(crate) const RECORD: &str = "pilothouse-encrypted-resources";
+
+/// Adds `listed` to the record.
+pub(crate) async fn record(client: &kube::Client, listed: &[ResourceName]) -> Result<(), kube::Error> {
+    for name in listed {
+        let body = json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": { "name": RECORD },
+            "data": { name.to_string(): "" },
+        });
+        // Each key has its own field manager, so that no apply removes another key.
+        let manager = format!("pilothouse-{name}").chars().take(128).collect::<String>();
+        let path = format!("{}?fieldManager={manager}&force=true", record_path());
+        bounded::write(client, request(Method::PATCH, &path, APPLY, body.to_string())?).await?;
+    }
+    Ok(())
+}
+
+/// Returns the listed and recorded resources that the API server serves. If another resource has
+/// encrypted objects, the API servers' supervisors find them in etcd, and the rotation waits.
+pub(crate) async fn served(
+    client: &kube::Client,
+    listed: &[ResourceName],
+) -> Result<Vec<ApiResource>, kube::Error> {
+    let record = bounded::get(client, &record_path(), &Projection::new(&["data"], MAX_BYTES)).await?;
+    let recorded =
+        record.iter().filter_map(|it| it.value["data"].as_object()).flat_map(serde_json::Map::keys);
+    let names: BTreeSet<ResourceName> =
+        recorded.filter_map(|name| name.parse().ok()).chain(listed.iter().cloned()).collect();
+    let mut resources = Vec::new();
+    for name in names.iter().filter(|name| name.parts() != ("secrets", "")) {
+        resources.extend(find(client, name).await?);
+    }
+    Ok(resources)
+}
+
+/// Returns the first version in which a resource can be patched.
+async fn find(client: &kube::Client, name: &ResourceName) -> Result<Option<ApiResource>, kube::Error> {
+    let (plural, group) = name.parts();
+    let path = if group.is_empty() { "/api".to_owned() } else { format!("/apis/{group}") };
+    let found = bounded::get(client, &path, &Projection::new(&["versions"], MAX_BYTES)).await?;
+    for entry in found.iter().flat_map(|it| it.items("/versions")) {
+        // The core group lists plain strings. Valid versions and kinds have at most 63 characters.
+        let version = format!("{:.63}", entry.get("version").unwrap_or(entry).as_str().unwrap_or_default());
+        let mut kind = GroupVersionKind::gvk(group, &version, "");
+        let served = bounded::resources(client, &kind.api_version()).await?;
+        let mut patchable = served
+            .iter()
+            .filter(|it| it["verbs"].as_array().is_some_and(|verbs| verbs.contains(&json!("patch"))));
+        if let Some(resource) = patchable.find(|it| it["name"] == plural) {
+            kind.kind = format!("{:.63}", resource["kind"].as_str().unwrap_or_default());
+            return Ok(Some(ApiResource::from_gvk_with_plural(&kind, plural)));
+        }
+    }
+    Ok(None)
+}
+
+fn record_path() -> String {
+    object_path("v1", "configmaps", "kube-system", RECORD)
+}

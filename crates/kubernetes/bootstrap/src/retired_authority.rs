@@ -1,0 +1,110 @@
+//! Removes a retired CA from the ConfigMap from which aggregated API servers take their client CAs
+//! (`docs/design/keys.md#ca-rotation`).
+//!
+//! kube-apiserver only adds CAs to the ConfigMap, but creates it again within a second of its deletion.
+//! An annotation marks the new ConfigMap, so that an older one from a snapshot of etcd is replaced too.
+
+use std::time::Duration;
+
+use http::Method;
+use kube::Client;
+use net::tls::{TlsFiles, kubernetes_client};
+use pki_certificates::{PublishedGenerations, RuntimeDirectory};
+use serde_json::json;
+use supervisor_runtime::Context;
+use tokio::time::{Instant, timeout};
+
+use crate::bounded::{self, Projected, Projection, failed, request, service_error};
+use crate::checks;
+
+const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
+const NAME: &str = "extension-apiserver-authentication";
+/// Holds the number of the CA after whose retirement the ConfigMap was created.
+const ANNOTATION: &str = "pilothouse.io/retired-ca";
+const JSON: &str = "application/json";
+const INTERVAL: Duration = Duration::from_secs(4);
+/// How often the ConfigMap is checked again after the removal. A snapshot of etcd can bring the old
+/// ConfigMap back while this process runs.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// Timeout of one step. It exceeds the longest timeout of an admission webhook, so that the error
+/// names the webhook.
+const STEP_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// Follows the requests of the certificate authority forever. The future can be dropped at any time.
+pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, registry, .. }: &Context) {
+    let (mut removal, mut due) = (Removal::default(), None::<Instant>);
+    let (mut files, mut number) = (base_fs::FileChanges::default(), 0);
+    loop {
+        if files.take() {
+            number = RuntimeDirectory::published_generations(published).retired_authority.unwrap_or(0);
+        }
+        if number > removal.number {
+            (removal, due) = (Removal { number, deleted: None }, Some(Instant::now()));
+        }
+        // A failed read says nothing about the CA, and other checks report an unavailable API.
+        if due.is_some_and(|at| at <= Instant::now())
+            && let Ok(client) = kubernetes_client(server, None, identity)
+            && let Ok(Ok(live)) = timeout(STEP_TIMEOUT, removal.read(&client)).await
+        {
+            let result = timeout(STEP_TIMEOUT, removal.step(&client, live.as_ref())).await;
+            let problem = match result.unwrap_or_else(|elapsed| Err(service_error(elapsed))) {
+                Err(error) => failed(&format!("replace ConfigMap kube-system/{NAME}"), error).to_string(),
+                Ok(false) => format!("ConfigMap kube-system/{NAME} is not replaced yet"),
+                Ok(true) => {
+                    registry.key_generation(PublishedGenerations::RETIRED_AUTHORITY, removal.number);
+                    (removal.deleted, due) = (None, Some(Instant::now() + RESYNC_INTERVAL));
+                    String::new()
+                }
+            };
+            checks::RETIRED_AUTHORITY.report(registry, &problem);
+        }
+        registry.next_check(INTERVAL).await;
+    }
+}
+
+/// The progress of the removal of one CA.
+#[derive(Debug, Default)]
+struct Removal {
+    number: u64,
+    /// The UID of the deleted ConfigMap. Any other one was created after the CA had retired.
+    deleted: Option<String>,
+}
+
+impl Removal {
+    fn mark(&self) -> serde_json::Value {
+        json!({"metadata": {"annotations": {ANNOTATION: self.number.to_string()}}})
+    }
+
+    async fn read(&self, client: &Client) -> kube::Result<Option<Projected>> {
+        let fields = Projection::new(&["metadata.uid"], 8192).with_fields_of(&self.mark());
+        bounded::get(client, &format!("{CONFIG_MAPS}/{NAME}"), &fields).await
+    }
+
+    /// Deletes the old ConfigMap, or marks the new one. Returns whether the removal is complete.
+    async fn step(&mut self, client: &Client, live: Option<&Projected>) -> kube::Result<bool> {
+        let Some(live) = live else { return Ok(false) };
+        let (path, number) = (format!("{CONFIG_MAPS}/{NAME}"), self.number.to_string());
+        let uid = live.text("/metadata/uid");
+        if live.value["metadata"]["annotations"][ANNOTATION] == number {
+            return Ok(true);
+        }
+        if self.deleted.as_ref().is_some_and(|deleted| deleted != uid) {
+            return bounded::patch(client, &path, &self.mark()).await;
+        }
+        check_creation(client).await?;
+        let options = json!({"preconditions": {"uid": uid}}).to_string();
+        self.deleted = Some(uid.to_owned());
+        bounded::write(client, request(Method::DELETE, &path, JSON, options)?).await?;
+        Ok(false)
+    }
+}
+
+/// Fails if admission would reject the new ConfigMap. Without one, aggregated API servers cannot start.
+async fn check_creation(client: &Client) -> kube::Result<()> {
+    let (path, body) = (format!("{CONFIG_MAPS}?dryRun=All"), json!({"metadata": {"name": NAME}}));
+    match bounded::write(client, request(Method::POST, &path, JSON, body.to_string())?).await {
+        // The API server looks for an existing object only after admission.
+        Err(kube::Error::Api(status)) if status.reason == "AlreadyExists" => Ok(()),
+        other => other,
+    }
+}

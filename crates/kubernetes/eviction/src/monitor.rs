@@ -1,0 +1,205 @@
+//! Probes the exposed Pods, and evicts them as the planner allows. It finds them in DNS, and uses the
+//! management API only after a probe has failed.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use base_names::{Component, ReleaseObjects, labels};
+use base_wait::{Backoff, next_tick};
+use futures_util::future::{join, join_all, try_join_all};
+use k8s_openapi::api::core::v1::Pod;
+use net::health::{HealthClient, HealthClientError, Problem, Reason, StatusRegistry};
+use net::management_api::{Evicted, ManagementApi, ManagementError, evict, list};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::observe::{health_url, probe, read_statuses, replica};
+use crate::planner::{Obstacle, Planner, Replica};
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(900);
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
+/// How long to wait for the surviving Pods to work. If etcd's leader has died with the node, the
+/// other Pods need a few seconds to work again.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
+const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(250);
+const LONGEST_RETRY: Duration = Duration::from_secs(20);
+
+/// Monitors the API servers and konnectivity servers of one release.
+#[derive(Debug)]
+pub struct Monitor {
+    api: ManagementApi,
+    objects: ReleaseObjects,
+    registry: StatusRegistry,
+    client: HealthClient,
+    started: Instant,
+    /// Only addresses that have responded are monitored. A firewall or a lasting partition therefore
+    /// cannot cause the eviction of one replacement after another.
+    monitored: RefCell<BTreeSet<IpAddr>>,
+    discovered: Notify,
+}
+
+impl Monitor {
+    /// Creates a monitor without sending a request.
+    pub fn new(
+        api: ManagementApi,
+        objects: ReleaseObjects,
+        registry: StatusRegistry,
+    ) -> Result<Self, HealthClientError> {
+        let client = HealthClient::with_keepalive(PROBE_TIMEOUT, PROBE_INTERVAL)?;
+        Ok(Self {
+            api,
+            objects,
+            registry,
+            client,
+            started: Instant::now(),
+            monitored: RefCell::default(),
+            discovered: Notify::new(),
+        })
+    }
+
+    /// Runs until it is dropped.
+    pub async fn run(&self) -> Infallible {
+        // A lookup must not delay the probes, because a name server may have died with the node.
+        join(self.discover(), self.monitor()).await.0
+    }
+
+    async fn discover(&self) -> Infallible {
+        loop {
+            for service in [self.objects.apiserver_addresses(), self.objects.konnectivity_addresses()] {
+                let host = format!("{service}.{}.svc", self.api.namespace());
+                let found = tokio::net::lookup_host((host.as_str(), 0)).await;
+                let mut found: BTreeSet<IpAddr> = found.into_iter().flatten().map(|it| it.ip()).collect();
+                found.extend(net::address_hints::of(&host));
+                if found.len() < 2 {
+                    continue;
+                }
+                for address in found {
+                    let is_new = !self.monitored.borrow().contains(&address);
+                    if is_new && self.client.is_ready(&health_url(address)).await {
+                        self.monitored.borrow_mut().insert(address);
+                        self.discovered.notify_one();
+                    }
+                }
+            }
+            let monitored: Vec<_> = self.monitored.borrow().iter().map(IpAddr::to_string).collect();
+            self.registry.detail("monitored", &monitored.join(", "));
+            next_tick(DISCOVERY_INTERVAL).await;
+        }
+    }
+
+    async fn monitor(&self) -> Infallible {
+        let (mut planner, mut reported) = (Planner::default(), String::new());
+        let mut backoff = Backoff::growing(Duration::from_millis(100), LONGEST_RETRY, 2.0);
+        let mut disconnected = None;
+        loop {
+            let failed = match disconnected.take() {
+                Some(address) => vec![address],
+                None => self.unresponsive().await,
+            };
+            let status = self
+                .investigate(&failed, &mut planner)
+                .await
+                .unwrap_or_else(|error| format!("cannot evict unreachable Pods: {}", error.summary()));
+            if status != reported {
+                let remedy = "check the Pod's node; if it is dead, delete the Node object";
+                let problem = Problem::new(Reason::EvictionBlocked, &status, remedy);
+                self.registry.problem("eviction", (!status.is_empty()).then_some(problem));
+                reported = status;
+            }
+            if reported.is_empty() {
+                backoff.reset();
+                if failed.is_empty() {
+                    disconnected = self.next_disconnect().await;
+                } else {
+                    next_tick(PROBE_INTERVAL).await;
+                }
+            } else {
+                tokio::time::sleep(backoff.next_delay()).await;
+            }
+        }
+    }
+
+    async fn unresponsive(&self) -> Vec<IpAddr> {
+        let monitored = self.monitored.borrow().clone();
+        let fails = async |address| (!self.client.is_alive(&health_url(address)).await).then_some(address);
+        join_all(monitored.into_iter().map(fails)).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the first address whose connection breaks, or `None` when there is a new address. TCP
+    /// keepalives find a dead node as fast as requests would, and wake neither process.
+    async fn next_disconnect(&self) -> Option<IpAddr> {
+        let monitored = self.monitored.borrow().clone();
+        let hold = async |address| {
+            loop {
+                let earliest = Instant::now() + PROBE_INTERVAL;
+                if !self.client.hold(&health_url(address)).await {
+                    return Err::<(), _>(address);
+                }
+                tokio::time::sleep_until(earliest).await;
+            }
+        };
+        tokio::select! {
+            Err(address) = try_join_all(monitored.into_iter().map(hold)) => Some(address),
+            () = self.discovered.notified() => None,
+        }
+    }
+
+    /// Evicts the Pods with the `failed` addresses. Returns why some of them remain, or an empty text.
+    async fn investigate(&self, failed: &[IpAddr], planner: &mut Planner) -> Result<String, ManagementError> {
+        if failed.is_empty() {
+            return Ok(String::new());
+        }
+        let selector = labels::selector(&self.objects, &Component::ALL);
+        let mut all: Vec<_> =
+            list::<Pod>(&self.api, &selector).await?.into_iter().filter_map(replica).collect();
+        let serves = |pod: &Replica, address: &IpAddr| pod.in_service && pod.addresses.contains(address);
+        self.monitored
+            .borrow_mut()
+            .retain(|it| !failed.contains(it) || all.iter().any(|pod| serves(pod, it)));
+        let has_any = |pod: &Replica, addresses: &[IpAddr]| addresses.iter().any(|it| serves(pod, it));
+        if !all.iter().any(|pod| has_any(pod, failed)) {
+            return Ok(String::new());
+        }
+        // A connection can break because of one lost packet, and a dead node can have further Pods.
+        let ((), failed) = join(probe(&mut all), self.unresponsive()).await;
+        let is_suspect = |pod: &Replica| has_any(pod, &failed);
+        // The statuses come second, so that a Pod has had time to notice that it has lost etcd.
+        let deadline = Instant::now() + ELECTION_TIMEOUT;
+        loop {
+            read_statuses(&self.client, &mut all).await;
+            let may_clear = all.iter().filter(|pod| is_suspect(pod)).any(|pod| {
+                let checked = planner.check(pod, &all, self.started.elapsed());
+                matches!(checked, Err(Obstacle::NoMajority | Obstacle::NoSurvivor))
+            });
+            if !may_clear || Instant::now() >= deadline {
+                break;
+            }
+            tokio::time::sleep(ELECTION_POLL_INTERVAL).await;
+        }
+        let mut remaining = Vec::new();
+        for pod in all.iter().filter(|pod| is_suspect(pod)) {
+            let obstacle = match planner.check(pod, &all, self.started.elapsed()) {
+                Err(obstacle) => obstacle.to_string(),
+                Ok(()) => match evict(&self.api, &pod.name, &pod.uid).await? {
+                    Evicted::NotNow(message) => message,
+                    Evicted::Gone => continue,
+                    Evicted::Yes => {
+                        planner.record_eviction(pod.component, self.started.elapsed());
+                        tracing::warn!(
+                            pod = pod.name,
+                            node = pod.node,
+                            "evicted Pod from an unreachable node"
+                        );
+                        continue;
+                    }
+                },
+            };
+            remaining.push(format!("{} does not respond, but is not evicted: {obstacle}", pod.name));
+        }
+        Ok(remaining.join("; "))
+    }
+}
