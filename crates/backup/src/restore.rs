@@ -208,19 +208,16 @@ pub struct Restore {
 
 impl Restore {
     /// The restored state.
-    #[must_use]
     pub fn point(&self) -> Point {
         self.data.state.point
     }
 
     /// Whether an object was unreadable, so that others had to replace it.
-    #[must_use]
     pub fn has_fallen_back(&self) -> bool {
         !self.data.lost.is_empty()
     }
 
     /// The ID of the timeline that holds the restored state.
-    #[must_use]
     pub fn timeline(&self) -> &str {
         &self.data.plan.timeline.id
     }
@@ -473,7 +470,6 @@ impl fmt::Display for Restore {
 }
 
 /// Returns the target for the flags that select a time or a revision.
-#[must_use]
 pub fn target(time: Option<OffsetDateTime>, revision: Option<i64>) -> Target {
     time.map(Target::Time).or(revision.map(Target::Revision)).unwrap_or(Target::Latest)
 }

@@ -37,7 +37,6 @@ use crate::restore::unfence;
 const MAX_CONFIG_MAPS_BYTES: u64 = 4 << 20;
 
 /// Runs the `pilothouse` command with the arguments of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     // This comes first so that a signal that arrives during argument parsing is not lost.
     let installed = InstalledSignals::install();

@@ -92,7 +92,6 @@ impl JoinCommand {
     /// token. With `is_in_cloud`, the node waits for a cloud controller manager to initialize it.
     ///
     /// This is a single command, so that `sudo` covers all of it and appended flags reach kubeadm.
-    #[must_use]
     pub(crate) fn line(&self, is_in_cloud: bool) -> String {
         let Self { address, token, .. } = self;
         let keepalive = keepalive_script();
@@ -120,14 +119,12 @@ impl JoinCommand {
 
     /// Returns a shell script that gives a joined node the current CAs and new certificates, while its
     /// Pods keep running. The script includes the secret token.
-    #[must_use]
     pub(crate) fn refresh_script(&self) -> String {
         let script = include_str!("join/refresh.sh").trim_end().replace("@ADDRESS@", &self.address);
         script.replace("@BUNDLE@", &self.bundle).replace("@TOKEN@", &self.token)
     }
 
     /// Returns whether the address is a Service's name, which only resolves in the management cluster.
-    #[must_use]
     pub(crate) fn is_internal(&self) -> bool {
         self.address.contains(".svc:")
     }

@@ -19,13 +19,11 @@ pub fn set(hints: AddressHints) {
 }
 
 /// Returns the hints for a DNS name.
-#[must_use]
 pub fn of(name: &str) -> BTreeSet<IpAddr> {
     CURRENT.borrow().get(name).cloned().unwrap_or_default()
 }
 
 /// Returns a receiver of the changes from now on.
-#[must_use]
 pub fn subscribe() -> watch::Receiver<AddressHints> {
     CURRENT.subscribe()
 }

@@ -43,7 +43,6 @@ pub struct Observation {
 
 impl Observation {
     /// Returns the status. It has no instances if the release does not exist or is paused.
-    #[must_use]
     pub fn status(self, now: OffsetDateTime) -> ControlPlaneStatus {
         let replicas = self.workloads().map(|it| (it.component, it.desired())).collect();
         let installation = self.installation();
@@ -69,19 +68,16 @@ impl Observation {
     }
 
     /// Returns whether the value `paused` has scaled all workloads to 0.
-    #[must_use]
     pub fn is_paused(&self) -> bool {
         self.workloads().next().is_some() && self.workloads().all(|it| it.is_paused)
     }
 
     /// Returns whether [`Self::evictions`] can change the status. Usually, the request can be saved.
-    #[must_use]
     pub fn needs_evictions(&self, now: OffsetDateTime) -> bool {
         self.pods_of(Component::Etcd).any(|pod| evictions::is_new(pod, now))
     }
 
     /// Returns whether a pause has stopped etcd-backup, so that [`Self::pause_record`] is final.
-    #[must_use]
     pub fn needs_pause_record(&self) -> bool {
         // A release that was installed paused has made no write.
         let has_run = self.deployments.iter().any(|it| it.metadata.generation > Some(1));
@@ -160,14 +156,12 @@ fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
 }
 
 /// Returns the health port of a Pod if its supervisor is running.
-#[must_use]
 pub fn status_port(pod: &Pod) -> Option<u16> {
     component_of_pod(pod)?;
     pod::is_running(pod).then(|| health_port(main_container(pod.spec.as_ref()?)?)).flatten()
 }
 
 /// Returns the component that a Pod runs, if it runs one.
-#[must_use]
 pub fn component_of_pod(pod: &Pod) -> Option<Component> {
     component_of(&pod.metadata, pod.spec.as_ref()?)
 }

@@ -39,7 +39,6 @@ impl ControlPlaneStatus {
     }
 
     /// Returns whether the value `paused` is set. Some Pods may still be stopping.
-    #[must_use]
     pub fn is_paused(&self) -> bool {
         self.problems.iter().any(|problem| problem.reason == Reason::Paused)
     }
@@ -50,26 +49,22 @@ impl ControlPlaneStatus {
     }
 
     /// Returns the desired number of instances of a component.
-    #[must_use]
     pub fn desired(&self, component: Component) -> usize {
         self.replicas.iter().filter(|(it, _)| *it == component).map(|(_, count)| count).sum()
     }
 
     /// Returns the sequence number that the admin kubeconfig should have.
-    #[must_use]
     pub fn admin_number(&self) -> u64 {
         let authorities = self.of(Component::CertificateAuthority);
         authorities.filter_map(InstanceStatus::admin_number).fold(self.requested.admin_kubeconfig, u64::max)
     }
 
     /// Returns the number of nodes, and how many of them are ready and send heartbeats.
-    #[must_use]
     pub fn nodes(&self) -> Option<NodeCount> {
         self.instances.iter().find_map(|it| it.reachable_nodes)
     }
 
     /// Returns whether the control plane has a workload for a component, even one without replicas.
-    #[must_use]
     pub fn has(&self, component: Component) -> bool {
         self.replicas.iter().any(|(it, _)| *it == component)
     }
@@ -193,7 +188,6 @@ pub struct InstanceStatus {
 
 impl InstanceStatus {
     /// Creates a row that is not ready and has only a state and a reason.
-    #[must_use]
     pub fn new(
         name: impl Into<String>,
         component: Component,
@@ -231,14 +225,12 @@ impl InstanceStatus {
     }
 
     /// Returns whether the child has crashed, and the next child is waiting or starting.
-    #[must_use]
     pub fn is_starting_after_crash(&self) -> bool {
         self.signals.crashed && (self.is_in(State::Waiting) || self.is_in(State::Starting))
     }
 
     /// Returns the child's last crash while the next child is starting. Before that, the reason has
     /// the crash.
-    #[must_use]
     pub fn unexplained_crash(&self) -> Option<&str> {
         self.details.get(LAST_CRASH_DETAIL).map(String::as_str).filter(|_| self.is_starting_after_crash())
     }
@@ -257,7 +249,6 @@ impl InstanceStatus {
     }
 
     /// Returns whether the supervisor responds and reports `state`.
-    #[must_use]
     pub fn is_in(&self, state: State) -> bool {
         self.state == RowState::Reported(state)
     }

@@ -42,14 +42,12 @@ impl Screen {
 }
 
 /// Formats the verdict in one line, a line for each instance, and the problems with their remedies.
-#[must_use]
 pub fn table(status: &ControlPlaneStatus, verdict: &Verdict, now: OffsetDateTime) -> String {
     table_for_terminal(status, verdict, now, None)
 }
 
 /// Like [`table`], but leaves out what does not fit on the screen. The verdict, the leaders and the first
 /// problem always stay.
-#[must_use]
 pub fn table_for_terminal(
     status: &ControlPlaneStatus,
     verdict: &Verdict,
@@ -102,7 +100,6 @@ pub fn table_for_terminal(
 }
 
 /// Formats a wrapped paragraph for each problem.
-#[must_use]
 pub fn problem_list<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> String {
     paragraphs(&findings.into_iter().collect::<Vec<_>>(), TEXT_WIDTH, usize::MAX)
 }

@@ -92,7 +92,6 @@ pub struct Report<'a> {
 
 impl Verdict {
     /// Judges a control plane.
-    #[must_use]
     pub fn of(status: &ControlPlaneStatus, now: OffsetDateTime) -> Self {
         let all = all_problems(status, now);
         let causes = Causes::new(status, &all, now);
@@ -133,13 +132,11 @@ impl Verdict {
     }
 
     /// Returns whether the control plane is paused or available, and not degraded.
-    #[must_use]
     pub fn is_healthy(&self) -> bool {
         !matches!(self.health, Health::Unavailable | Health::Degraded)
     }
 
     /// Returns the problem that decides [`Self::health`].
-    #[must_use]
     pub fn cause(&self) -> Option<&Finding> {
         let decides = |it: &&Finding| it.problem.reason != Reason::Paused || self.health == Health::Paused;
         self.problems.iter().find(decides).filter(|it| it.problem.effect != Effect::Notice)

@@ -220,7 +220,6 @@ impl Store {
     }
 
     /// Streams the snapshot of `base` as etcd wrote it. Must be called on a Tokio runtime.
-    #[must_use]
     pub fn read_base(&self, timeline: &str, base: &Base, identity: &Identity) -> BaseReader {
         let (store, timeline, path) = (self.clone(), timeline.to_owned(), base.name.data_path());
         let object = self.object(&timeline, &path);

@@ -183,7 +183,6 @@ pub struct Gap {
 
 impl Catalog {
     /// The highest revision that any timeline with the data key of `own` mentions, or 0.
-    #[must_use]
     pub fn highest_revision(&self, own: &Timeline) -> i64 {
         let related = self.timelines.iter().filter(|it| it.key_index == own.key_index);
         related.map(Timeline::highest_revision).max().unwrap_or_default()
@@ -192,7 +191,6 @@ impl Catalog {
 
 impl Timeline {
     /// Returns a timeline without objects.
-    #[must_use]
     pub fn new(info: TimelineInfo) -> Self {
         Self {
             id: info.to_string(),
@@ -264,7 +262,6 @@ impl Timeline {
     }
 
     /// The bundle with the CAs and signing keys that the cluster used last, unless it is damaged.
-    #[must_use]
     pub fn newest_bundle(&self) -> Option<&BundleName> {
         self.bundle_at(i64::MAX)
     }
@@ -272,7 +269,6 @@ impl Timeline {
     /// The bundle whose encryption keys and version record fit the data at `revision`.
     ///
     /// `None` if that bundle is damaged, because an earlier one may lack the keys.
-    #[must_use]
     pub fn bundle_at(&self, revision: i64) -> Option<&BundleName> {
         let found = self.bundles.iter().rfind(|bundle| bundle.revision <= revision)?;
         self.damaged_bundles()
@@ -281,7 +277,6 @@ impl Timeline {
     }
 
     /// The highest admin kubeconfig number of any key bundle, or 1.
-    #[must_use]
     pub fn admin_kubeconfig(&self) -> u64 {
         self.damaged_bundles()
             .chain(self.bundles.iter().cloned())
@@ -291,7 +286,6 @@ impl Timeline {
 
     /// Adjusts the name of a new bundle so that it sorts last even if the clock went back. A copy of
     /// the last bundle gets that bundle's revision, so that it replaces a damaged one.
-    #[must_use]
     pub(crate) fn place_bundle(&self, mut name: BundleName) -> BundleName {
         if let Some(last) = self.damaged_bundles().chain(self.bundles.last().cloned()).max() {
             name.time = name.time.max(last.time + time::Duration::MILLISECOND);
@@ -309,14 +303,12 @@ impl Timeline {
     }
 
     /// The first revision from `revision` on that has no usable key bundle.
-    #[must_use]
     pub(crate) fn first_without_keys(&self, revision: i64) -> Option<i64> {
         let later = self.damaged_bundles().map(|it| it.revision).filter(|it| *it > revision);
         later.chain([revision]).filter(|it| self.bundle_at(*it).is_none()).min()
     }
 
     /// The last revision of the log, even if it cannot be restored, or 0.
-    #[must_use]
     pub fn last_logged(&self) -> i64 {
         let damaged = self.damaged.iter().filter(|(path, _)| path.starts_with("log/")).map(|it| it.1);
         let others = damaged.chain(self.checkpoints.last().map(|it| it.revision));
@@ -324,7 +316,6 @@ impl Timeline {
     }
 
     /// The last time at which etcd-backup is known to have followed etcd.
-    #[must_use]
     pub(crate) fn last_active(&self) -> Option<OffsetDateTime> {
         let bases = self.bases.iter().map(|base| base.manifest.point.time);
         bases
@@ -339,7 +330,6 @@ impl Timeline {
     }
 
     /// False if the timeline has at most key bundles, as after a control plane that ran for seconds.
-    #[must_use]
     pub(crate) fn has_data(&self) -> bool {
         self.last_active().is_some() || !self.damaged.is_empty()
     }
@@ -358,7 +348,6 @@ impl Timeline {
     }
 
     /// The highest revision that etcd is known to have reached, or 0.
-    #[must_use]
     pub fn highest_revision(&self) -> i64 {
         let bases = self.bases.iter().map(|base| base.manifest.point.revision);
         let others = bases
@@ -369,7 +358,6 @@ impl Timeline {
     }
 
     /// The fewest segments that hold the revisions after `revision`, up to the first missing one.
-    #[must_use]
     pub fn chain(&self, mut revision: i64) -> Vec<Segment> {
         let (mut chain, mut rest) = (Vec::new(), self.segments.as_slice());
         loop {
@@ -386,7 +374,6 @@ impl Timeline {
 
     /// The period that can be restored from `base`. `None` until the log reaches the base's point,
     /// and if the base has no key bundle.
-    #[must_use]
     pub fn reach(&self, base: &Base) -> Option<Range> {
         let from = base.manifest.point;
         let end = self.first_without_keys(from.revision).unwrap_or(i64::MAX);
@@ -406,7 +393,6 @@ impl Timeline {
     }
 
     /// The restorable periods, oldest first. A gap lies between each two.
-    #[must_use]
     pub fn ranges(&self) -> Vec<Range> {
         let mut reaches: Vec<Range> = Vec::new();
         for base in &self.bases {
@@ -428,7 +414,6 @@ impl Timeline {
     }
 
     /// The periods between the ranges.
-    #[must_use]
     pub fn gaps(&self) -> Vec<Gap> {
         self.ranges().windows(2).map(|pair| Gap { after: pair[0].to, before: pair[1].from }).collect()
     }

@@ -47,7 +47,6 @@ const METADATA_PATHS: [&str; 4] =
 
 impl StoreError {
     /// The path in its timeline of the object that is missing or damaged.
-    #[must_use]
     pub(crate) fn lost_path(&self) -> Option<&str> {
         let (Self::Missing { object } | Self::Damaged { object, .. }) = self else { return None };
         path_of(object)
@@ -55,7 +54,6 @@ impl StoreError {
 
     /// Like [`Self::lost_path`], and also for a base or a segment whose read has failed. A bad disk or
     /// an archive tier gives such errors. A key bundle is left out, because no other has its content.
-    #[must_use]
     pub(crate) fn unreadable_path(&self) -> Option<&str> {
         self.failed_read().filter(|path| !path.contains("keys/")).or_else(|| self.lost_path())
     }

@@ -57,7 +57,6 @@ impl Fold {
 
 impl Store {
     /// Streams the changes of `plan`. `identity` is the data identity from a key bundle.
-    #[must_use]
     pub fn fold(&self, plan: &Plan, identity: &Identity) -> Fold {
         let (store, timeline, identity) = (self.clone(), plan.timeline.id.clone(), identity.clone());
         let read = move |segment: Segment| {

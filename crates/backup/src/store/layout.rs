@@ -28,13 +28,11 @@ pub(crate) const DAMAGED: &str = ".damaged";
 pub(crate) const ANCESTOR_PREFIX: &str = "/pilothouse/restored-from/";
 
 /// Rounds down to the precision of names and segments.
-#[must_use]
 pub(crate) fn whole_milliseconds(time: OffsetDateTime) -> OffsetDateTime {
     from_milliseconds(milliseconds(time)).unwrap_or(time)
 }
 
 /// Formats a time for messages.
-#[must_use]
 pub fn rfc3339(time: OffsetDateTime) -> String {
     time.format(&Rfc3339).unwrap_or_else(|_| time.to_string())
 }
@@ -99,13 +97,11 @@ pub struct BaseName {
 
 impl BaseName {
     /// The path of the snapshot in its timeline.
-    #[must_use]
     pub fn data_path(&self) -> String {
         self.path(BASE_DATA)
     }
 
     /// The path of the manifest in its timeline.
-    #[must_use]
     pub fn manifest_path(&self) -> String {
         self.path(MANIFEST)
     }
@@ -130,7 +126,6 @@ pub struct SegmentName {
 
 impl SegmentName {
     /// The path in its timeline.
-    #[must_use]
     pub fn path(&self) -> String {
         let (from, until) = (milliseconds(self.from), milliseconds(self.until));
         format!("log/{:019}-{:019}-{from:013}-{until:013}{STREAM}", self.first, self.last)
@@ -165,7 +160,6 @@ impl BundleName {
     }
 
     /// The path in its timeline.
-    #[must_use]
     pub fn path(&self) -> String {
         let Self { revision, time, id, sha256, admin_kubeconfig } = self;
         let revoked = if *admin_kubeconfig > 1 { format!(".{admin_kubeconfig}") } else { String::new() };
@@ -174,7 +168,6 @@ impl BundleName {
 
     /// The paths of both copies. With one copy, the loss of the newest bundle would look like keys
     /// that never changed.
-    #[must_use]
     pub(crate) fn copies(&self) -> [String; 2] {
         [self.path(), format!("{SPARE}{}", self.path())]
     }
@@ -191,7 +184,6 @@ pub struct Checkpoint {
 
 impl Checkpoint {
     /// The path in its timeline.
-    #[must_use]
     pub fn path(&self) -> String {
         format!("checkpoints/{:019}-{:013}", self.revision, milliseconds(self.time))
     }

@@ -36,7 +36,6 @@ impl From<&Catalog> for Listing {
 
 impl Listing {
     /// Returns the text or the JSON document, ending with a line break.
-    #[must_use]
     pub fn render(&self, json: bool) -> String {
         // Only a time after the year 9999 fails, and names cannot hold one.
         if json { serde_json::to_string_pretty(self).unwrap_or_default() + "\n" } else { self.to_string() }

@@ -51,7 +51,6 @@ pub struct Verification {
 
 impl Verification {
     /// Whether no object is damaged, and the latest state can be restored.
-    #[must_use]
     pub fn is_intact(&self) -> bool {
         self.timeline.damaged.is_empty() && self.timeline.plan(Target::Latest).is_ok()
     }

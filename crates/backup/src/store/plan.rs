@@ -211,7 +211,6 @@ impl Catalog {
     }
 
     /// The newest timeline with data of the control plane `cluster`.
-    #[must_use]
     pub fn newest(&self, cluster: &str) -> Option<&Timeline> {
         self.timelines.iter().rfind(|it| it.info.cluster == cluster && it.has_data())
     }

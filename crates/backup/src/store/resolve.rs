@@ -35,7 +35,6 @@ impl Resolved {
     }
 
     /// Whether the state may be older than the time of its point.
-    #[must_use]
     pub(crate) fn is_late(&self) -> bool {
         self.point.time - self.current_at > PRECISION
     }

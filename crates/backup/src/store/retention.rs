@@ -28,7 +28,6 @@ pub(crate) struct Expired {
 }
 
 /// The newest restorable base that is certainly not later than `cutoff`.
-#[must_use]
 pub(crate) fn oldest_needed(timeline: &Timeline, cutoff: OffsetDateTime) -> Option<&Base> {
     timeline
         .bases
@@ -38,7 +37,6 @@ pub(crate) fn oldest_needed(timeline: &Timeline, cutoff: OffsetDateTime) -> Opti
 
 /// Returns what can be deleted while every state from `cutoff` on stays restorable. The log from
 /// the revision `kept` on stays too.
-#[must_use]
 pub(crate) fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) -> Option<Expired> {
     let base = oldest_needed(timeline, cutoff)?;
     let older = timeline.bases.iter().map(|it| it.name).filter(|name| *name < base.name);
@@ -64,7 +62,6 @@ pub(crate) fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) ->
 }
 
 /// The paths of incomplete snapshots and of checkpoints that later ones have replaced.
-#[must_use]
 pub(crate) fn abandoned(timeline: &Timeline) -> Vec<String> {
     let is_replaced = |name: &&BaseName| {
         timeline.bases.last().is_some_and(|newest| newest.name.began - name.began > UNFINISHED_AGE)
@@ -79,7 +76,6 @@ pub(crate) fn abandoned(timeline: &Timeline) -> Vec<String> {
 ///
 /// The name alone is no proof: an empty reinstallation must not delete the only backup of the
 /// cluster that had its name.
-#[must_use]
 pub(crate) fn predecessors(
     current: &TimelineInfo,
     all: &[TimelineInfo],
@@ -97,7 +93,6 @@ pub(crate) fn predecessors(
 
 /// All paths of `old`, if it had ended when `current` began. A timeline that went on belongs to a
 /// control plane of which `current` is only a clone.
-#[must_use]
 pub(crate) fn ended(old: &Timeline, current: &TimelineInfo) -> Vec<String> {
     if old.last_active() > Some(current.created) {
         return Vec::new();

@@ -74,13 +74,11 @@ pub(crate) struct SegmentBuilder {
 
 impl SegmentBuilder {
     /// The name that the segment would have now. `None` while it is empty.
-    #[must_use]
     pub(crate) fn name(&self) -> Option<SegmentName> {
         self.name
     }
 
     /// Whether the segment has reached [`MAX_SEGMENT_SIZE`].
-    #[must_use]
     pub(crate) fn is_full(&self) -> bool {
         self.encoded.len() >= MAX_SEGMENT_SIZE
     }

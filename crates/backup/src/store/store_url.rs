@@ -53,7 +53,6 @@ pub struct InvalidStoreUrl(String);
 
 impl StoreUrl {
     /// The path, if the store is a directory.
-    #[must_use]
     pub fn directory(&self) -> Option<&Path> {
         match &self.location {
             Location::Directory(path) => Some(path),

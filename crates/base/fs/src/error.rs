@@ -69,19 +69,16 @@ impl FileError {
     }
 
     /// Returns whether the file does not exist.
-    #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
 
     /// Returns whether freeing disk space would resolve the error.
-    #[must_use]
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::DiskFull { .. })
     }
 
     /// Returns the path that the error refers to.
-    #[must_use]
     pub fn path(&self) -> &Path {
         match self {
             Self::Io { path, .. }

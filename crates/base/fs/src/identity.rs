@@ -15,7 +15,6 @@ pub struct FileIdentity {
 impl FileIdentity {
     /// Returns the identity of the file at `path`, following symbolic links. Returns `None` if the
     /// metadata cannot be read.
-    #[must_use]
     pub fn of(path: &Path) -> Option<Self> {
         let metadata = path.metadata().ok()?;
         Some(Self {

@@ -84,7 +84,6 @@ impl Component {
     ];
 
     /// Returns the component's static properties.
-    #[must_use]
     #[expect(clippy::too_many_lines, reason = "a table")]
     pub const fn descriptor(self) -> Descriptor {
         match self {
@@ -201,31 +200,26 @@ impl Component {
     }
 
     /// Returns the control plane component with this name. [`Component::Node`] is never returned.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|component| component.name() == name)
     }
 
     /// Returns [`Descriptor::name`].
-    #[must_use]
     pub const fn name(self) -> &'static str {
         self.descriptor().name
     }
 
     /// Returns [`Descriptor::binary`].
-    #[must_use]
     pub const fn supervisor(self) -> &'static str {
         self.descriptor().binary
     }
 
     /// Returns [`Descriptor::has_child`].
-    #[must_use]
     pub const fn has_child(self) -> bool {
         self.descriptor().has_child
     }
 
     /// Returns the name of an instance, such as `etcd-0` or `kube-apiserver-1`.
-    #[must_use]
     pub fn instance(self, ordinal: u32) -> String {
         format!("{}-{ordinal}", self.name())
     }

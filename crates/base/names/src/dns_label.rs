@@ -2,7 +2,6 @@
 
 /// Returns whether `text` is an RFC 1123 label: 1 to 63 lowercase letters, digits and inner
 /// hyphens.
-#[must_use]
 pub fn is_dns_label(text: &str) -> bool {
     (1..=63).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')

@@ -27,7 +27,6 @@ pub const CHART: &str = "hosted-control-plane";
 
 /// Returns the recommended Kubernetes labels, except the version label, which changes on upgrades.
 /// Without a release, [`INSTANCE`] is omitted.
-#[must_use]
 pub fn recommended(release: Option<&ReleaseObjects>, component: Component) -> BTreeMap<String, String> {
     [
         (NAME, Some(CHART)),
@@ -42,7 +41,6 @@ pub fn recommended(release: Option<&ReleaseObjects>, component: Component) -> BT
 }
 
 /// Returns a label selector for the Pods of `components` in a release.
-#[must_use]
 pub fn selector(release: &ReleaseObjects, components: &[Component]) -> String {
     let names: Vec<&str> = components.iter().map(|component| component.name()).collect();
     format!("{INSTANCE}={},{COMPONENT} in ({})", release.release(), names.join(","))

@@ -28,176 +28,147 @@ pub struct ReleaseObjects {
 
 impl ReleaseObjects {
     /// Returns the object names of `release`.
-    #[must_use]
     pub fn of(release: impl Into<String>) -> Self {
         Self { release: release.into() }
     }
 
     /// The inverse of [`Self::cluster_record`]. Returns `None` for a custom name.
-    #[must_use]
     pub fn of_cluster_record(name: &str) -> Option<Self> {
         name.strip_suffix(&Self::of("").cluster_record()).map(Self::of)
     }
 
     /// The inverse of [`Self::version_record`]. Returns `None` for a custom name.
-    #[must_use]
     pub fn of_version_record(name: &str) -> Option<Self> {
         name.strip_suffix(&Self::of("").version_record()).map(Self::of)
     }
 
     /// The inverse of [`Self::settings_record`]. Returns `None` for a custom name.
-    #[must_use]
     pub fn of_settings_record(name: &str) -> Option<Self> {
         name.strip_suffix(&Self::of("").settings_record()).map(Self::of)
     }
 
     /// The inverse of [`Self::restart_lease`]. Returns `None` for a custom name.
-    #[must_use]
     pub fn of_restart_lease(name: &str, component: Component) -> Option<Self> {
         name.strip_suffix(&Self::of("").restart_lease(component)).map(Self::of)
     }
 
     /// The release name.
-    #[must_use]
     pub fn release(&self) -> &str {
         &self.release
     }
 
     /// The workload and ServiceAccount of a component, and its Service if it has one.
-    #[must_use]
     pub fn component(&self, component: Component) -> String {
         self.named(component.name())
     }
 
     /// Returns the component that uses the ServiceAccount `name`.
-    #[must_use]
     pub fn component_of_service_account(&self, name: &str) -> Option<Component> {
         Component::ALL.into_iter().find(|component| self.component(*component) == name)
     }
 
     /// The headless Service of all etcd members, ready or not: `<pod>.<service>.<namespace>.svc`.
-    #[must_use]
     pub fn etcd_peers(&self) -> String {
         self.named("etcd-peers")
     }
 
     /// The Pod of the etcd member with this ordinal.
-    #[must_use]
     pub fn etcd_member(&self, ordinal: u32) -> String {
         self.named(&format!("etcd-{ordinal}"))
     }
 
     /// The headless Service of the ready API servers.
-    #[must_use]
     pub fn apiserver_replicas(&self) -> String {
         self.named("kube-apiserver-replicas")
     }
 
     /// The Service through which components reach the API servers without waking them.
-    #[must_use]
     pub fn apiserver_internal(&self) -> String {
         self.named("kube-apiserver-internal")
     }
 
     /// The headless Service of all API servers, ready or not.
-    #[must_use]
     pub fn apiserver_addresses(&self) -> String {
         self.named("kube-apiserver-addresses")
     }
 
     /// The headless Service of all konnectivity servers, ready or not.
-    #[must_use]
     pub fn konnectivity_addresses(&self) -> String {
         self.named("konnectivity-addresses")
     }
 
     /// The Secret with a CA's `tls.crt` and `tls.key`. `authority` is the stem of the trust
     /// bundle's file name, such as `cluster` or `etcd`.
-    #[must_use]
     pub fn authority_secret(&self, authority: &str) -> String {
         self.named(&format!("ca-{authority}"))
     }
 
     /// The Secret of a shared key set: `service-account` or `encryption`.
-    #[must_use]
     pub fn shared_key_secret(&self, set: &str) -> String {
         self.named(&format!("keys-{set}"))
     }
 
     /// The ConfigMap of the trust bundles, with one key for each bundle.
-    #[must_use]
     pub fn trust(&self) -> String {
         self.named("trust")
     }
 
     /// The ConfigMap with the etcd state that must be stored outside etcd's volumes.
-    #[must_use]
     pub fn cluster_record(&self) -> String {
         self.named("etcd-record")
     }
 
     /// The ConfigMap with the last version that all API servers have run at the same time.
-    #[must_use]
     pub fn version_record(&self) -> String {
         self.named("version-record")
     }
 
     /// The ConfigMap with the values that the cluster's data and nodes depend on.
-    #[must_use]
     pub fn settings_record(&self) -> String {
         self.named("settings-record")
     }
 
     /// The ConfigMap in which etcd-backup leaves its last result. It exists only during a pause.
-    #[must_use]
     pub fn pause_record(&self) -> String {
         self.named("pause-record")
     }
 
     /// The ConfigMap through which a restore passes the encrypted keys to the certificate authority.
-    #[must_use]
     pub fn restore(&self) -> String {
         self.named("restore")
     }
 
     /// The Secret with the administrator's kubeconfig.
-    #[must_use]
     pub fn kubeconfig(&self) -> String {
         self.named("kubeconfig")
     }
 
     /// The Secret with the kubeconfig for an entry of `kubeconfigs`.
-    #[must_use]
     pub fn scoped_kubeconfig(&self, client: &str) -> String {
         self.named(&format!("kubeconfig-{client}"))
     }
 
     /// The Secret from which Cluster API reads the cluster CA bundle.
-    #[must_use]
     pub fn cluster_api_bundle(&self) -> String {
         self.named("ca")
     }
 
     /// The Secret with the client certificate for Prometheus.
-    #[must_use]
     pub fn metrics_client(&self) -> String {
         self.named("metrics-client")
     }
 
     /// The Lease that a replica of `component` holds while it restarts its child.
-    #[must_use]
     pub fn restart_lease(&self, component: Component) -> String {
         self.named(&format!("restart-{}", component.name()))
     }
 
     /// The ConfigMap that only serves as owner of the run-time objects that uninstalling deletes.
-    #[must_use]
     pub fn anchor(&self) -> String {
         self.named("anchor")
     }
 
     /// The audience of the tokens with which Pods authenticate to the certificate authority.
-    #[must_use]
     pub fn audience(&self, namespace: &str) -> String {
         format!("pilothouse.{namespace}.{}", self.release)
     }

@@ -11,7 +11,6 @@ pub struct ResourceName(String);
 
 impl ResourceName {
     /// Returns the plural name and the API group, which is empty for the core group.
-    #[must_use]
     pub fn parts(&self) -> (&str, &str) {
         self.0.split_once('.').unwrap_or((&self.0, ""))
     }

@@ -22,7 +22,6 @@ pub const TARGET_KEYS: &str = "target-keys.age";
 pub const ADMIN_KUBECONFIG: &str = "admin-kubeconfig";
 
 /// In the restore ConfigMap: the encrypted keys of a later timeline. The oldest has the index 0.
-#[must_use]
 pub fn later_keys(index: usize) -> String {
     format!("later-keys-{index}.age")
 }

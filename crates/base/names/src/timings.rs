@@ -102,13 +102,11 @@ impl Keepalive {
     pub const PROXY_BACKEND: Self = Self { idle_seconds: 2, timeout_seconds: 3 };
 
     /// The longest time for which an idle connection outlives its peer.
-    #[must_use]
     pub const fn total_seconds(self) -> u32 {
         self.idle_seconds + self.timeout_seconds
     }
 
     /// The names and values of the variables that configure client-go, whose defaults add up to 45 s.
-    #[must_use]
     pub fn client_go_variables(self) -> [(&'static str, String); 2] {
         [
             (HTTP2_READ_IDLE_TIMEOUT_SECONDS, self.idle_seconds.to_string()),

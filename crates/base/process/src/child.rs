@@ -39,7 +39,6 @@ impl Child {
     }
 
     /// Returns the process ID. It is valid until [`Child::wait`] returns.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.pid.unsigned_abs()
     }

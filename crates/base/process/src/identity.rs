@@ -96,7 +96,6 @@ pub struct ProcessHandle {
 
 impl ProcessHandle {
     /// Returns the process ID, for use in messages.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.pid
     }
@@ -135,14 +134,12 @@ pub(crate) struct Stat {
 
 /// Returns the CPU time that a process has used, in steps of 10 ms (`USER_HZ`). Returns `None` if
 /// the process is gone or `/proc` cannot be read.
-#[must_use]
 pub fn cpu_time(pid: u32) -> Option<std::time::Duration> {
     Some(std::time::Duration::from_millis(stat_of(pid).ok()??.cpu_time.saturating_mul(10)))
 }
 
 /// Returns whether a thread of the process is running or waiting for a CPU at this moment. That
 /// includes a thread that its cgroup throttles. Returns `false` if `/proc` cannot be read.
-#[must_use]
 pub fn is_runnable(pid: u32) -> bool {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     threads

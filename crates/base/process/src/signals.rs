@@ -86,7 +86,6 @@ impl InstalledSignals {
 
 impl Signals {
     /// Returns the signal that first requested a stop, if any.
-    #[must_use]
     pub fn stop(&self) -> Option<Signal> {
         *self.stop.borrow()
     }

@@ -111,7 +111,6 @@ pub enum SpawnError {
 
 impl SpawnError {
     /// Returns whether a retry with the same files and settings would fail again.
-    #[must_use]
     pub fn is_permanent(&self) -> bool {
         use nix::libc::{EACCES, EISDIR, ELIBBAD, ELOOP, ENAMETOOLONG, ENOENT, ENOEXEC, ENOTDIR, EPERM};
         match self {
@@ -125,7 +124,6 @@ impl SpawnError {
     }
 
     /// Returns whether the executable does not exist. Shells use exit code 127 for this case.
-    #[must_use]
     pub fn is_missing(&self) -> bool {
         matches!(self, Self::Execute { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
@@ -133,7 +131,6 @@ impl SpawnError {
 
 impl Spawn {
     /// Creates a builder for the executable at the path `program`.
-    #[must_use]
     pub fn new(program: impl Into<PathBuf>) -> Self {
         Self {
             program: program.into(),
@@ -221,7 +218,6 @@ impl Spawn {
     }
 
     /// Returns the path of the executable.
-    #[must_use]
     pub fn program(&self) -> &Path {
         &self.program
     }

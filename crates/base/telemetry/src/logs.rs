@@ -98,7 +98,6 @@ impl Logging {
 
 /// Formats an error and its causes as one line, outermost first. A cause is skipped if the previous
 /// message already ends with it, as with some third-party errors.
-#[must_use]
 pub fn error_chain(error: &dyn Error) -> String {
     let mut line = error.to_string();
     let mut cause = error.source();
@@ -113,13 +112,11 @@ pub fn error_chain(error: &dyn Error) -> String {
 }
 
 /// Formats a measured duration to a tenth of a second, such as `0.3s` or `12s`.
-#[must_use]
 pub fn seconds(duration: Duration) -> String {
     format!("{}s", (duration.as_secs_f64() * 10.0).round() / 10.0)
 }
 
 /// Formats only the innermost cause of an error.
-#[must_use]
 pub fn root_cause(mut error: &dyn Error) -> String {
     while let Some(cause) = error.source() {
         error = cause;

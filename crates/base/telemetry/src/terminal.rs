@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 /// Escapes the characters that control a terminal or the direction of text. Tabs and line ends stay.
 ///
 /// An escape has the form `\u001b`, so a JSON document keeps its value.
-#[must_use]
 pub fn printable(text: &str) -> String {
     let mut result = String::with_capacity(text.len());
     for (index, character) in text.char_indices() {
@@ -22,7 +21,6 @@ pub fn printable(text: &str) -> String {
 
 /// Returns a tenant's text as one line in double quotes. Its own double quotes become single quotes,
 /// so that the text cannot end the quotation, even after it is shortened.
-#[must_use]
 pub fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "'").replace(char::is_whitespace, " "))
 }

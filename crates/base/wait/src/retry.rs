@@ -14,13 +14,11 @@ pub struct Backoff {
 
 impl Backoff {
     /// Starts at `first` and doubles up to `longest`. With jitter, a delay is at most twice that.
-    #[must_use]
     pub fn new(first: Duration, longest: Duration) -> Self {
         Self::growing(first, longest, 2.0)
     }
 
     /// Like [`Backoff::new`], but multiplies by `factor`. A factor below 1 counts as 1.
-    #[must_use]
     pub fn growing(first: Duration, longest: Duration, factor: f32) -> Self {
         let builder = ExponentialBuilder::default()
             .with_min_delay(first)
@@ -43,7 +41,6 @@ impl Backoff {
 }
 
 /// Lengthens `interval` by up to 20%, so that instances that started together drift apart.
-#[must_use]
 pub fn jitter(interval: Duration) -> Duration {
     interval.mul_f64(rand::random_range(1.0..1.2))
 }

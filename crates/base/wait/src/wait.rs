@@ -96,7 +96,6 @@ impl Pace {
     }
 
     /// Returns the pauses alone, for a loop whose condition changes between checks.
-    #[must_use]
     pub fn backoff(&self) -> Backoff {
         Backoff::growing(self.first, self.longest, self.growth)
     }
@@ -119,7 +118,6 @@ pub struct WaitLog {
 
 impl WaitLog {
     /// Begins a wait.
-    #[must_use]
     pub fn begin(pace: Pace) -> Self {
         Self { began: Instant::now(), next: Duration::from_secs(10), warn_after: Some(pace.warn_after) }
     }

@@ -102,13 +102,11 @@ impl Administrator {
     }
 
     /// The client. It stops working when this value is dropped.
-    #[must_use]
     pub(crate) fn client(&self) -> Client {
         self.client.clone()
     }
 
     /// The URL of the API in the kubeconfigs that are issued.
-    #[must_use]
     pub(crate) fn server(&self) -> &str {
         &self.identity.server
     }

@@ -41,7 +41,6 @@ pub(crate) struct Summary {
 
 impl Summary {
     /// Returns whether the control plane is known to be available and not degraded.
-    #[must_use]
     pub(crate) fn is_healthy(&self) -> bool {
         self.is_healthy
     }
@@ -122,7 +121,6 @@ fn summarize(
 }
 
 /// Formats the summaries with aligned columns.
-#[must_use]
 pub(crate) fn list_table(summaries: &[Summary]) -> String {
     let mut writer = TabWriter::new(Vec::new());
     // Writing to a Vec cannot fail.

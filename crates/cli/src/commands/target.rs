@@ -46,7 +46,6 @@ impl Observer<'_> {
     }
 
     /// The time between rounds. Each round costs a management cluster one connection per Pod.
-    #[must_use]
     pub(crate) fn interval(&self) -> Duration {
         Duration::from_secs(if matches!(self, Self::Hosted(_)) { 2 } else { 1 })
     }
@@ -54,7 +53,6 @@ impl Observer<'_> {
 
 impl Target {
     /// The name of the control plane or release.
-    #[must_use]
     pub(crate) fn name(&self) -> &str {
         match self {
             Self::Local(_, name) => name.as_str(),
@@ -63,7 +61,6 @@ impl Target {
     }
 
     /// Formats `pilothouse ACTION` for a message, with the flags that select this control plane.
-    #[must_use]
     pub(crate) fn command(&self, action: &str) -> String {
         match self {
             Self::Local(paths, _) => paths.command(action),

@@ -47,7 +47,6 @@ impl Archive {
     }
 
     /// Describes each source that could not be read. The archive has them in `problems.txt`.
-    #[must_use]
     pub(crate) fn problems(&self) -> &[String] {
         &self.problems
     }

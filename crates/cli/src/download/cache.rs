@@ -42,7 +42,6 @@ pub struct Download {
 
 impl Download {
     /// The directory that holds the binaries after `run` has succeeded.
-    #[must_use]
     pub fn directory(&self) -> PathBuf {
         self.cache.join(self.release.directory_name())
     }

@@ -49,7 +49,6 @@ pub(crate) struct Artifact {
 
 impl Release {
     /// The Kubernetes version, such as `1.37.2`.
-    #[must_use]
     pub fn kubernetes(&self) -> String {
         self.kubernetes.to_string()
     }
@@ -59,7 +58,6 @@ impl Release {
     }
 
     /// The etcd version, such as `3.7.5`.
-    #[must_use]
     pub fn etcd(&self) -> &'static str {
         self.etcd
     }

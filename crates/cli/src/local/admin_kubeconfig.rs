@@ -49,7 +49,6 @@ pub(crate) async fn maintain(
 }
 
 /// A client of the running certificate authority, with the token of `pilothouse up`.
-#[must_use]
 pub(crate) fn authority_client(plan: &Plan, paths: &StatePaths) -> AuthorityClient {
     let bundle = paths.trust().join(Authority::Internal.bundle());
     AuthorityClient::new(&authority_url(plan), paths.caller_token(SELF), bundle)

@@ -24,7 +24,6 @@ const MAX_LENGTH: usize = 40;
 
 impl ClusterName {
     /// Returns the name as a string.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }

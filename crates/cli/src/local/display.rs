@@ -132,13 +132,11 @@ pub(crate) struct Display {
 
 impl Display {
     /// Creates a display on stdout.
-    #[must_use]
     pub(crate) fn on_stdout() -> Self {
         Self::new(io::stdout(), !ProgressDrawTarget::stdout().is_hidden())
     }
 
     /// Creates a display that shows nothing.
-    #[must_use]
     pub(crate) fn quiet() -> Self {
         Self::default()
     }

@@ -54,13 +54,11 @@ impl Manifest {
 
 impl Settings {
     /// Returns the values, completed with the defaults.
-    #[must_use]
     pub fn config(&self) -> &Config {
         &self.values.config
     }
 
     /// Returns the address for clients on other machines, if there is one.
-    #[must_use]
     pub(crate) fn advertised(&self) -> Option<HostPort> {
         self.addresses().next()
     }

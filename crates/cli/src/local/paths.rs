@@ -14,7 +14,6 @@ pub struct StatePaths {
 impl StatePaths {
     /// Creates the layout under `root`, which should be absolute because supervisors receive the
     /// paths.
-    #[must_use]
     pub fn new(root: PathBuf) -> Self {
         Self { root, flags: String::new() }
     }
@@ -26,7 +25,6 @@ impl StatePaths {
     }
 
     /// Formats `pilothouse ACTION` for a message, with the flags that select this control plane.
-    #[must_use]
     pub fn command(&self, action: &str) -> String {
         format!("pilothouse {action}{}", self.flags)
     }
@@ -37,13 +35,11 @@ impl StatePaths {
     }
 
     /// The state directory itself.
-    #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
     }
 
     /// The manifest, with the format version, name, settings and ports.
-    #[must_use]
     pub fn manifest(&self) -> PathBuf {
         self.root.join(MANIFEST)
     }
@@ -54,55 +50,46 @@ impl StatePaths {
     }
 
     /// The lock file, held by the process that runs the control plane.
-    #[must_use]
     pub fn lock(&self) -> PathBuf {
         self.root.join(LOCK)
     }
 
     /// The directory of the CA keys. Only the certificate authority reads it.
-    #[must_use]
     pub fn authority(&self) -> PathBuf {
         self.root.join("authority")
     }
 
     /// The directory of the trust bundles that the certificate authority publishes.
-    #[must_use]
     pub fn trust(&self) -> PathBuf {
         self.root.join(files::TRUST)
     }
 
     /// The registry of the certificate authority's clients.
-    #[must_use]
     pub fn callers(&self) -> PathBuf {
         self.root.join("callers")
     }
 
     /// The etcd cluster record, shared by the etcd supervisors.
-    #[must_use]
     pub fn cluster_record(&self) -> PathBuf {
         self.root.join("cluster-record.json")
     }
 
     /// The record of the last version that all API servers have run at the same time.
-    #[must_use]
     pub fn version_record(&self) -> PathBuf {
         self.root.join("version-record")
     }
 
     /// The record of the values that the cluster's data and nodes depend on.
-    #[must_use]
     pub fn settings_record(&self) -> PathBuf {
         self.root.join("settings-record.json")
     }
 
     /// The desired key numbers, which `pilothouse rotate` writes.
-    #[must_use]
     pub fn desired_keys(&self) -> PathBuf {
         self.root.join("desired-keys.json")
     }
 
     /// The admin kubeconfig.
-    #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
         self.root.join("kubeconfig")
     }
@@ -120,67 +107,56 @@ impl StatePaths {
     }
 
     /// The directory of the pid files.
-    #[must_use]
     pub fn run(&self) -> PathBuf {
         self.root.join("run")
     }
 
     /// The pid file of an instance's supervisor, or of `pilothouse` itself.
-    #[must_use]
     pub(crate) fn pid_file(&self, instance: &str) -> PathBuf {
         self.run().join(format!("{instance}.json"))
     }
 
     /// The directory of one instance.
-    #[must_use]
     pub fn instance(&self, instance: &str) -> PathBuf {
         self.root.join(INSTANCES).join(instance)
     }
 
     /// The configuration of an instance. Each start of `up` writes it again.
-    #[must_use]
     pub fn values(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("values.json")
     }
 
     /// The token with which an instance authenticates to the certificate authority.
-    #[must_use]
     pub(crate) fn caller_token(&self, instance: &str) -> PathBuf {
         self.instance(instance).join(files::CALLER_TOKEN)
     }
 
     /// The directory of an instance's certificates, keys and generated configuration.
-    #[must_use]
     pub fn runtime(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("runtime")
     }
 
     /// The data directory of an etcd member.
-    #[must_use]
     pub fn data(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("data")
     }
 
     /// The file in which a supervisor explains why it exited.
-    #[must_use]
     pub fn termination_message(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("termination-message")
     }
 
     /// The directory of the locks that let replicas restart one at a time.
-    #[must_use]
     pub(crate) fn restart_locks(&self) -> PathBuf {
         self.root.join("restart-locks")
     }
 
     /// The log file with an instance's stdout and stderr.
-    #[must_use]
     pub fn log(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("log")
     }
 
     /// The log file from before the last rotation.
-    #[must_use]
     pub(crate) fn rotated_log(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("log.1")
     }

@@ -53,20 +53,17 @@ impl PidFile {
     }
 
     /// Reads the pid file of an instance. Returns `None` if it is missing or damaged.
-    #[must_use]
     pub fn read(paths: &StatePaths, instance: &str) -> Option<Self> {
         let bytes = base_fs::read_limited(&paths.pid_file(instance), MAX_BYTES).ok()?;
         serde_json::from_slice(&bytes).ok()
     }
 
     /// Reads the pid file of an instance if the recorded process is running.
-    #[must_use]
     pub(crate) fn read_running(paths: &StatePaths, instance: &str) -> Option<Self> {
         Self::read(paths, instance).filter(Self::is_running)
     }
 
     /// Returns whether the recorded process is running.
-    #[must_use]
     pub(crate) fn is_running(&self) -> bool {
         self.process.is_alive().unwrap_or(false)
     }

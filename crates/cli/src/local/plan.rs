@@ -116,13 +116,11 @@ impl Plan {
     }
 
     /// Rebuilds the plan of an existing control plane. The programs have no directory.
-    #[must_use]
     pub fn recorded(manifest: &Manifest, paths: &StatePaths) -> Self {
         Self::new(manifest, paths, Path::new(""))
     }
 
     /// Returns the instances of a component, or the instance with this name.
-    #[must_use]
     pub fn select(&self, component_or_instance: &str) -> Vec<&Instance> {
         self.instances
             .iter()
@@ -135,19 +133,16 @@ impl Plan {
 
 impl Instance {
     /// The address of the health endpoints.
-    #[must_use]
     pub fn health(&self) -> SocketAddr {
         self.listener(PortUse::Health)
     }
 
     /// The base URL of the health endpoints.
-    #[must_use]
     pub fn health_url(&self) -> String {
         format!("http://{}", self.health())
     }
 
     /// The address of a listener. The port is 0 if the instance has no such listener.
-    #[must_use]
     pub fn listener(&self, port_use: PortUse) -> SocketAddr {
         self.listeners
             .iter()

@@ -78,7 +78,6 @@ impl PortBlock {
     }
 
     /// Returns whether two blocks share a port.
-    #[must_use]
     pub(crate) fn overlaps(self, other: Self) -> bool {
         self.first.abs_diff(other.first) < BLOCK_SIZE
     }
@@ -87,7 +86,6 @@ impl PortBlock {
     ///
     /// Components are laid out in the order of [`Component::ALL`]. etcd stores its peer URLs in its
     /// data, so inserting a component before etcd requires a new state directory format version.
-    #[must_use]
     pub fn port(self, component: Component, ordinal: u32, port_use: PortUse) -> u16 {
         let earlier = Component::ALL.into_iter().take_while(|other| *other != component);
         let slot = earlier.map(max_replicas).sum::<u32>() + ordinal;

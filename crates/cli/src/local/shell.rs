@@ -7,7 +7,6 @@ use crate::local::paths::StatePaths;
 use crate::local::plan::proxy_url;
 
 /// Returns the `export` lines that put `kubectl` and `pilothouse` on the `PATH` and set `KUBECONFIG`.
-#[must_use]
 pub(crate) fn shell_exports(manifest: &Manifest, paths: &StatePaths) -> [String; 2] {
     let own_directory = std::env::current_exe().ok().and_then(|path| Some(path.parent()?.to_owned()));
     let directories = own_directory.iter().chain([&manifest.settings.components]);
@@ -49,7 +48,6 @@ pub(crate) fn ready_message(manifest: &Manifest, paths: &StatePaths) -> String {
 }
 
 /// Quotes a path for a POSIX shell, if it needs quoting.
-#[must_use]
 pub(crate) fn shell_quote(path: &Path) -> String {
     let text = path.to_string_lossy();
     let is_plain = |character: char| character.is_ascii_alphanumeric() || "/._-+@,".contains(character);

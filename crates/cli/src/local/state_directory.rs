@@ -137,13 +137,11 @@ impl StateDirectory {
     }
 
     /// The manifest, or `None` in a new directory.
-    #[must_use]
     pub fn manifest(&self) -> Option<&Manifest> {
         self.manifest.as_ref()
     }
 
     /// The paths in the directory.
-    #[must_use]
     pub(crate) fn paths(&self) -> &StatePaths {
         &self.paths
     }
@@ -288,7 +286,6 @@ fn reject_foreign(paths: &StatePaths) -> Result<(), StateError> {
 }
 
 /// Returns the parent of the default state directories, if `XDG_STATE_HOME` or `HOME` is set.
-#[must_use]
 pub(crate) fn state_root() -> Option<PathBuf> {
     let set = |variable| std::env::var_os(variable).and_then(|value| std::path::absolute(value).ok());
     Some(set("XDG_STATE_HOME").or_else(|| Some(set("HOME")?.join(".local/state")))?.join("pilothouse"))

@@ -68,13 +68,11 @@ pub struct MemberStatus {
 
 impl MemberStatus {
     /// Whether the member considers itself the leader.
-    #[must_use]
     pub fn is_leader(&self) -> bool {
         self.leader == Some(self.member)
     }
 
     /// The member's position in the history of its cluster.
-    #[must_use]
     pub fn position(&self) -> Position {
         Position { cluster: self.cluster, revision: self.revision, applied: Some(self.applied) }
     }
@@ -292,13 +290,11 @@ impl MemberClient {
     }
 
     /// Returns the library's client, for other requests. Await them with [`Self::request`].
-    #[must_use]
     pub fn inner(&self) -> &Client {
         &self.client
     }
 
     /// Returns the client URLs, comma-separated.
-    #[must_use]
     pub fn endpoint(&self) -> &str {
         &self.endpoint
     }

@@ -40,7 +40,6 @@ impl MemberClient {
     }
 
     /// Returns a reader of the keys in `start..end` and their values.
-    #[must_use]
     pub fn pages(&self, start: &str, end: &str) -> Scan {
         Scan { client: self.clone(), pages: EtcdPages::new(PAGE), from: Some(start.into()), end: end.into() }
     }

@@ -64,7 +64,6 @@ pub enum EtcdError {
 
 impl EtcdError {
     /// Whether the request was rejected because the member is a learner.
-    #[must_use]
     pub fn is_from_learner(&self) -> bool {
         self.message_contains("not supported for learner")
     }
@@ -77,7 +76,6 @@ impl EtcdError {
 }
 
 /// Formats an error of the etcd client library as its gRPC code and root cause, without metadata.
-#[must_use]
 pub fn describe_error(error: &etcd_client::Error) -> String {
     match error {
         etcd_client::Error::GRpcStatus(status) => {

@@ -16,7 +16,6 @@ pub struct EtcdPages {
 
 impl EtcdPages {
     /// Returns a reader that requests at most `max_keys` at a time.
-    #[must_use]
     pub fn new(max_keys: usize) -> Self {
         Self { keys: 1, max_keys }
     }

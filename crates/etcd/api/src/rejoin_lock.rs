@@ -66,7 +66,6 @@ impl RejoinLock {
     }
 
     /// The cluster in which the lock is certainly still held.
-    #[must_use]
     pub fn held_in(&self) -> Option<ClusterId> {
         let held = !self.released.get() && self.renewed_at.borrow().elapsed() < LOCK_TTL;
         held.then_some(self.cluster)

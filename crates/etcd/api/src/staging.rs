@@ -27,31 +27,26 @@ pub struct Staging(PathBuf);
 
 impl Staging {
     /// Returns the directory on the volume given by etcd-supervisor's `instance.dataDirectory`.
-    #[must_use]
     pub fn on_volume(volume: &Path) -> Self {
         Self(volume.join(restore::DIRECTORY))
     }
 
     /// The directory itself.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         &self.0
     }
 
     /// An etcd snapshot with its checksum. The directory is complete once this file exists.
-    #[must_use]
     pub fn snapshot(&self) -> PathBuf {
         self.0.join(restore::SNAPSHOT)
     }
 
     /// The [`Change`]s to apply to the snapshot. Each key appears at most once. Optional.
-    #[must_use]
     pub fn changes(&self) -> PathBuf {
         self.0.join("changes")
     }
 
     /// A [`Summary`] as JSON. Optional.
-    #[must_use]
     pub fn summary(&self) -> PathBuf {
         self.0.join("summary.json")
     }

@@ -40,7 +40,6 @@ pub enum ForeignData {
 
 impl ForeignData {
     /// What the operator can do.
-    #[must_use]
     pub fn remedy(&self) -> String {
         match self {
             Self::Found { volume, .. } => format!(
@@ -77,7 +76,6 @@ pub fn check_for_foreign_data(volume: &Path) -> Result<(), ForeignData> {
 }
 
 /// Whether `file` is a segment of a write-ahead log.
-#[must_use]
 pub fn is_log(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "wal")
 }

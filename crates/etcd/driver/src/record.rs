@@ -123,7 +123,6 @@ impl Record for ClusterRecord {
 
 impl ClusterRecord {
     /// Returns the record of a cluster that is not bootstrapped yet, with a new token.
-    #[must_use]
     pub fn for_bootstrap(initial_members: Vec<InitialMember>) -> Self {
         Self {
             format_version: FORMAT_VERSION,
@@ -173,7 +172,6 @@ impl ClusterRecord {
     /// Every member counts as started, so that a member with an empty volume joins instead of
     /// bootstrapping. The recovery history comes from `last`, the survivor's last copy of the
     /// record.
-    #[must_use]
     pub(crate) fn from_survivor(
         initial_members: Vec<InitialMember>,
         survivor: &str,
@@ -198,7 +196,6 @@ impl ClusterRecord {
 }
 
 /// Returns 128 random bits as 32 hexadecimal digits, for tokens and volume IDs.
-#[must_use]
 pub(crate) fn random_identifier() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
@@ -209,26 +206,22 @@ pub struct RecordStore(Store<ClusterRecord>);
 
 impl RecordStore {
     /// Returns a store in a file that all members share.
-    #[must_use]
     pub fn file(path: impl Into<PathBuf>) -> Self {
         Self(Store::file(path))
     }
 
     /// Returns a store in a ConfigMap of the management cluster.
-    #[must_use]
     pub fn config_map(api: ManagementApi, name: &str) -> Self {
         Self(Store::config_map(api, name))
     }
 
     /// Returns the interval at which an idle member checks that the record still exists.
-    #[must_use]
     pub(crate) fn poll_interval(&self) -> Duration {
         // One management API server may serve three members each of a hundred control planes.
         Duration::from_secs(if self.0.is_remote() { 60 } else { 10 })
     }
 
     /// Returns the path or the ConfigMap, for messages.
-    #[must_use]
     pub(crate) fn origin(&self) -> String {
         self.0.origin()
     }

@@ -115,7 +115,6 @@ pub fn check_snapshot(
 
 /// Describes each setting of a stored `kubeadm-config` that has another value in `values`. Settings that
 /// `values` lacks are skipped.
-#[must_use]
 pub fn changed_settings(stored: &[u8], values: &Value) -> Vec<String> {
     let maps = decode(stored).map(|data| ("kubeadm-config".to_owned(), data)).into_iter().collect();
     let describe = |Setting { name, path, old, .. }| {

@@ -176,7 +176,6 @@ struct LastRun {
 
 impl Defragmenter {
     /// Creates a planner. Without a policy, it only acts during a NOSPACE alarm.
-    #[must_use]
     pub fn new(policy: Option<DefragmentationPolicy>) -> Self {
         Self {
             policy,
@@ -209,14 +208,12 @@ impl Defragmenter {
     }
 
     /// Whether a member with this database should find out if it has clients.
-    #[must_use]
     pub fn clients_matter(&self, database: DatabaseSpace) -> bool {
         database.used_bytes >= RESTART_FIRST_BYTES
             && self.policy.is_some_and(|policy| policy_reason(policy, database).is_some())
     }
 
     /// Whether a member with this database should report its [`MemberCapacity`].
-    #[must_use]
     pub fn capacity_matters(&self, database: DatabaseSpace) -> bool {
         nospace_reason(database).or_else(|| policy_reason(self.policy?, database)).is_some()
     }
@@ -224,7 +221,6 @@ impl Defragmenter {
     /// Whether the backup must cancel and postpone its snapshots, because writes wait for a
     /// defragmentation. Repeated attempts on a database full of live data do not count, or a slow
     /// backup of that database would never finish.
-    #[must_use]
     pub fn is_urgent(&self, view: &SpaceView, now: Duration) -> bool {
         view.writes_stopped
             && self.candidates(view).iter().any(|it| {
@@ -235,7 +231,6 @@ impl Defragmenter {
     }
 
     /// Describes an obstacle that will lead to a NOSPACE alarm unless an operator removes it.
-    #[must_use]
     pub fn warning(&self, view: &SpaceView) -> Option<String> {
         let candidates = self.candidates(view);
         let mut near_quota = candidates.iter().filter(|it| it.reason == DefragmentationReason::NearQuota);
@@ -244,7 +239,6 @@ impl Defragmenter {
     }
 
     /// Whether any member is due. If not, the caller can skip collecting the rest of the view.
-    #[must_use]
     pub fn is_needed(&self, view: &SpaceView, now: Duration) -> bool {
         view.writes_stopped || self.candidates(view).iter().any(|it| self.is_due(it, now))
     }
@@ -466,7 +460,6 @@ fn serving(view: &SpaceView) -> impl Iterator<Item = MemberId> + use<'_> {
 
 impl DatabaseSpace {
     /// The bytes that defragmentation would reclaim.
-    #[must_use]
     pub fn free_bytes(&self) -> u64 {
         self.file_bytes.saturating_sub(self.used_bytes)
     }

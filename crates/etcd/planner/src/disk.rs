@@ -61,7 +61,6 @@ impl DiskMonitor {
 
     /// Whether the disk has been slow for so long that a handover is cheaper than waiting. With a hung
     /// disk, etcd can neither transfer nor stop, and the others hold an election at once.
-    #[must_use]
     pub fn is_worth_leaving(&self, now: Duration) -> bool {
         self.state == DiskState::Slow
             && self.flush_time() >= SLOW_FLUSH
@@ -69,14 +68,12 @@ impl DiskMonitor {
     }
 
     /// The current verdict.
-    #[must_use]
     pub fn state(&self) -> DiskState {
         self.state
     }
 
     /// The flush time by which members are compared. It is the median, unless the latest flush casts
     /// doubt on the state. Disks that slow down or recover together thus never appear far apart.
-    #[must_use]
     pub fn flush_time(&self) -> Duration {
         match self.state {
             DiskState::Healthy => self.median().max(self.flushes[0]),
@@ -87,7 +84,6 @@ impl DiskMonitor {
 
     /// Whether the disk is working, and slow enough to delay reads. One slow flush is enough, because
     /// reads are late long before the verdict changes.
-    #[must_use]
     pub fn explains_late_reads(&self) -> bool {
         match self.state {
             DiskState::Healthy => self.flush_time() >= SLOW_FLUSH,
@@ -97,13 +93,11 @@ impl DiskMonitor {
     }
 
     /// The longest of the recent flushes.
-    #[must_use]
     pub fn longest_flush(&self) -> Duration {
         self.flushes.into_iter().max().unwrap_or_default()
     }
 
     /// The time until the next measurement. A slow disk has no I/O to spare.
-    #[must_use]
     pub fn interval(&self) -> Duration {
         let is_still_slow = self.state != DiskState::Healthy && self.flushes[0] >= SLOW_FLUSH;
         if is_still_slow { 2 * INTERVAL } else { INTERVAL }

@@ -42,7 +42,6 @@ pub struct NeededKey {
 
 impl NeededKey {
     /// Splits a stored value into its key and its ciphertext. Returns `None` if it is not encrypted.
-    #[must_use]
     pub fn split(value: &[u8]) -> Option<(Self, &[u8])> {
         let mut parts = value.strip_prefix(ENCRYPTED)?.splitn(4, |byte| *byte == b':');
         let mut next = || {
@@ -54,20 +53,17 @@ impl NeededKey {
     }
 
     /// Returns the secretbox key with this name.
-    #[must_use]
     pub fn secretbox(name: &str) -> Self {
         Self { provider: "secretbox".to_owned(), name: name.to_owned(), version: "v1".to_owned() }
     }
 
     /// Builds a stored value. This is the inverse of [`Self::split`].
-    #[must_use]
     pub fn join(&self, ciphertext: &[u8]) -> Vec<u8> {
         let Self { provider, name, version } = self;
         [ENCRYPTED, format!("{provider}:{version}:{name}:").as_bytes(), ciphertext].concat()
     }
 
     /// Returns the ID of the key in the KMS that `ciphertext` needs. Only KMS v2 stores one.
-    #[must_use]
     pub fn kms_key_id(&self, ciphertext: &[u8]) -> Option<String> {
         if !self.is_kms() || self.version != "v2" {
             return None;
@@ -76,7 +72,6 @@ impl NeededKey {
     }
 
     /// Returns whether a KMS plugin holds the key.
-    #[must_use]
     pub fn is_kms(&self) -> bool {
         self.provider == "kms"
     }
@@ -99,7 +94,6 @@ pub struct DecryptionKeys<'a> {
 
 impl DecryptionKeys<'_> {
     /// Returns whether these keys can read the values that need `key`.
-    #[must_use]
     pub fn contain(&self, key: &NeededKey) -> bool {
         match (key.provider.as_str(), self.kms) {
             ("secretbox", _) => self.secretbox.contains(&key.name),
@@ -110,7 +104,6 @@ impl DecryptionKeys<'_> {
     }
 
     /// Returns the key that `value` needs, unless it is one of these keys.
-    #[must_use]
     pub fn missing(&self, value: &[u8]) -> Option<NeededKey> {
         NeededKey::split(value).map(|(key, _)| key).filter(|key| !self.contain(key))
     }
@@ -119,7 +112,6 @@ impl DecryptionKeys<'_> {
     /// `kms_encrypts_with` says whether the plugin encrypts new values with a key ID.
     ///
     /// A value of any other plugin counts, because another API server may have that plugin.
-    #[must_use]
     pub fn retiring(&self, value: &[u8], kms_encrypts_with: impl Fn(&[u8]) -> bool) -> Option<NeededKey> {
         let (key, ciphertext) = NeededKey::split(value)?;
         let is_retiring = if key.is_kms() {
@@ -134,7 +126,6 @@ impl DecryptionKeys<'_> {
 
 /// Returns how many objects a re-encryption may write before it checks the size of etcd's file again
 /// (`docs/design/keys.md#room-for-re-encryption`).
-#[must_use]
 pub fn rewritable_objects(file_bytes: u64, quota_bytes: u64) -> u32 {
     /// etcd's default limit of 1.5 MiB, plus room for the pages of its index.
     const OBJECT_BYTES: u64 = 2 << 20;

@@ -151,13 +151,11 @@ impl MemberHealth {
     }
 
     /// Whether the member is ready.
-    #[must_use]
     pub fn serves(&self) -> bool {
         self.reads.why_unready().is_none()
     }
 
     /// When the member was last ready.
-    #[must_use]
     pub fn last_served(&self) -> Option<Duration> {
         self.reads.last_served
     }
@@ -170,32 +168,27 @@ impl MemberHealth {
     }
 
     /// Whether the peers serve under another leader. With a hung disk, etcd never learns of the election.
-    #[must_use]
     pub fn is_left_behind(&self, now: Duration) -> bool {
         !self.serves() && self.recent_diagnosis(now).is_some_and(|found| found.peer_leads)
     }
 
     /// Whether a defragmentation explains why the member is unresponsive, no matter who requested it.
-    #[must_use]
     pub fn is_defragmenting(&self, now: Duration) -> bool {
         self.recent_diagnosis(now).is_some()
             && self.defragmenting_since.is_some_and(|since| now < since + DEFRAGMENT_TIMEOUT)
     }
 
     /// Whether this process has had a data directory.
-    #[must_use]
     pub fn had_data(&self) -> bool {
         self.had_data
     }
 
     /// Whether the data directory was deleted. etcd does not notice, and runs on its open files.
-    #[must_use]
     pub fn data_deleted(&self) -> bool {
         self.data_deleted
     }
 
     /// Whether etcd responds, but neither it nor any peer serves.
-    #[must_use]
     pub fn lacks_quorum(&self, now: Duration) -> bool {
         !self.serves()
             && self.reads.why_unresponsive().is_none()
@@ -204,14 +197,12 @@ impl MemberHealth {
     }
 
     /// Whether the decision needs a [`Diagnosis`] in every [`PROBE_INTERVAL`].
-    #[must_use]
     pub fn needs_diagnosis(&self) -> bool {
         !self.serves() || self.data_deleted
     }
 
     /// Whether the diagnosis must read etcd's metrics. They show a defragmentation that waits for the
     /// disk. The request would slow down an etcd that `is_busy`.
-    #[must_use]
     pub fn needs_metrics(&self, is_busy: bool, now: Duration) -> bool {
         !(is_busy || self.lacks_quorum(now) || self.defrag_file.is_active(now))
     }

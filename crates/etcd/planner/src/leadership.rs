@@ -34,7 +34,6 @@ pub struct Successor {
 }
 
 /// Returns the best next leader. It has a slow disk only if all `candidates` do.
-#[must_use]
 pub fn choose_successor(candidates: &[Successor]) -> Option<Successor> {
     candidates
         .iter()
@@ -44,7 +43,6 @@ pub fn choose_successor(candidates: &[Successor]) -> Option<Successor> {
 
 /// Returns the member to which a leader transfers its leadership before it stops. etcd's own transfer
 /// fails fewer writes but ignores disks, so it is left to etcd unless `any_disk_slow` among the peers.
-#[must_use]
 pub fn successor_at_shutdown(candidates: &[Successor], any_disk_slow: bool) -> Option<MemberId> {
     choose_successor(candidates).filter(|it| any_disk_slow && !it.disk_slow).map(|it| it.id)
 }
@@ -116,7 +114,6 @@ impl HandoverPlanner {
     }
 
     /// Whether the member has handed over recently. Its disk may be fast only while it does not lead.
-    #[must_use]
     pub fn in_cooldown(&self, now: Duration) -> bool {
         self.is_within(COOLDOWN, now)
     }

@@ -61,13 +61,11 @@ impl VolumeEvidence {
     }
 
     /// Returns whether the volume keeps the Pod off at least one node.
-    #[must_use]
     pub fn has_conflict(&self) -> bool {
         self.has_conflict
     }
 
     /// `serving` counts the other voters that answer a linearizable read.
-    #[must_use]
     pub fn verdict(&self, serving: usize, voters: usize, timeout: Duration, now: Duration) -> VolumeVerdict {
         match self.lost_since {
             Some(since) if now.saturating_sub(since) >= timeout && may_delete_copy(serving, voters) => {

@@ -176,7 +176,6 @@ pub struct Crashes {
 
 impl ListedMember {
     /// Whether this entry belongs to the desired member, by peer URL or by name.
-    #[must_use]
     pub fn matches(&self, desired: &DesiredMember) -> bool {
         self.peer_urls.contains(&desired.peer_url) || self.name == desired.name
     }
@@ -184,7 +183,6 @@ impl ListedMember {
 
 impl Quorum {
     /// The number of voting members.
-    #[must_use]
     pub fn voters(&self) -> usize {
         self.members.iter().filter(|member| !member.learner).count()
     }

@@ -16,7 +16,6 @@ const FOLLOWERS_FIRST_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// An etcd that has data and has not crashed may run for a long time in the space that it already
 /// has. A member that could not start must not change the cluster.
-#[must_use]
 pub fn needs_disk_space(step: &Step, data: Data, crashed: bool) -> bool {
     match step {
         Step::StartNew | Step::StartExisting | Step::StartJoining(_) => crashed || data != Data::Present,
@@ -41,7 +40,6 @@ pub enum ShutdownStep {
 }
 
 /// Combines [`plan_shutdown`] with the time for which the shutdown has already been delayed.
-#[must_use]
 pub fn plan_shutdown_step(
     me: &str,
     local: LocalState,

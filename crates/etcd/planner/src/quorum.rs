@@ -1,25 +1,21 @@
 //! Quorum arithmetic. Learners never count. No I/O.
 
 /// How many of `voters` must agree.
-#[must_use]
 pub const fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
 /// How many of `voters` can fail without loss of quorum.
-#[must_use]
 pub const fn tolerated_losses(voters: usize) -> usize {
     voters.saturating_sub(quorum(voters))
 }
 
 /// Whether `serving` members are a quorum of `voters`.
-#[must_use]
 pub const fn has_quorum(serving: usize, voters: usize) -> bool {
     voters > 0 && serving >= quorum(voters)
 }
 
 /// Whether the cluster has quorum after one voter is removed. `serving` excludes that voter.
-#[must_use]
 pub(crate) const fn removal_is_safe(serving: usize, voters: usize) -> bool {
     voters > 1 && has_quorum(serving, voters - 1)
 }

@@ -121,7 +121,6 @@ enum Choice<'a> {
 
 impl RolloutPlanner {
     /// Creates a planner. A Pod is evicted once it has been the right choice for `settle`.
-    #[must_use]
     pub fn new(settle: Duration) -> Self {
         Self { settle, chosen: None }
     }

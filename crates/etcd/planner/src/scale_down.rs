@@ -58,7 +58,6 @@ pub enum Removal {
 }
 
 /// Returns the next scale-down action of the leader's supervisor.
-#[must_use]
 pub fn plan_removal(view: &SurplusView) -> Removal {
     // Removing a stopped voter first gives the rest a larger margin for the next removal.
     let stopped = view.surplus.iter().find(|surplus| surplus.terminating && !surplus.runs);
@@ -121,7 +120,6 @@ pub enum Leaving {
 }
 
 /// Decides whether a terminating surplus member may stop.
-#[must_use]
 pub fn plan_leave(view: &LeavingView) -> Leaving {
     let LeavingView { listed, higher, voters, others_serving, unresponsive_for } = view;
     if *listed != Some(MemberRole::Voter) {

@@ -49,7 +49,6 @@ impl PeerState {
 
 impl PeerIntent {
     /// Whether the peer is expected to be running soon.
-    #[must_use]
     pub fn comes_back(self) -> bool {
         matches!(self, Self::Stays | Self::Restarts)
     }
@@ -83,7 +82,6 @@ pub enum ShutdownDecision {
 ///
 /// A member that is not serving may always stop. If several members stop or restart together, the
 /// first by name proceeds and the others wait for it to return.
-#[must_use]
 pub fn plan_shutdown(me: &str, own: LocalState, peers: &[PeerState]) -> ShutdownDecision {
     if !peers.iter().any(|peer| peer.intent.comes_back()) {
         let others_are_going = peers.iter().any(|peer| peer.intent == PeerIntent::Leaves { runs: true });

@@ -22,7 +22,6 @@ pub(crate) const CRASH_LOOP_THRESHOLD: u32 = 5;
 pub(crate) const CRASH_LOOP_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Decides the next step.
-#[must_use]
 pub fn next_step(view: &Observation) -> Step {
     if let Some(identity) = view.volume.identity.as_ref().filter(|identity| identity.name != view.me) {
         return Step::Fail {
@@ -250,7 +249,6 @@ fn wait_for_lost_record(view: &Observation, holder: &str) -> Step {
 impl Observation {
     /// Whether the peers list the local member as a learner. A learner can publish its name, and so
     /// count as started, before it has received any data.
-    #[must_use]
     pub fn awaits_database(&self) -> bool {
         let quorum = self.live.as_ref().and_then(|live| live.quorum.as_ref());
         quorum.and_then(|quorum| self.listed(quorum)).is_some_and(|me| me.learner)

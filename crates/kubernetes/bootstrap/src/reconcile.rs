@@ -138,7 +138,6 @@ impl ReconcileError {
 
 impl Reconciler {
     /// Returns a reconciler for the API server at `server`, with the identity in `files`.
-    #[must_use]
     pub(crate) fn new(server: String, files: TlsFiles) -> Self {
         Self { server, files, reached: RefCell::default(), has_read: Cell::new(false) }
     }

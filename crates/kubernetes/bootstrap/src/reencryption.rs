@@ -74,7 +74,6 @@ struct Pass {
 impl Reencryptor {
     /// Returns a re-encryptor for the API server at `server`. The certificate authority publishes
     /// its requests in the directory `published`.
-    #[must_use]
     pub(crate) fn new(
         server: String,
         identity: TlsFiles,

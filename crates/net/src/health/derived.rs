@@ -14,7 +14,6 @@ const CHECK_ADDRESS: &str = "check that the nodes run, and the load balancer, DN
 
 impl StatusDocument {
     /// Returns `problems`, and those that the other fields imply. The metrics and all commands use this.
-    #[must_use]
     pub fn all_problems(&self, now: OffsetDateTime) -> Vec<Problem> {
         let mut problems = self.problems.clone();
         problems.extend(self.credential_problems(now));
@@ -33,7 +32,6 @@ impl StatusDocument {
     }
 
     /// Returns the nodes of the hosted cluster. Only those that send heartbeats count as ready.
-    #[must_use]
     pub fn reachable_nodes(&self) -> Option<NodeCount> {
         let NodeCount { ready, total } = self.signals.nodes?;
         let outage = self.signals.node_outage.unwrap_or_default();

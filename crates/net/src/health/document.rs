@@ -56,7 +56,6 @@ pub const LAST_CRASH_DETAIL: &str = "lastCrash";
 pub const LAST_RESTART_DETAIL: &str = "lastRestart";
 
 /// Returns the value of [`LAST_RESTART_DETAIL`]. `at` must be in UTC.
-#[must_use]
 pub fn describe_restart(at: OffsetDateTime, why: &str) -> String {
     format!("{}T{:02}:{:02}:{:02}Z: {why}", at.date(), at.hour(), at.minute(), at.second())
 }
@@ -245,7 +244,6 @@ impl OutOfMemory {
     pub const REPORTED_FOR: time::Duration = time::Duration::minutes(10);
 
     /// Returns whether the kill is still a problem.
-    #[must_use]
     pub fn is_recent(&self, now: OffsetDateTime) -> bool {
         now - self.at < Self::REPORTED_FOR
     }
@@ -369,13 +367,11 @@ impl Signals {
     pub const VERSION: u32 = 1;
 
     /// Returns false if the instance wrote another version. No signal is set in that case.
-    #[must_use]
     pub fn are_known(&self) -> bool {
         self.version == Self::VERSION
     }
 
     /// Returns whether the child's recent probes were late or have failed.
-    #[must_use]
     pub fn is_slow(&self) -> bool {
         self.serving.is_some_and(|it| it < Serving::Promptly)
     }
@@ -458,7 +454,6 @@ pub struct StatusDocument {
 
 impl StatusDocument {
     /// Returns the fingerprints in the loaded trust bundle of a CA, whatever its source is.
-    #[must_use]
     pub fn trusted(&self, authority: &str) -> Option<&Vec<String>> {
         let in_use =
             self.authorities.get(authority).or_else(|| self.authorities.get(&format!("files/{authority}")));
@@ -466,32 +461,27 @@ impl StatusDocument {
     }
 
     /// Returns whether the instance is ready, and is not asleep or waking.
-    #[must_use]
     pub fn is_serving(&self) -> bool {
         self.ready && !matches!(self.state, State::Asleep | State::Waiting | State::Starting)
     }
 
     /// Returns whether the instance serves at least as well as `least`. Unknown signals never count.
-    #[must_use]
     pub fn serves(&self, least: Serving) -> bool {
         self.is_serving() && self.signals.are_known() && self.signals.serving.is_none_or(|it| it >= least)
     }
 
     /// Returns whether the instance is known to work and to reach etcd's quorum, however slowly.
-    #[must_use]
     pub fn is_working(&self) -> bool {
         self.serves(Serving::Slowly)
     }
 
     /// Returns whether the instance works, and has not been slow recently.
-    #[must_use]
     pub fn is_responsive(&self) -> bool {
         self.serves(Serving::Promptly)
     }
 
     /// Returns whether another replica may rely on this one during a planned restart. A slow or sleeping
     /// instance counts, and so does one with unknown signals, because a rotation must not wait forever.
-    #[must_use]
     pub fn can_take_over(&self) -> bool {
         self.ready && self.signals.serving != Some(Serving::No)
     }

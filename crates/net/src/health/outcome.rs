@@ -17,13 +17,11 @@ pub enum ProbeOutcome {
 
 impl ProbeOutcome {
     /// Returns whether the probe has passed.
-    #[must_use]
     pub fn passed(&self) -> bool {
         matches!(self, Self::Passed)
     }
 
     /// Returns the reason if the probe has failed.
-    #[must_use]
     pub fn into_failure(self) -> Option<String> {
         match self {
             Self::Passed => None,

@@ -286,7 +286,6 @@ impl Reason {
 
 impl Effect {
     /// Returns whether something is broken or at risk, as opposed to progress and notices.
-    #[must_use]
     pub fn is_fault(self) -> bool {
         matches!(self, Self::Unavailable | Self::Degraded)
     }
@@ -310,7 +309,6 @@ impl Problem {
 
     /// Creates a problem with the consequences of its reason. Write both texts like error messages:
     /// in lower case, and without a final period. Each is cut to one line of 1,000 characters.
-    #[must_use]
     pub fn new(reason: Reason, message: impl AsRef<str>, remedy: impl AsRef<str>) -> Self {
         let (effect, on_wait) = reason.consequences();
         Self {
@@ -323,7 +321,6 @@ impl Problem {
     }
 
     /// Creates a [`Reason::ChangeRejected`] from an error message that has no separate remedy.
-    #[must_use]
     pub fn rejected(why: &str) -> Self {
         Self::new(Reason::ChangeRejected, why, "correct the value, or undo the change")
     }

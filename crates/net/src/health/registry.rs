@@ -126,7 +126,6 @@ impl Inner {
 
 impl StatusRegistry {
     /// Creates the registry of an instance in the state `Bootstrapping`.
-    #[must_use]
     pub fn new(name: &str, component: Component, version: &str) -> Self {
         let document = StatusDocument {
             name: name.to_owned(),
@@ -380,7 +379,6 @@ impl StatusRegistry {
     }
 
     /// Returns the current signals.
-    #[must_use]
     pub fn signals(&self) -> Signals {
         self.lock().document.signals.clone()
     }
@@ -432,14 +430,12 @@ impl StatusRegistry {
 
     /// Returns the current document. Readiness expires after `MAX_READINESS_AGE`. An instance that
     /// is asleep or has just been woken is ready while its certificates are valid.
-    #[must_use]
     pub fn document(&self) -> StatusDocument {
         let inner = self.lock();
         Self::complete(&inner, inner.document.clone())
     }
 
     /// Like [`Self::document`], but without the certificates, CAs and details, which are most of its size.
-    #[must_use]
     pub fn summary(&self) -> StatusDocument {
         let mut inner = self.lock();
         let all = &mut inner.document;
@@ -450,7 +446,6 @@ impl StatusRegistry {
     }
 
     /// Returns the process ID of the child, if one runs.
-    #[must_use]
     pub fn child_pid(&self) -> Option<u32> {
         self.lock().document.pid
     }

@@ -57,7 +57,6 @@ impl HealthServer {
     }
 
     /// Returns the bound address, with the assigned port if port 0 was requested.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }

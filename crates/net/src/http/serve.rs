@@ -73,7 +73,6 @@ impl Default for Limits {
 }
 
 /// Builds a response that must not be cached.
-#[must_use]
 pub fn respond(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response {
     let mut response = http::Response::new(Full::new(body.into()));
     *response.status_mut() = status;

@@ -66,20 +66,17 @@ impl ManagementAccess {
 
 impl ManagementApi {
     /// Returns the Pod's namespace.
-    #[must_use]
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
 
     /// Returns the API server's URL, for use in messages.
-    #[must_use]
     pub fn server(&self) -> &str {
         &self.server
     }
 
     /// Returns the underlying client. Call this for every request, because the client is rebuilt
     /// when the management cluster's CA bundle changes.
-    #[must_use]
     pub fn client(&self) -> kube::Client {
         let access = &self.access;
         // A panic under the lock leaves the old client in place, which is still valid.
@@ -106,7 +103,6 @@ impl ManagementApi {
     }
 
     /// Returns the API for one kind of object in the Pod's namespace.
-    #[must_use]
     pub fn objects<K>(&self) -> kube::Api<K>
     where
         K: kube::Resource<Scope = kube::core::NamespaceResourceScope>,

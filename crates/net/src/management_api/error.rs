@@ -69,38 +69,32 @@ pub struct RecentFailure(pub(crate) String);
 
 impl ManagementError {
     /// Returns whether an RBAC permission is missing (403).
-    #[must_use]
     pub fn is_forbidden(&self) -> bool {
         self.code() == Some(403)
     }
 
     /// Returns whether another client has changed or created the object (409).
-    #[must_use]
     pub fn is_conflict(&self) -> bool {
         self.code() == Some(409)
     }
 
     /// Returns whether the token is invalid (401), as after deletion of its ServiceAccount or Pod.
-    #[must_use]
     pub fn is_unauthorized(&self) -> bool {
         self.code() == Some(401)
     }
 
     /// Returns whether the object does not exist (404).
-    #[must_use]
     pub fn is_not_found(&self) -> bool {
         self.code() == Some(404)
     }
 
     /// Returns whether the request can be retried later (429), as with an exhausted disruption
     /// budget.
-    #[must_use]
     pub(crate) fn is_too_many_requests(&self) -> bool {
         self.code() == Some(429)
     }
 
     /// Returns a short text for status reports: the API server's message, or the connection error.
-    #[must_use]
     pub fn summary(&self) -> String {
         match self {
             Self::Call { source, .. } => match source.as_ref() {

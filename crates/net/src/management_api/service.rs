@@ -4,7 +4,6 @@ use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
 
 /// Returns the Service's load balancer addresses. Ignores the stale status of a Service whose type
 /// is no longer `LoadBalancer`.
-#[must_use]
 pub fn load_balancer(service: &Service) -> &[LoadBalancerIngress] {
     let is_load_balancer =
         service.spec.as_ref().and_then(|spec| spec.type_.as_deref()) == Some("LoadBalancer");

@@ -42,7 +42,6 @@ impl Balancer {
     }
 
     /// Returns whether any backend is serving.
-    #[must_use]
     pub fn is_serving(&self) -> bool {
         self.monitor.routing.borrow().serving
     }

@@ -30,7 +30,6 @@ pub(crate) fn permits() -> Arc<Semaphore> {
 
 /// Returns a new semaphore for a port to which anyone can connect. It has half of the process's
 /// permits, which leaves file descriptors for an API server's own connections to etcd.
-#[must_use]
 pub fn public_permits() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(permits().available_permits().div_ceil(2)))
 }

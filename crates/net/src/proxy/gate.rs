@@ -44,7 +44,6 @@ pub struct Clients {
 
 impl Clients {
     /// Returns whether there is a connection or a wake request.
-    #[must_use]
     pub fn any(&self) -> bool {
         self.connections + self.wake_requests > 0
     }
@@ -94,7 +93,6 @@ impl Gate {
     }
 
     /// Returns the current use.
-    #[must_use]
     pub fn clients(&self) -> Clients {
         *self.shared.clients.borrow()
     }

@@ -47,13 +47,11 @@ impl Proxy {
     }
 
     /// Returns a handle to observe the backends.
-    #[must_use]
     pub fn watch(&self) -> ProxyWatch {
         self.monitor.watch()
     }
 
     /// Returns the address that the proxy listens on.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }

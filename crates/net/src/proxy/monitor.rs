@@ -101,7 +101,6 @@ impl Monitor {
     }
 
     /// Returns a handle to observe the backends.
-    #[must_use]
     pub fn watch(&self) -> ProxyWatch {
         ProxyWatch::new(self.routing.clone(), self.summary.clone())
     }

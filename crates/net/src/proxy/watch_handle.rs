@@ -41,20 +41,17 @@ impl ProxyWatch {
     }
 
     /// Returns the backends that pass their probes.
-    #[must_use]
     pub fn serving(&self) -> Vec<SocketAddr> {
         let routing = self.routing.borrow();
         if routing.serving { routing.usable.clone() } else { Vec::new() }
     }
 
     /// Returns the backends whose connections are closed because they fail while others serve.
-    #[must_use]
     pub fn lost(&self) -> Vec<SocketAddr> {
         self.routing.borrow().lost.clone()
     }
 
     /// Returns whether requests through the proxy may be waiting for a backend.
-    #[must_use]
     pub fn is_stalled(&self) -> bool {
         self.routing.borrow().stalled
     }

@@ -82,7 +82,6 @@ impl TlsFiles {
     }
 
     /// Returns all three paths, for [`CachedClient::or_new`](crate::tls::CachedClient::or_new).
-    #[must_use]
     pub fn paths(&self) -> [&Path; 3] {
         [&self.authority, &self.certificate, &self.key]
     }

@@ -27,7 +27,6 @@ const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 pub struct Streamed;
 
 /// Returns a client for which a response fails after 256 KiB, unless the request is [`Streamed`].
-#[must_use]
 pub fn limit_responses(client: kube::Client) -> kube::Client {
     let namespace = client.default_namespace().to_owned();
     let send = move |request: http::Request<Body>| {
@@ -212,7 +211,6 @@ where
 pub struct Rejection(pub Box<kube::core::Status>);
 
 /// Unwraps a kube error, whose own message repeats that of its cause.
-#[must_use]
 pub fn kube_cause(error: kube::Error) -> Box<dyn std::error::Error + Send + Sync> {
     match error {
         kube::Error::Service(cause) => cause,

@@ -48,7 +48,6 @@ impl fmt::Debug for KeyBundle {
 
 impl Identity {
     /// Returns the post-quantum private key for a secret, uniformly random `seed`, as text.
-    #[must_use]
     pub fn text_from_seed(seed: &[u8; 32]) -> String {
         // Encoding fails only above 1023 characters.
         bech32::encode_upper::<Bech32>(IDENTITY_PREFIX, seed).unwrap_or_default()

@@ -96,13 +96,11 @@ pub struct Identity {
 
 impl Identity {
     /// Generates a post-quantum private key, and returns it as one line of text.
-    #[must_use]
     pub fn generate_text() -> String {
         age::pq::Identity::generate().to_string().expose_secret().to_owned()
     }
 
     /// The public key of the first private key.
-    #[must_use]
     pub fn recipient(&self) -> &Recipient {
         &self.recipient
     }

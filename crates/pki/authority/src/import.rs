@@ -228,7 +228,6 @@ impl ImportedKeys {
     }
 
     /// The keys that encrypt Secrets, in the format of [`SharedKeySet::ENCRYPTION`].
-    #[must_use]
     pub fn encryption_keys(&self) -> &[u8] {
         let set = self.stored.get(&KeySetId::Shared(SharedKeySet::Encryption));
         set.and_then(|set| set.keys.files.get(SharedKeySet::ENCRYPTION)).map_or(&[], String::as_bytes)

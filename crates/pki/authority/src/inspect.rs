@@ -180,7 +180,6 @@ fn split_bundle(pem: &[u8]) -> Vec<Vec<u8>> {
 }
 
 /// Formats certificates as a table with one row per certificate.
-#[must_use]
 pub fn table(certificates: &[InspectedCertificate]) -> String {
     let mut text = "FILE\tPROFILE\tSUBJECT\tISSUER\tNAMES\tUSAGES\tEXPIRES\tREMAINING\tUSED BY\n".to_owned();
     text.extend(certificates.iter().map(|certificate| row(certificate).join("\t") + "\n"));
@@ -192,7 +191,6 @@ pub fn table(certificates: &[InspectedCertificate]) -> String {
 }
 
 /// Formats certificates as a JSON list.
-#[must_use]
 pub fn json(certificates: &[InspectedCertificate]) -> String {
     // Serializing strings, numbers and lists cannot fail.
     let mut text = serde_json::to_string_pretty(certificates).unwrap_or_default();

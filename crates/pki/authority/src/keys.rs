@@ -186,7 +186,6 @@ impl AuthorityKeys {
     }
 
     /// The PEM trust bundle of a CA. During a rotation it holds the old and the new certificate.
-    #[must_use]
     pub fn bundle(&self, authority: Authority) -> String {
         self.authority(authority).map(|known| known.bundle_pem.clone()).unwrap_or_default()
     }

@@ -11,7 +11,6 @@ pub struct Lifetimes(pub BTreeMap<Profile, Duration>);
 
 impl Lifetimes {
     /// The lifetime of certificates of `profile`.
-    #[must_use]
     pub fn of(&self, profile: Profile) -> Duration {
         self.0.get(&profile).copied().unwrap_or(profile.row().default_lifetime)
     }

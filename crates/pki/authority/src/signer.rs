@@ -73,7 +73,6 @@ pub enum IssueError {
 
 impl Signer {
     /// Creates an issuer that signs with `keys`.
-    #[must_use]
     pub fn new(keys: Rc<AuthorityKeys>, naming: NamingSettings, lifetimes: Lifetimes) -> Self {
         let given_names = naming.extra_names.clone();
         let given_konnectivity_names = naming.konnectivity_names.clone();

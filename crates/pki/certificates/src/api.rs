@@ -12,7 +12,6 @@ use crate::{CertificateContents, Profile, SharedKeySet};
 
 /// The path of a profile. POST a PEM CSR for an [`IssuedCertificate`], or GET a
 /// [`CertificatePreview`].
-#[must_use]
 pub fn certificate_path(profile: Profile) -> String {
     format!("/v1/certificates/{profile}")
 }
@@ -39,7 +38,6 @@ pub struct Update {
 }
 
 /// The path of a key set. GET returns [`SharedKeys`].
-#[must_use]
 pub fn shared_keys_path(set: SharedKeySet) -> String {
     format!("/v1/shared-keys/{set}")
 }

@@ -29,7 +29,6 @@ impl Authority {
     pub const ALL: [Self; 5] = [Self::Cluster, Self::Etcd, Self::EtcdPeer, Self::FrontProxy, Self::Internal];
 
     /// The CA's name in paths and certificate subjects.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
@@ -42,13 +41,11 @@ impl Authority {
 
     /// The CN of the CA certificate with this number. Numbers start at 1 and rise with each
     /// rotation.
-    #[must_use]
     pub fn common_name(self, number: u64) -> String {
         if number == 1 { format!("pilothouse {self} CA") } else { format!("pilothouse {self} CA {number}") }
     }
 
     /// Parses a CN created by [`Self::common_name`] into the CA and its number.
-    #[must_use]
     pub fn by_common_name(common_name: &str) -> Option<(Self, u64)> {
         Self::ALL.into_iter().find_map(|authority| {
             let rest = common_name.strip_prefix(&authority.common_name(1))?;
@@ -58,7 +55,6 @@ impl Authority {
     }
 
     /// Describes which flags read the CA's trust bundle, and how a changed bundle is loaded.
-    #[must_use]
     pub const fn read_by(self) -> &'static str {
         match self {
             Self::Cluster => {
@@ -72,7 +68,6 @@ impl Authority {
     }
 
     /// The file name of the CA's trust bundle.
-    #[must_use]
     pub const fn bundle(self) -> &'static str {
         match self {
             Self::Cluster => files::CLUSTER_BUNDLE,

@@ -14,7 +14,6 @@ pub const PARENT_LABEL: &str = "PARENT CA";
 
 /// Returns the CAs of `bundle` and their parents as PEM certificates. Use the result only to verify
 /// servers.
-#[must_use]
 pub fn with_parents(bundle: &str) -> String {
     bundle.replace(&format!(" {PARENT_LABEL}-----"), " CERTIFICATE-----")
 }

@@ -101,7 +101,6 @@ pub enum RequestError {
 impl AuthorityClient {
     /// Creates a client for the HTTPS `url`. It authenticates with the token in `caller_token_file`
     /// (mode 0600) and verifies the server against `cluster_bundle`.
-    #[must_use]
     pub fn new(url: &str, caller_token_file: impl Into<PathBuf>, cluster_bundle: impl Into<PathBuf>) -> Self {
         Self {
             url: url.trim_end_matches('/').to_owned(),
@@ -232,7 +231,6 @@ fn key_and_request() -> Result<(KeyPair, String), rcgen::Error> {
 
 impl RequestError {
     /// Formats the error and its causes on one line, with a hint if the cause may be clock skew.
-    #[must_use]
     pub fn with_causes(&self) -> String {
         let mut text = base_telemetry::error_chain(self);
         if text.contains("NotValidYet") || text.contains("not valid yet") || text.contains("xpired") {

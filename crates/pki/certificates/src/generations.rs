@@ -56,19 +56,16 @@ impl PublishedGenerations {
     pub const RETIRED_AUTHORITY: &str = "retired-ca";
 
     /// The key of a CA in [`Self::key_sets`].
-    #[must_use]
     pub fn of_authority(authority: Authority) -> String {
         format!("ca-{authority}")
     }
 
     /// Parses the published document. Malformed content counts as empty.
-    #[must_use]
     pub fn parse(content: &[u8]) -> Self {
         serde_json::from_slice(content).unwrap_or_default()
     }
 
     /// Serializes the document for publishing.
-    #[must_use]
     pub fn to_json(&self) -> String {
         // Numbers and names cannot fail to serialize.
         serde_json::to_string(self).unwrap_or_default() + "\n"
@@ -79,7 +76,6 @@ impl PublishedGenerations {
     ///
     /// A published request for the current generation is never withdrawn. The replica that made it
     /// has waited longer, and the generation rises once re-encryption is complete.
-    #[must_use]
     pub fn is_ahead_of(&self, published: &[u8]) -> bool {
         let published = Self::parse(published);
         let known = |set: &String| published.key_sets.get(set).copied().unwrap_or_default();
@@ -95,7 +91,6 @@ impl PublishedGenerations {
     }
 
     /// Whether `published` has a higher generation than this document.
-    #[must_use]
     pub fn is_behind(&self, published: &[u8]) -> bool {
         let published = Self::parse(published);
         published.key_sets.iter().any(|(set, number)| self.key_sets.get(set).is_some_and(|own| own < number))
@@ -103,7 +98,6 @@ impl PublishedGenerations {
     }
 
     /// Whether a generation of `set` higher than `known` is published.
-    #[must_use]
     pub(crate) fn has_newer(&self, set: SharedKeySet, known: Option<u64>) -> bool {
         self.key_sets.get(set.name()).is_some_and(|published| known.is_none_or(|known| known < *published))
     }
@@ -112,7 +106,6 @@ impl PublishedGenerations {
     /// `known`.
     ///
     /// If the lower generation is also the published generation, the downgrade is intended.
-    #[must_use]
     pub fn is_outdated(&self, set: SharedKeySet, offered: u64, known: Option<u64>) -> bool {
         known.is_some_and(|known| offered < known) && self.has_newer(set, Some(offered))
     }

@@ -52,7 +52,6 @@ pub const KUBE_PROXY_USER: &str = "system:kube-proxy";
 ///
 /// Kubernetes cannot revoke a certificate. cluster-bootstrap therefore binds only the group with
 /// the current number to cluster-admin, and a higher number leaves earlier kubeconfigs without it.
-#[must_use]
 pub fn administrators_group(number: u64) -> String {
     if number <= 1 { ADMINISTRATORS_GROUP.to_owned() } else { format!("{ADMINISTRATORS_GROUP}:{number}") }
 }
@@ -61,13 +60,11 @@ const CLIENT_USER_PREFIX: &str = "pilothouse:client:";
 
 /// The user of a scoped kubeconfig. It ends with the last 48 random bits of its Secret's UID, so
 /// that deleting the Secret revokes the kubeconfig.
-#[must_use]
 pub fn client_user(client: &str, secret_uid: &str) -> String {
     format!("{CLIENT_USER_PREFIX}{client}:{}", secret_uid.rsplit('-').next().unwrap_or_default())
 }
 
 /// Returns whether a user name has the form of [`client_user`].
-#[must_use]
 pub fn is_client_user(name: &str) -> bool {
     name.starts_with(CLIENT_USER_PREFIX)
 }

@@ -44,7 +44,6 @@ pub struct EmbeddedCertificates {
 ///
 /// The output is JSON, which is valid YAML and keeps the YAML serializer out of the supervisors.
 /// Paths should be absolute: client-go resolves relative paths against the kubeconfig's directory.
-#[must_use]
 pub fn render_with_files(
     cluster_name: &str,
     server: Server<'_>,
@@ -67,7 +66,6 @@ pub fn render_with_files(
 
 /// Renders a YAML kubeconfig with embedded PEM data. It contains a private key, so store it with
 /// mode 0600.
-#[must_use]
 pub fn render_embedded(
     cluster_name: &str,
     server: &str,
@@ -92,7 +90,6 @@ pub fn render_embedded(
 ///
 /// Use it for each key file that a user's kubeconfig refers to. The Java client fabric8 chooses the
 /// algorithm by the PEM label, and takes `PRIVATE KEY` for RSA.
-#[must_use]
 pub fn portable_key(key_pem: &[u8]) -> Vec<u8> {
     let convert = || {
         let pkcs8 = pem::parse(key_pem).ok()?;
@@ -106,7 +103,6 @@ pub fn portable_key(key_pem: &[u8]) -> Vec<u8> {
 
 /// Extracts the certificates from a kubeconfig written by [`render_embedded`], kubectl or kubeadm.
 /// All three write each value on one line.
-#[must_use]
 pub fn embedded_certificates(kubeconfig: &str) -> EmbeddedCertificates {
     let mut found = EmbeddedCertificates::default();
     let decode = |data: &str| STANDARD.decode(data.trim().trim_matches('"')).ok();
@@ -135,7 +131,6 @@ fn document(cluster_name: &str, cluster: &Value, user: &str, credentials: &Value
 }
 
 /// The sequence number of an admin kubeconfig, or `None` for any other text.
-#[must_use]
 pub fn admin_number(kubeconfig: &str) -> Option<u64> {
     let certificates = embedded_certificates(kubeconfig).clients;
     let info = crate::CertificateInfo::parse(certificates.first()?, None, None).ok()?;

@@ -23,25 +23,21 @@ impl Profile {
     };
 
     /// The fixed properties of the profile.
-    #[must_use]
     pub const fn row(self) -> &'static ProfileRow {
         &TABLE[self as usize]
     }
 
     /// The name in URLs, paths and flags.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         self.row().name
     }
 
     /// The signing CA.
-    #[must_use]
     pub const fn authority(self) -> Authority {
         self.row().authority
     }
 
     /// The subject's O while admin kubeconfigs have the sequence number `admin_kubeconfig`.
-    #[must_use]
     pub fn organization(self, admin_kubeconfig: u64) -> Option<String> {
         if self == Self::Administrator {
             return Some(crate::identities::administrators_group(admin_kubeconfig));
@@ -51,7 +47,6 @@ impl Profile {
 
     /// Whether a child uses the certificate to authenticate to API servers, which reject it as soon
     /// as its CA is no longer trusted.
-    #[must_use]
     pub const fn is_apiserver_client(self) -> bool {
         matches!(
             self,
@@ -63,7 +58,6 @@ impl Profile {
     }
 
     /// Finds a client profile by its CN. Serving profiles cannot be identified by their subject.
-    #[must_use]
     pub fn by_client_common_name(common_name: &str) -> Option<Self> {
         TABLE
             .iter()

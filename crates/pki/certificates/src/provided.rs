@@ -137,7 +137,6 @@ pub fn subject(pem: &str) -> Result<Vec<u8>, Defect> {
 }
 
 /// Returns the public key of the CA in `bundle` that `chain` leads to. Only valid CAs count.
-#[must_use]
 pub fn trust_anchor(chain: &str, bundle: &str, now: OffsetDateTime) -> Option<Vec<u8>> {
     let (chain, bundle) = (blocks(chain).ok()?, blocks(bundle).ok()?);
     let (chain, bundle) = (certificates(&chain).ok()?, certificates(&bundle).ok()?);

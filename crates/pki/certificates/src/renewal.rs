@@ -90,7 +90,6 @@ pub enum RenewalReason {
 }
 
 /// Evaluates a certificate. The first failed check determines the reason.
-#[must_use]
 pub fn evaluate(observed: &Observed, expected: &Expected, now: OffsetDateTime) -> RenewalDecision {
     let cert = match observed {
         Observed::Missing => return RenewalDecision::Unusable(RenewalReason::Missing),
@@ -152,7 +151,6 @@ fn same_names(one: &[SubjectAltName], other: &[SubjectAltName]) -> bool {
 /// the serial number, so it is stable across restarts. Renewal is never later than 50%, because
 /// client-go reloads its certificate files only every five minutes, and the shortest allowed
 /// lifetime is twelve minutes.
-#[must_use]
 pub fn renew_at(cert: &CertificateInfo) -> OffsetDateTime {
     let issued = cert.not_before + BACKDATED;
     let lifetime = cert.not_after - issued;

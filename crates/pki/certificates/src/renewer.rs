@@ -98,7 +98,6 @@ pub struct CertificateRenewer {
 
 impl CertificateRenewer {
     /// Creates a renewer that reports certificate status to the status registry. Performs no I/O.
-    #[must_use]
     pub fn new(configuration: RenewerConfig, status_registry: StatusRegistry) -> Self {
         let mut bundles: Vec<Authority> = [Authority::Internal]
             .into_iter()
@@ -117,25 +116,21 @@ impl CertificateRenewer {
     }
 
     /// The client, which works once [`Self::obtain`] has finished.
-    #[must_use]
     pub fn client(&self) -> Arc<AuthorityClient> {
         Arc::clone(&self.client)
     }
 
     /// The directory that holds the files.
-    #[must_use]
     pub fn directory(&self) -> &RuntimeDirectory {
         &self.store
     }
 
     /// The CAs whose bundles must be published before [`Self::obtain`] can finish.
-    #[must_use]
     pub fn bundles(&self) -> &[Authority] {
         &self.bundles
     }
 
     /// The published files. If another process writes them, pass them to [`base_fs::watch_files`].
-    #[must_use]
     pub fn published_files(&self) -> Vec<PathBuf> {
         let directory = &self.configuration.published_trust;
         let bundles = self.bundles.iter().map(|authority| directory.join(authority.bundle()));

@@ -75,7 +75,6 @@ pub struct FileRestartLock {
 
 impl FileRestartLock {
     /// Creates the lock without accessing the file.
-    #[must_use]
     pub fn new(lock_file: PathBuf) -> Self {
         Self { lock_file }
     }

@@ -24,7 +24,6 @@ impl RotationTarget {
     pub const ALL: [Self; 3] = [Self::ServiceAccount, Self::Encryption, Self::CertificateAuthorities];
 
     /// The name on `/statusz`. For a key set, this is the name of the set.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::ServiceAccount => SharedKeySet::ServiceAccount.name(),
@@ -34,7 +33,6 @@ impl RotationTarget {
     }
 
     /// The key set under which `/statusz` reports the rotation.
-    #[must_use]
     pub const fn key_set(self) -> KeySet {
         match self {
             Self::ServiceAccount => KeySet::ServiceAccount,
@@ -44,7 +42,6 @@ impl RotationTarget {
     }
 
     /// The noun in front of a number in messages, as in "key 2" or "CA 2".
-    #[must_use]
     pub const fn singular(self) -> &'static str {
         match self {
             Self::ServiceAccount | Self::Encryption => "key",
@@ -53,7 +50,6 @@ impl RotationTarget {
     }
 
     /// The plural name in messages.
-    #[must_use]
     pub const fn plural(self) -> &'static str {
         match self {
             Self::ServiceAccount => "service-account keys",
@@ -87,7 +83,6 @@ pub struct DesiredKeys {
 
 impl DesiredKeys {
     /// The requested number for a target.
-    #[must_use]
     pub const fn of(self, target: RotationTarget) -> u64 {
         match target {
             RotationTarget::ServiceAccount => self.service_account_key,

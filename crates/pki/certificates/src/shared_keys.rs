@@ -34,7 +34,6 @@ pub struct RequiredKeys {
 
 impl RequiredKeys {
     /// Requires all files of `set`.
-    #[must_use]
     pub const fn all_of(set: SharedKeySet, reload: ReloadBehavior) -> Self {
         Self { set, reload, files: set.files() }
     }
@@ -58,7 +57,6 @@ impl SharedKeySet {
     pub const CERTIFICATE_KEY: &str = "tls.key";
 
     /// The name in URLs and paths.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::ServiceAccount => "service-account",
@@ -68,7 +66,6 @@ impl SharedKeySet {
     }
 
     /// The files of the set, excluding the generation file.
-    #[must_use]
     pub const fn files(self) -> &'static [&'static str] {
         match self {
             Self::ServiceAccount => &[Self::VERIFY, Self::SIGNING],

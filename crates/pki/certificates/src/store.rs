@@ -29,7 +29,6 @@ pub struct RuntimeDirectory {
 
 impl RuntimeDirectory {
     /// Wraps the path without accessing it.
-    #[must_use]
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
@@ -43,7 +42,6 @@ impl RuntimeDirectory {
     }
 
     /// The paths of a profile's certificate and key.
-    #[must_use]
     pub fn certificate(&self, profile: Profile) -> CertificateFiles {
         let directory = self.certificate_directory(profile);
         CertificateFiles {
@@ -53,26 +51,22 @@ impl RuntimeDirectory {
     }
 
     /// The path of the local copy of a CA's trust bundle.
-    #[must_use]
     pub fn trust(&self, authority: Authority) -> PathBuf {
         self.root.join(files::TRUST).join(authority.bundle())
     }
 
     /// The path of the cluster CA's bundle with its parents, for clients of the API servers.
-    #[must_use]
     pub fn cluster_chain(&self) -> PathBuf {
         self.root.join(files::TRUST).join("cluster-chain.pem")
     }
 
     /// The path of a file in a shared key set.
-    #[must_use]
     pub fn shared_key(&self, set: SharedKeySet, file: &str) -> PathBuf {
         self.keys_directory(set).join(file)
     }
 
     /// Reads a certificate and its key. Files that other users can access count as unreadable, so
     /// they get replaced.
-    #[must_use]
     pub fn observe(&self, profile: Profile) -> Observed {
         let paths = self.certificate(profile);
         let read = || -> Result<CertificateInfo, Unreadable> {
@@ -105,7 +99,6 @@ impl RuntimeDirectory {
     }
 
     /// The generation of the stored key set, or `None` if the set is missing or incomplete.
-    #[must_use]
     pub fn key_generation(&self, set: SharedKeySet) -> Option<u64> {
         let present = |file: &&str| {
             read_private(&self.shared_key(set, file), MAX_FILE_SIZE).is_ok_and(|it| !it.is_empty())
@@ -126,7 +119,6 @@ impl RuntimeDirectory {
     }
 
     /// Reads the published generations. A missing or malformed file counts as empty.
-    #[must_use]
     pub fn published_generations(published: &Path) -> PublishedGenerations {
         read_limited(&published.join(files::GENERATIONS), MAX_FILE_SIZE)
             .map(|content| PublishedGenerations::parse(&content))

@@ -22,7 +22,6 @@ impl TokenAlgorithm {
     const ALL: [Self; 2] = [Self::Es256, Self::Rs256];
 
     /// The name in a token's `alg` header.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Es256 => "ES256",

@@ -102,7 +102,6 @@ pub fn bundle_public_keys(bundle_pem: &[u8]) -> Result<Vec<Vec<u8>>, ParseError>
 }
 
 /// Returns the SHA-256 of `content` as 64 hexadecimal digits.
-#[must_use]
 pub fn sha256_hex(content: &[u8]) -> String {
     Sha256::digest(content).iter().fold(String::new(), |mut text, byte| {
         // Writing to a String cannot fail.
@@ -119,7 +118,6 @@ pub(crate) fn fingerprint(der: &[u8]) -> String {
 }
 
 /// Splits `text` into its PEM blocks with the given label, such as `CERTIFICATE`.
-#[must_use]
 pub fn pem_blocks(text: &str, label: &str) -> Vec<String> {
     let (begin, end) = (format!("-----BEGIN {label}-----"), format!("-----END {label}-----"));
     let blocks = text.split_inclusive(&end).filter(|block| block.ends_with(&end));

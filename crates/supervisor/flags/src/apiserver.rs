@@ -15,7 +15,6 @@ use crate::reserved::{EMULATION, FILE, Reservation, Reserved};
 use crate::watch_cache::low_power_gate;
 
 /// Returns the value of `--etcd-prefix` in the user's arguments, or its default. It starts with a slash.
-#[must_use]
 pub fn etcd_prefix(user: &[String]) -> String {
     let given = flag_value(user, "etcd-prefix");
     format!("/{}", given.as_deref().unwrap_or(base_names::DEFAULT_ETCD_PREFIX).trim_matches('/'))

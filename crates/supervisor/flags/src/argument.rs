@@ -146,7 +146,6 @@ pub fn entries(user: &[String], flag: &str) -> Result<Vec<String>, ArgumentError
 }
 
 /// Returns the value of the last occurrence of `flag`, which is given without dashes.
-#[must_use]
 pub fn flag_value(user: &[String], flag: &str) -> Option<String> {
     parse(user).ok()?.into_iter().rfind(|(name, _)| name == flag)?.1
 }

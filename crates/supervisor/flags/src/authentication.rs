@@ -17,7 +17,6 @@ const ISSUER_DISCOVERY_PATHS: [&str; 2] = ["/.well-known/openid-configuration", 
 /// Renders the file with the user's `jwt` entries. With `issuer_discovery`, anonymous requests may
 /// also read the documents that describe the ServiceAccount issuer. All supported Kubernetes
 /// versions accept v1.
-#[must_use]
 pub fn authentication_configuration(jwt: &[Value], issuer_discovery: bool) -> Value {
     let paths = ANONYMOUS_PATHS.iter().chain(ISSUER_DISCOVERY_PATHS.iter().filter(|_| issuer_discovery));
     let conditions: Vec<Value> = paths.map(|path| json!({ "path": path })).collect();

@@ -108,7 +108,6 @@ pub fn encryption_keys(bytes: &[u8]) -> Result<Vec<EncryptionKey>, EncryptionKey
 /// All other resources are written unencrypted, but can be decrypted with the keys. Otherwise a
 /// change of the list would make objects unreadable: for old replicas during the rollout, and for
 /// all replicas after a removal. kube-apiserver does not accept a KMS plugin in a second entry.
-#[must_use]
 pub fn encryption_configuration(keys: &[EncryptionKey], settings: &EncryptionSettings) -> Value {
     let keys: Vec<Value> = keys.iter().map(|key| json!({ "name": key.name, "secret": key.secret })).collect();
     let (secretbox, identity) = (json!({ "secretbox": { "keys": keys } }), json!({ "identity": {} }));

@@ -9,7 +9,6 @@ use crate::reserved::{GENERAL, Reservation, Reserved, find};
 use crate::{apiserver, controller_manager, etcd, konnectivity, leader_elected, scheduler};
 
 /// Returns the reserved flags of a component, by name or by prefix and `*`.
-#[must_use]
 pub fn reserved_flags(component: Component) -> BTreeMap<&'static str, Reservation> {
     let tables: &[Reserved] = match component {
         Component::Etcd => etcd::RULES.reserved,

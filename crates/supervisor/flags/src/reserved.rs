@@ -22,7 +22,6 @@ impl Reservation {
     }
 
     /// Returns the key to set instead, if there is one.
-    #[must_use]
     pub const fn alternative(self) -> Option<&'static str> {
         self.value
     }

@@ -54,7 +54,6 @@ impl KubernetesVersion {
     pub const DEFAULT: Self = Self::new(37, 2, Stage::Final);
 
     /// Returns version 1.`minor`.`patch` for a constant. Unlike [`Self::parse`], it checks nothing.
-    #[must_use]
     pub const fn new(minor: u32, patch: u32, stage: Stage) -> Self {
         Self { binary: Release { major: 1, minor, patch, stage }, emulated: None }
     }
@@ -85,25 +84,21 @@ impl KubernetesVersion {
     }
 
     /// Returns the older version that the binary emulates, if any.
-    #[must_use]
     pub const fn emulated(self) -> Option<Release> {
         self.emulated
     }
 
     /// Returns the version whose APIs and storage formats apply. The skew rules compare these.
-    #[must_use]
     pub fn effective(self) -> Release {
         self.emulated.unwrap_or(self.binary)
     }
 
     /// Returns whether Pilothouse has been tested with this minor version.
-    #[must_use]
     pub fn is_tested(self) -> bool {
         TESTED_KUBERNETES.contains(&self.minor())
     }
 
     /// Returns 37 for 1.37.2.
-    #[must_use]
     pub const fn minor(self) -> u32 {
         self.binary.minor
     }
@@ -185,13 +180,11 @@ impl Release {
     }
 
     /// Returns 37 for 1.37.2.
-    #[must_use]
     pub const fn minor(self) -> u32 {
         self.minor
     }
 
     /// Returns "1.37" for 1.37.2.
-    #[must_use]
     pub fn series(self) -> String {
         format!("{}.{}", self.major, self.minor)
     }

@@ -108,39 +108,33 @@ pub struct Paths {
 
 impl Paths {
     /// Returns the layout under `root`, which is a memory-backed volume in a Pod.
-    #[must_use]
     pub fn new(root: PathBuf) -> Self {
         Self { runtime: RuntimeDirectory::new(&root), root }
     }
 
     /// Returns the certificate and key of `profile`, with the trust bundle of `authority` for
     /// verifying peers.
-    #[must_use]
     pub fn tls_files(&self, profile: Profile, authority: Authority) -> TlsFiles {
         let files = self.runtime.certificate(profile);
         TlsFiles { authority: self.trust(authority), certificate: files.certificate, key: files.key }
     }
 
     /// The trust bundle of `authority`.
-    #[must_use]
     pub fn trust(&self, authority: Authority) -> PathBuf {
         self.runtime.trust(authority)
     }
 
     /// The cluster CA's bundle with its parents. It must never authenticate clients.
-    #[must_use]
     pub fn cluster_chain(&self) -> PathBuf {
         self.runtime.cluster_chain()
     }
 
     /// A file of a shared key set.
-    #[must_use]
     pub fn shared_key(&self, set: SharedKeySet, file: &str) -> PathBuf {
         self.runtime.shared_key(set, file)
     }
 
     /// All files of a certificate, trust bundle or key set. A private key comes last.
-    #[must_use]
     pub fn files(&self, item: Changed) -> Vec<PathBuf> {
         match item {
             Changed::Certificate(profile) => {
@@ -153,13 +147,11 @@ impl Paths {
     }
 
     /// A generated configuration file.
-    #[must_use]
     pub fn configuration(&self, file: &str) -> PathBuf {
         self.root.join(files::CONFIGURATION).join(file)
     }
 
     /// The root of the layout.
-    #[must_use]
     pub fn runtime_directory(&self) -> &Path {
         &self.root
     }

@@ -13,7 +13,6 @@ pub(super) fn component_of(metadata: &ObjectMeta, spec: &PodSpec) -> Option<Comp
 }
 
 /// Returns the container of the Pilothouse process, identified by the health port.
-#[must_use]
 pub fn main_container(spec: &PodSpec) -> Option<&Container> {
     spec.containers.iter().find(|container| health_port(container).is_some())
 }

@@ -208,7 +208,6 @@ pub struct NoAnswer {
 
 impl NoAnswer {
     /// Wraps the error of a port forward or of a direct request.
-    #[must_use]
     pub fn new(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self { cause: cause.into() }
     }

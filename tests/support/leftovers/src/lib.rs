@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 /// Returns the entries of `directory` named `PREFIX<pid>` or `PREFIX<pid>-...` whose process has
 /// exited. If the pid was reused, the entry is skipped until that process exits too.
-#[must_use]
 pub fn find_orphans(directory: &Path, prefix: &str) -> Vec<PathBuf> {
     let is_left = |path: &PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str());

@@ -92,7 +92,6 @@ impl Disruption {
     }
 
     /// Returns the namespace that this run writes to.
-    #[must_use]
     pub fn namespace(&self) -> &str {
         &self.settings.namespace
     }
@@ -110,7 +109,6 @@ impl Disruption {
     }
 
     /// Returns the numbers of successful and failed requests so far.
-    #[must_use]
     pub fn request_counts(&self) -> (u64, u64) {
         let records = self.context.recorder.records();
         let summaries = Operation::ALL.map(|operation| summarize(&records.requests, operation));
@@ -122,7 +120,6 @@ impl Disruption {
 
     /// Returns the last renewal of each lease that has had a holder, as Unix time on the holder's
     /// clock.
-    #[must_use]
     pub fn renewed(&self) -> BTreeMap<String, Duration> {
         let last = |(name, views): (&String, &Vec<LeaseView>)| {
             Some((name.clone(), views.iter().rfind(|view| !view.holder.is_empty())?.renewed))
@@ -131,7 +128,6 @@ impl Disruption {
     }
 
     /// Returns how many probe objects each controller has processed so far.
-    #[must_use]
     pub fn processed_probes(&self) -> BTreeMap<String, usize> {
         let records = self.context.recorder.records();
         records.work.iter().map(|(name, work)| (name.clone(), work.done_count())).collect()

@@ -64,7 +64,6 @@ pub struct Settings {
 
 impl Settings {
     /// Returns the default load: 20 clients, 200 requests/s and 50 watches.
-    #[must_use]
     pub fn new(kubeconfig: impl Into<PathBuf>) -> Self {
         Self {
             kubeconfig: kubeconfig.into(),
@@ -86,7 +85,6 @@ impl Settings {
 
     /// Returns a load for tests that share two cores with the server: 8 clients, 40 requests/s and
     /// 6 watches, for at most ten minutes.
-    #[must_use]
     pub fn light(kubeconfig: impl Into<PathBuf>) -> Self {
         Self {
             clients: 6,

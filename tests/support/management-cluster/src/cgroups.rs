@@ -117,7 +117,6 @@ fn remove_tree(path: &Path) -> io::Result<()> {
 }
 
 /// Whether the host uses cgroup v2.
-#[must_use]
 pub fn is_cgroup_v2() -> bool {
     Path::new(ROOT).join("cgroup.controllers").is_file()
 }

@@ -151,13 +151,11 @@ impl ManagementCluster {
     }
 
     /// The admin kubeconfig, for use on the host.
-    #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
         self.layout.kubeconfig()
     }
 
     /// The state of every node.
-    #[must_use]
     pub fn node_states(&self) -> Vec<NodeState> {
         let state = |node: Node| NodeState {
             address: self.record.family.address(node.number.address()).to_string(),
@@ -276,7 +274,6 @@ impl ManagementCluster {
     }
 
     /// The directory of each node that has a folder `NAMESPACE_POD_UID/CONTAINER` with logs for each container.
-    #[must_use]
     pub fn pod_logs(&self) -> Vec<PathBuf> {
         let nodes = (1..).map_while(|number| self.node(number).ok());
         nodes.map(|node| node.machine.layout.disk("/var/log").join("pods")).collect()

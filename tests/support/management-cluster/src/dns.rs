@@ -13,7 +13,6 @@ const AAAA: u8 = 28;
 
 /// Whether cluster DNS resolves the `kubernetes` Service from the current network namespace.
 /// Blocks for at most a second.
-#[must_use]
 pub fn resolves_kubernetes_service(server: IpAddr) -> bool {
     ask(server, &format!("kubernetes.default.svc.{CLUSTER_DOMAIN}")).unwrap_or(false)
 }

@@ -83,7 +83,6 @@ const LONGEST_DIRECTORY: usize = 108 - "/machines/worker-9/control.socket".len()
 
 impl Options {
     /// The defaults: three nodes, a control plane of one replica each.
-    #[must_use]
     pub fn new(directory: PathBuf, image_cache: PathBuf, binaries: Binaries) -> Self {
         Self {
             name: "management".to_owned(),
@@ -167,7 +166,6 @@ impl Options {
 }
 
 /// The directory in the environment variable, or else `below_home` in the home directory.
-#[must_use]
 pub fn user_directory(variable: &str, below_home: &str) -> PathBuf {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let home = || set("HOME").unwrap_or_else(|| PathBuf::from("/root"));
@@ -175,7 +173,6 @@ pub fn user_directory(variable: &str, below_home: &str) -> PathBuf {
 }
 
 /// The default cache directory for built images.
-#[must_use]
 pub fn default_image_cache() -> PathBuf {
     user_directory("XDG_CACHE_HOME", ".cache").join("pilothouse/images")
 }

@@ -27,7 +27,6 @@ pub struct VolumePool {
 
 impl VolumePool {
     /// The pools of the cluster in a state directory.
-    #[must_use]
     pub fn new(state_directory: PathBuf) -> Self {
         Self { layout: Layout::new(state_directory) }
     }

@@ -46,7 +46,6 @@ pub struct WorkerOptions {
 }
 
 /// The `helm --set` values with which workers can join a release.
-#[must_use]
 pub fn values_for_workers() -> Vec<String> {
     vec![
         "apiServer.service.type=NodePort".to_owned(),
@@ -120,26 +119,22 @@ pub(crate) async fn remove_all(layout: &Layout, record: &Record) -> Result<()> {
 
 impl Worker {
     /// The host name, which is also the name of its Node.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.machine.name
     }
 
     /// The address behind the router.
-    #[must_use]
     pub fn address(&self) -> Ipv4Addr {
         let [first, second, third, _] = WORKER_GATEWAY.octets();
         Ipv4Addr::new(first, second, third, 10 + self.number)
     }
 
     /// The directory with the logs of the kubelet and containerd.
-    #[must_use]
     pub fn logs(&self) -> PathBuf {
         self.machine.layout.logs()
     }
 
     /// The host directory with the logs of the worker's Pods.
-    #[must_use]
     pub fn pod_logs(&self) -> PathBuf {
         self.machine.layout.disk("/var/log").join("pods")
     }

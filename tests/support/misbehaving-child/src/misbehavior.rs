@@ -106,7 +106,6 @@ pub struct SupervisorArguments {
 
 impl Misbehavior {
     /// Renders the child's arguments.
-    #[must_use]
     pub fn arguments(&self) -> Vec<String> {
         let mut line = Line::default();
         line.path("--record", self.record.as_ref());
@@ -130,7 +129,6 @@ impl Misbehavior {
 
 impl SupervisorArguments {
     /// Returns timeouts that keep tests short but tolerate a busy machine.
-    #[must_use]
     pub fn short() -> Self {
         Self {
             shutdown_timeout: 10_000,
@@ -143,7 +141,6 @@ impl SupervisorArguments {
     }
 
     /// Renders the test supervisor's arguments.
-    #[must_use]
     pub fn arguments(&self) -> Vec<String> {
         let mut line = Line::default();
         line.path("--status", self.status.as_ref());

@@ -76,7 +76,6 @@ impl KubeconfigSource {
     const MAX_BYTES: u64 = 64 * 1024;
 
     /// Returns the file that stores the source of a hosted cluster's kubeconfig.
-    #[must_use]
     pub(crate) fn path_for(kubeconfig: &OsStr) -> PathBuf {
         [kubeconfig, "management".as_ref()].join(OsStr::new(".")).into()
     }
@@ -99,7 +98,6 @@ impl KubeconfigSource {
 
 impl ObjectName {
     /// Returns the name as a string.
-    #[must_use]
     pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
@@ -257,7 +255,6 @@ fn read_listed(list: &OsStr) -> Result<Kubeconfig, KubeconfigError> {
 }
 
 /// Formats a kube error without the causes that it would repeat.
-#[must_use]
 pub(crate) fn describe(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => format!("{} {}", status.code, status.message),

@@ -64,7 +64,6 @@ impl HostedControlPlane {
     }
 
     /// The connection to the management cluster.
-    #[must_use]
     pub(crate) fn connection(&self) -> &Connection {
         &self.connection
     }
@@ -176,7 +175,6 @@ impl HostedControlPlane {
     }
 
     /// Returns a client for the release's namespace.
-    #[must_use]
     pub(crate) fn objects<K>(&self) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,

@@ -30,7 +30,6 @@ impl SnapshotHash {
     }
 
     /// Returns the size and the hash in hexadecimal, or `None` if the hash is wrong.
-    #[must_use]
     pub fn finish(&self) -> Option<(u64, String)> {
         let hex = self.tail.iter().fold(String::new(), |mut hex, byte| {
             // Writing to a String cannot fail.

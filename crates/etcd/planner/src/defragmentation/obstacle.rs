@@ -39,7 +39,6 @@ impl Interruption {
     ///
     /// A database that was small for its limit is always retried. Something else killed that etcd, such
     /// as a reboot, and without a defragmentation it would eventually reach its quota.
-    #[must_use]
     pub fn allows_retry(self, used_bytes: u64, memory_limit_bytes: Option<u64>) -> bool {
         memory_limit_bytes.unwrap_or(u64::MAX) > self.memory_limit_bytes.unwrap_or(u64::MAX)
             || used_bytes <= self.used_bytes / 4 * 3

@@ -30,13 +30,11 @@ pub struct CredentialUpdate {
 
 impl CredentialUpdate {
     /// Returns the prefixes of all keys that [`Self::keeps`] has to see.
-    #[must_use]
     pub fn prefixes(&self) -> [String; 3] {
         [CLUSTER_BINDINGS, BINDINGS, CLIENT_AUTHORITIES].map(|path| self.keys.key(path))
     }
 
     /// `admin_group` is the group of the current admin kubeconfigs, if a certificate authority issues any.
-    #[must_use]
     pub fn new(keys: KeySpace, admin_group: Option<String>, has_rotated_authorities: bool) -> Self {
         Self { keys, admin_group, has_rotated_authorities, has_bindings: false, is_admin_bound: false }
     }
@@ -58,7 +56,6 @@ impl CredentialUpdate {
 
     /// Returns the key and the value to write after all objects were seen. Returns `None` if the admin
     /// binding is correct, or if no API server has used the data. `unique` becomes part of the UID.
-    #[must_use]
     pub fn admin_binding(&self, unique: u32) -> Option<(String, String)> {
         let group = self.admin_group.as_deref().filter(|_| self.has_bindings && !self.is_admin_bound)?;
         Some((self.keys.key(CLUSTER_BINDINGS) + ADMINISTRATORS, binding(group, unique).to_string()))

@@ -12,7 +12,6 @@ const MAY_BE_SLOW: &str = "\nThe members with data are enough for a quorum. If t
     not crash, wait for it instead: no data is lost that way.\n";
 
 /// Returns a table of the members, followed by the rejections or by the effects of the recovery.
-#[must_use]
 pub fn report(request: &RecoveryRequest, view: &RecoveryView, rejections: &[Rejection]) -> String {
     let mut text = table(request, view);
     // Writing to a String cannot fail.

@@ -15,7 +15,6 @@ pub const DEFAULT_BUMP_REVISION: u64 = 1_000_000_000;
 /// That alone repeats the revisions if one snapshot is restored twice and nothing recorded the first
 /// restore. The result is therefore also at least the Unix time in microseconds, which no cluster
 /// overtakes. It stays below 2^53, the limit of a JSON number, until the year 2255.
-#[must_use]
 pub fn first_revision(known: i64, bump: u64, since_epoch: Duration) -> Option<i64> {
     let clock = i64::try_from(since_epoch.as_micros()).unwrap_or(0);
     // The names in a backup end at half of the range.

@@ -109,7 +109,6 @@ pub enum RecoveryStep {
 }
 
 /// Decides the next step.
-#[must_use]
 pub fn next_recovery_step(now: &RecoveryProgress) -> RecoveryStep {
     let holds =
         matches!(&now.record, RecordState::Present { recovery } if recovery.as_ref() == Some(&now.nonce));

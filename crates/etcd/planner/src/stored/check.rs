@@ -91,7 +91,6 @@ pub enum Objection {
 
 impl Objection {
     /// Returns the flags of `pilothouse restore` that confirm these KMS keys, quoted for a shell.
-    #[must_use]
     pub fn kms_key_flags(ids: &[String]) -> String {
         let flag = |id: &String| {
             format!("--kms-key-id='{}'", id.replace(char::is_control, "?").replace('\'', r"'\''"))

@@ -40,7 +40,6 @@ pub struct Inventory {
 
 impl Inventory {
     /// `keys` is where the API servers will look for their objects.
-    #[must_use]
     pub fn new(keys: KeySpace) -> Self {
         Self { keys, ..Self::default() }
     }
@@ -86,25 +85,21 @@ impl Inventory {
     }
 
     /// The key space of the recorded objects.
-    #[must_use]
     pub fn keys(&self) -> &KeySpace {
         &self.keys
     }
 
     /// The number of recorded objects of each resource.
-    #[must_use]
     pub fn resources(&self) -> &BTreeMap<String, u64> {
         &self.resources
     }
 
     /// The IDs of the keys that the KMS must have.
-    #[must_use]
     pub fn kms_key_ids(&self) -> &BTreeSet<String> {
         &self.kms_key_ids
     }
 
     /// The first subnet of the default `ServiceCIDR`, if that object exists and is not encrypted.
-    #[must_use]
     pub fn service_subnet(&self) -> Option<IpNet> {
         self.service_subnet
     }
@@ -135,7 +130,6 @@ pub struct Sampler<'a> {
 
 impl<'a> Sampler<'a> {
     /// `listed` has the known entries of `apiServer.encryption.resources`, which are read in full.
-    #[must_use]
     pub fn new(listed: &'a [String]) -> Self {
         Self { listed, ..Self::default() }
     }

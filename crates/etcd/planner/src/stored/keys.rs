@@ -42,14 +42,12 @@ pub struct Resource {
 
 impl KeySpace {
     /// `prefix` is the value of `--etcd-prefix`. As in kube-apiserver, extra slashes have no effect.
-    #[must_use]
     pub fn new(prefix: &str) -> Self {
         let segments = prefix.split('/').filter(|segment| !segment.is_empty());
         Self { prefix: segments.fold("/".to_owned(), |prefix, segment| prefix + segment + "/") }
     }
 
     /// Returns every key space that contains `key`, the shortest prefix first.
-    #[must_use]
     pub fn candidates(key: &[u8]) -> Vec<Self> {
         let key = String::from_utf8_lossy(&key[..key.len().min(MAX_NAME_LENGTH)]);
         key.match_indices('/').map(|(index, _)| Self::new(&key[..index])).collect()
@@ -62,37 +60,31 @@ impl KeySpace {
     }
 
     /// Returns the key for a path such as `secrets/shop/password`.
-    #[must_use]
     pub fn key(&self, path: &str) -> String {
         format!("{}{path}", self.prefix)
     }
 
     /// Returns the path of `key`, or `None` if it has another prefix.
-    #[must_use]
     pub fn path<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         key.strip_prefix(self.prefix.as_bytes())
     }
 
     /// Returns the first key after the key space.
-    #[must_use]
     pub fn end(&self) -> Vec<u8> {
         end_of_directory(self.prefix.as_bytes())
     }
 
     /// Returns the key of the namespace `default`, which shows that a cluster uses this key space.
-    #[must_use]
     pub fn default_namespace(&self) -> String {
         self.key(DEFAULT_NAMESPACE)
     }
 
     /// Returns the key of the `ServiceCIDR` that holds the API servers' Service subnets.
-    #[must_use]
     pub fn default_service_cidr(&self) -> String {
         self.key("servicecidrs/kubernetes")
     }
 
     /// Returns the resource of `key`, or `None` if it is not the key of an object.
-    #[must_use]
     pub fn resource(&self, key: &[u8]) -> Option<Resource> {
         let path = self.path(key)?;
         let renamed = RENAMED.iter().find(|(_, directory)| path.starts_with(directory.as_bytes()));
@@ -110,7 +102,6 @@ impl KeySpace {
 
     /// Returns the key prefixes under which an entry of `apiServer.encryption.resources` may be stored.
     /// Each ends with a slash.
-    #[must_use]
     pub fn directories(&self, listed: &str) -> Vec<String> {
         let built_in = built_in_name(listed).map(|plural| {
             let renamed = RENAMED.iter().find(|(name, _)| *name == plural);
@@ -122,7 +113,6 @@ impl KeySpace {
 
     /// Returns whether a change renews a Lease, or writes or deletes an Event. `version` counts the writes
     /// since the key was created.
-    #[must_use]
     pub fn is_transient(&self, key: &[u8], version: i64) -> bool {
         let is_lease = |path: &[u8]| HEARTBEATS.iter().any(|it| path.starts_with(it.as_bytes()));
         self.path(key).is_some_and(|path| path.starts_with(b"events/") || (version > 1 && is_lease(path)))
@@ -143,7 +133,6 @@ impl fmt::Display for KeySpace {
 
 /// Returns whether the API servers encrypt `resource`, which is a [`Resource::name`]. `listed` is
 /// `apiServer.encryption.resources`.
-#[must_use]
 pub fn is_encrypted_resource(resource: &str, listed: &[String]) -> bool {
     resource == SECRETS || listed.iter().any(|it| it == resource || built_in_name(it) == Some(resource))
 }

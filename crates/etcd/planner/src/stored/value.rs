@@ -40,7 +40,6 @@ struct Envelope {
 
 impl<'a> StoredValue<'a> {
     /// Classifies a value without decoding it.
-    #[must_use]
     pub fn parse(value: &'a [u8]) -> Self {
         if let Some(envelope) = value.strip_prefix(PROTOBUF) {
             Self::Protobuf(envelope)
@@ -56,7 +55,6 @@ impl<'a> StoredValue<'a> {
     }
 
     /// Decodes the fields that `T` declares. Returns `None` unless the value is valid protobuf or JSON.
-    #[must_use]
     pub fn decode<T: Message + Default + DeserializeOwned>(&self) -> Option<T> {
         match self {
             Self::Protobuf(envelope) => T::decode(Envelope::decode(*envelope).ok()?.raw.as_slice()).ok(),
@@ -66,14 +64,12 @@ impl<'a> StoredValue<'a> {
     }
 
     /// Returns whether only a KMS plugin can decrypt the value.
-    #[must_use]
     pub fn needs_kms(&self) -> bool {
         matches!(self, Self::Encrypted { key, .. } if key.is_kms())
     }
 
     /// Returns whether this object of an encrypted resource has less protection than a new write: it is
     /// plain text, or it has a local key although a KMS plugin encrypts.
-    #[must_use]
     pub fn needs_rotation(&self, kms_encrypts: bool) -> bool {
         match self {
             Self::Protobuf(_) | Self::Json(_) | Self::Cbor => true,
@@ -96,7 +92,6 @@ struct ServiceCidrSpec {
 }
 
 /// Returns the first subnet of a `ServiceCIDR` object as etcd stores it.
-#[must_use]
 pub fn stored_service_subnet(stored: &[u8]) -> Option<IpNet> {
     StoredValue::parse(stored).decode::<ServiceCidr>()?.spec.cidrs.first()?.parse().ok()
 }

@@ -27,7 +27,6 @@ pub(crate) struct HostedObjects {
 impl HostedObjects {
     /// Returns the desired objects in order. The endpoints come first, because an admission webhook
     /// for the other objects may need them. Roles come before their bindings.
-    #[must_use]
     pub(crate) fn desired(&self) -> Vec<Desired> {
         let mut list = endpoints::objects::desired(&self.api_server_addresses, self.api_server_port);
         list.extend(self.admin_kubeconfig.map(components::administrators));

@@ -36,7 +36,6 @@ pub(crate) struct NoAddress {
 
 impl Advertised {
     /// Returns a fixed address, or none.
-    #[must_use]
     pub(crate) fn new(given: Option<HostPort>) -> Self {
         Self { given, ..Self::default() }
     }

@@ -139,7 +139,6 @@ pub(crate) fn missing_record(found: &Result<Found, AddressError>) -> String {
 
 impl EndpointService {
     /// Returns the Service `name`, without contacting the cluster.
-    #[must_use]
     pub(crate) fn new(api: ManagementApi, name: &str) -> Self {
         let seen = Seen { reached: None, status: "not read yet".to_owned() };
         Self {

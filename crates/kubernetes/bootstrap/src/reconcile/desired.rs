@@ -65,7 +65,6 @@ pub(crate) struct Desired {
 
 impl Resource {
     /// Its group and version.
-    #[must_use]
     pub(crate) const fn api_version(self) -> &'static str {
         match self {
             Self::ClusterRole | Self::ClusterRoleBinding | Self::Role | Self::RoleBinding => {
@@ -80,7 +79,6 @@ impl Resource {
     }
 
     /// Its kind.
-    #[must_use]
     pub(crate) const fn kind(self) -> &'static str {
         match self {
             Self::ClusterRole => "ClusterRole",
@@ -101,7 +99,6 @@ impl Resource {
     }
 
     /// Its name in URLs.
-    #[must_use]
     pub(crate) const fn plural(self) -> &'static str {
         match self {
             Self::ClusterRole => "clusterroles",
@@ -134,7 +131,6 @@ impl Desired {
     }
 
     /// Kind, namespace if it has one, and name: "Endpoints default/kubernetes".
-    #[must_use]
     pub(crate) fn describe(&self) -> String {
         match self.namespace {
             Some(namespace) => format!("{} {namespace}/{}", self.resource.kind(), self.name),

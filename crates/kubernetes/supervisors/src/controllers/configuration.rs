@@ -85,7 +85,6 @@ impl ControllerConfiguration {
     }
 
     /// Returns the listen address and port.
-    #[must_use]
     pub(crate) fn listen_address(&self) -> SocketAddr {
         SocketAddr::new(self.bind_address, self.secure_port)
     }

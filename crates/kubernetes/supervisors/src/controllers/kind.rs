@@ -34,7 +34,6 @@ const CONTROLLER_MANAGER_KEYS: &[RequiredKeys] = &[
 
 impl Kind {
     /// Returns the corresponding [`Component`].
-    #[must_use]
     pub const fn component(self) -> Component {
         match self {
             Self::ControllerManager => Component::KubeControllerManager,
@@ -44,7 +43,6 @@ impl Kind {
     }
 
     /// Returns the certificates and keys that the component needs.
-    #[must_use]
     pub const fn credentials(self) -> Credentials {
         match self {
             Self::ControllerManager => Credentials {
@@ -76,7 +74,6 @@ impl Kind {
 
     /// Returns the supervision defaults. Death by SIGTERM counts as clean: the controller managers
     /// do not handle it, and the scheduler does not in its first milliseconds.
-    #[must_use]
     pub fn policy(self) -> Configuration {
         Configuration::new(CleanExits::EXIT_ZERO_OR_SIGTERM)
     }

@@ -83,7 +83,6 @@ impl<I: Authenticator> Authenticator for std::rc::Rc<I> {
 
 impl Caller {
     /// The parts of the caller's identity that go into a certificate.
-    #[must_use]
     pub(crate) fn requester(&self) -> Requester<'_> {
         Requester { instance: &self.instance, names: &self.names }
     }

@@ -91,7 +91,6 @@ pub struct EmbeddedCallers {
 
 impl EmbeddedCallers {
     /// Uses the registry in `directory`. Performs no I/O.
-    #[must_use]
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self { directory: directory.into() }
     }

@@ -77,7 +77,6 @@ pub(crate) struct ServiceAccountCallers {
 
 impl ServiceAccountCallers {
     /// Authenticates the Pods of the release `objects` in the namespace of `api`. Performs no I/O.
-    #[must_use]
     pub(crate) fn new(api: ManagementApi, objects: ReleaseObjects, verification: TokenVerification) -> Self {
         let audience = objects.audience(api.namespace());
         let keys = PublishedKeys::new(api.clone());
@@ -212,7 +211,6 @@ pub enum Unavailable {
 
 impl Unavailable {
     /// A one-line summary that includes the API's own message, if there is one.
-    #[must_use]
     pub fn summary(&self) -> String {
         match self {
             // After a timeout there is no API message to append.

@@ -34,7 +34,6 @@ pub struct Outbox {
 
 impl Outbox {
     /// Wraps the channel.
-    #[must_use]
     pub fn new(changes: mpsc::Sender<Change>) -> Self {
         Self { changes, waiting: Vec::new() }
     }

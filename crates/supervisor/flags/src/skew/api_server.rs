@@ -8,7 +8,6 @@ const MAX_MINOR_SKEW: u32 = 1;
 
 /// Checks that a kube-apiserver binary has the minor version of the value `kubernetesVersion`. An image
 /// digest could otherwise start an upgrade that no check has seen, and that cannot be undone.
-#[must_use]
 pub fn declared_version(binary: KubernetesVersion, declared: Option<Release>) -> SkewCheck {
     match declared {
         Some(declared) if declared.minor() != binary.minor() => SkewCheck::Rejected(format!(
@@ -23,7 +22,6 @@ pub fn declared_version(binary: KubernetesVersion, declared: Option<Release>) ->
 ///
 /// `record` is the last version that all API servers have run together. Without a record, the
 /// version of the `serving` API servers takes its place if they agree.
-#[must_use]
 pub fn api_server(binary: KubernetesVersion, record: Option<Release>, serving: &[Serving]) -> SkewCheck {
     let own = binary.effective();
     if let Some(ran) = record.or_else(|| common(serving)) {
@@ -62,7 +60,6 @@ pub fn api_server(binary: KubernetesVersion, record: Option<Release>, serving: &
 
 /// Returns the version to write to the version record, if any. `serving` must list all serving API
 /// servers, and they must all run the effective minor version of `own`.
-#[must_use]
 pub fn version_to_record(
     record: Option<Release>,
     own: KubernetesVersion,

@@ -9,7 +9,6 @@ use crate::skew::{Serving, SkewCheck};
 const MAX_MINOR_SKEW: u32 = 1;
 
 /// Checks whether a component of version `own` may start with these API servers.
-#[must_use]
 pub fn controller(own: Release, serving: &[Serving]) -> SkewCheck {
     // Break ties by name, so that the message is stable and is reported once.
     let by_age = |one: &&Serving, other: &&Serving| (one.1, &one.0).cmp(&(other.1, &other.0));

@@ -5,7 +5,6 @@ use crate::skew::SkewCheck;
 
 /// Checks whether a member of version `own` may start. `cluster` is the cluster version that the
 /// members agreed on, or `None` if there is no cluster yet.
-#[must_use]
 pub fn etcd_member(own: Release, cluster: Option<Release>) -> SkewCheck {
     let Some(cluster) = cluster else { return SkewCheck::Allowed };
     if own.minor() < cluster.minor() {

@@ -52,7 +52,6 @@ pub struct ContainerArguments {
 
 impl ContainerArguments {
     /// Returns `None` for any other container, including one that gets its values in another way.
-    #[must_use]
     pub fn parse(arguments: &[String]) -> Option<Self> {
         let mut words = arguments.iter();
         let mut values = Document::default();

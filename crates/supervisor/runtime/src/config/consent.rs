@@ -53,7 +53,6 @@ impl Loss {
     ];
 
     /// Returns the entry of `acceptedChanges` that allows the loss `id`.
-    #[must_use]
     pub fn entry(self, id: &str) -> String {
         let kind = match self {
             Self::Access => "remove-access",
@@ -76,7 +75,6 @@ pub struct AcceptedChanges(pub Vec<String>);
 
 impl AcceptedChanges {
     /// Returns whether the operator has agreed to the loss `id`.
-    #[must_use]
     pub fn allows(&self, loss: Loss, id: &str) -> bool {
         self.0.contains(&loss.entry(id))
     }

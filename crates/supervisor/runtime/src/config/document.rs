@@ -44,7 +44,6 @@ impl Document {
     }
 
     /// Returns the value of a key such as `etcd.replicas`.
-    #[must_use]
     pub fn get(&self, key: &str) -> Option<&Value> {
         let mut names = key.split('.');
         let section = self.0.get(names.next()?)?;
@@ -83,7 +82,6 @@ impl Document {
     }
 
     /// Returns the sections that are `null`, which resets all of their keys.
-    #[must_use]
     pub fn reset_sections(&self, defaults: &Self) -> Vec<String> {
         reset_sections(&self.0, &defaults.0, "")
     }
@@ -96,7 +94,6 @@ impl Document {
     }
 
     /// Returns a key that does not have `scope`.
-    #[must_use]
     pub(crate) fn key_outside(&self, scope: Scope) -> Option<String> {
         key_outside(&self.0, "", scope)
     }

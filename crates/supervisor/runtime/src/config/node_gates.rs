@@ -19,7 +19,6 @@ pub struct NodeGates {
 
 impl Config {
     /// Returns an entry for each program on the nodes that has gates and follows the API servers' version.
-    #[must_use]
     pub fn node_gates(&self) -> Vec<NodeGates> {
         let mut all = vec![NodeGates {
             key: "nodes.kubeletConfiguration.featureGates",

@@ -138,7 +138,6 @@ impl TryFrom<ManifestKeys> for ManifestSource {
 
 impl Image {
     /// Returns the reference, with defaults for empty fields. A digest takes precedence over a tag.
-    #[must_use]
     pub fn reference(&self, default_repository: &str, default_tag: &str) -> String {
         let repository = self.repository.as_deref().unwrap_or(default_repository);
         match &self.digest {

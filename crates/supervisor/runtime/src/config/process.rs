@@ -152,12 +152,10 @@ pub enum Location {
 }
 
 impl Location {
-    #[must_use]
     pub fn path(&self) -> Option<PathBuf> {
         if let Self::Path(path) = self { Some(path.clone()) } else { None }
     }
 
-    #[must_use]
     pub fn object(&self) -> Option<String> {
         if let Self::Object(name) = self { Some(name.clone()) } else { None }
     }
@@ -165,13 +163,11 @@ impl Location {
 
 impl Peer {
     /// Returns `service` with a port.
-    #[must_use]
     pub fn service_at(&self, port: u16) -> Option<HostPort> {
         self.service.clone().map(|Text(host)| HostPort { host, port })
     }
 
     /// Returns names that together resolve to the health endpoints of all replicas.
-    #[must_use]
     pub fn supervisors(&self) -> Vec<HostPort> {
         self.replicas
             .iter()
@@ -181,14 +177,12 @@ impl Peer {
     }
 
     /// Returns the client URLs of the listed replicas, or else `url`.
-    #[must_use]
     pub fn urls(&self) -> Vec<String> {
         let listed: Vec<_> = self.replicas.iter().filter_map(|it| it.url.clone()).collect();
         if listed.is_empty() { self.url.iter().cloned().collect() } else { listed }
     }
 
     /// Returns whether the component is known to have only one replica.
-    #[must_use]
     pub fn is_single(&self) -> bool {
         self.single || self.replicas.len() == 1
     }
@@ -196,7 +190,6 @@ impl Peer {
 
 impl Replica {
     /// Returns the base URL of the health endpoints.
-    #[must_use]
     pub fn health_url(&self) -> Option<String> {
         self.health.as_ref().map(|address| format!("http://{address}"))
     }

@@ -56,7 +56,6 @@ pub struct Period(pub Duration);
 
 impl Period {
     /// Parses the value of an upstream flag, which may have fractions of a second.
-    #[must_use]
     pub fn of_flag(text: &str) -> Option<Self> {
         humantime::parse_duration(text).ok().filter(|it| u32::try_from(it.as_secs()).is_ok()).map(Self)
     }
@@ -159,7 +158,6 @@ pub struct HostPort {
 
 impl HostPort {
     /// Parses `https://HOST:PORT`. Returns `None` for any other form.
-    #[must_use]
     pub(crate) fn from_https_url(url: &str) -> Option<Self> {
         url.strip_prefix("https://")?.parse().ok()
     }

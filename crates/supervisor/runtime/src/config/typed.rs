@@ -94,13 +94,11 @@ impl Config {
     }
 
     /// Returns `emulatedVersion`.
-    #[must_use]
     pub fn emulated_version(&self) -> Option<KubernetesVersion> {
         self.emulated_version.as_ref().map(|it| it.0)
     }
 
     /// Returns the addresses of a component, which are empty if it is not in `peers`.
-    #[must_use]
     pub fn peer(&self, component: Component) -> Peer {
         self.peers.get(&component).cloned().unwrap_or_default()
     }
@@ -111,32 +109,27 @@ impl Config {
     }
 
     /// Returns whether this process has a certificate authority. If not, its credentials are files.
-    #[must_use]
     pub fn has_authority(&self) -> bool {
         self.peer(Component::CertificateAuthority).url.is_some()
     }
 
     /// Returns whether the API servers sleep while they have no clients.
-    #[must_use]
     pub fn hibernates(&self) -> bool {
         self.hibernation.after.is_some() || self.peer(Component::KubeApiserver).hibernates
     }
 
     /// Returns whether the API servers' client certificate for etcd comes from files.
-    #[must_use]
     pub fn has_etcd_client_files(&self) -> bool {
         self.credentials.files.contains_key(pki_certificates::Profile::ApiserverEtcdClient.name())
     }
 
     /// Returns whether the process adopts an existing kube-apiserver, whose `arguments` are complete.
-    #[must_use]
     pub fn adopts(&self, component: Component, arguments: &[String]) -> bool {
         let names_etcd = supervisor_flags::flag_value(arguments, "etcd-servers").is_some();
         component == Component::KubeApiserver && names_etcd && !self.has_authority()
     }
 
     /// Returns each `HOST:PORT` that the values offer to nodes for reaching the API servers.
-    #[must_use]
     pub fn api_addresses(&self) -> BTreeSet<String> {
         let port = self.api_server.service.port;
         let with_port = |address: &String| {
@@ -148,19 +141,16 @@ impl Config {
     }
 
     /// Returns the address of this instance's health endpoints.
-    #[must_use]
     pub fn health_address(&self) -> SocketAddr {
         SocketAddr::new(self.listen_address, self.instance.ports.health)
     }
 
     /// Returns the address of this instance's HTTPS port.
-    #[must_use]
     pub fn secure_address(&self, standard_port: u16) -> SocketAddr {
         SocketAddr::new(self.listen_address, self.instance.ports.secure.unwrap_or(standard_port))
     }
 
     /// Returns the key of a supervised component's section, its `extraArgs` and its `supervision`.
-    #[must_use]
     pub fn section(&self, component: Component) -> Option<(&'static str, &[String], &Supervision)> {
         let Self { etcd, api_server, controller_manager: manager, scheduler, konnectivity, .. } = self;
         let cloud = &self.cloud_controller_manager;
@@ -180,13 +170,11 @@ impl Config {
     }
 
     /// Returns a component's `supervision`.
-    #[must_use]
     pub fn supervision(&self, component: Component) -> Supervision {
         self.section(component).map(|(_, _, supervision)| supervision.clone()).unwrap_or_default()
     }
 
     /// Returns `featureGates` and `extraArgs` as arguments of a component's upstream binary.
-    #[must_use]
     pub fn child_arguments(&self, component: Component) -> Vec<String> {
         let gates: Vec<_> = self.feature_gates.iter().map(|(name, on)| format!("{name}={on}")).collect();
         let readers = [Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler];
@@ -196,14 +184,12 @@ impl Config {
     }
 
     /// Returns the minimum time for which a retired encryption key still decrypts.
-    #[must_use]
     pub fn encryption_key_retention(&self) -> Duration {
         let default = if self.etcd.external.is_enabled() { EXTERNAL_KEY_RETENTION } else { Duration::ZERO };
         self.certificate_authority.rotation.encryption_key_retention.map_or(default, |it| it.0)
     }
 
     /// Returns the time that a new ServiceAccount key is published before it signs tokens.
-    #[must_use]
     pub fn service_account_key_notice(&self) -> Duration {
         let is_internal =
             self.api_server.service_account_issuers.first().is_some_and(|it| it == INTERNAL_ISSUER);

@@ -258,18 +258,15 @@ pub enum KmsMode {
 }
 
 impl ExternalEtcd {
-    #[must_use]
     pub fn is_enabled(&self) -> bool {
         !self.endpoints.is_empty()
     }
 
-    #[must_use]
     pub fn prefix(&self) -> &str {
         self.prefix.as_deref().unwrap_or(base_names::DEFAULT_ETCD_PREFIX)
     }
 
     /// Returns whether the prefix suggests other users of the etcd. Then the API servers do not compact it.
-    #[must_use]
     pub fn is_shared(&self) -> bool {
         self.prefix() != base_names::DEFAULT_ETCD_PREFIX
     }
@@ -277,7 +274,6 @@ impl ExternalEtcd {
 
 impl Encryption {
     /// Returns the KMS plugin, unless it is disabled.
-    #[must_use]
     pub fn plugin(&self) -> Option<&Kms> {
         (self.kms.mode != KmsMode::Disabled).then_some(&self.kms)
     }
@@ -293,7 +289,6 @@ impl Restore {
 
     /// Identifies the restore, if there is one. The key Secrets record this text, so that a changed
     /// value is rejected instead of ignored. The query of the URL only says how to reach the store.
-    #[must_use]
     pub fn request(&self) -> Option<String> {
         let mut words = vec![self.url.as_ref()?.split('?').next()?.to_owned()];
         words.extend(self.cluster.iter().map(|cluster| format!("({cluster})")));

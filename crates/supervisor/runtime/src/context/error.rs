@@ -46,7 +46,6 @@ pub enum RuntimeError {
 
 impl RuntimeError {
     /// Returns the error for a failure to bind the loopback port of the child's proxy.
-    #[must_use]
     pub fn proxy_port(source: std::io::Error) -> Self {
         Self::Setting {
             what: "cannot bind a loopback port for the child's proxy".to_owned(),

@@ -31,7 +31,6 @@ impl Management {
 }
 
 /// Returns the settings for a client of the management cluster.
-#[must_use]
 pub fn management_access(Config { management, .. }: &Config) -> ManagementAccess {
     ManagementAccess { url: management.url.clone(), credentials: management.credentials_directory.clone() }
 }

@@ -46,7 +46,6 @@ impl PodEvents {
     }
 
     /// Returns an instance that writes nothing, as outside a Pod.
-    #[must_use]
     pub fn disabled(component: Component) -> Self {
         Self::new(None, component)
     }

@@ -63,7 +63,6 @@ impl fmt::Display for ReplicaService {
 
 impl ReplicaService {
     /// Returns the port.
-    #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }

@@ -56,7 +56,6 @@ pub struct Configuration {
 
 impl Configuration {
     /// Uses the default timings and inherited output, and writes no termination message.
-    #[must_use]
     pub fn new(clean_exits: CleanExits) -> Self {
         Self {
             clean_exits,

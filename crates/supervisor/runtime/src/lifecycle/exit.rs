@@ -31,7 +31,6 @@ impl CleanExits {
     pub const EXIT_ZERO_OR_SIGTERM: Self = Self { codes: &[0], signals: &[15] };
 
     /// Returns whether `exit` is clean.
-    #[must_use]
     pub fn contain(&self, exit: ChildExit) -> bool {
         match exit {
             ChildExit::Exited(code) => self.codes.contains(&code),

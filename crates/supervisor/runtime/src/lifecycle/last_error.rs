@@ -52,7 +52,6 @@ impl LastError {
     }
 
     /// Returns the error without log prefixes, on one line.
-    #[must_use]
     pub fn message(&self) -> Option<String> {
         let (_, line) = self.best.as_ref()?;
         let mut text = from_json(line).unwrap_or_else(|| from_text(line));

@@ -74,7 +74,6 @@ fn go_memory_limit() -> Option<u64> {
 
 /// Returns the memory limit of the supervisor's cgroup in bytes. The child shares that limit. Returns
 /// `None` if there is no limit, or if it cannot be read.
-#[must_use]
 pub fn container_memory_limit() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
     limit_files(&groups)

@@ -77,7 +77,6 @@ impl ServingApiServers {
 
 impl ApiServer {
     /// Returns the API servers of the URL `api_server` as seen through a proxy at `address`.
-    #[must_use]
     pub fn through(address: SocketAddr, api_server: &str) -> Self {
         let url = reqwest::Url::parse(api_server).ok();
         match url.as_ref().and_then(reqwest::Url::domain) {
@@ -109,7 +108,6 @@ impl ApiServer {
     }
 
     /// Returns the URL to dial. Unlike [`Self::url`], it contains the address.
-    #[must_use]
     pub fn dial_url(&self) -> String {
         match self {
             Self::At(_) => self.url(),
@@ -118,7 +116,6 @@ impl ApiServer {
     }
 
     /// Returns the TLS server name if it differs from the dialed host.
-    #[must_use]
     pub fn server_name(&self) -> Option<&str> {
         match self {
             Self::At(_) => None,
@@ -137,7 +134,6 @@ impl ApiServer {
     }
 
     /// Returns the URL with the name that the certificate is verified for.
-    #[must_use]
     pub fn url(&self) -> String {
         match self {
             Self::At(url) => url.trim_end_matches('/').to_owned(),
@@ -146,7 +142,6 @@ impl ApiServer {
     }
 
     /// Returns the URL or address, for messages.
-    #[must_use]
     pub fn describe(&self) -> String {
         match self {
             Self::At(url) => url.clone(),
@@ -156,7 +151,6 @@ impl ApiServer {
 }
 
 /// Returns the host of a URL, without the brackets of an IPv6 address.
-#[must_use]
 pub fn url_host(url: &str) -> Option<String> {
     Some(reqwest::Url::parse(url).ok()?.host_str()?.trim_matches(['[', ']']).to_owned())
 }

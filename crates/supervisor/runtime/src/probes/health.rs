@@ -49,26 +49,22 @@ enum Caller {
 impl HealthProbe {
     /// Returns an anonymous probe of `url` that verifies the server with the trust bundle
     /// `authority`.
-    #[must_use]
     pub fn new(url: String, authority: PathBuf) -> Self {
         Self::of(url, Caller::Anonymous { authority })
     }
 
     /// Returns a probe of the local API server that sends [`privileged`] requests.
-    #[must_use]
     pub fn privileged(url: String, front_proxy: TlsFiles) -> Self {
         Self::of(url, Caller::Privileged(front_proxy))
     }
 
     /// Returns a probe of a local API server whose CA, names and authentication are unknown. After
     /// each 401, it tries the next of `identities`, or none.
-    #[must_use]
     pub fn adopted(url: String, identities: Vec<TlsFiles>) -> Self {
         Self::of(url, Caller::Adopted { identities, next: Cell::new(0) })
     }
 
     /// Returns a probe of `server`'s /readyz with a client certificate and a request `timeout`.
-    #[must_use]
     pub fn as_client(server: ApiServer, files: TlsFiles, timeout: Duration) -> Self {
         Self::of(format!("{}/readyz", server.url()), Caller::Client { files, server, timeout })
     }
@@ -182,7 +178,6 @@ async fn send(request: RequestBuilder) -> HealthResponse {
 }
 
 /// Returns the root cause of a failed request. reqwest's own message shows only the URL.
-#[must_use]
 pub fn describe_request_error(error: &reqwest::Error) -> String {
     if error.is_timeout() {
         return "request timed out".to_owned();

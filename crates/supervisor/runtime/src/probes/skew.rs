@@ -10,7 +10,6 @@ const CHECK: &str = "version";
 
 /// Returns whether the child may start. A rejection is also reported as a problem and as an Event.
 /// Must be called in a `LocalSet`.
-#[must_use]
 pub fn report_skew(skew: SkewCheck, registry: &StatusRegistry, events: &PodEvents) -> CheckResult<()> {
     match skew {
         SkewCheck::Allowed => {

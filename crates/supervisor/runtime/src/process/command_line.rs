@@ -75,7 +75,6 @@ struct SupervisorArguments {
 }
 
 /// Runs a supervisor. Call this from `main`. `about` is the first line of `--help`.
-#[must_use]
 pub fn supervisor_main<A: SupervisedComponent, C: ExtraCommand>(
     component: Component,
     about: &'static str,
@@ -107,7 +106,6 @@ pub fn supervisor_main<A: SupervisedComponent, C: ExtraCommand>(
 }
 
 /// Runs a service. Call this from `main`. `about` is the first line of `--help`.
-#[must_use]
 pub fn service_main<A: Service, C: ExtraCommand>(component: Component, about: &'static str) -> ExitCode {
     let check = |values: ValueArguments, _will_run| {
         let config = load_config(component, &values, &[])?;

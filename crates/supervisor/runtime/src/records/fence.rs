@@ -65,13 +65,11 @@ pub struct StoredState {
 
 impl Fence {
     /// Reads a stored value. An unknown value counts as a move, so it fences until `pilothouse unfence`.
-    #[must_use]
     pub fn parse(value: &str) -> Self {
         serde_json::from_str(value).unwrap_or(Self::Move { values: None })
     }
 
     /// Returns the value to store.
-    #[must_use]
     pub fn to_json(&self) -> String {
         serde_json::json!(self).to_string()
     }
@@ -84,7 +82,6 @@ impl Fence {
 }
 
 /// Returns the file that fences a control plane on one machine.
-#[must_use]
 pub fn fence_file(record: &Path) -> PathBuf {
     record.with_added_extension("fence")
 }

@@ -115,26 +115,22 @@ enum Backend {
 
 impl<R: Record> Store<R> {
     /// Returns a store in a file that all replicas share.
-    #[must_use]
     pub fn file(path: impl Into<PathBuf>) -> Self {
         Self { backend: Backend::File(path.into()), record: PhantomData }
     }
 
     /// Returns a store in a ConfigMap of the management cluster.
-    #[must_use]
     pub fn config_map(api: ManagementApi, name: &str) -> Self {
         let creator = format!("{}-{:032x}", R::COMPONENT.supervisor(), rand::random::<u128>());
         Self { backend: Backend::ConfigMap { api, name: name.to_owned(), creator }, record: PhantomData }
     }
 
     /// Returns whether a read is a request to the management cluster.
-    #[must_use]
     pub fn is_remote(&self) -> bool {
         matches!(self.backend, Backend::ConfigMap { .. })
     }
 
     /// Returns the path or the ConfigMap, for messages.
-    #[must_use]
     pub fn origin(&self) -> String {
         match &self.backend {
             Backend::File(path) => path.display().to_string(),

@@ -20,7 +20,6 @@ pub struct Change {
 
 impl Step {
     /// Returns the object's sequence number after this step, or `None` if it is deleted.
-    #[must_use]
     pub fn state(self) -> Option<u32> {
         match self {
             Self::Put(sequence) => Some(sequence),

@@ -9,7 +9,6 @@ use super::LeaseView;
 ///
 /// `jumps` are in seconds, and `began` is the Unix time of the run's start. The result is correct
 /// unless an event was delayed by more than half of a jump.
-#[must_use]
 pub fn without_jumps(views: &[LeaseView], began: Duration, jumps: &[i32]) -> Vec<LeaseView> {
     // Every renewal repeats the acquire time, so each timestamp is corrected once and cached.
     let mut known: BTreeMap<Duration, Duration> = BTreeMap::new();

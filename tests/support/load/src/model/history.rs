@@ -169,7 +169,6 @@ impl History {
     }
 
     /// Returns the results.
-    #[must_use]
     pub fn into_summaries(self) -> (WriteSummary, ReadSummary) {
         (self.writes, self.reads)
     }

@@ -58,7 +58,6 @@ pub struct LeaseSummary {
 
 impl LeaseSummary {
     /// Returns the number of leader changes.
-    #[must_use]
     pub fn changes(&self) -> usize {
         self.tenures.iter().filter(|tenure| !tenure.holder.is_empty()).count().saturating_sub(1)
     }
@@ -78,7 +77,6 @@ impl LeaseSummary {
 ///
 /// The history cannot show a live holder whose lease is released and then taken before its next
 /// renewal. That holder exits without writing anything.
-#[must_use]
 pub fn examine_lease(
     name: &str,
     views: &[LeaseView],

@@ -28,7 +28,6 @@ pub use writes::{Attempt, WriteResult};
 pub type Moment = Duration;
 
 /// Converts to seconds with millisecond precision, the format used in reports.
-#[must_use]
 pub fn rounded(duration: Duration) -> f64 {
     duration.as_millis() as f64 / 1000.0
 }

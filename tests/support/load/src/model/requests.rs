@@ -28,7 +28,6 @@ impl Operation {
     pub const ALL: [Self; 5] = [Self::Read, Self::List, Self::Write, Self::Delete, Self::Watch];
 
     /// Returns the name used in reports.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -40,13 +39,11 @@ impl Operation {
     }
 
     /// Returns whether this is a write or a delete, which needs the etcd leader.
-    #[must_use]
     pub fn is_write(self) -> bool {
         matches!(self, Self::Write | Self::Delete)
     }
 
     /// Returns whether this is a read or a list.
-    #[must_use]
     pub fn is_read(self) -> bool {
         matches!(self, Self::Read | Self::List)
     }
@@ -93,20 +90,17 @@ pub struct OperationSummary {
 
 impl OperationSummary {
     /// Returns the total number of failures.
-    #[must_use]
     pub fn failures(&self) -> u64 {
         self.failed.values().sum()
     }
 
     /// Returns the total number of retryable responses.
-    #[must_use]
     pub fn retries(&self) -> u64 {
         self.retryable.values().sum()
     }
 }
 
 /// Counts all requests of one operation.
-#[must_use]
 pub fn summarize(requests: &[Request], operation: Operation) -> OperationSummary {
     let mut summary = OperationSummary::default();
     let mut latencies = Vec::new();
@@ -143,7 +137,6 @@ pub struct Gap {
 ///
 /// The start of the run and `end` count as successes, so an outage that lasts until the end is a
 /// gap.
-#[must_use]
 pub fn gap(requests: &[Request], end: Moment, stalls: &Stalls, of: impl Fn(Operation) -> bool) -> Gap {
     let counts = |request: &&Request| request.outcome == Outcome::Succeeded && of(request.operation);
     let mut successes: Vec<Moment> =
@@ -167,7 +160,6 @@ pub fn gap(requests: &[Request], end: Moment, stalls: &Stalls, of: impl Fn(Opera
 /// Returns the longest time that one of the selected operations took to fail, in seconds.
 ///
 /// Stalls are not subtracted, because etcd's seven-second request timeout includes them too.
-#[must_use]
 pub fn slowest_failure(requests: &[Request], of: impl Fn(Operation) -> bool) -> f64 {
     let failed = |request: &&Request| matches!(request.outcome, Outcome::Failed(_)) && of(request.operation);
     let took = |request: &Request| rounded(request.ended.saturating_sub(request.begun));
@@ -191,7 +183,6 @@ pub struct Second {
 }
 
 /// Returns one entry for each second until `end`. The last entry may cover less than a second.
-#[must_use]
 pub fn seconds(requests: &[Request], watch_breaks: &[Moment], end: Moment) -> Vec<Second> {
     let mut seconds = vec![Second::default(); (end.as_secs_f64().ceil() as usize).max(1)];
     let last = seconds.len() - 1;

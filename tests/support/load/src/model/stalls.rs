@@ -54,13 +54,11 @@ impl Stalls {
     }
 
     /// Returns the length of an interval minus the stalls in it. At most 3 s are subtracted.
-    #[must_use]
     pub fn adjusted(&self, from: Moment, until: Moment) -> Duration {
         until.saturating_sub(from).saturating_sub(self.within(from, until).min(MAX_SUBTRACTED))
     }
 
     /// Returns why a run of this `length` is invalid, if the machine stalled for too much of it.
-    #[must_use]
     pub fn invalid_reason(&self, length: Duration) -> Option<String> {
         let stalled = self.within(Moment::ZERO, length);
         let allowed = (length * MAX_STALLED_PERCENT / 100).max(MAX_SUBTRACTED);
@@ -83,20 +81,17 @@ impl Stalls {
     ///   accepts until it learns of the new leader, and etcd times them out after seven seconds.
     ///
     /// In both cases the stall is at the start of the write, never later in those seven seconds.
-    #[must_use]
     pub fn explained_failures(&self, aborted: &[(Moment, Moment)]) -> u64 {
         let by_any = |begun, ended| self.0.iter().any(|it| it.can_fail(begun, ended));
         aborted.iter().filter(|(begun, ended)| by_any(*begun, *ended)).count() as u64
     }
 
     /// Returns the total stall time.
-    #[must_use]
     pub fn total(&self) -> Duration {
         self.0.iter().map(Stall::length).sum()
     }
 
     /// Returns the longest stall, if there was one.
-    #[must_use]
     pub fn longest(&self) -> Option<&Stall> {
         self.0.iter().max_by_key(|it| it.length())
     }
@@ -104,7 +99,6 @@ impl Stalls {
 
 impl Stall {
     /// Returns the duration of the stall.
-    #[must_use]
     pub fn length(&self) -> Duration {
         self.until.saturating_sub(self.from)
     }

@@ -100,7 +100,6 @@ pub struct WatchSummary {
 
 /// Compares the watches with the writes and with each other. Each must have reached revision
 /// `last`.
-#[must_use]
 pub fn examine_watches(logs: &[WatchLog], attempts: &[Attempt], last: u64, end: Moment) -> WatchSummary {
     let mut summary = WatchSummary { watches: logs.len() as u64, ..WatchSummary::default() };
     summary.most_breaks_in_one_second = most_in_one_second(logs.iter().flat_map(WatchLog::breaks)) as u64;

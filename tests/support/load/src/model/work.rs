@@ -48,19 +48,16 @@ impl Work {
     }
 
     /// Returns whether a probe object was processed.
-    #[must_use]
     pub fn is_done(&self, number: u64) -> bool {
         self.done.contains_key(&number)
     }
 
     /// Returns the number of processed probe objects.
-    #[must_use]
     pub fn done_count(&self) -> usize {
         self.done.len()
     }
 
     /// Summarizes the waits. An object that is unprocessed at `ended` has waited until then.
-    #[must_use]
     pub fn summary(&self, name: &str, ended: Moment, stalls: &Stalls) -> WorkSummary {
         let mut summary = WorkSummary { name: name.to_owned(), ..WorkSummary::default() };
         for (number, requested) in self.requested.iter().filter(|(_, requested)| **requested <= ended) {

@@ -92,13 +92,11 @@ pub struct Report {
 
 impl Report {
     /// Returns the number of failed reads and lists.
-    #[must_use]
     pub fn failed_reads(&self) -> u64 {
         self.sum(Operation::is_read, OperationSummary::failures)
     }
 
     /// Returns the number of failed writes and deletes.
-    #[must_use]
     pub fn failed_writes(&self) -> u64 {
         self.sum(Operation::is_write, OperationSummary::failures)
     }
@@ -106,31 +104,26 @@ impl Report {
     /// Returns the number of failed attempts to start a watch.
     ///
     /// A refused connection counts, because a terminating API server must leave its Service first.
-    #[must_use]
     pub fn failed_watches(&self) -> u64 {
         self.sum(|operation| operation == Operation::Watch, OperationSummary::failures)
     }
 
     /// Returns the number of failed requests of any kind.
-    #[must_use]
     pub fn failed(&self) -> u64 {
         self.sum(|_| true, OperationSummary::failures)
     }
 
     /// Returns the number of responses that asked the client to retry.
-    #[must_use]
     pub fn retryable(&self) -> u64 {
         self.sum(|_| true, OperationSummary::retries)
     }
 
     /// Returns the number of successful requests.
-    #[must_use]
     pub fn succeeded(&self) -> u64 {
         self.sum(|_| true, |it| it.succeeded)
     }
 
     /// Returns the requests per second that were sent, including retries and excluding watches.
-    #[must_use]
     pub fn achieved_rate(&self) -> f64 {
         let sent = |it: &OperationSummary| it.succeeded + it.failures() + it.retries();
         let requests = self.sum(|operation| operation.is_read() || operation.is_write(), sent);
@@ -138,51 +131,43 @@ impl Report {
     }
 
     /// Returns the number of broken watch streams.
-    #[must_use]
     pub fn watch_breaks(&self) -> u64 {
         self.watches.breaks.values().sum()
     }
 
     /// The longest time in which a controller's lease was not renewed, in seconds.
-    #[must_use]
     pub fn longest_controller_pause(&self) -> f64 {
         self.leases.iter().map(|lease| lease.longest_pause).fold(0.0, f64::max)
     }
 
     /// Returns the longest controller pause after subtracting stalls, in seconds.
-    #[must_use]
     pub fn longest_controller_pause_without_stalls(&self) -> f64 {
         self.leases.iter().map(|lease| lease.longest_pause_without_stalls).fold(0.0, f64::max)
     }
 
     /// Returns the longest time that a controller took to process a probe object, in seconds.
-    #[must_use]
     pub fn longest_wait_for_controllers(&self) -> f64 {
         self.work.iter().map(|work| work.longest_wait).fold(0.0, f64::max)
     }
 
     /// Returns the longest wait for a controller after subtracting stalls, in seconds.
-    #[must_use]
     pub fn longest_wait_for_controllers_without_stalls(&self) -> f64 {
         self.work.iter().map(|work| work.longest_wait_without_stalls).fold(0.0, f64::max)
     }
 
     /// Returns the [violations](Self::violations) and the [reason](Self::invalid_reason) why the
     /// run is invalid, if any. Tests assert that this is empty before they check any other result.
-    #[must_use]
     pub fn problems(&self) -> Vec<String> {
         self.violations().into_iter().chain(self.invalid_reason()).collect()
     }
 
     /// Returns why the run proves nothing, if the machine stalled for too much of it.
-    #[must_use]
     pub fn invalid_reason(&self) -> Option<String> {
         self.stalls.invalid_reason(Duration::try_from_secs_f64(self.seconds).unwrap_or_default())
     }
 
     /// Returns the consistency violations, which no fault may cause: lost writes, non-linearizable
     /// reads, missed or duplicate events, and concurrent leaders.
-    #[must_use]
     pub fn violations(&self) -> Vec<String> {
         let watches = &self.watches;
         let mut violations = Vec::new();
@@ -211,7 +196,6 @@ impl Report {
     }
 
     /// Failed writes that stalls can explain, at most one per client.
-    #[must_use]
     pub fn excused_writes(&self) -> u64 {
         self.failed_in_stalls.min((self.load.clients + self.load.fresh_clients) as u64)
     }
@@ -225,7 +209,6 @@ impl Report {
     }
 
     /// Renders the report as JSON.
-    #[must_use]
     pub fn json(&self) -> String {
         // Serialization cannot fail, because all map keys are strings.
         serde_json::to_string_pretty(self).unwrap_or_default()

@@ -11,7 +11,6 @@ const MAX_SHOWN: usize = 10;
 
 impl Report {
     /// Renders the report as text.
-    #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
         // Writing to a String cannot fail.

@@ -51,7 +51,6 @@ pub enum TokenError {
 impl TokenError {
     /// Whether the published keys could not verify the token. A valid token has this result if the
     /// management cluster signs with keys, an algorithm or an issuer that it does not publish.
-    #[must_use]
     pub(crate) const fn is_unverifiable(&self) -> bool {
         matches!(self, Self::Algorithm | Self::KeyUnknown | Self::Signature | Self::Issuer { .. })
     }

@@ -32,7 +32,6 @@ pub struct FileInput {
 
 impl FileInput {
     /// Returns an input that requires only the usages of its profile.
-    #[must_use]
     pub fn new(item: Changed, paths: Vec<PathBuf>) -> Self {
         let usages = if let Changed::Certificate(profile) = item { profile.row().usages } else { &[] };
         let is_ca = item == Changed::Keys(SharedKeySet::ClusterSigning);

@@ -25,7 +25,6 @@ const MAX_LISTED_CHECKS: usize = 6;
 impl HealthResponse {
     /// Parses a response. Failed checks are lines of the form `[-]name failed: ...`, with or
     /// without `?verbose`.
-    #[must_use]
     pub fn parse(status: u16, body: &str) -> Self {
         if (200..300).contains(&status) {
             return Self::Healthy;
@@ -40,7 +39,6 @@ impl HealthResponse {
 
     /// Returns whether RBAC or flow control rejected the request before any check ran. The hosted
     /// cluster's administrators control both, so this says nothing about the server's health.
-    #[must_use]
     pub fn is_denied(&self) -> bool {
         matches!(self, Self::Other(403 | 429))
     }

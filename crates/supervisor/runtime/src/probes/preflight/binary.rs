@@ -54,13 +54,11 @@ pub enum VersionOutput {
 
 impl UpstreamBinary {
     /// Returns the binary at `program`, without running it.
-    #[must_use]
     pub fn new(program: PathBuf) -> Self {
         Self { program, accepted: RefCell::new(None) }
     }
 
     /// Returns the binary's path.
-    #[must_use]
     pub fn program(&self) -> &Path {
         &self.program
     }

@@ -20,7 +20,6 @@ pub async fn wait_for_port(address: SocketAddr, progress: &dyn Progress) -> Resu
 /// Returns the address at which a component is reachable from its own host. That is loopback,
 /// unless the component binds one specific address, which its serving certificate must then
 /// include.
-#[must_use]
 pub fn local_address(bind_address: IpAddr, port: u16) -> SocketAddr {
     let address = match bind_address {
         IpAddr::V4(address) if address.is_unspecified() => Ipv4Addr::LOCALHOST.into(),

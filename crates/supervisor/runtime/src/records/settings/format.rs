@@ -144,7 +144,6 @@ pub struct NodeInventory {
 
 impl ApiServerSettings {
     /// Returns the settings of an API server. `arguments` are all extra arguments of kube-apiserver.
-    #[must_use]
     pub fn of(config: &Config, arguments: &[String]) -> Self {
         let issuers = &config.api_server.service_account_issuers;
         let audiences = flag_entries(arguments, "api-audiences").unwrap_or_default();
@@ -171,7 +170,6 @@ impl ApiServerSettings {
     }
 
     /// Returns whether this API server can decrypt all that `writer` can encrypt with a KMS plugin.
-    #[must_use]
     pub fn can_read_kms_objects_of(&self, writer: &Self) -> bool {
         let Some(written) = &writer.kms else { return true };
         self.kms
@@ -200,7 +198,6 @@ impl RecordedSettings {
 
     /// Returns the record with a backup, or `None` if it already has one. The ID is the time, so the
     /// consent to end an earlier backup does not match it.
-    #[must_use]
     pub fn with_backup(self, now: OffsetDateTime) -> Option<Self> {
         self.backup_id.is_none().then(|| Self { backup_id: Some(now.unix_timestamp().to_string()), ..self })
     }
@@ -235,7 +232,6 @@ impl RecordedSettings {
 
 /// Returns the name that a cloud controller manager gives the cluster, if it has one. `arguments`
 /// are its extra arguments.
-#[must_use]
 pub fn cloud_cluster_name(config: &Config, arguments: &[String]) -> Option<String> {
     flag_value(arguments, "cluster-name").or_else(|| config.cluster_name.clone())
 }

@@ -73,7 +73,6 @@ impl SettingsOwner {
     }
 
     /// Returns the hosts at which nodes reach the API servers. [`Self::maintain`] keeps them current.
-    #[must_use]
     pub fn node_hosts(&self) -> watch::Receiver<Vec<SubjectAltName>> {
         self.node_hosts.subscribe()
     }
@@ -90,7 +89,6 @@ impl SettingsOwner {
     }
 
     /// Returns the values to run with after [`Self::until_accepted`]. They delete nothing without consent.
-    #[must_use]
     pub fn enforced_config(&self) -> Config {
         self.last_read.borrow().enforce(&self.config, OffsetDateTime::now_utc())
     }

@@ -81,7 +81,6 @@ impl RecordedSettings {
     }
 
     /// Returns the protections that `config` reduces without consent, by key.
-    #[must_use]
     pub fn removed_protections<'a>(
         &self,
         config: &'a Config,
@@ -135,7 +134,6 @@ impl RecordedSettings {
     }
 
     /// Returns the time for which backups must be kept, even if `backup.retention` is shorter.
-    #[must_use]
     pub fn backup_retention(&self) -> Duration {
         self.duration(BACKUP_RETENTION)
     }

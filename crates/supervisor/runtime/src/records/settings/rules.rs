@@ -193,7 +193,6 @@ pub fn check_service_subnets(used: &[IpNet], given: &[IpNet]) -> Checked {
 }
 
 /// Returns whether one of the configured `names` covers the host of `address`.
-#[must_use]
 pub fn is_configured(address: &str, names: &[String]) -> bool {
     let Ok(HostPort { host, .. }) = address.parse() else { return false };
     let host = host.to_string();
@@ -293,7 +292,6 @@ fn check_kms(recorded: &ApiServerSettings, given: &ApiServerSettings, old_replic
 
 impl ApiServerSettings {
     /// Returns the rejection of values that cannot decrypt `objects` of the recorded KMS plugin.
-    #[must_use]
     pub fn kms_is_needed(&self, objects: &str) -> RejectedChange {
         let name = self.kms.as_ref().map_or("", |kms| &kms.name);
         RejectedChange {
