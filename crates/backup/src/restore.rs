@@ -64,6 +64,7 @@ impl Source {
 
 /// A backup cannot be restored.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RestoreError {
     /// The store is unavailable, or an object is missing or damaged.
     #[error(transparent)]
@@ -82,12 +83,7 @@ pub enum RestoreError {
     File(#[from] FileError),
     /// The file holds no identity.
     #[error("cannot use {}", path.display())]
-    Identity {
-        /// The identity file.
-        path: PathBuf,
-        /// The cause.
-        source: AgeError,
-    },
+    Identity { path: PathBuf, source: AgeError },
     /// The timeline lacks its keys.
     #[error("timeline {0} lacks an intact key bundle for this restore; select another one")]
     NoBundle(String),
@@ -128,7 +124,6 @@ pub enum RestoreError {
     Bundle {
         /// The path of the bundle in the store.
         object: String,
-        /// The cause.
         source: AgeError,
     },
 }

@@ -5,15 +5,14 @@ use std::path::{Path, PathBuf};
 
 /// A file could not be read, written or locked.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum FileError {
     /// A system call failed.
     #[error("cannot {action} {}", path.display())]
     Io {
         /// The failed operation as a verb phrase, such as "write".
         action: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// The operating system's error.
         #[source]
         source: io::Error,
     },
@@ -22,7 +21,6 @@ pub enum FileError {
     DiskFull {
         /// The failed operation as a verb phrase.
         action: &'static str,
-        /// The file or directory.
         path: PathBuf,
         /// ENOSPC or EDQUOT.
         #[source]
@@ -31,7 +29,6 @@ pub enum FileError {
     /// The group or other users have access to a secret.
     #[error("{} is accessible to other users (mode {mode:04o}); if no other user has read it, run: chmod {wanted:o} {}", path.display(), path.display())]
     Exposed {
-        /// The file or directory.
         path: PathBuf,
         /// The current permission bits.
         mode: u32,
@@ -41,7 +38,6 @@ pub enum FileError {
     /// The file exceeds the size limit of the read.
     #[error("{} is larger than {limit} bytes; check that it is the right file", path.display())]
     TooLarge {
-        /// The file.
         path: PathBuf,
         /// The limit, in bytes.
         limit: u64,
@@ -49,7 +45,6 @@ pub enum FileError {
     /// Another process holds the lock.
     #[error("{} is locked by {}", path.display(), holder_text(*holder))]
     Locked {
-        /// The lock file.
         path: PathBuf,
         /// The process ID that the holder wrote to the lock file.
         holder: Option<u32>,

@@ -24,6 +24,7 @@ pub struct Captured {
 
 /// A command could not be run to completion.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CaptureError {
     /// The command could not be started.
     #[error(transparent)]
@@ -34,20 +35,13 @@ pub enum CaptureError {
     /// The output could not be read.
     #[error("cannot read the output of {program}", program = program.display())]
     Read {
-        /// The program's path.
         program: PathBuf,
-        /// The operating system's error.
         #[source]
         source: io::Error,
     },
     /// The command did not exit in time and was killed.
     #[error("{program} did not exit within {timeout:?}", program = program.display())]
-    Timeout {
-        /// The program's path.
-        program: PathBuf,
-        /// The timeout that expired.
-        timeout: Duration,
-    },
+    Timeout { program: PathBuf, timeout: Duration },
 }
 
 /// The bytes kept of each stream. `kube-apiserver --help` writes about 100 KiB.

@@ -23,39 +23,28 @@ pub struct ProcessIdentity {
 
 /// A process cannot be identified.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum IdentityError {
     /// A file in `/proc` cannot be read.
     #[error("cannot read {path}")]
     Unreadable {
-        /// The file's path.
         path: String,
-        /// The operating system's error.
         #[source]
         source: io::Error,
     },
     /// A file in `/proc` has an unknown format.
     #[error("cannot parse {path}: {content}")]
-    Malformed {
-        /// The file's path.
-        path: String,
-        /// The file's content.
-        content: String,
-    },
+    Malformed { path: String, content: String },
     /// The pidfd cannot be opened.
     #[error("cannot open a pidfd for process {pid}")]
     Descriptor {
-        /// The process ID.
         pid: u32,
-        /// The operating system's error.
         #[source]
         source: io::Error,
     },
     /// The process has exited.
     #[error("process {pid} has exited")]
-    Gone {
-        /// The process ID.
-        pid: u32,
-    },
+    Gone { pid: u32 },
 }
 
 impl ProcessIdentity {

@@ -50,13 +50,12 @@ pub struct Spawn {
 
 /// A child could not be started. No process is left running.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum SpawnError {
     /// fork or exec failed.
     #[error("cannot execute {program}", program = program.display())]
     Execute {
-        /// The program's path.
         program: PathBuf,
-        /// The operating system's error.
         #[source]
         source: io::Error,
     },
@@ -67,46 +66,35 @@ pub enum SpawnError {
         program = program.display()
     )]
     Capabilities {
-        /// The program's path.
         program: PathBuf,
-        /// The operating system's error.
         #[source]
         source: io::Error,
     },
     /// Setting a hostname needs privileges or user namespaces. Start the child without one instead.
     #[error("cannot set the hostname {hostname} for a process: UTS namespaces are not allowed here")]
     Hostname {
-        /// The requested hostname.
         hostname: String,
-        /// The operating system's error.
         #[source]
         source: io::Error,
     },
     /// The output file cannot be opened.
     #[error("cannot open {path} for the output of a process", path = path.display())]
     OutputFile {
-        /// The file's path.
         path: PathBuf,
-        /// The operating system's error.
         #[source]
         source: io::Error,
     },
     /// Setting up the session, the death signal, a pipe or the pidfd failed.
     #[error("cannot set up a process for {program}", program = program.display())]
     SetUp {
-        /// The program's path.
         program: PathBuf,
-        /// The operating system's error.
         #[source]
         source: io::Error,
     },
     /// The caller is not the main thread, and the death signal fires when the spawning thread
     /// exits.
     #[error("cannot start {program} from a thread that may exit before it", program = program.display())]
-    Thread {
-        /// The program's path.
-        program: PathBuf,
-    },
+    Thread { program: PathBuf },
 }
 
 impl SpawnError {

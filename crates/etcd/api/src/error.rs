@@ -24,13 +24,13 @@ pub enum ConnectError {
 
 /// A failed request to an etcd member. Each message is a complete line that includes the cause.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum EtcdError {
     /// The client could not be created, usually because of its TLS files.
     #[error("cannot create an etcd client for {endpoint}: {}", root_cause(cause))]
     Client {
         /// The member's client URL.
         endpoint: String,
-        /// The underlying error.
         cause: ConnectError,
     },
     /// etcd returned an error or was unreachable.
@@ -51,7 +51,6 @@ pub enum EtcdError {
         endpoint: String,
         /// The request, as a verb phrase.
         action: &'static str,
-        /// The timeout that expired.
         timeout: Duration,
     },
     /// The response lacks the header that identifies the cluster and the member.

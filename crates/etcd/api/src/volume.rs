@@ -19,23 +19,18 @@ const FILE_SYSTEM: [&str; 2] = ["lost+found", ".snapshot"];
 
 /// A member must not start empty on a volume.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ForeignData {
     /// The volume has a database or a write-ahead log that the supervisor would not use.
     #[error("found etcd data that the supervisor does not manage: {}", file.display())]
     Found {
-        /// The volume.
         volume: PathBuf,
         /// The first such file.
         file: PathBuf,
     },
     /// A directory cannot be checked, for example because another user owns it.
     #[error("cannot list {}, which may hold etcd data", directory.display())]
-    Unreadable {
-        /// The directory.
-        directory: PathBuf,
-        /// The error of the operating system.
-        source: io::Error,
-    },
+    Unreadable { directory: PathBuf, source: io::Error },
 }
 
 impl ForeignData {

@@ -22,6 +22,7 @@ pub struct HealthClient {
 
 /// A status document could not be fetched.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum HealthClientError {
     /// The HTTP client could not be created.
     #[error("cannot create an HTTP client")]
@@ -29,27 +30,20 @@ pub enum HealthClientError {
     /// The request failed or timed out.
     #[error("no answer from {url}")]
     Unreachable {
-        /// The requested URL.
         url: String,
-        /// The HTTP client's error.
         #[source]
         source: reqwest::Error,
     },
     /// The server is not a Pilothouse instance.
     #[error("the response from {url} is not a status document")]
     InvalidResponse {
-        /// The requested URL.
         url: String,
-        /// The parser's error.
         #[source]
         source: serde_json::Error,
     },
     /// The response is too large to be a status document.
     #[error("the response from {url} is not a status document: it exceeds {MAX_RESPONSE_BYTES} bytes")]
-    TooLong {
-        /// The requested URL.
-        url: String,
-    },
+    TooLong { url: String },
 }
 
 impl HealthClient {

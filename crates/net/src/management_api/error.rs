@@ -9,6 +9,7 @@ pub(crate) const EVICT: &str = "evict";
 
 /// A request to the management cluster could not be sent, or was rejected.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ManagementError {
     /// Neither the flag nor the environment names an API server.
     #[error("cannot find the management cluster's API server outside a Pod; set management.url")]
@@ -19,9 +20,7 @@ pub enum ManagementError {
         path.display()
     )]
     Namespace {
-        /// The file.
         path: PathBuf,
-        /// The operating system's error.
         #[source]
         source: std::io::Error,
     },
@@ -35,7 +34,6 @@ pub enum ManagementError {
         action: &'static str,
         /// The object's kind, namespace and name.
         object: String,
-        /// The Kubernetes client's error.
         #[source]
         source: Box<kube::Error>,
     },
@@ -46,7 +44,6 @@ pub enum ManagementError {
         action: &'static str,
         /// The object's kind, namespace and name.
         object: String,
-        /// The timeout that expired.
         limit: std::time::Duration,
     },
     /// The request was not sent, because the previous ones failed.

@@ -27,13 +27,12 @@ pub struct TlsMaterial {
 
 /// A TLS client or server configuration cannot be created.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum TlsError {
     /// A file cannot be read.
     #[error("cannot read {}", path.display())]
     Read {
-        /// The file.
         path: PathBuf,
-        /// The operating system's error.
         #[source]
         source: std::io::Error,
     },
@@ -44,7 +43,6 @@ pub enum TlsError {
         origin: String,
         /// "certificate" or "private key".
         wanted: &'static str,
-        /// The parser's error.
         #[source]
         source: rustls_pki_types::pem::Error,
     },
@@ -53,7 +51,6 @@ pub enum TlsError {
     Rustls {
         /// The file's path, or a description of the data.
         origin: String,
-        /// The rustls error.
         #[source]
         source: rustls::Error,
     },
@@ -65,7 +62,6 @@ pub enum TlsError {
     Kubernetes {
         /// The API server's URL.
         server: String,
-        /// The Kubernetes client's error.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },

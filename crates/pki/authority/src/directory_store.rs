@@ -259,41 +259,26 @@ pub fn publish_bundles(keys: &AuthorityKeys, directory: &Path) -> Result<bool, P
 
 /// The keys in the state directory cannot be used.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum StateError {
     /// A file or directory cannot be read or written, or other users can access it.
     #[error(transparent)]
     File(#[from] FileError),
     /// One of the files is missing.
     #[error("{} is missing, but other keys exist; restore it from a backup of the directory", path.display())]
-    Missing {
-        /// The file.
-        path: PathBuf,
-    },
+    Missing { path: PathBuf },
     /// A file is truncated or was modified.
     #[error("{} is damaged: {reason}; restore it from a backup of the directory", path.display())]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// The defect.
-        reason: String,
-    },
+    Damaged { path: PathBuf, reason: String },
     /// The file holds the certificate of a different CA.
     #[error(
         "{} is not the certificate that this control plane was created with; restore it from a backup of the directory",
         path.display()
     )]
-    Swapped {
-        /// The file.
-        path: PathBuf,
-    },
+    Swapped { path: PathBuf },
     /// A key does not match its certificate.
     #[error("{} is not the key of {}; restore the matching file from a backup of the directory", key.display(), certificate.display())]
-    Mismatch {
-        /// The key file.
-        key: PathBuf,
-        /// The certificate file.
-        certificate: PathBuf,
-    },
+    Mismatch { key: PathBuf, certificate: PathBuf },
     /// The whole directory belongs to another control plane.
     #[error(
         "{} does not contain the certificate in {}: these keys belong to another control plane; correct state.authority.directory, or remove the published file if the keys are correct",
@@ -308,7 +293,6 @@ pub enum StateError {
     /// The format version is not supported.
     #[error("{} has format version {found}, but this release supports version {known}; use the release that wrote it", path.display())]
     Version {
-        /// The manifest.
         path: PathBuf,
         /// The version in the manifest.
         found: u32,

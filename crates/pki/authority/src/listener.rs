@@ -21,6 +21,7 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The certificate-authority cannot start.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ServeError {
     /// The CA keys cannot be used.
     #[error(transparent)]
@@ -40,9 +41,7 @@ pub enum ServeError {
     /// The address is in use or not local.
     #[error("cannot listen on {address}; set instance.ports.secure to a free port, or correct listenAddress")]
     Listen {
-        /// The address.
         address: SocketAddr,
-        /// The cause.
         #[source]
         source: std::io::Error,
     },

@@ -33,13 +33,13 @@ pub struct Signer {
 
 /// A certificate cannot be issued.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum IssueError {
     /// The CA is not valid yet by the local clock.
     #[error(
         "this machine's clock says {now}, but the CA is valid from {started}; correct the clock (if it is correct, the CA was created while the clock was ahead: wait until then, or recreate the control plane)"
     )]
     ClockIsBehind {
-        /// The local time.
         now: OffsetDateTime,
         /// The start of the CA's validity.
         started: OffsetDateTime,
@@ -49,7 +49,6 @@ pub enum IssueError {
         "the CA expired at {expired} according to this machine's clock ({now}); if the clock is correct, rotate the CAs"
     )]
     AuthorityExpired {
-        /// The local time.
         now: OffsetDateTime,
         /// The end of the CA's validity.
         expired: OffsetDateTime,

@@ -51,6 +51,7 @@ pub struct NewCertificate {
 
 /// A request to the certificate-authority failed.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RequestError {
     /// The caller token or the trust bundle cannot be read.
     #[error(transparent)]
@@ -61,25 +62,20 @@ pub enum RequestError {
     /// The key or the CSR could not be generated.
     #[error("cannot generate a key for {profile}")]
     Key {
-        /// The requested profile.
         profile: Profile,
-        /// The cause.
         #[source]
         source: rcgen::Error,
     },
     /// The certificate-authority did not respond.
     #[error("no response from the certificate-authority at {url}")]
     Unreachable {
-        /// The request URL.
         url: String,
-        /// The cause.
         #[source]
         source: reqwest::Error,
     },
     /// The certificate-authority rejected the request.
     #[error("the certificate-authority rejected the request ({status}): {error}; {remedy}")]
     Rejected {
-        /// HTTP status.
         status: u16,
         /// The server's error message.
         error: String,
@@ -90,12 +86,7 @@ pub enum RequestError {
     #[error(
         "unexpected response (HTTP {status}) from {url}; check that peers.certificate-authority.url points to the certificate-authority"
     )]
-    UnexpectedResponse {
-        /// The request URL.
-        url: String,
-        /// HTTP status.
-        status: u16,
-    },
+    UnexpectedResponse { url: String, status: u16 },
 }
 
 impl AuthorityClient {

@@ -7,6 +7,7 @@ use crate::version::KubernetesVersion;
 
 /// A rejected extra argument.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ArgumentError {
     /// Not of the form `--flag`, `--flag=value` or `--flag value`.
     #[error("extra argument {argument:?} is not a flag; write it as --flag=value")]
@@ -25,7 +26,6 @@ pub enum ArgumentError {
     /// An environment variable that stands for a reserved flag.
     #[error("the environment variable {name} is not allowed: {reservation}")]
     ReservedVariable {
-        /// The variable's name.
         name: String,
         /// The reason, and the alternative if there is one.
         reservation: Reservation,
@@ -35,7 +35,6 @@ pub enum ArgumentError {
         "the environment variable {name} and the extra argument --{flag} set the same flag; remove one of them"
     )]
     Conflict {
-        /// The variable's name.
         name: String,
         /// The flag's name without dashes.
         flag: String,

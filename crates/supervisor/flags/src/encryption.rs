@@ -54,6 +54,7 @@ pub struct KmsPlugin {
 
 /// An invalid set of keys.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum EncryptionKeyError {
     /// Not a JSON list of keys.
     #[error(
@@ -71,16 +72,10 @@ pub enum EncryptionKeyError {
     Empty,
     /// A name is empty or used twice.
     #[error("encryption key name {name:?} is empty, used twice, or contains a colon")]
-    Name {
-        /// The name.
-        name: String,
-    },
+    Name { name: String },
     /// Wrong length or encoding.
     #[error("encryption key {name:?} is not {KEY_BYTES} bytes in base64")]
-    Secret {
-        /// The key's name.
-        name: String,
-    },
+    Secret { name: String },
 }
 
 /// Parses and validates `keys.json`.

@@ -9,6 +9,7 @@ const SUPPORTED_ETCD: std::ops::RangeInclusive<u32> = 6..=7;
 
 /// An unreadable or unsupported version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum VersionError {
     /// No version in the text.
     #[error("no version in {output:?}")]
@@ -21,9 +22,7 @@ pub enum VersionError {
     Unsupported {
         /// Kubernetes or etcd.
         product: &'static str,
-        /// The version found.
         found: String,
-        /// The supported versions.
         supported: &'static str,
     },
     /// A setting that is not exactly three numbers and an optional [`Stage`].

@@ -39,6 +39,7 @@ pub(crate) struct KnownToken {
 
 /// A caller cannot be enrolled or authenticated.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RegistryError {
     /// A file or directory cannot be used.
     #[error(transparent)]
@@ -46,41 +47,30 @@ pub enum RegistryError {
     /// The directory cannot be listed.
     #[error("cannot list the callers in {}", path.display())]
     List {
-        /// The directory.
         path: PathBuf,
-        /// The cause.
         #[source]
         source: std::io::Error,
     },
     /// A registry file is malformed.
     #[error("{} is not a valid registry file; remove it, and `pilothouse up` will recreate it", path.display())]
     Content {
-        /// The file.
         path: PathBuf,
-        /// The cause.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The instance name cannot be used as a file name and certificate subject.
     #[error("invalid instance name {name:?}; use lowercase letters, digits and -")]
-    Name {
-        /// The invalid name.
-        name: String,
-    },
+    Name { name: String },
     /// The caller was never enrolled.
     #[error("{instance} is not enrolled in {}", directory.display())]
     NotEnrolled {
-        /// The instance.
         instance: String,
         /// The registry directory.
         directory: PathBuf,
     },
     /// The system's random number generator failed.
     #[error("cannot generate a token for {instance}: the random number generator failed")]
-    Randomness {
-        /// The instance.
-        instance: String,
-    },
+    Randomness { instance: String },
 }
 
 /// Authenticates callers against a registry directory (mode 0700).

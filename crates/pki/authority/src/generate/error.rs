@@ -4,13 +4,13 @@ use time::OffsetDateTime;
 
 /// A key or certificate cannot be generated.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum GenerateError {
     /// Generating a key pair or signing failed.
     #[error("cannot generate {target}")]
     Key {
         /// The key or CA.
         target: String,
-        /// The cause.
         #[source]
         source: rcgen::Error,
     },
@@ -21,7 +21,6 @@ pub enum GenerateError {
         now.date(), at_least.date()
     )]
     Clock {
-        /// The local time.
         now: OffsetDateTime,
         /// The earliest plausible time.
         at_least: OffsetDateTime,

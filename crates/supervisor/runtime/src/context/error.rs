@@ -3,15 +3,14 @@
 /// An error that terminates the process with exit code 78 (`EX_CONFIG`): a restart would fail
 /// again.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RuntimeError {
     /// A setting is invalid.
     #[error("{what}; {remedy}")]
     Setting {
         /// The problem, including the object that it affects.
         what: String,
-        /// What the operator can do.
         remedy: String,
-        /// The underlying error, if any.
         #[source]
         source: Option<Box<dyn std::error::Error + Send + Sync>>,
     },

@@ -66,17 +66,16 @@ pub(super) struct FoundKey {
 
 /// The signing keys cannot be read.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum PublishedKeysError {
     /// The request failed or was rejected.
     #[error(
         "cannot read {path} from the management API at {server}: {cause} (ServiceAccounts need the ClusterRole system:service-account-issuer-discovery, and the API server's --service-account-issuer must be an HTTPS URL; otherwise set certificateAuthority.tokenReview.enabled)"
     )]
     Unreadable {
-        /// The request path.
         path: &'static str,
         /// The API's URL.
         server: String,
-        /// The cause.
         cause: String,
     },
     /// A fetch failed a moment ago with this message, and was not repeated.

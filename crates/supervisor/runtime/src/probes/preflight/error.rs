@@ -8,20 +8,18 @@ use crate::lifecycle::PrepareError;
 
 /// A problem that a retry would not fix.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum BinaryError {
     /// The binary cannot be executed.
     #[error("cannot run {}", program.display())]
     Run {
-        /// The binary.
         program: PathBuf,
-        /// The operating system's error.
         #[source]
         source: base_process::CaptureError,
     },
     /// The binary runs but does not print a version.
     #[error("{} --version failed: {message}", program.display())]
     NoVersion {
-        /// The binary.
         program: PathBuf,
         /// The binary's error message.
         message: String,
@@ -29,7 +27,6 @@ pub enum BinaryError {
     /// The binary's version is not supported.
     #[error("{} is not a supported binary", program.display())]
     Version {
-        /// The binary.
         program: PathBuf,
         /// The version found and the supported versions.
         #[source]
@@ -54,7 +51,6 @@ pub enum BinaryError {
     /// The binary rejects its flags.
     #[error("{}{} rejected its flags: {message}", program.display(), in_version(*version))]
     Flags {
-        /// The binary.
         program: PathBuf,
         /// The binary's version, for Kubernetes components.
         version: Option<KubernetesVersion>,
