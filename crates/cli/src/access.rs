@@ -2,10 +2,10 @@
 
 mod administrator;
 mod emergency;
-mod error;
 mod port_forward;
+mod request;
 mod short_lived;
 
 pub(crate) use administrator::{AdminKubeconfig, Administrator};
-pub(crate) use error::{AccessError, request};
+pub(crate) use request::request;
 pub(crate) use short_lived::MIN_TTL;

@@ -8,88 +8,27 @@ mod release;
 use std::fmt::Write as _;
 use std::path::Path;
 
+use anyhow::Result;
 pub(crate) use backup::service::control::{Request, Response, send as ask_local};
-use backup::store::{PlanError, Store, StoreConfig, StoreError, Timeline};
-pub(crate) use dependents::{DependentsError, check_cluster_is_paused, check_dependents};
+use backup::store::{Store, StoreConfig, StoreError, Timeline};
+pub(crate) use dependents::{check_cluster_is_paused, check_dependents};
 pub(crate) use fence::{fence, unfence};
 pub(crate) use in_pod::{ask_hosted, is_running};
-use pki_age::{AgeError, Identity, KeyBundle};
+use pki_age::{Identity, KeyBundle};
 pub(crate) use release::{IMMEDIATELY, Release};
 
 /// Largest identity file. A file with many post-quantum keys and their comments is far smaller.
 pub(crate) const MAX_IDENTITY_SIZE: u64 = 256 * 1024;
 
-/// A command could not be carried out.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum BackupError {
-    /// The store is unavailable.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// The store does not hold the selected cluster.
-    #[error(transparent)]
-    Plan(#[from] PlanError),
-    /// The identity file cannot be read.
-    #[error(transparent)]
-    File(#[from] base_fs::FileError),
-    /// The identity file holds no identity.
-    #[error(transparent)]
-    Identity(#[from] AgeError),
-    /// The management cluster's kubeconfig cannot be used.
-    #[error(transparent)]
-    Management(#[from] crate::status::HostedError),
-    /// A request to the management cluster failed.
-    #[error("cannot {action}: {cause}")]
-    Request {
-        /// The verb and the object.
-        action: String,
-        /// The API server's message, or the connection error.
-        cause: String,
-    },
-    /// The release has no etcd-backup.
-    #[error(
-        "release {0} has no running etcd-backup; resume it if it is paused, set the value backup.url (not possible with etcd.external), or read a store with --store-url"
-    )]
-    NoPod(String),
-    /// The release has not finished its first start.
-    #[error(
-        "ConfigMap {0} does not exist; check --release and --namespace, and wait a minute after an install"
-    )]
-    NoRecord(String),
-    /// etcd-backup reported a failure.
-    #[error("cannot store the last revision: {0}")]
-    Flush(String),
-    /// A kubelet has not confirmed the deletion of a Pod.
-    #[error("Pod {pod} may still run on node {node}; repair the node, or power it off and delete the Node")]
-    StillRunning {
-        /// The name of the Pod.
-        pod: String,
-        /// The name of its node.
-        node: String,
-    },
-    /// `restore` has set the fence.
-    #[error("a restore has stopped the API servers; let it finish, or run `pilothouse unfence`")]
-    Restoring,
-    /// The annotation disappeared while `fence` ran.
-    #[error("another command has removed the fence")]
-    Unfenced,
-    /// `fence` failed after it had changed the release.
-    #[error("the fence is incomplete and the API may be down (run `fence` again, or `unfence` to abort)")]
-    UnfinishedFence(#[source] Box<Self>),
-}
-
 /// Reads the operator's identity, and opens the store with it.
-async fn unlock(store: &StoreConfig, identity_file: &Path) -> Result<(Store, Identity), BackupError> {
+async fn unlock(store: &StoreConfig, identity_file: &Path) -> Result<(Store, Identity)> {
     let text = base_fs::read_mounted_secret(identity_file, MAX_IDENTITY_SIZE)?;
     let identity: Identity = String::from_utf8_lossy(&text).parse()?;
     Ok((Box::pin(Store::open(store)?.unlock(&identity)).await?, identity))
 }
 
 /// Describes the timelines in a store that the operator's identity authenticates.
-pub(crate) async fn list(
-    store: &StoreConfig,
-    identity_file: &Path,
-    json: bool,
-) -> Result<Response, BackupError> {
+pub(crate) async fn list(store: &StoreConfig, identity_file: &Path, json: bool) -> Result<Response> {
     let (store, _) = unlock(store, identity_file).await?;
     Ok(Response { success: true, text: store.describe(json).await? })
 }
@@ -99,7 +38,7 @@ pub(crate) async fn verify(
     store: &StoreConfig,
     identity_file: &Path,
     cluster: Option<&str>,
-) -> Result<Response, BackupError> {
+) -> Result<Response> {
     let (store, identity) = unlock(store, identity_file).await?;
     let catalog = store.catalog().await?;
     let mut response = Response { success: true, text: String::new() };

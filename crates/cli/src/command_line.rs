@@ -1,6 +1,4 @@
 //! Parses the arguments of `pilothouse`, runs a subcommand, prints its result and picks the exit code.
-//!
-//! This is the only module that uses `anyhow`, because it only prints the errors.
 
 mod args;
 mod backup;
@@ -41,13 +39,14 @@ pub fn main() -> ExitCode {
     // This comes first so that a signal that arrives during argument parsing is not lost.
     let installed = InstalledSignals::install();
     let action = CommandLine::read().action;
+    let code_of_error = exit_code::for_errors_of(&action);
     net::tls::install_provider();
     let outcome = installed.map_err(Into::into).and_then(|installed| {
         block_on(installed, async move |signals| Box::pin(run(action, &signals)).await)
     });
     ExitCode::from(outcome.unwrap_or_else(|error| {
         print_error(format_args!("{error:#}"));
-        exit_code::of_error(&error)
+        code_of_error(&*error)
     }))
 }
 

@@ -1,13 +1,12 @@
 //! The commands that work on both local and hosted control planes. [`Target`] stands for either.
 
 mod env;
-mod error;
 mod list;
 mod logs;
 mod rotate;
 mod target;
 mod wait;
 
-pub(crate) use error::CommandError;
 pub(crate) use list::{Summary, list_hosted, list_local, list_table};
 pub(crate) use target::Target;
+pub(crate) use wait::WaitError;

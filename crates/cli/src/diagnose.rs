@@ -10,6 +10,5 @@ mod local;
 mod redact;
 
 pub(crate) use archive::Archive;
-pub(crate) use archive::DiagnoseError;
 pub(crate) use hosted::collect_hosted;
 pub(crate) use local::collect_local;

@@ -5,10 +5,9 @@
 
 mod cache;
 mod client;
-mod error;
 mod release;
 
 pub use cache::Download;
 pub(crate) use cache::cache_directory;
-pub use error::DownloadError;
+pub use client::Unreachable;
 pub use release::{InvalidMirror, Mirror, Release, UnsupportedVersion};

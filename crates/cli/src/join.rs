@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, bail};
 use base_names::timings::Keepalive;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -32,41 +33,16 @@ pub(crate) struct JoinCommand {
     bundle: String,
 }
 
-/// The command cannot be created.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum JoinError {
-    /// cluster-bootstrap has not published cluster-info.
-    #[error(
-        "ConfigMap kube-public/cluster-info did not appear within {TIMEOUT:?}; `pilothouse status` shows why, \
-         in the row of cluster-bootstrap"
-    )]
-    NoClusterInfo,
-    /// cluster-info has been edited.
-    #[error(
-        "ConfigMap kube-public/cluster-info has no valid address and CA; cluster-bootstrap repairs it within a minute"
-    )]
-    InvalidClusterInfo,
-    /// The token's expiry cannot be represented.
-    #[error("--ttl is too long")]
-    Lifetime,
-    /// A request failed or timed out.
-    #[error("cannot {action}: {reason}; check the control plane with `pilothouse status`")]
-    Request {
-        /// The verb and the object.
-        action: &'static str,
-        /// The cause.
-        reason: String,
-    },
-}
-
 impl JoinCommand {
     /// Creates a token that expires after `lifetime`. `client` is an administrator of the cluster
     /// that the node joins.
-    pub(crate) async fn create(client: kube::Client, lifetime: Duration) -> Result<Self, JoinError> {
-        let (address, pins, bundle) =
-            discover(&cluster_info(&client).await?).ok_or(JoinError::InvalidClusterInfo)?;
+    pub(crate) async fn create(client: kube::Client, lifetime: Duration) -> Result<Self> {
+        let (address, pins, bundle) = discover(&cluster_info(&client).await?).context(
+            "ConfigMap kube-public/cluster-info has no valid address and CA; cluster-bootstrap \
+             repairs it within a minute",
+        )?;
         let expiry = lifetime.try_into().ok().and_then(|it| OffsetDateTime::now_utc().checked_add(it));
-        let expiry = expiry.and_then(|it| it.format(&Rfc3339).ok()).ok_or(JoinError::Lifetime)?;
+        let expiry = expiry.and_then(|it| it.format(&Rfc3339).ok()).context("--ttl is too long")?;
         let (id, secret) = (random_text(6), random_text(16));
         let data = [
             ("description", "Created by pilothouse join-command"),
@@ -146,7 +122,7 @@ fn keepalive_script() -> String {
 }
 
 /// Returns the kubeconfig in cluster-info.
-async fn cluster_info(client: &kube::Client) -> Result<String, JoinError> {
+async fn cluster_info(client: &kube::Client) -> Result<String> {
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), "kube-public");
     let deadline = Instant::now() + TIMEOUT;
     while Instant::now() < deadline {
@@ -157,7 +133,10 @@ async fn cluster_info(client: &kube::Client) -> Result<String, JoinError> {
         }
         sleep(POLL_INTERVAL).await;
     }
-    Err(JoinError::NoClusterInfo)
+    bail!(
+        "ConfigMap kube-public/cluster-info did not appear within {TIMEOUT:?}; `pilothouse \
+         status` shows why, in the row of cluster-bootstrap"
+    )
 }
 
 /// Returns the address, the pins and the bundle. The address is restricted to the characters of a host
@@ -179,7 +158,7 @@ fn discover(kubeconfig: &str) -> Option<(String, Vec<String>, String)> {
 async fn request<T>(
     action: &'static str,
     request: impl Future<Output = Result<T, kube::Error>>,
-) -> Result<T, JoinError> {
+) -> Result<T> {
     let reason = match timeout_at(Instant::now() + TIMEOUT, request).await {
         Ok(Ok(response)) => return Ok(response),
         Ok(Err(kube::Error::Api(status))) => base_telemetry::quoted(&status.message),
@@ -187,7 +166,7 @@ async fn request<T>(
         Ok(Err(other)) => other.to_string(),
         Err(_elapsed) => format!("no response within {TIMEOUT:?}"),
     };
-    Err(JoinError::Request { action, reason })
+    bail!("cannot {action}: {reason}; check the control plane with `pilothouse status`")
 }
 
 /// Returns characters from the alphabet of bootstrap tokens. The generator is cryptographic.

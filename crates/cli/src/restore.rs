@@ -5,7 +5,6 @@
 //! the last write, and lets a member switch the cluster record. `steps` and `rules` make the decisions.
 
 mod content;
-mod error;
 mod instances;
 mod prepare;
 mod rules;
@@ -14,18 +13,18 @@ mod switch;
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, bail};
 use base_names::Component;
 use base_telemetry::{error_chain, print_stderr};
 use etcd_planner::stored::Objection;
 use supervisor_runtime::{Fence, StoredState, Switch};
 use tokio::sync::Mutex;
 
-use self::error::RestoreError;
-use self::instances::{Connection, Instances, retry};
+use self::instances::{Connection, Instances, is_busy, retry};
 pub(crate) use self::prepare::{RestoreRequest, SelectedState};
 use self::prepare::{connect_backup, prepare, sync_members};
 use self::steps::Undo;
-use self::switch::{Finished, check_before_outage};
+use self::switch::{FENCED_FOR_MOVE, Finished, check_before_outage};
 use crate::commands::Target;
 use crate::local::shell_quote;
 
@@ -35,6 +34,7 @@ const HEALTH_TIMEOUT: Duration = Duration::from_mins(15);
 const FIRST_BASE_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long to wait before printing remedies. Until then, an unready instance is probably still starting.
 const USUAL_START: Duration = Duration::from_secs(45);
+const UNCHANGED: &str = "the data was not changed";
 
 /// Runs the command. `print` writes a result to stdout. `outage` is locked while an interruption would
 /// leave the API stopped.
@@ -43,7 +43,7 @@ pub(crate) async fn restore(
     request: &RestoreRequest,
     outage: &Mutex<()>,
     print: impl Fn(&str),
-) -> Result<(), RestoreError> {
+) -> Result<()> {
     let (instances, identity) = (Instances::open(target).await?, shell_quote(&request.identity_file));
     let mut requested = Switch {
         id: format!("{:032x}", rand::random::<u128>()),
@@ -62,12 +62,9 @@ pub(crate) async fn restore(
             }
         }
     }
-    let mut prepared =
-        Box::pin(prepare(&instances, target, request)).await.map_err(RestoreError::unchanged)?;
+    let mut prepared = Box::pin(prepare(&instances, target, request)).await.context(UNCHANGED)?;
     print(&prepared.summary);
-    check_before_outage(&instances, target, &mut prepared, request.confirmed)
-        .await
-        .map_err(RestoreError::unchanged)?;
+    check_before_outage(&instances, target, &mut prepared, request.confirmed).await.context(UNCHANGED)?;
     if !request.confirmed {
         print(if prepared.serves && prepared.undo == Undo::Impossible {
             "Nothing was changed. Use --discard-data --yes to restore this state without an undo."
@@ -85,7 +82,7 @@ pub(crate) async fn restore(
             drop(outage);
             until_healthy(&instances, target, lock).await
         }
-        Finished::Aborted(cause) => Err(RestoreError::Unchanged(cause)),
+        Finished::Aborted(cause) => Err(cause.context(UNCHANGED)),
     }
 }
 
@@ -94,18 +91,21 @@ async fn finish_interrupted(
     instances: &Instances<'_>,
     target: &Target,
     confirmed: bool,
-) -> Result<Option<Switch>, RestoreError> {
+) -> Result<Option<Switch>> {
     let interrupted = match instances.fence().await? {
         Some(Fence::Restore(switch)) => switch,
-        Some(Fence::Move { .. }) => return Err(RestoreError::Moved),
+        Some(Fence::Move { .. }) => bail!(FENCED_FOR_MOVE),
         None => return Ok(None),
     };
     // The other command may still run.
-    if let Some(busy) = sync_members(instances).await.err().filter(RestoreError::is_busy) {
+    if let Some(busy) = sync_members(instances).await.err().filter(is_busy) {
         return Err(busy);
     }
     if !confirmed {
-        return Err(RestoreError::Interrupted(target.command("unfence")));
+        bail!(
+            "an interrupted restore has stopped the API servers; add --yes to continue, or run `{}`",
+            target.command("unfence")
+        );
     }
     print_stderr("Ending an interrupted restore.");
     Ok(match Box::pin(switch::run(instances, target, interrupted, None)).await? {
@@ -115,7 +115,7 @@ async fn finish_interrupted(
 }
 
 /// Ends the fence of a move or of an interrupted restore. Returns the message for the operator.
-pub(crate) async fn unfence(target: &Target) -> Result<String, RestoreError> {
+pub(crate) async fn unfence(target: &Target) -> Result<String> {
     let instances = Instances::open(target).await?;
     let mut outcome = String::new();
     match (instances.fence().await?, &instances) {
@@ -154,11 +154,11 @@ async fn until_healthy(
     instances: &Instances<'_>,
     target: &Target,
     lock: Option<Box<Connection>>,
-) -> Result<(), RestoreError> {
+) -> Result<()> {
     print_stderr("Waiting for the control plane and its backup. You can interrupt this safely.");
     Box::pin(target.wait(HEALTH_TIMEOUT, false, &[Component::EtcdBackup], USUAL_START))
         .await
-        .map_err(|error| RestoreError::Unhealthy(Box::new(error.into())))?;
+        .context("the data is restored, but the control plane is not healthy yet")?;
     drop(lock);
     let flush = async {
         let mut backup = retry(USUAL_START, async || connect_backup(instances).await).await?;
@@ -170,7 +170,7 @@ async fn until_healthy(
             return Ok(());
         }
         Ok(Err(cause)) => cause.to_string(),
-        Err(error) => error_chain(&error),
+        Err(error) => error_chain(&*error),
     };
     print_stderr(&format!(
         "The control plane is ready.\nWarning: the restored data may not be backed up yet: {cause}. \

@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{Arc, Mutex};
 
-use cli::download::{Download, DownloadError, Release};
+use cli::download::{Download, Release, Unreachable};
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -223,7 +223,7 @@ async fn leftovers_of_a_killed_download_and_incomplete_releases_are_replaced() {
 #[tokio::test]
 async fn an_archive_without_a_binary_is_rejected() {
     let fixture = Fixture::new(&["etcd", "etcdctl"]).await;
-    let error = base_telemetry::error_chain(&fixture.download.run().await.unwrap_err());
+    let error = base_telemetry::error_chain(&*fixture.download.run().await.unwrap_err());
     assert!(error.contains("does not contain etcdutl"), "{error}");
     assert!(fixture.cached().is_empty());
 }
@@ -250,6 +250,6 @@ async fn a_closed_port_is_unreachable() {
     let mut fixture = Fixture::new(&ETCD).await;
     fixture.download.mirror = Some("http://127.0.0.1:1".parse().unwrap());
     let error = fixture.download.run().await.unwrap_err();
-    assert!(matches!(error, DownloadError::Unreachable { .. }), "{error}");
+    assert!(error.is::<Unreachable>(), "{error}");
     assert!(fixture.cached().is_empty());
 }

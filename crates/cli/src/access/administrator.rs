@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Result, anyhow};
 use base_names::objects::KUBECONFIG_KEY;
 use base_names::{Component, ReleaseObjects, ports};
 use k8s_openapi::api::core::v1::Secret;
@@ -10,15 +11,14 @@ use kube::{Api, Client};
 use pki_certificates::kubeconfig::embedded_certificates;
 use pki_certificates::{CertificateInfo, bundle_certificates};
 
-use crate::access::error::{AccessError, request};
 use crate::access::port_forward::PortForward;
+use crate::access::request;
 use crate::status::{Access, describe_kube_error};
 
 /// The text of an admin kubeconfig. It contains a private key.
 pub(crate) struct AdminKubeconfig {
     /// The file or Secret, for messages.
     pub(crate) origin: String,
-    /// The YAML document.
     pub(crate) text: String,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Identity {
 
 impl AdminKubeconfig {
     /// Reads the kubeconfig Secret of a release.
-    pub(crate) async fn of_release(access: &Access) -> Result<Self, AccessError> {
+    pub(crate) async fn of_release(access: &Access) -> Result<Self> {
         let management = access.connect().await?;
         let name = ReleaseObjects::of(access.release.as_str()).kubeconfig();
         let origin = format!("Secret {}/{name}", management.namespace);
@@ -55,12 +55,12 @@ impl AdminKubeconfig {
         let secret = request(&format!("read {origin}"), access.timeout, secrets.get(&name)).await?;
         match secret.data.and_then(|mut data| String::from_utf8(data.remove(KUBECONFIG_KEY)?.0).ok()) {
             Some(text) => Ok(Self { origin, text }),
-            None => Err(AccessError::Kubeconfig { origin, reason: "it has no key `value`" }),
+            None => Err(invalid_kubeconfig(&origin, "it has no key `value`")),
         }
     }
 
-    pub(crate) fn identity(&self) -> Result<Identity, AccessError> {
-        let invalid = |reason| AccessError::Kubeconfig { origin: self.origin.clone(), reason };
+    pub(crate) fn identity(&self) -> Result<Identity> {
+        let invalid = |reason| invalid_kubeconfig(&self.origin, reason);
         // The parser's message is dropped, because it may quote the private key.
         let parsed = Kubeconfig::from_yaml(&self.text).map_err(|_| invalid("it cannot be parsed"))?;
         let named = parsed.clusters.into_iter().next().ok_or_else(|| invalid("it has no cluster"))?;
@@ -84,15 +84,19 @@ impl AdminKubeconfig {
     }
 }
 
+fn invalid_kubeconfig(origin: &str, reason: &str) -> anyhow::Error {
+    anyhow!("{origin} is not an admin kubeconfig of Pilothouse: {reason}")
+}
+
 impl Administrator {
     /// Connects to the server in the kubeconfig. `timeout` applies to each request.
-    pub(crate) fn direct(kubeconfig: &AdminKubeconfig, timeout: Duration) -> Result<Self, AccessError> {
+    pub(crate) fn direct(kubeconfig: &AdminKubeconfig, timeout: Duration) -> Result<Self> {
         Self::new(kubeconfig.identity()?, timeout, None)
     }
 
     /// Connects to a release through the management cluster, like `kubectl port-forward`. This also
     /// works if the server in its kubeconfig is reachable only inside that cluster.
-    pub(crate) async fn of_release(access: &Access) -> Result<Self, AccessError> {
+    pub(crate) async fn of_release(access: &Access) -> Result<Self> {
         let identity = AdminKubeconfig::of_release(access).await?.identity()?;
         Self::new(
             identity,
@@ -116,12 +120,11 @@ impl Administrator {
         self.identity.server = url;
     }
 
-    fn new(identity: Identity, timeout: Duration, forward: Option<PortForward>) -> Result<Self, AccessError> {
+    fn new(identity: Identity, timeout: Duration, forward: Option<PortForward>) -> Result<Self> {
         // Every API server certificate includes 127.0.0.1.
         let server =
             forward.as_ref().map_or_else(|| identity.server.clone(), |it| format!("https://{}", it.address));
-        let failed =
-            |cause: String| AccessError::Request { action: format!("create a client for {server}"), cause };
+        let failed = |cause: String| anyhow!("cannot create a client for {server}: {cause}");
         let mut configuration =
             Config::new(server.parse::<http::Uri>().map_err(|it| failed(it.to_string()))?);
         configuration.root_cert =

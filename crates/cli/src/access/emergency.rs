@@ -3,6 +3,7 @@
 //!
 //! The private key is generated here, and the certificate authority signs the certificate.
 
+use anyhow::{Context as _, Result, bail};
 use base_names::{Component, ReleaseObjects, ports};
 use k8s_openapi::api::authentication::v1::TokenRequest;
 use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
@@ -14,9 +15,8 @@ use pki_certificates::{Authority, AuthorityClient, Profile};
 use serde_json::json;
 use time::OffsetDateTime;
 
-use crate::access::AdminKubeconfig;
-use crate::access::error::{AccessError, request};
 use crate::access::port_forward::PortForward;
+use crate::access::{AdminKubeconfig, request};
 use crate::status::Access;
 
 /// The shortest lifetime that Kubernetes accepts for a token.
@@ -24,12 +24,11 @@ const TOKEN_SECONDS: u32 = 600;
 
 impl AdminKubeconfig {
     /// Returns an emergency kubeconfig for the same server, and the time at which it expires.
-    pub(crate) async fn emergency(
-        &self,
-        authority: &AuthorityClient,
-    ) -> Result<(String, OffsetDateTime), AccessError> {
+    pub(crate) async fn emergency(&self, authority: &AuthorityClient) -> Result<(String, OffsetDateTime)> {
         let to = self.identity()?;
-        let issued = authority.issue(Profile::EmergencyAdministrator).await?;
+        let issued = authority.issue(Profile::EmergencyAdministrator).await.context(
+            "cannot get an emergency certificate; check the certificate-authority with `pilothouse status`",
+        )?;
         let (certificate, key) = (issued.certificate_pem.as_bytes(), issued.key_pem.as_bytes());
         let text =
             render_embedded(&to.cluster_name, &to.server, EMERGENCY_USER, &to.bundle, certificate, key);
@@ -38,9 +37,7 @@ impl AdminKubeconfig {
 
     /// Like [`Self::emergency`], through a forwarded port to the certificate authority of a release.
     /// Authenticates with a token of that Pod, which no other server accepts.
-    pub(crate) async fn emergency_of_release(
-        access: &Access,
-    ) -> Result<(String, OffsetDateTime), AccessError> {
+    pub(crate) async fn emergency_of_release(access: &Access) -> Result<(String, OffsetDateTime)> {
         let stored = Self::of_release(access).await?;
         let component = Component::CertificateAuthority;
         let forward = PortForward::to(access, component, ports::CERTIFICATE_AUTHORITY).await?;
@@ -52,7 +49,7 @@ impl AdminKubeconfig {
         let trust = request(&action, access.timeout, config_maps.get(&objects.trust())).await?;
         let bundle_name = Authority::Internal.bundle();
         let Some(bundle) = trust.data.and_then(|mut data| data.remove(bundle_name)) else {
-            return Err(AccessError::Request { action, cause: format!("it has no key {bundle_name}") });
+            bail!("cannot {action}: it has no key {bundle_name}");
         };
 
         let accounts: Api<ServiceAccount> = Api::namespaced(management.client.clone(), namespace);
@@ -67,10 +64,7 @@ impl AdminKubeconfig {
         let created: TokenRequest = request(&action, access.timeout, creation).await?;
         let token = created.status.map(|status| status.token).unwrap_or_default();
 
-        let directory = tempfile::tempdir().map_err(|error| AccessError::Request {
-            action: "create a temporary directory".to_owned(),
-            cause: error.to_string(),
-        })?;
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let (token_file, bundle_file) = (directory.path().join("token"), directory.path().join(bundle_name));
         base_fs::write_private(&token_file, token.as_bytes())?;
         base_fs::write_private(&bundle_file, bundle.as_bytes())?;

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use anyhow::{Context as _, Result, bail};
 use base_names::{Component, ReleaseObjects, labels};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
@@ -10,24 +11,19 @@ use net::management_api::PodExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::access::error::{AccessError, request};
+use crate::access::request;
 use crate::status::Access;
 
 /// A forwarded port. It closes when dropped.
 pub(crate) struct PortForward {
     pub(crate) address: SocketAddr,
-    /// The name of the Pod.
     pub(crate) pod: String,
     accepting: JoinHandle<()>,
 }
 
 impl PortForward {
     /// Forwards to a ready Pod of `component`. `default_port` applies if the Pod has no port `https`.
-    pub(crate) async fn to(
-        access: &Access,
-        component: Component,
-        default_port: u16,
-    ) -> Result<Self, AccessError> {
+    pub(crate) async fn to(access: &Access, component: Component, default_port: u16) -> Result<Self> {
         let management = access.connect().await?;
         let pods: Api<Pod> = Api::namespaced(management.client, &management.namespace);
         let objects = ReleaseObjects::of(access.release.as_str());
@@ -35,18 +31,16 @@ impl PortForward {
         let action = format!("list pods in namespace {}", management.namespace);
         let listed = request(&action, access.timeout, pods.list(&selected)).await?;
         let Some(pod) = listed.items.iter().find(|pod| pod.is_in_service()) else {
-            return Err(AccessError::NotReady { component, release: access.release.to_string() });
+            let release = &access.release;
+            bail!("no {component} of {release} is ready; run `pilothouse status --release {release}`");
         };
         let (name, port) = (pod.name_any(), client_port(pod).unwrap_or(default_port));
         // A later failure only closes the connection, so find a missing permission here.
         let action = format!("forward a port to Pod {name}");
         request(&action, access.timeout, pods.portforward(&name, &[port])).await?.abort();
-        let failed = |error: std::io::Error| AccessError::Request {
-            action: "listen on 127.0.0.1".to_owned(),
-            cause: error.to_string(),
-        };
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(failed)?;
-        let address = listener.local_addr().map_err(failed)?;
+        let failed = "cannot listen on 127.0.0.1";
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context(failed)?;
+        let address = listener.local_addr().context(failed)?;
         let accepting = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((connection, _peer)) = listener.accept().await {

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::certificates::v1::{CertificateSigningRequest, CertificateSigningRequestSpec};
 use kube::api::{ObjectMeta, Patch, PatchParams, PostParams};
@@ -17,8 +18,7 @@ use serde_json::json;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 
-use crate::access::Administrator;
-use crate::access::error::{AccessError, request};
+use crate::access::{Administrator, request};
 
 /// The shortest lifetime that Kubernetes accepts in `spec.expirationSeconds`.
 pub(crate) const MIN_TTL: Duration = Duration::from_secs(10 * 60);
@@ -34,14 +34,12 @@ impl Administrator {
     ///
     /// It has the group of the admin kubeconfig, so one revocation covers both. `ttl` must be at
     /// least [`MIN_TTL`]. From 8 hours on, Kubernetes ends the validity 5 minutes early.
-    pub(crate) async fn short_lived_kubeconfig(
-        &self,
-        ttl: Duration,
-    ) -> Result<(String, OffsetDateTime), AccessError> {
-        let key = KeyPair::generate()?;
+    pub(crate) async fn short_lived_kubeconfig(&self, ttl: Duration) -> Result<(String, OffsetDateTime)> {
+        let failed = "cannot create a certificate signing request";
+        let key = KeyPair::generate().context(failed)?;
         let requests: Api<CertificateSigningRequest> = Api::all(self.client());
         let (unsigned, parameters) =
-            (signing_request(&key, &self.identity.group, ttl)?, PostParams::default());
+            (signing_request(&key, &self.identity.group, ttl).context(failed)?, PostParams::default());
         let action = "create a CertificateSigningRequest in the hosted cluster";
         let limit = self.timeout.max(WAKE_TIMEOUT);
         let name = request(action, limit, requests.create(&parameters, &unsigned)).await?.name_any();
@@ -53,10 +51,14 @@ impl Administrator {
 
         let certificate = self.until_signed(&requests, &name).await?;
         let info = CertificateInfo::parse(&certificate, None, None)
-            .map_err(|error| AccessError::NotSigned { name, reason: error.to_string() })?;
+            .map_err(|error| not_signed(&name, &error.to_string()))?;
         let validity = Duration::try_from(info.not_after - info.not_before).unwrap_or_default();
         if validity + BACKDATED < ttl {
-            return Err(AccessError::Shortened(validity));
+            bail!(
+                "the cluster signs certificates for at most {}; reduce --ttl, or raise \
+                 --cluster-signing-duration of kube-controller-manager",
+                as_flag_value(validity)
+            );
         }
         let (to, key) = (&self.identity, key.serialize_pem());
         let text = render_embedded(
@@ -70,26 +72,28 @@ impl Administrator {
         Ok((text, info.not_after))
     }
 
-    async fn until_signed(
-        &self,
-        requests: &Api<CertificateSigningRequest>,
-        name: &str,
-    ) -> Result<Vec<u8>, AccessError> {
+    async fn until_signed(&self, requests: &Api<CertificateSigningRequest>, name: &str) -> Result<Vec<u8>> {
         let (action, deadline) =
             (format!("read CertificateSigningRequest {name:?}"), Instant::now() + SIGNING_TIMEOUT);
-        let not_signed = |reason| AccessError::NotSigned { name: name.to_owned(), reason };
         while Instant::now() < deadline {
             let status = request(&action, self.timeout, requests.get(name)).await?.status.unwrap_or_default();
             if let Some(certificate) = status.certificate {
                 return Ok(certificate.0);
             }
             if let Some(failed) = status.conditions.into_iter().flatten().find(|it| it.type_ == "Failed") {
-                return Err(not_signed(base_telemetry::quoted(&failed.message.unwrap_or_default())));
+                return Err(not_signed(name, &base_telemetry::quoted(&failed.message.unwrap_or_default())));
             }
             sleep(POLL_INTERVAL).await;
         }
-        Err(not_signed(format!("no certificate within {SIGNING_TIMEOUT:?}")))
+        Err(not_signed(name, &format!("no certificate within {SIGNING_TIMEOUT:?}")))
     }
+}
+
+fn not_signed(name: &str, reason: &str) -> anyhow::Error {
+    anyhow!(
+        "CertificateSigningRequest {name:?} was not signed: {reason}; check \
+         kube-controller-manager with `pilothouse status`"
+    )
 }
 
 fn signing_request(
@@ -115,4 +119,24 @@ fn signing_request(
         },
         status: None,
     })
+}
+
+/// Formats whole minutes in units of fixed length, such as `365d` or `1h30m`.
+fn as_flag_value(duration: Duration) -> String {
+    let minutes = duration.as_secs() / 60;
+    let parts = [(minutes / (24 * 60), "d"), (minutes / 60 % 24, "h"), (minutes % 60, "m")];
+    let parts = parts.iter().filter(|(count, _)| *count > 0).map(|(count, unit)| format!("{count}{unit}"));
+    parts.reduce(|text, part| text + &part).unwrap_or_else(|| "0m".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_lifetime_has_no_months() {
+        let texts =
+            [365 * 86_400, 5400, 86_459, 0].map(|seconds| as_flag_value(Duration::from_secs(seconds)));
+        assert_eq!(texts, ["365d", "1h30m", "1d", "0m"]);
+    }
 }

@@ -1,5 +1,6 @@
 //! Checks what depends on a release and does not follow a move: Cluster API and scoped kubeconfigs.
 
+use anyhow::{Result, anyhow};
 use base_names::{Component, ReleaseObjects};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
@@ -8,21 +9,8 @@ use serde_json::Value;
 use supervisor_runtime::config::{ContainerArguments, Document};
 use verdict::main_container;
 
-use crate::backup::BackupError;
 use crate::backup::in_pod::within;
 use crate::status::Access;
-
-/// A move or a restore must not begin.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DependentsError {
-    #[error(transparent)]
-    Request(#[from] BackupError),
-    #[error(
-        "Cluster {0} is not paused, so Cluster API could replace machines meanwhile; set its \
-         spec.paused to true, and run the command again"
-    )]
-    ClusterNotPaused(String),
-}
 
 /// The Cluster API Cluster of a release.
 enum Cluster {
@@ -35,7 +23,7 @@ enum Cluster {
 
 /// Reports what the operator has to move by hand. Fails while Cluster API manages the release's
 /// machines. Changes nothing.
-pub(crate) async fn check_dependents(access: &Access, report: fn(&str)) -> Result<(), DependentsError> {
+pub(crate) async fn check_dependents(access: &Access, report: fn(&str)) -> Result<()> {
     let release = ReleaseObjects::of(access.release.as_str());
     let (values, cluster) = Box::pin(observe(access, &release)).await?;
     for warning in warnings(&release, &values, &cluster)? {
@@ -45,13 +33,10 @@ pub(crate) async fn check_dependents(access: &Access, report: fn(&str)) -> Resul
 }
 
 /// Fails while Cluster API manages the release's machines. It deletes a machine whose Node a restore removes.
-pub(crate) async fn check_cluster_is_paused(
-    access: &Access,
-    report: fn(&str),
-) -> Result<(), DependentsError> {
+pub(crate) async fn check_cluster_is_paused(access: &Access, report: fn(&str)) -> Result<()> {
     let name = access.release.as_str();
     match Box::pin(observe(access, &ReleaseObjects::of(name))).await?.1 {
-        Cluster::Active => return Err(DependentsError::ClusterNotPaused(name.to_owned())),
+        Cluster::Active => return Err(not_paused(name)),
         Cluster::Unreadable(_) => {
             report(&format!("Warning: cannot read Cluster {name}. Check that it is paused."));
         }
@@ -60,8 +45,15 @@ pub(crate) async fn check_cluster_is_paused(
     Ok(())
 }
 
+fn not_paused(cluster: &str) -> anyhow::Error {
+    anyhow!(
+        "Cluster {cluster} is not paused, so Cluster API could replace machines meanwhile; set \
+         its spec.paused to true, and run the command again"
+    )
+}
+
 /// Returns the settings of cluster-bootstrap, and the state of the Cluster.
-async fn observe(access: &Access, release: &ReleaseObjects) -> Result<(Document, Cluster), BackupError> {
+async fn observe(access: &Access, release: &ReleaseObjects) -> Result<(Document, Cluster)> {
     let management = access.connect().await?;
     let deployments: Api<Deployment> = Api::namespaced(management.client.clone(), &management.namespace);
     let name = release.component(Component::ClusterBootstrap);
@@ -89,11 +81,7 @@ fn settings(deployment: &Deployment) -> Option<Document> {
     Some(ContainerArguments::parse(container.args.as_deref()?)?.values)
 }
 
-fn warnings(
-    release: &ReleaseObjects,
-    values: &Document,
-    cluster: &Cluster,
-) -> Result<Vec<String>, DependentsError> {
+fn warnings(release: &ReleaseObjects, values: &Document, cluster: &Cluster) -> Result<Vec<String>> {
     let name = release.release();
     let stays = format!(
         "Cluster {name} and its Machines need this release's Secrets. Move them before you uninstall it, and \
@@ -101,7 +89,7 @@ fn warnings(
     );
     let mut warnings = match cluster {
         Cluster::Absent => Vec::new(),
-        Cluster::Active => return Err(DependentsError::ClusterNotPaused(name.to_owned())),
+        Cluster::Active => return Err(not_paused(name)),
         Cluster::Paused => vec![stays],
         Cluster::Unreadable(why) => vec![format!("Check that Cluster {name} is paused ({why})."), stays],
     };
@@ -124,7 +112,7 @@ mod tests {
         let arguments = [r#"--set-json=kubeconfigs={"ci":[{"clusterRole":"view"}]}"#.to_owned()];
         let values = ContainerArguments::parse(&arguments).unwrap().values;
         let rejected = warnings(&release, &values, &Cluster::Active);
-        assert!(matches!(rejected, Err(DependentsError::ClusterNotPaused(_))));
+        assert!(rejected.unwrap_err().to_string().starts_with("Cluster demo is not paused"));
         for cluster in [Cluster::Paused, Cluster::Unreadable("forbidden".to_owned())] {
             let text = warnings(&release, &values, &cluster).unwrap().join(" ");
             assert!(text.contains("its Machines") && text.contains("demo-kubeconfig-ci"), "{text}");

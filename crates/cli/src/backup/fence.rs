@@ -4,21 +4,22 @@
 //! The annotation on the version record keeps new API servers from starting. The one on the cluster
 //! record does the same for etcd-backup, and holds the Helm values that select the last revision.
 
+use anyhow::{Context as _, Result, bail, ensure};
 use base_names::Component;
 use supervisor_runtime::Fence;
 
 use crate::backup::release::{IMMEDIATELY, Release};
-use crate::backup::{BackupError, Request, ask_hosted};
+use crate::backup::{Request, ask_hosted};
 use crate::status::Access;
 
 /// Stops the API servers, stores the last revision and stops the backup. Returns the Helm values that
 /// restore that revision. After an error or an interruption, another call continues.
-pub(crate) async fn fence(access: &Access, report: fn(&str)) -> Result<String, BackupError> {
+pub(crate) async fn fence(access: &Access, report: fn(&str)) -> Result<String> {
     let source = Release::open(access).await?;
     let (version_record, cluster_record) = (source.objects.version_record(), source.objects.cluster_record());
     let existing = source.fence(&version_record).await?;
     if matches!(existing, Some(Fence::Restore(_))) {
-        return Err(BackupError::Restoring);
+        bail!("a restore has stopped the API servers; let it finish, or run `pilothouse unfence`");
     }
     if existing.is_none() {
         source.check_stoppable(&[Component::KubeApiserver, Component::EtcdBackup]).await?;
@@ -43,20 +44,23 @@ pub(crate) async fn fence(access: &Access, report: fn(&str)) -> Result<String, B
         // A timeline that continues after the target's has begun would make later restores ambiguous.
         report("Stopping the backup.");
         source.stop(&[Component::EtcdBackup], None).await?;
-        source.fence(&version_record).await?.ok_or(BackupError::Unfenced)?;
-        Ok(values)
+        source.fence(&version_record).await?.context("another command has removed the fence")?;
+        anyhow::Ok(values)
     };
-    Box::pin(finish).await.map_err(|error| BackupError::UnfinishedFence(Box::new(error)))
+    Box::pin(finish)
+        .await
+        .context("the fence is incomplete and the API may be down (run `fence` again, or `unfence` to abort)")
 }
 
 /// Lets the API servers and the backup of a fenced release start again.
-pub(crate) async fn unfence(source: &Release<'_>) -> Result<(), BackupError> {
+pub(crate) async fn unfence(source: &Release<'_>) -> Result<()> {
     // The recorded revision must be gone before an API server can write.
     source.set_fence(&source.objects.cluster_record(), None).await?;
     source.set_fence(&source.objects.version_record(), None).await
 }
 
-async fn flush(access: &Access) -> Result<String, BackupError> {
+async fn flush(access: &Access) -> Result<String> {
     let response = Box::pin(ask_hosted(access, Request::Flush)).await?;
-    if response.success { Ok(response.text) } else { Err(BackupError::Flush(response.text.trim().into())) }
+    ensure!(response.success, "cannot store the last revision: {}", response.text.trim());
+    Ok(response.text)
 }

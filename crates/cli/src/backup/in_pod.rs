@@ -1,16 +1,17 @@
 //! Runs a command in the etcd-backup Pod of a release, like `kubectl exec`.
 
+use anyhow::{Result, bail};
 use base_names::{Component, ReleaseObjects, labels};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{AttachParams, ListParams};
 use kube::{Api, ResourceExt as _};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use crate::backup::{BackupError, Request, Response};
+use crate::backup::{Request, Response};
 use crate::status::{Access, describe_kube_error};
 
 /// Sends `request` to the etcd-backup of a release. Needs `list pods` and `create pods/exec`.
-pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Response, BackupError> {
+pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Response> {
     let management = access.connect().await?;
     let pods: Api<Pod> = Api::namespaced(management.client, &management.namespace);
     let component = Component::EtcdBackup;
@@ -19,7 +20,14 @@ pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Resp
     let listed = within(access, &action, pods.list(&ListParams::default().labels(&selector))).await?;
     // During a rollout, the newest Pod has the current settings.
     let pod = listed.items.iter().filter(|pod| is_running(pod)).max_by_key(|pod| pod.creation_timestamp());
-    let name = pod.ok_or_else(|| BackupError::NoPod(access.release.to_string()))?.name_any();
+    let Some(pod) = pod else {
+        bail!(
+            "release {} has no running etcd-backup; resume it if it is paused, set the value \
+             backup.url (not possible with etcd.external), or read a store with --store-url",
+            access.release
+        );
+    };
+    let name = pod.name_any();
 
     let arguments: &[&str] = match request {
         Request::List { json: false } => &["list"],
@@ -40,7 +48,7 @@ pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Resp
         None => None,
     };
     let Some(status) = status else {
-        return Err(BackupError::Request { action, cause: "the connection was closed".to_owned() });
+        bail!("cannot {action}: the connection was closed");
     };
     let mut text = stdout + &stderr;
     if text.is_empty() {
@@ -66,11 +74,11 @@ pub(crate) async fn within<T>(
     access: &Access,
     action: &str,
     response: impl Future<Output = kube::Result<T>>,
-) -> Result<T, BackupError> {
+) -> Result<T> {
     let cause = match tokio::time::timeout(access.timeout, response).await {
         Ok(Ok(value)) => return Ok(value),
         Ok(Err(error)) => describe_kube_error(&error),
         Err(_elapsed) => format!("no response within {:?}", access.timeout),
     };
-    Err(BackupError::Request { action: action.to_owned(), cause })
+    bail!("cannot {action}: {cause}")
 }

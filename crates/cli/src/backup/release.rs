@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow};
 use base_names::labels::{FENCE, selector};
 use base_names::{Component, ReleaseObjects};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
@@ -11,7 +12,6 @@ use supervisor_runtime::Fence;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 
-use crate::backup::BackupError;
 use crate::backup::in_pod::within;
 use crate::status::Access;
 
@@ -33,7 +33,7 @@ pub(crate) struct Release<'a> {
 }
 
 impl<'a> Release<'a> {
-    pub(crate) async fn open(access: &'a Access) -> Result<Self, BackupError> {
+    pub(crate) async fn open(access: &'a Access) -> Result<Self> {
         let management = access.connect().await?;
         Ok(Self {
             access,
@@ -43,17 +43,22 @@ impl<'a> Release<'a> {
         })
     }
 
-    pub(crate) async fn record(&self, name: &str) -> Result<ConfigMap, BackupError> {
+    pub(crate) async fn record(&self, name: &str) -> Result<ConfigMap> {
         let found = within(self.access, &format!("get ConfigMap {name}"), self.maps.get_opt(name)).await?;
-        found.ok_or_else(|| BackupError::NoRecord(name.to_owned()))
+        found.with_context(|| {
+            format!(
+                "ConfigMap {name} does not exist; check --release and --namespace, and wait a minute \
+                 after an install"
+            )
+        })
     }
 
     /// Returns the fence annotation of a record.
-    pub(crate) async fn fence(&self, record: &str) -> Result<Option<Fence>, BackupError> {
+    pub(crate) async fn fence(&self, record: &str) -> Result<Option<Fence>> {
         Ok(self.record(record).await?.annotations().get(FENCE).map(String::as_str).map(Fence::parse))
     }
 
-    pub(crate) async fn set_fence(&self, record: &str, fence: Option<&Fence>) -> Result<(), BackupError> {
+    pub(crate) async fn set_fence(&self, record: &str, fence: Option<&Fence>) -> Result<()> {
         let value = fence.map(Fence::to_json);
         let patch = Patch::Merge(serde_json::json!({"metadata": {"annotations": {FENCE: value}}}));
         let action = format!("patch ConfigMap {record}");
@@ -64,16 +69,12 @@ impl<'a> Release<'a> {
         ListParams::default().labels(&selector(&self.objects, components))
     }
 
-    pub(crate) async fn pods(&self, components: &[Component]) -> Result<Vec<Pod>, BackupError> {
+    pub(crate) async fn pods(&self, components: &[Component]) -> Result<Vec<Pod>> {
         Ok(within(self.access, "list pods", self.pods.list(&self.selected(components))).await?.items)
     }
 
     /// Runs the subcommand `connect` in a Pod of etcd or etcd-backup.
-    pub(crate) async fn connect(
-        &self,
-        component: Component,
-        pod: &str,
-    ) -> Result<AttachedProcess, BackupError> {
+    pub(crate) async fn connect(&self, component: Component, pod: &str) -> Result<AttachedProcess> {
         // An init container copies a supervisor into the upstream image.
         let directory = if component == Component::Etcd { "/pilothouse" } else { "" };
         let command = [format!("{directory}/{}", component.supervisor()), "connect".to_owned()];
@@ -88,7 +89,7 @@ impl<'a> Release<'a> {
     }
 
     /// Fails if the user may not delete Pods, or if a kubelet has not removed a deleted Pod in time.
-    pub(crate) async fn check_stoppable(&self, components: &[Component]) -> Result<(), BackupError> {
+    pub(crate) async fn check_stoppable(&self, components: &[Component]) -> Result<()> {
         self.delete(components, &DeleteParams::default().dry_run()).await?;
         let limit = OffsetDateTime::now_utc().unix_timestamp() - OVERDUE_SECONDS;
         let is_overdue = |pod: &Pod| {
@@ -101,7 +102,7 @@ impl<'a> Release<'a> {
             .map_or(Ok(()), |pod| Err(still_running(pod)))
     }
 
-    async fn delete(&self, components: &[Component], options: &DeleteParams) -> Result<(), BackupError> {
+    async fn delete(&self, components: &[Component], options: &DeleteParams) -> Result<()> {
         within(self.access, "delete pods", self.pods.delete_collection(options, &self.selected(components)))
             .await
             .map(drop)
@@ -113,7 +114,7 @@ impl<'a> Release<'a> {
         &self,
         components: &[Component],
         grace_period_seconds: Option<u32>,
-    ) -> Result<(), BackupError> {
+    ) -> Result<()> {
         let old = self.pods(components).await?;
         self.delete(components, &DeleteParams { grace_period_seconds, ..DeleteParams::default() }).await?;
         let deadline = Instant::now() + STOP_TIMEOUT;
@@ -129,9 +130,8 @@ impl<'a> Release<'a> {
     }
 }
 
-fn still_running(pod: Pod) -> BackupError {
-    BackupError::StillRunning {
-        pod: pod.name_any(),
-        node: pod.spec.and_then(|spec| spec.node_name).unwrap_or_default(),
-    }
+fn still_running(pod: Pod) -> anyhow::Error {
+    let name = pod.name_any();
+    let node = pod.spec.and_then(|spec| spec.node_name).unwrap_or_default();
+    anyhow!("Pod {name} may still run on node {node}; repair the node, or power it off and delete the Node")
 }

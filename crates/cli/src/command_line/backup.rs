@@ -49,17 +49,17 @@ pub(super) async fn restore(arguments: RestoreArguments, signals: &Signals) -> R
         signal
     };
     tokio::select! {
-        result = Box::pin(crate::restore::restore(&target, &request, &outage, print)) => Ok(result.map(|()| SUCCESS)?),
+        result = Box::pin(crate::restore::restore(&target, &request, &outage, print)) => result.map(|()| SUCCESS),
         signal = stop => Ok(interrupted(signal)),
     }
 }
 
-fn respond<E: Into<anyhow::Error>>(
+fn respond(
     signals: &Signals,
-    response: impl Future<Output = Result<Response, E>>,
+    response: impl Future<Output = Result<Response>>,
 ) -> impl Future<Output = Result<u8>> {
     let work = async {
-        let response = response.await.map_err(Into::into)?;
+        let response = response.await?;
         print_result(&response.text, response.success)
     };
     interruptible(signals, work, None)

@@ -1,6 +1,6 @@
 //! Runs `pilothouse diagnose`.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use time::OffsetDateTime;
 
 use super::args::DiagnoseArguments;
@@ -21,6 +21,6 @@ pub(super) async fn diagnose(DiagnoseArguments { file, plane }: DiagnoseArgument
     // Files are replaced by a rename, which would destroy a device or a link such as /dev/stdout.
     let is_special = path.symlink_metadata().is_ok_and(|existing| !existing.is_file());
     anyhow::ensure!(!is_special, "{}: not a regular file", path.display());
-    base_fs::write_private(&path, &archive.pack(&root, now)?)?;
+    base_fs::write_private(&path, &archive.pack(&root, now).context("cannot pack the archive")?)?;
     print_line(&path.to_string_lossy())
 }

@@ -1,10 +1,14 @@
 //! The exit codes of `pilothouse`. Its `--help` lists them.
 
-use base_process::Signal;
+use std::error::Error;
 
-use crate::commands::CommandError;
-use crate::download::DownloadError;
-use crate::local::PrepareError;
+use base_process::Signal;
+use supervisor_runtime::config::ConfigError;
+use supervisor_runtime::records::RejectedChange;
+
+use super::args::Action;
+use crate::commands::WaitError;
+use crate::download::Unreachable;
 
 pub(super) const SUCCESS: u8 = 0;
 pub(super) const FAILURE: u8 = 1;
@@ -14,18 +18,20 @@ const BLOCKED: u8 = 4;
 /// `EX_UNAVAILABLE`. On this code, `cargo xtask up` builds the binaries from source instead.
 const UNREACHABLE: u8 = 69;
 
-/// Returns the code of a command that has failed.
-pub(super) fn of_error(error: &anyhow::Error) -> u8 {
-    if let Some(PrepareError::Settings(_) | PrepareError::Change(_)) = error.downcast_ref() {
-        return USAGE;
-    }
-    if let Some(DownloadError::Unreachable { .. }) = error.downcast_ref() {
-        return UNREACHABLE;
-    }
-    match error.downcast_ref() {
-        Some(CommandError::Incomplete { .. }) => NOT_READY,
-        Some(CommandError::Blocked(_)) => BLOCKED,
-        _ => FAILURE,
+/// Returns the function that picks the code if `action` fails. Only the outermost error counts, so an
+/// error with added context is a plain failure.
+pub(super) fn for_errors_of(action: &Action) -> fn(&(dyn Error + 'static)) -> u8 {
+    match action {
+        Action::Up(_) => {
+            |error| if error.is::<ConfigError>() || error.is::<RejectedChange>() { USAGE } else { FAILURE }
+        }
+        Action::Download(_) => |error| if error.is::<Unreachable>() { UNREACHABLE } else { FAILURE },
+        Action::Wait { .. } => |error| match error.downcast_ref() {
+            Some(WaitError::Incomplete { .. }) => NOT_READY,
+            Some(WaitError::Blocked(_)) => BLOCKED,
+            None => FAILURE,
+        },
+        _ => |_| FAILURE,
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) async fn status(
     let mut last_code = None;
     loop {
         let status = tokio::select! {
-            status = observer.status() => status.map_err(anyhow::Error::from),
+            status = observer.status() => status,
             _ = signals.stop_requested() => return Ok(last_code.unwrap_or(FAILURE)),
         };
         let code = match status {
@@ -78,8 +78,12 @@ pub(super) async fn list(ListArguments { all_namespaces, output, management }: L
     print(text.as_bytes())?;
     let code = if summaries.iter().all(Summary::is_healthy) { SUCCESS } else { NOT_READY };
     match hosted {
-        Err(HostedError::NoKubeconfig { .. }) if is_optional => Ok(code),
-        hosted => Ok(hosted.map(|()| code)?),
+        Err(error)
+            if is_optional && matches!(error.downcast_ref(), Some(HostedError::NoKubeconfig { .. })) =>
+        {
+            Ok(code)
+        }
+        hosted => hosted.map(|()| code),
     }
 }
 

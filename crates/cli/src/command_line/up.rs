@@ -22,7 +22,7 @@ pub(super) async fn up(arguments: UpArguments, signals: &Signals) -> Result<u8> 
 pub(super) async fn up_detached(arguments: UpArguments, signals: &Signals) -> Result<u8> {
     let timeout = arguments.timeout;
     let request = arguments.request()?;
-    let validate = async { Ok(local::validate_and_download(&request).await.map(|()| SUCCESS)?) };
+    let validate = async { local::validate_and_download(&request).await.map(|()| SUCCESS) };
     let code = interruptible(signals, validate, None).await?;
     if code != SUCCESS {
         return Ok(code);

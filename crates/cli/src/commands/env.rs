@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
 use base_fs::{create_private_directory, write_private};
 use base_names::{Component, ReleaseObjects};
 use base_telemetry::print_stderr;
 use pki_certificates::sha256_hex;
 use tokio::net::TcpStream;
 
-use crate::commands::error::CommandError;
 use crate::commands::target::{Target, management_kubectl};
 use crate::local::{read_manifest, shell_exports, shell_quote, state_root};
 use crate::status::KubeconfigSource;
@@ -19,7 +19,7 @@ const FIRST_PORT: u16 = 12_000;
 impl Target {
     /// Returns the commands. For a release, first writes a kubeconfig that expires after `ttl`, and
     /// prints instructions on stderr.
-    pub(crate) async fn env(&self, ttl: Duration) -> Result<String, CommandError> {
+    pub(crate) async fn env(&self, ttl: Duration) -> Result<String> {
         let access = match self {
             Self::Local(paths, name) => {
                 return Ok(shell_exports(&read_manifest(paths, name)?, paths).join("\n"));
@@ -27,7 +27,9 @@ impl Target {
             Self::Hosted(access) => access,
         };
         // No local control plane can have this name.
-        let directory = state_root().ok_or(CommandError::NoHome)?.join("_releases");
+        let directory = state_root()
+            .context("neither XDG_STATE_HOME nor HOME is set; set one of them")?
+            .join("_releases");
         let management = access.connect().await?;
         let kubectl = management_kubectl(&management);
         // Releases of the same name in other namespaces or clusters must not share a file.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Write as _;
 
+use anyhow::Result;
 use base_names::Component;
 use futures_util::{StreamExt as _, stream};
 use net::health::NodeCount;
@@ -11,10 +12,9 @@ use tabwriter::TabWriter;
 use time::OffsetDateTime;
 use verdict::{Condition, ControlPlaneStatus, Finding, Verdict};
 
-use crate::commands::error::CommandError;
 use crate::commands::target::Observer;
 use crate::local::{ClusterName, StatePaths, state_root};
-use crate::status::{Access, HostedControlPlane, HostedError};
+use crate::status::{Access, HostedControlPlane};
 
 /// The number of control planes that are queried at once. Each takes one connection per Pod.
 const CONCURRENCY: usize = 4;
@@ -63,33 +63,22 @@ pub(crate) async fn list_local() -> Vec<Summary> {
 }
 
 /// Summarizes the releases of the chart. A release whose status cannot be read is listed as unknown.
-pub(crate) async fn list_hosted(
-    access: &Access<()>,
-    all_namespaces: bool,
-) -> Result<Vec<Summary>, HostedError> {
+pub(crate) async fn list_hosted(access: &Access<()>, all_namespaces: bool) -> Result<Vec<Summary>> {
     let releases = HostedControlPlane::find_all(access, all_namespaces).await?;
     let summaries = stream::iter(releases).map(async |(name, mut hosted)| {
-        summarize(
-            Some(hosted.connection().namespace.clone()),
-            name,
-            hosted.status().await.map_err(Into::into),
-        )
+        summarize(Some(hosted.connection().namespace.clone()), name, hosted.status().await)
     });
     let mut summaries: Vec<Summary> = summaries.buffer_unordered(CONCURRENCY).collect().await;
     summaries.sort_by(|one, other| (&one.namespace, &one.name).cmp(&(&other.namespace, &other.name)));
     Ok(summaries)
 }
 
-fn summarize(
-    namespace: Option<String>,
-    name: String,
-    status: Result<ControlPlaneStatus, CommandError>,
-) -> Summary {
+fn summarize(namespace: Option<String>, name: String, status: Result<ControlPlaneStatus>) -> Summary {
     let unknown =
         Summary { namespace, name, health: "Unknown".to_owned(), backup: "Unknown", ..Summary::default() };
     let status = match status {
         Ok(status) => status,
-        Err(error) => return Summary { reason: base_telemetry::error_chain(&error), ..unknown },
+        Err(error) => return Summary { reason: base_telemetry::error_chain(&*error), ..unknown },
     };
     let servers = || status.of(Component::KubeApiserver);
     let verdict = Verdict::of(&status, OffsetDateTime::now_utc());

@@ -1,8 +1,9 @@
 //! `pilothouse logs`.
 
-use std::io::{ErrorKind, Write as _};
+use std::io::Write as _;
 use std::pin::pin;
 
+use anyhow::{Context as _, Result, ensure};
 use base_names::labels;
 use base_telemetry::{error_chain, print_stderr};
 use futures_util::{AsyncBufReadExt as _, AsyncReadExt as _, StreamExt as _, stream};
@@ -11,9 +12,8 @@ use kube::ResourceExt as _;
 use kube::api::LogParams;
 
 use crate::access::request;
-use crate::commands::error::CommandError;
 use crate::commands::target::Target;
-use crate::local::{LogError, LogRequest, Plan, print_logs};
+use crate::local::{LogRequest, Plan, output_is_open, print_logs, unknown_log_target};
 use crate::status::HostedControlPlane;
 use crate::terminal::stdout;
 
@@ -22,17 +22,18 @@ const MAX_LINE_BYTES: u64 = 1 << 20;
 
 impl Target {
     /// Prints logs on stdout. With several instances, each line has a prefix.
-    pub(crate) async fn logs(&self, wanted: &LogRequest) -> Result<(), CommandError> {
+    pub(crate) async fn logs(&self, wanted: &LogRequest) -> Result<()> {
         let access = match self {
             Self::Hosted(access) => access,
             Self::Local(paths, name) => {
-                return Ok(print_logs(&Plan::load(paths, name)?, paths, wanted, &mut stdout()).await?);
+                return print_logs(&Plan::load(paths, name)?, paths, wanted, &mut stdout()).await;
             }
         };
         let hosted = HostedControlPlane::open(access).await?;
         let (pods, api) =
             (select(hosted.pods().await?, self.name(), &wanted.target)?, hosted.objects::<Pod>());
-        let print = async |pod: &Pod| -> Result<(), CommandError> {
+        // Returns false if stdout is closed.
+        let print = async |pod: &Pod| -> Result<bool> {
             let (name, tail_lines) = (pod.name_any(), wanted.tail.and_then(|it| it.try_into().ok()));
             let options = LogParams {
                 container: container(pod),
@@ -46,15 +47,13 @@ impl Target {
             loop {
                 let mut line = prefix.clone().into_bytes();
                 let read = log.as_mut().take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await;
-                if read.map_err(|source| LogError::Unreadable {
-                    path: format!("pods/{name}/log").into(),
-                    source,
-                })? == 0
-                {
-                    return Ok(());
+                if read.with_context(|| format!("cannot read pods/{name}/log"))? == 0 {
+                    return Ok(true);
                 }
                 line.extend((!line.ends_with(b"\n")).then_some(b'\n'));
-                stdout().write_all(&line).map_err(LogError::Output)?;
+                if !output_is_open(stdout().write_all(&line))? {
+                    return Ok(false);
+                }
             }
         };
         let mut results = stream::iter(&pods)
@@ -63,23 +62,22 @@ impl Target {
         let mut missing = 0;
         while let Some(result) = results.next().await {
             match result {
-                Ok(()) => {}
-                Err(CommandError::Log(LogError::Output(error))) if error.kind() == ErrorKind::BrokenPipe => {
-                    break;
-                }
+                Ok(true) => {}
+                Ok(false) => break,
                 // A Pod on a lost node must not hide the other logs.
                 Err(error) => {
-                    print_stderr(&format!("pilothouse: {}", error_chain(&error)));
+                    print_stderr(&format!("pilothouse: {}", error_chain(&*error)));
                     missing += 1;
                 }
             }
         }
-        if missing == 0 { Ok(()) } else { Err(CommandError::MissingLogs(missing)) }
+        ensure!(missing == 0, "cannot read {missing} of the logs");
+        Ok(())
     }
 }
 
 /// Selects the Pods of a component, or one Pod by its name with or without the release's prefix.
-fn select(mut pods: Vec<Pod>, release: &str, target: &str) -> Result<Vec<Pod>, LogError> {
+fn select(mut pods: Vec<Pod>, release: &str, target: &str) -> Result<Vec<Pod>> {
     let component = |pod: &Pod| pod.labels().get(labels::COMPONENT).cloned().unwrap_or_default();
     let mut known: Vec<String> = pods.iter().map(component).collect();
     known.sort();
@@ -89,7 +87,7 @@ fn select(mut pods: Vec<Pod>, release: &str, target: &str) -> Result<Vec<Pod>, L
             || pod.name_any() == target
             || pod.name_any() == format!("{release}-{target}")
     });
-    if pods.is_empty() { Err(LogError::Unknown { target: target.to_owned(), known }) } else { Ok(pods) }
+    if pods.is_empty() { Err(unknown_log_target(target, &known)) } else { Ok(pods) }
 }
 
 /// Returns the supervisor's container, or the init container that delays its start.

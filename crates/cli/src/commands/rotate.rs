@@ -1,18 +1,18 @@
 //! `pilothouse rotate`. Helm owns the sequence numbers of a release, so a release is not changed.
 
+use anyhow::{Context as _, Result};
 use base_names::Component;
 use base_telemetry::print_stderr;
 use pki_certificates::{PublishedGenerations, RotationTarget};
 
-use crate::commands::error::CommandError;
 use crate::commands::target::Target;
-use crate::local::{RotateError, next_number, revoke_admin_kubeconfigs, rotate};
+use crate::local::{check_not_in_progress, next_number, revoke_admin_kubeconfigs, rotate};
 use crate::status::{Access, HostedControlPlane};
 
 impl Target {
     /// Starts a rotation of `keys`, or without them revokes the admin kubeconfigs, and returns a
     /// message. For a release, returns the Helm value instead, and explains it on stderr.
-    pub(crate) async fn rotate(&self, keys: Option<RotationTarget>) -> Result<String, CommandError> {
+    pub(crate) async fn rotate(&self, keys: Option<RotationTarget>) -> Result<String> {
         match (self, keys) {
             (Self::Hosted(access), _) => self.helm_value(access, keys).await,
             (Self::Local(paths, name), Some(keys)) => {
@@ -30,11 +30,7 @@ impl Target {
         }
     }
 
-    async fn helm_value(
-        &self,
-        access: &Access,
-        keys: Option<RotationTarget>,
-    ) -> Result<String, CommandError> {
+    async fn helm_value(&self, access: &Access, keys: Option<RotationTarget>) -> Result<String> {
         let mut hosted = HostedControlPlane::open(access).await?;
         let status = hosted.status().await?;
         // After a rollback or a restore, the number in the values is not the one in use.
@@ -42,14 +38,16 @@ impl Target {
         for authority in status.of(Component::CertificateAuthority) {
             let rotation =
                 authority.rotations.iter().find(|it| keys.is_some_and(|keys| it.key_set == keys.key_set()));
-            if let Some(it) = rotation.filter(|it| it.in_progress).cloned() {
-                return Err(RotateError::InProgress { stage: it.stage, waiting_for: it.waiting_for }.into());
+            if let Some(rotation) = rotation {
+                check_not_in_progress(rotation)?;
             }
             let admin = authority.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG).copied();
             current = current.max(if keys.is_some() { rotation.map(|it| it.key) } else { admin });
         }
-        let current =
-            current.ok_or_else(|| CommandError::NoSequenceNumber { status: self.command("status") })?;
+        let current = current.with_context(|| {
+            let status = self.command("status");
+            format!("no certificate authority reports the current sequence number; `{status}` shows why")
+        })?;
         let next = next_number(current)?;
         let key = match keys {
             Some(RotationTarget::ServiceAccount) => "serviceAccountKey",

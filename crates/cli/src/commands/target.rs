@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, ensure};
 use base_names::Component;
 use time::OffsetDateTime;
 use verdict::{ControlPlaneStatus, component_of_pod};
 
 use crate::access::{AdminKubeconfig, Administrator};
 use crate::backup::{Request, Response, ask_hosted, ask_local};
-use crate::commands::error::CommandError;
-use crate::diagnose::{Archive, DiagnoseError, collect_hosted, collect_local};
+use crate::diagnose::{Archive, collect_hosted, collect_local};
 use crate::local::{
     ClusterName, Plan, StatePaths, authority_client, control_plane_status, read_manifest, shell_quote,
 };
@@ -37,10 +37,9 @@ pub(crate) enum Observer<'a> {
 }
 
 impl Observer<'_> {
-    /// Returns the current status.
-    pub(crate) async fn status(&mut self) -> Result<ControlPlaneStatus, CommandError> {
+    pub(crate) async fn status(&mut self) -> Result<ControlPlaneStatus> {
         match self {
-            Self::Hosted(hosted) => Ok(hosted.status().await?),
+            Self::Hosted(hosted) => hosted.status().await,
             Self::Local(paths, name) => Ok(control_plane_status(&Plan::load(paths, name)?, paths).await?),
         }
     }
@@ -75,7 +74,7 @@ impl Target {
     }
 
     /// Prepares to read the status. Sends no request.
-    pub(crate) async fn observer(&self) -> Result<Observer<'_>, CommandError> {
+    pub(crate) async fn observer(&self) -> Result<Observer<'_>> {
         Ok(match self {
             Self::Local(paths, name) => Observer::Local(paths, name),
             Self::Hosted(access) => Observer::Hosted(Box::new(HostedControlPlane::open(access).await?)),
@@ -83,22 +82,22 @@ impl Target {
     }
 
     /// Reads the stored admin kubeconfig. The origin of a local one is its path.
-    pub(crate) async fn kubeconfig(&self) -> Result<AdminKubeconfig, CommandError> {
+    pub(crate) async fn kubeconfig(&self) -> Result<AdminKubeconfig> {
         match self {
-            Self::Hosted(access) => Ok(AdminKubeconfig::of_release(access).await?),
+            Self::Hosted(access) => AdminKubeconfig::of_release(access).await,
             Self::Local(paths, name) => {
                 read_manifest(paths, name)?;
                 let path = paths.kubeconfig().display().to_string();
-                match std::fs::read_to_string(paths.kubeconfig()) {
-                    Ok(text) => Ok(AdminKubeconfig { origin: path, text }),
-                    Err(source) => Err(CommandError::NoKubeconfig { path, up: paths.command("up"), source }),
-                }
+                let text = std::fs::read_to_string(paths.kubeconfig()).with_context(|| {
+                    format!("cannot read {path}; `{}` writes it during the first start", paths.command("up"))
+                })?;
+                Ok(AdminKubeconfig { origin: path, text })
             }
         }
     }
 
     /// Issues an emergency kubeconfig, and returns it with the time at which it expires.
-    pub(crate) async fn emergency_kubeconfig(&self) -> Result<(String, OffsetDateTime), CommandError> {
+    pub(crate) async fn emergency_kubeconfig(&self) -> Result<(String, OffsetDateTime)> {
         Ok(match self {
             Self::Hosted(access) => AdminKubeconfig::emergency_of_release(access).await?,
             Self::Local(paths, name) => {
@@ -109,7 +108,7 @@ impl Target {
     }
 
     /// Connects to the control plane's API with the admin kubeconfig.
-    pub(crate) async fn administrator(&self) -> Result<Administrator, CommandError> {
+    pub(crate) async fn administrator(&self) -> Result<Administrator> {
         Ok(match self {
             Self::Hosted(access) => Administrator::of_release(access).await?,
             Self::Local(..) => Administrator::direct(&self.kubeconfig().await?, LOCAL_TIMEOUT)?,
@@ -117,7 +116,7 @@ impl Target {
     }
 
     /// Returns whether the control plane runs a cloud controller manager, ready or not.
-    pub(crate) async fn has_cloud_controller_manager(&self) -> Result<bool, CommandError> {
+    pub(crate) async fn has_cloud_controller_manager(&self) -> Result<bool> {
         Ok(match self {
             Self::Local(paths, name) => {
                 read_manifest(paths, name)?.settings.config().cloud_controller_manager.enabled
@@ -131,7 +130,7 @@ impl Target {
     }
 
     /// Collects the archive of `pilothouse diagnose`.
-    pub(crate) async fn diagnose(&self) -> Result<Archive, DiagnoseError> {
+    pub(crate) async fn diagnose(&self) -> Result<Archive> {
         match self {
             Self::Hosted(access) => collect_hosted(access).await,
             Self::Local(paths, name) => collect_local(paths, name).await,
@@ -139,17 +138,16 @@ impl Target {
     }
 
     /// Sends a request to the running etcd-backup.
-    pub(crate) async fn ask_backup(&self, request: Request) -> Result<Response, CommandError> {
+    pub(crate) async fn ask_backup(&self, request: Request) -> Result<Response> {
         match self {
-            Self::Hosted(access) => Ok(ask_hosted(access, request).await?),
+            Self::Hosted(access) => ask_hosted(access, request).await,
             Self::Local(paths, name) => {
-                read_manifest(paths, name)?
-                    .settings
-                    .config()
-                    .backup
-                    .url
-                    .as_ref()
-                    .ok_or(CommandError::NoBackup)?;
+                let manifest = read_manifest(paths, name)?;
+                ensure!(
+                    manifest.settings.config().backup.url.is_some(),
+                    "this control plane has no backup; set the value backup.url, or read a store with \
+                     --store-url"
+                );
                 Ok(ask_local(&paths.runtime(&Component::EtcdBackup.instance(0)), request).await?)
             }
         }

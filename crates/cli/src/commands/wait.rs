@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use base_names::{Component, Serving};
 use base_telemetry::{error_chain, print_stderr};
 use net::health::OnWait;
@@ -10,7 +11,6 @@ use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 use verdict::{ControlPlaneStatus, Finding, Verdict, problem_list};
 
-use crate::commands::error::CommandError;
 use crate::commands::target::Target;
 use crate::status::HostedError;
 
@@ -18,17 +18,26 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a problem must last to fail the wait. A process needs a moment to notice a rollback.
 const FAIL_AFTER: Duration = Duration::from_secs(10);
 
+/// The change is not complete. Each variant has its own exit code.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WaitError {
+    #[error("timed out after {timeout:?}, waiting for:\n  {}", outstanding.join("\n  "))]
+    Incomplete { timeout: Duration, outstanding: Vec<String> },
+    #[error("the change cannot complete:\n\n{}", .0.trim_end())]
+    Blocked(String),
+}
+
 impl Target {
     /// Returns the verdict once no change is outstanding, and reports the progress on stderr after
-    /// `first_report`. Returns [`CommandError::Incomplete`] after `timeout`, or
-    /// [`CommandError::Blocked`] earlier. The instances of the `ignored` components do not count.
+    /// `first_report`. Returns [`WaitError::Incomplete`] after `timeout`, or
+    /// [`WaitError::Blocked`] earlier. The instances of the `ignored` components do not count.
     pub(crate) async fn wait(
         &self,
         timeout: Duration,
         with_rotations: bool,
         ignored: &[Component],
         first_report: Duration,
-    ) -> Result<Verdict, CommandError> {
+    ) -> Result<Verdict> {
         let mut outstanding = vec!["the first status".to_owned()];
         let polling = async {
             let mut observer = self.observer().await?;
@@ -49,7 +58,7 @@ impl Target {
                         lines
                     }
                     Err(error) if is_temporary(&error, has_worked) => {
-                        vec![error_chain(&error)]
+                        vec![error_chain(&*error)]
                     }
                     Err(error) => return Err(error),
                 };
@@ -61,7 +70,7 @@ impl Target {
             }
         };
         let result = tokio::time::timeout(timeout, Box::pin(polling)).await;
-        result.unwrap_or(Err(CommandError::Incomplete { timeout, outstanding }))
+        result.unwrap_or_else(|_elapsed| Err(WaitError::Incomplete { timeout, outstanding }.into()))
     }
 
     async fn outstanding(
@@ -96,11 +105,11 @@ fn reaches_etcd(status: &ControlPlaneStatus) -> bool {
     ready.filter_map(|it| it.signals.serving).max().is_none_or(|best| best >= Serving::Slowly)
 }
 
-fn is_temporary(error: &CommandError, has_worked: bool) -> bool {
-    match error {
-        CommandError::Hosted(HostedError::Call { .. } | HostedError::Timeout { .. }) => true,
+fn is_temporary(error: &anyhow::Error, has_worked: bool) -> bool {
+    match error.downcast_ref() {
+        Some(HostedError::Call { .. } | HostedError::Timeout { .. }) => true,
         // Credentials can expire during a long wait. The next round reads them again.
-        CommandError::Hosted(HostedError::Unauthorized { .. }) => has_worked,
+        Some(HostedError::Unauthorized { .. }) => has_worked,
         _ => false,
     }
 }
@@ -112,11 +121,11 @@ struct Blocked {
 }
 
 impl Blocked {
-    fn check(&mut self, verdict: &Verdict, now: Instant) -> Result<(), CommandError> {
+    fn check(&mut self, verdict: &Verdict, now: Instant) -> Result<(), WaitError> {
         let fatal: Vec<_> = verdict.problems.iter().filter(|it| it.problem.on_wait == OnWait::Fail).collect();
         self.since = (!fatal.is_empty()).then(|| self.since.unwrap_or(now));
         match self.since {
-            Some(since) if now - since >= FAIL_AFTER => Err(CommandError::Blocked(problem_list(fatal))),
+            Some(since) if now - since >= FAIL_AFTER => Err(WaitError::Blocked(problem_list(fatal))),
             _ => Ok(()),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context as _, Result};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::Value;
@@ -9,7 +10,6 @@ use time::OffsetDateTime;
 use verdict::{ControlPlaneStatus, Report, Verdict, table};
 
 use crate::diagnose::redact::Redactor;
-use crate::status::HostedError;
 
 /// Only the end of a longer log is kept, so that the archive fits into a bug report.
 const MAX_LOG_BYTES: usize = 1024 * 1024;
@@ -22,26 +22,10 @@ pub(crate) struct Archive {
     problems: Vec<String>,
 }
 
-/// No archive can be created. A single source that cannot be read is only a problem in the archive.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DiagnoseError {
-    /// The release cannot be found.
-    #[error(transparent)]
-    Hosted(#[from] HostedError),
-    /// The state directory cannot be read.
-    #[error(transparent)]
-    Local(#[from] crate::local::StateError),
-    /// A redaction rule is invalid, which is a bug.
-    #[error("cannot compile the redaction rules")]
-    Rules(#[from] regex_lite::Error),
-    /// A file name does not fit the archive format.
-    #[error("cannot pack the archive")]
-    Pack(#[from] std::io::Error),
-}
-
 impl Archive {
-    pub(crate) fn new() -> Result<Self, DiagnoseError> {
-        let mut archive = Self { redactor: Redactor::new()?, files: BTreeMap::new(), problems: Vec::new() };
+    pub(crate) fn new() -> Result<Self> {
+        let redactor = Redactor::new().context("cannot compile the redaction rules")?;
+        let mut archive = Self { redactor, files: BTreeMap::new(), problems: Vec::new() };
         archive.add_text("version.txt", &format!("pilothouse {}\n", base_telemetry::VERSION));
         Ok(archive)
     }
@@ -52,7 +36,7 @@ impl Archive {
     }
 
     /// Returns a gzip-compressed tar file with all files in the directory `root`.
-    pub(crate) fn pack(&self, root: &str, now: OffsetDateTime) -> Result<Vec<u8>, DiagnoseError> {
+    pub(crate) fn pack(&self, root: &str, now: OffsetDateTime) -> std::io::Result<Vec<u8>> {
         let problems = (!self.problems.is_empty()).then(|| self.problems.join("\n") + "\n");
         let files = self.files.iter().map(|(name, content)| (name.as_str(), content));
         let mut builder = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
@@ -63,7 +47,7 @@ impl Archive {
             header.set_mtime(now.unix_timestamp().try_into().unwrap_or_default());
             builder.append_data(&mut header, format!("{root}/{name}"), content.as_bytes())?;
         }
-        Ok(builder.into_inner()?.finish()?)
+        builder.into_inner()?.finish()
     }
 
     pub(crate) fn add_text(&mut self, name: &str, text: &str) {

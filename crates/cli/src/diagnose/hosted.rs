@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use anyhow::Result;
 use base_names::{ReleaseObjects, labels};
 use base_telemetry::error_chain;
 use kube::Client;
@@ -10,7 +11,7 @@ use kube::client::Body;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::diagnose::{Archive, DiagnoseError};
+use crate::diagnose::Archive;
 use crate::status::{Access, HostedControlPlane, HostedError, describe_kube_error};
 
 /// The API paths and resources that are listed by the release's label. ConfigMaps are not among
@@ -36,13 +37,15 @@ const MAX_LOG_BYTES: u32 = 16 << 20;
 const MIN_LOG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Collects the status, the objects, their Events, the records and the logs of the chart's containers.
-pub(crate) async fn collect_hosted(access: &Access) -> Result<Archive, DiagnoseError> {
+pub(crate) async fn collect_hosted(access: &Access) -> Result<Archive> {
     let mut archive = Archive::new()?;
     match HostedControlPlane::open(access).await?.status().await {
         Ok(status) => archive.add_status(&status),
         // A user who may not forward ports can still collect the rest.
-        Err(error @ HostedError::Forbidden { .. }) => archive.add_problem("the status", &error_chain(&error)),
-        Err(error) => return Err(error.into()),
+        Err(error) if matches!(error.downcast_ref(), Some(HostedError::Forbidden { .. })) => {
+            archive.add_problem("the status", &error_chain(&*error));
+        }
+        Err(error) => return Err(error),
     }
     let management = access.connect().await?;
     let (client, namespace, release) = (&management.client, &management.namespace, access.release.as_str());

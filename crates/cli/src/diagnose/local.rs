@@ -2,14 +2,15 @@
 
 use std::path::Path;
 
+use anyhow::Result;
 use base_names::files;
 use base_telemetry::error_chain;
 
-use crate::diagnose::{Archive, DiagnoseError};
+use crate::diagnose::Archive;
 use crate::local::{ClusterName, Plan, SELF, StatePaths, control_plane_status};
 
 /// Collects the status, the settings, the records and the logs.
-pub(crate) async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Result<Archive, DiagnoseError> {
+pub(crate) async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Result<Archive> {
     let plan = Plan::load(paths, name)?;
     let mut archive = Archive::new()?;
     match control_plane_status(&plan, paths).await {

@@ -27,7 +27,6 @@ const RULES: &[&str] = &[
     r#"(?m)(?P<keep>(?:NAME|[?&]sig)(?:=|\\?"\s*:\s*)|^[ \t-]*[\w-]*NAME:[ \t]+)(?:\\".*?\\"|"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|[^\s"]+)"#,
 ];
 
-/// The compiled rules.
 #[derive(Debug)]
 pub(crate) struct Redactor {
     rules: Vec<Regex>,

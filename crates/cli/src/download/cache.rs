@@ -6,25 +6,26 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow};
 use base_fs::{FileError, FileLock};
 use flate2::read::GzDecoder;
 use futures_util::future::try_join_all;
 
 use crate::download::client::Client;
-use crate::download::error::DownloadError;
 use crate::download::release::{Artifact, ETCD_BINARIES, KUBERNETES_BINARIES, Mirror, Release};
 
 /// The longest wait for another process that downloads the same release: 400 MB at 1 Mbit/s.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(3600);
+const CANNOT_WRITE: &str = "cannot write to the download cache; free disk space or set PILOTHOUSE_CACHE";
 
 /// Returns `$PILOTHOUSE_CACHE/downloads`, or else `pilothouse/downloads` in the XDG cache directory.
-pub(crate) fn cache_directory() -> Result<PathBuf, DownloadError> {
+pub(crate) fn cache_directory() -> Result<PathBuf> {
     let variable = |name| std::env::var_os(name).and_then(|path| std::path::absolute(path).ok());
     variable("PILOTHOUSE_CACHE")
         .or_else(|| variable("XDG_CACHE_HOME").map(|cache| cache.join("pilothouse")))
         .or_else(|| variable("HOME").map(|home| home.join(".cache/pilothouse")))
         .map(|cache| cache.join("downloads"))
-        .ok_or(DownloadError::NoCacheDirectory)
+        .context("cannot locate the download cache; set PILOTHOUSE_CACHE, XDG_CACHE_HOME or HOME")
 }
 
 /// A request to download one release.
@@ -49,11 +50,11 @@ impl Download {
     /// Downloads the release unless it is cached. A terminal on stderr shows progress bars.
     ///
     /// A cache hit sends no request. Dropping the future removes the files downloaded so far.
-    pub async fn run(&self) -> Result<(), DownloadError> {
+    pub async fn run(&self) -> Result<()> {
         if self.is_cached() {
             return Ok(());
         }
-        let _lock = self.lock().await?;
+        let _lock = self.lock().await.context(CANNOT_WRITE)?;
         if self.is_cached() {
             return Ok(());
         }
@@ -73,16 +74,10 @@ impl Download {
         staging.unpack_etcd(&self.fetch(&client, &archive, &archive_checksum).await?, &archive.url)?;
         // The directory exists only if a user has deleted some of its binaries.
         remove_directory(&self.directory())?;
-        fs::rename(&staging.0, self.directory())
-            .map_err(|source| DownloadError::Cache { path: self.directory(), source })
+        fs::rename(&staging.0, self.directory()).with_context(|| cannot_update(&self.directory()))
     }
 
-    async fn fetch(
-        &self,
-        client: &Client,
-        file: &Artifact,
-        checksum: &str,
-    ) -> Result<Vec<u8>, DownloadError> {
+    async fn fetch(&self, client: &Client, file: &Artifact, checksum: &str) -> Result<Vec<u8>> {
         let content = client.verified(file, checksum).await?;
         let size = indicatif::HumanBytes(content.len() as u64);
         (self.report)(&format!("{}: downloaded and verified ({size})", file.name));
@@ -111,26 +106,25 @@ impl Download {
 struct Staging(PathBuf);
 
 impl Staging {
-    fn create(path: PathBuf) -> Result<Self, DownloadError> {
+    fn create(path: PathBuf) -> Result<Self> {
         // A killed process leaves its staging directory behind.
         remove_directory(&path)?;
-        base_fs::create_private_directory(&path)?;
+        base_fs::create_private_directory(&path).context(CANNOT_WRITE)?;
         Ok(Self(path))
     }
 
-    fn add(&self, name: &str, content: &mut dyn Read) -> Result<(), DownloadError> {
+    fn add(&self, name: &str, content: &mut dyn Read) -> Result<()> {
         let path = self.0.join(name);
-        base_fs::copy_private(&path, content)?;
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755))
-            .map_err(|source| DownloadError::Cache { path, source })
+        base_fs::copy_private(&path, content).context(CANNOT_WRITE)?;
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).with_context(|| cannot_update(&path))
     }
 
     /// Extracts the etcd binaries by file name. Paths from the archive are never used for writing.
-    fn unpack_etcd(&self, archive: &[u8], url: &str) -> Result<(), DownloadError> {
-        let invalid = |source| DownloadError::Archive { url: url.to_owned(), source };
-        for entry in tar::Archive::new(GzDecoder::new(archive)).entries().map_err(invalid)? {
-            let mut entry = entry.map_err(invalid)?;
-            let path = entry.path().map_err(invalid)?.into_owned();
+    fn unpack_etcd(&self, archive: &[u8], url: &str) -> Result<()> {
+        let invalid = || format!("cannot unpack {url}; check --mirror");
+        for entry in tar::Archive::new(GzDecoder::new(archive)).entries().with_context(invalid)? {
+            let mut entry = entry.with_context(invalid)?;
+            let path = entry.path().with_context(invalid)?.into_owned();
             if let Some(name) = ETCD_BINARIES.into_iter().find(|name| path.ends_with(name))
                 && entry.header().entry_type().is_file()
             {
@@ -138,7 +132,7 @@ impl Staging {
             }
         }
         match ETCD_BINARIES.into_iter().find(|name| !self.0.join(name).is_file()) {
-            Some(name) => Err(invalid(io::Error::other(format!("the archive does not contain {name}")))),
+            Some(name) => Err(anyhow!("the archive does not contain {name}").context(invalid())),
             None => Ok(()),
         }
     }
@@ -151,11 +145,13 @@ impl Drop for Staging {
     }
 }
 
-fn remove_directory(path: &Path) -> Result<(), DownloadError> {
+fn remove_directory(path: &Path) -> Result<()> {
     match fs::remove_dir_all(path) {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => {
-            Err(DownloadError::Cache { path: path.to_owned(), source })
-        }
+        Err(source) if source.kind() != io::ErrorKind::NotFound => Err(source).context(cannot_update(path)),
         _ => Ok(()),
     }
+}
+
+fn cannot_update(path: &Path) -> String {
+    format!("cannot update {} in the download cache; remove it or set PILOTHOUSE_CACHE", path.display())
 }

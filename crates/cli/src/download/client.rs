@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 use sha2::{Digest as _, Sha256};
 
-use crate::download::error::DownloadError;
 use crate::download::release::{Artifact, Mirror, find_checksum};
 
 /// Covers DNS, TCP and TLS. It is short so that `cargo xtask up` soon falls back to a source build.
@@ -20,11 +20,22 @@ const MAX_CHECKSUM_BYTES: usize = 1024 * 1024;
 const MAX_FILE_BYTES: usize = 512 * 1024 * 1024;
 const PROGRESS_TEMPLATE: &str = "{msg:32} {wide_bar} {bytes:>10} / {total_bytes:10} {bytes_per_sec:>12}";
 
+/// The host name did not resolve, or the connection failed or timed out. This has its own exit code.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot reach {url}; check the network and HTTPS_PROXY, set --mirror, or pass local \
+     binaries with `pilothouse up --components DIR`"
+)]
+pub struct Unreachable {
+    url: String,
+    source: reqwest::Error,
+}
+
 /// An HTTP client that uses the system's trust store, follows redirects and honors `HTTPS_PROXY`.
 pub(crate) struct Client(reqwest::Client);
 
 impl Client {
-    pub(crate) fn new(mirror: Option<&Mirror>) -> Result<Self, DownloadError> {
+    pub(crate) fn new(mirror: Option<&Mirror>) -> Result<Self> {
         let plain_http = mirror.is_some_and(Mirror::is_plain_http);
         let builder = || {
             let builder = reqwest::Client::builder()
@@ -40,23 +51,21 @@ impl Client {
             Err(_) if plain_http => builder().tls_certs_only([]).build(),
             result => result,
         };
-        client.map(Self).map_err(DownloadError::Client)
+        client
+            .map(Self)
+            .context("cannot set up HTTPS; install the system's CA certificates (package ca-certificates)")
     }
 
     /// Fetches the published SHA-256 checksum of a file, as lowercase hexadecimal digits.
-    pub(crate) async fn checksum(&self, artifact: &Artifact) -> Result<String, DownloadError> {
+    pub(crate) async fn checksum(&self, artifact: &Artifact) -> Result<String> {
         let url = &artifact.checksum_url;
         let body = self.get(url, MAX_CHECKSUM_BYTES, &ProgressBar::hidden()).await?;
         find_checksum(&String::from_utf8_lossy(&body), &artifact.name)
-            .ok_or_else(|| DownloadError::NoChecksum { url: url.clone(), name: artifact.name.clone() })
+            .with_context(|| format!("{url} has no SHA-256 checksum for {}; check --mirror", artifact.name))
     }
 
     /// Fetches a file and returns its content if the checksum matches.
-    pub(crate) async fn verified(
-        &self,
-        artifact: &Artifact,
-        expected: &str,
-    ) -> Result<Vec<u8>, DownloadError> {
+    pub(crate) async fn verified(&self, artifact: &Artifact, expected: &str) -> Result<Vec<u8>> {
         let style = ProgressStyle::with_template(PROGRESS_TEMPLATE);
         let progress = ProgressBar::no_length()
             .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
@@ -68,39 +77,39 @@ impl Client {
             hex
         });
         if actual != expected {
-            let (url, expected) = (artifact.url.clone(), expected.to_owned());
-            return Err(DownloadError::ChecksumMismatch { url, expected, actual });
+            let url = &artifact.url;
+            bail!(
+                "checksum mismatch for {url}: expected SHA-256 {expected}, got {actual}; the file was \
+                 discarded, so run the command again or use another --mirror"
+            );
         }
         Ok(body)
     }
 
-    async fn get(
-        &self,
-        url: &str,
-        max_bytes: usize,
-        progress: &ProgressBar,
-    ) -> Result<Vec<u8>, DownloadError> {
-        let interrupted = |error: reqwest::Error| DownloadError::Interrupted {
-            url: url.to_owned(),
-            source: error.without_url(),
+    async fn get(&self, url: &str, max_bytes: usize, progress: &ProgressBar) -> Result<Vec<u8>> {
+        let interrupted = |error: reqwest::Error| {
+            anyhow!(error.without_url())
+                .context(format!("the download of {url} did not complete; run the command again"))
         };
         let mut response = self.0.get(url).send().await.map_err(|error| {
             if error.is_connect() || error.is_timeout() {
-                DownloadError::Unreachable { url: url.to_owned(), source: error.without_url() }
+                Unreachable { url: url.to_owned(), source: error.without_url() }.into()
             } else {
                 interrupted(error)
             }
         })?;
-        if !response.status().is_success() {
-            return Err(DownloadError::Status { url: url.to_owned(), status: response.status() });
-        }
+        let status = response.status();
+        ensure!(
+            status.is_success(),
+            "cannot download {url}: HTTP status {status}; check --kubernetes and --mirror"
+        );
         if let Some(length) = response.content_length() {
             progress.set_length(length);
         }
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(interrupted)? {
             if body.len() + chunk.len() > max_bytes {
-                return Err(DownloadError::TooLarge { url: url.to_owned(), max_bytes });
+                bail!("{url} is larger than {max_bytes} bytes; check --mirror");
             }
             body.extend_from_slice(&chunk);
             progress.inc(chunk.len() as u64);

@@ -7,8 +7,8 @@ use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base_process::{ChildExit, Output, Spawn, SpawnError, WaitError};
-use net::health::HealthClientError;
+use anyhow::{Result, anyhow};
+use base_process::{ChildExit, Output, Spawn};
 use supervisor_runtime::config::Document;
 
 use crate::local::cluster_name::ClusterName;
@@ -19,7 +19,7 @@ use crate::local::pid_file::PidFile;
 use crate::local::plan::Plan;
 use crate::local::runner::signal_name;
 use crate::local::shell::ready_message;
-use crate::local::state_directory::{StateDirectory, StateError, read_manifest};
+use crate::local::state_directory::{StateDirectory, read_manifest};
 use crate::local::status::collect_status;
 
 /// The background process to start.
@@ -31,62 +31,10 @@ pub(crate) struct Daemon {
     pub(crate) arguments: Vec<OsString>,
     /// The values from those arguments. A pipe such as `/dev/stdin` cannot be read twice.
     pub(crate) values: Document,
-    /// The name of the control plane.
     pub(crate) name: ClusterName,
-    /// The state directory.
     pub(crate) paths: StatePaths,
     /// The longest wait for all instances to become ready.
     pub(crate) timeout: Duration,
-}
-
-/// The background process did not start, exited, or did not become ready.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DaemonError {
-    /// The state directory cannot be used.
-    #[error(transparent)]
-    State(#[from] StateError),
-    /// The log directory cannot be created.
-    #[error(transparent)]
-    File(#[from] base_fs::FileError),
-    /// The process cannot be started.
-    #[error(transparent)]
-    Spawn(#[from] SpawnError),
-    /// The exit status of the process cannot be read.
-    #[error(transparent)]
-    Wait(#[from] WaitError),
-    /// The process exited with an error.
-    #[error("{message}")]
-    Failed {
-        /// The error message of the process, or else the last lines of its log.
-        message: String,
-    },
-    /// The process was stopped from outside, for example by `down` or the OOM killer.
-    #[error("the control plane {name} was {how} before it became ready; see `{}`", paths.command(LOGS))]
-    Stopped {
-        /// The name of the control plane.
-        name: ClusterName,
-        /// The state directory.
-        paths: StatePaths,
-        /// Whether the process was stopped or killed.
-        how: String,
-    },
-    /// The control plane did not become ready in time. It keeps running.
-    #[error(
-        "the control plane {name} is not ready after {} and keeps running in the background; \
-         inspect it with `{}` and `{}`, or stop it with `{}`",
-        humantime::format_duration(*timeout), paths.command("status"), paths.command(LOGS), paths.command("down")
-    )]
-    NotReady {
-        /// The name of the control plane.
-        name: ClusterName,
-        /// The state directory.
-        paths: StatePaths,
-        /// The time waited.
-        timeout: Duration,
-    },
-    /// The health client cannot be created.
-    #[error(transparent)]
-    Status(#[from] HealthClientError),
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -98,7 +46,7 @@ const LOGS: &str = "logs pilothouse";
 /// Starts the background process and waits until all instances are ready.
 ///
 /// Dropping the future leaves the process running.
-pub(crate) async fn start_in_background(daemon: &Daemon, display: &mut Display) -> Result<(), DaemonError> {
+pub(crate) async fn start_in_background(daemon: &Daemon, display: &mut Display) -> Result<()> {
     // Reject a foreign or locked directory before starting anything. The lock is released at once.
     drop(StateDirectory::open_or_create(daemon.paths.clone(), &daemon.name)?);
     base_fs::create_private_directory(&daemon.paths.instance(SELF))?;
@@ -118,10 +66,7 @@ pub(crate) async fn start_in_background(daemon: &Daemon, display: &mut Display) 
     let mut child = ManuallyDrop::new(child);
     let ready = tokio::time::timeout(daemon.timeout, until_ready(child.pid(), daemon, display));
     tokio::select! {
-        ready = ready => ready.unwrap_or_else(|_elapsed| {
-            let (name, paths) = (daemon.name.clone(), daemon.paths.clone());
-            Err(DaemonError::NotReady { name, paths, timeout: daemon.timeout })
-        }),
+        ready = ready => ready.unwrap_or_else(|_elapsed| Err(timeout_error(daemon))),
         exit = child.wait() => {
             let tail = log_files::tail(&log, begins_at, TAIL_LINES);
             Err(exit_error(exit?, &tail, daemon))
@@ -129,7 +74,7 @@ pub(crate) async fn start_in_background(daemon: &Daemon, display: &mut Display) 
     }
 }
 
-async fn until_ready(pid: u32, daemon: &Daemon, display: &mut Display) -> Result<(), DaemonError> {
+async fn until_ready(pid: u32, daemon: &Daemon, display: &mut Display) -> Result<()> {
     loop {
         // Until the process has written its pid file, the directory describes an earlier run.
         let own = PidFile::read_running(&daemon.paths, SELF).filter(|file| file.process.pid == pid);
@@ -148,16 +93,27 @@ async fn until_ready(pid: u32, daemon: &Daemon, display: &mut Display) -> Result
     }
 }
 
-fn exit_error(exit: ChildExit, tail: &str, daemon: &Daemon) -> DaemonError {
+fn timeout_error(Daemon { name, paths, timeout, .. }: &Daemon) -> anyhow::Error {
+    anyhow!(
+        "the control plane {name} is not ready after {} and keeps running in the background; \
+         inspect it with `{}` and `{}`, or stop it with `{}`",
+        humantime::format_duration(*timeout),
+        paths.command("status"),
+        paths.command(LOGS),
+        paths.command("down")
+    )
+}
+
+fn exit_error(exit: ChildExit, tail: &str, Daemon { name, paths, .. }: &Daemon) -> anyhow::Error {
     let how = match exit {
         // `up` exits with 0 only after a stop request.
         ChildExit::Exited(0) => "stopped".to_owned(),
-        ChildExit::Exited(_) => return DaemonError::Failed { message: error_message(tail) },
+        ChildExit::Exited(_) => return anyhow!(error_message(tail)),
         ChildExit::Signaled(number) => {
             format!("killed by signal {}", signal_name(number))
         }
     };
-    DaemonError::Stopped { name: daemon.name.clone(), paths: daemon.paths.clone(), how }
+    anyhow!("the control plane {name} was {how} before it became ready; see `{}`", paths.command(LOGS))
 }
 
 /// Extracts the error that `main` printed from the end of the log, or returns all of `tail`.

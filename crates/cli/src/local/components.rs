@@ -1,63 +1,16 @@
 //! Checks that all binaries exist, are executable and have supported, matching versions.
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, bail};
 use base_names::Component;
-use base_process::{CaptureError, Spawn};
+use base_process::Spawn;
 use supervisor_flags::{EtcdVersion, KubernetesVersion, VersionError};
 
 use crate::local::manifest::Settings;
 use crate::local::plan::Plan;
-
-/// A binary cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ComponentError {
-    /// The file does not exist.
-    #[error("cannot find {}; {remedy}", path.display())]
-    Missing {
-        /// The file.
-        path: PathBuf,
-        /// How to obtain the file.
-        remedy: &'static str,
-    },
-    /// The file is not executable.
-    #[error("{} is not executable; run chmod +x on it, or use another file", path.display())]
-    NotExecutable {
-        /// The file.
-        path: PathBuf,
-    },
-    /// Running the binary with `--version` failed.
-    #[error("cannot run {} --version; check that the binary is built for this machine", path.display())]
-    VersionCommand {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: CaptureError,
-    },
-    /// The version is unsupported or unreadable.
-    #[error("cannot use {}; {UPSTREAM_REMEDY}", path.display())]
-    Version {
-        /// The file.
-        path: PathBuf,
-        /// The version found and the supported versions.
-        source: VersionError,
-    },
-    /// `emulatedVersion` does not fit the binaries.
-    #[error(transparent)]
-    Emulation(VersionError),
-    /// The Kubernetes binaries have different minor versions.
-    #[error("{} is version {found}, but kube-apiserver is {expected}; use binaries of one minor version", path.display())]
-    Mixed {
-        /// The file.
-        path: PathBuf,
-        /// The version of the file.
-        found: KubernetesVersion,
-        /// The version of kube-apiserver.
-        expected: KubernetesVersion,
-    },
-}
 
 /// How long a binary has to print its version. This allows for the cold start of a 100 MiB binary
 /// from a slow disk.
@@ -69,7 +22,7 @@ const CLOUD_REMEDY: &str = "set cloudControllerManager.command to the path of th
 const SUPERVISOR_REMEDY: &str = "put it in the same directory as pilothouse, or set --supervisors";
 
 /// Checks the upstream binaries and returns the version of kube-apiserver, with its emulation.
-pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVersion, ComponentError> {
+pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVersion> {
     let cloud = &settings.config().cloud_controller_manager;
     if let Some(path) = cloud.command.as_ref().filter(|_| cloud.enabled) {
         check_executable(path, CLOUD_REMEDY)?;
@@ -89,42 +42,45 @@ pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVe
     for (path, found) in [(controller_manager, controller_manager_version?), (scheduler, scheduler_version?)]
     {
         if found.minor() != expected.minor() {
-            return Err(ComponentError::Mixed { path, found, expected });
+            bail!(
+                "{} is version {found}, but kube-apiserver is {expected}; use binaries of one minor version",
+                path.display()
+            );
         }
     }
     etcd?;
-    expected.emulating(settings.config().emulated_version()).map_err(ComponentError::Emulation)
+    Ok(expected.emulating(settings.config().emulated_version())?)
 }
 
 /// Checks that the Pilothouse binaries of all planned instances exist.
-pub(crate) fn check_supervisors(plan: &Plan) -> Result<(), ComponentError> {
+pub(crate) fn check_supervisors(plan: &Plan) -> Result<()> {
     plan.instances.iter().try_for_each(|instance| check_executable(&instance.program, SUPERVISOR_REMEDY))
 }
 
 const UPSTREAM: [Component; 4] =
     [Component::Etcd, Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler];
 
-pub(crate) fn check_executable(path: &Path, remedy: &'static str) -> Result<(), ComponentError> {
+pub(crate) fn check_executable(path: &Path, remedy: &'static str) -> Result<()> {
     let Ok(metadata) = path.metadata() else {
-        return Err(ComponentError::Missing { path: path.to_owned(), remedy });
+        bail!("cannot find {}; {remedy}", path.display());
     };
     if metadata.is_file() && metadata.permissions().mode() & 0o111 != 0 {
         Ok(())
     } else {
-        Err(ComponentError::NotExecutable { path: path.to_owned() })
+        bail!("{} is not executable; run chmod +x on it, or use another file", path.display())
     }
 }
 
-async fn version<T>(path: &Path, parse: fn(&str) -> Result<T, VersionError>) -> Result<T, ComponentError> {
+async fn version<T>(path: &Path, parse: fn(&str) -> Result<T, VersionError>) -> Result<T> {
     let spawn = Spawn::new(path).arguments(["--version"]);
     #[cfg(test)]
     let spawn = spawn.allow_any_thread();
     // The future holds two pipe buffers, and four of these futures run at once.
-    let captured = Box::pin(base_process::capture(&spawn, VERSION_TIMEOUT))
-        .await
-        .map_err(|source| ComponentError::VersionCommand { path: path.to_owned(), source })?;
+    let captured = Box::pin(base_process::capture(&spawn, VERSION_TIMEOUT)).await.with_context(|| {
+        format!("cannot run {} --version; check that the binary is built for this machine", path.display())
+    })?;
     parse(&String::from_utf8_lossy(&captured.stdout))
-        .map_err(|source| ComponentError::Version { path: path.to_owned(), source })
+        .with_context(|| format!("cannot use {}; {UPSTREAM_REMEDY}", path.display()))
 }
 
 #[cfg(test)]
@@ -182,7 +138,7 @@ mod tests {
         {
             let (_directory, settings) = fakes(kubernetes, kubernetes, etcd);
             let error = check_components(&settings).await.unwrap_err();
-            assert!(matches!(error, ComponentError::Version { .. }), "{error}");
+            assert!(error.is::<VersionError>() && error.to_string().starts_with("cannot use "), "{error}");
         }
     }
 

@@ -131,7 +131,6 @@ pub(crate) struct Display {
 }
 
 impl Display {
-    /// Creates a display on stdout.
     pub(crate) fn on_stdout() -> Self {
         Self::new(io::stdout(), !ProgressDrawTarget::stdout().is_hidden())
     }

@@ -2,12 +2,11 @@
 //!
 //! A process is signaled only if its full identity matches its pid file, because pids are reused.
 
-use std::io;
 use std::time::Duration;
 
-use base_fs::{FileError, FileLock};
-use base_process::{IdentityError, ProcessHandle, Signal};
-use net::health::HealthClientError;
+use anyhow::{Context as _, Result, bail};
+use base_fs::FileLock;
+use base_process::{ProcessHandle, Signal};
 
 use crate::local::cluster_name::ClusterName;
 use crate::local::display::{Display, Row};
@@ -15,39 +14,8 @@ use crate::local::leftovers;
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::pid_file::PidFile;
 use crate::local::plan::{Plan, SHUTDOWN_STAGES, stop_timeout};
-use crate::local::state_directory::{StateDirectory, StateError, read_manifest};
+use crate::local::state_directory::{StateDirectory, find_manifest};
 use crate::local::status::collect_status;
-
-/// A control plane could not be stopped or removed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DownError {
-    /// The state directory cannot be used.
-    #[error(transparent)]
-    State(#[from] StateError),
-    /// The lock file cannot be read.
-    #[error(transparent)]
-    Lock(#[from] FileError),
-    /// The process that runs the control plane cannot be inspected.
-    #[error("cannot inspect the pilothouse process that runs the control plane")]
-    Identity(#[from] IdentityError),
-    /// The process cannot be signaled.
-    #[error("cannot signal pilothouse (process id {pid}); check whether it belongs to another user")]
-    Signal {
-        /// The process ID.
-        pid: u32,
-        /// The cause.
-        source: io::Error,
-    },
-    /// The lock is held by a process that has no matching pid file.
-    #[error(
-        "cannot find the process that runs the control plane; if it runs in a container or on another machine \
-         that shares the state directory, stop it there, otherwise kill it manually"
-    )]
-    UnknownHolder,
-    /// The health client cannot be created.
-    #[error(transparent)]
-    Status(#[from] HealthClientError),
-}
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Added to the sum of the timeouts of all shutdown stages.
@@ -62,18 +30,17 @@ pub(crate) async fn down(
     name: &ClusterName,
     purge: bool,
     display: &mut Display,
-) -> Result<(), DownError> {
+) -> Result<()> {
     let holder = holder(paths).await?;
-    let manifest = match read_manifest(paths, name) {
-        Ok(manifest) => Some(manifest),
+    let manifest = match find_manifest(paths, name)? {
+        Some(manifest) => Some(manifest),
         // An `up` that has just started holds the lock but has not written the manifest yet.
-        Err(StateError::Absent { .. }) if holder.is_some() => None,
-        Err(StateError::Absent { .. }) if purge && paths.root().exists() => None,
-        Err(StateError::Absent { .. }) => {
+        None if holder.is_some() => None,
+        None if purge && paths.root().exists() => None,
+        None => {
             display.message(&format!("There is no control plane {name} in {}.", paths.root().display()));
             return Ok(());
         }
-        Err(error) => return Err(error.into()),
     };
     let external =
         manifest.as_ref().map(|it| &it.settings.config().etcd.external).filter(|it| it.is_enabled());
@@ -113,13 +80,16 @@ pub(crate) async fn down(
 /// Finds the process that holds the lock through its pid file. The pid in the lock file is not
 /// enough: if the holder runs in a container or on another machine, that pid is an unrelated
 /// process here.
-async fn holder(paths: &StatePaths) -> Result<Option<ProcessHandle>, DownError> {
+async fn holder(paths: &StatePaths) -> Result<Option<ProcessHandle>> {
     let lock = paths.lock();
     let named = async {
         loop {
             let Some(pid) = FileLock::holder(&lock)? else { return Ok(None) };
             if let Some(file) = PidFile::read(paths, SELF).filter(|file| file.process.pid == pid)
-                && let Some(handle) = file.process.open()?
+                && let Some(handle) = file
+                    .process
+                    .open()
+                    .context("cannot inspect the pilothouse process that runs the control plane")?
             {
                 return Ok(Some(handle));
             }
@@ -129,7 +99,11 @@ async fn holder(paths: &StatePaths) -> Result<Option<ProcessHandle>, DownError> 
     };
     match tokio::time::timeout(PID_FILE_TIMEOUT, named).await {
         Ok(found) => found,
-        Err(_elapsed) => Err(DownError::UnknownHolder),
+        Err(_elapsed) => bail!(
+            "cannot find the process that runs the control plane; if it runs in a container or on \
+             another machine that shares the state directory, stop it there, otherwise kill it \
+             manually"
+        ),
     }
 }
 
@@ -138,9 +112,13 @@ async fn stop(
     plan: Option<&Plan>,
     paths: &StatePaths,
     display: &mut Display,
-) -> Result<(), DownError> {
-    let signal =
-        |signal| holder.signal(signal).map_err(|source| DownError::Signal { pid: holder.pid(), source });
+) -> Result<()> {
+    let pid = holder.pid();
+    let signal = |signal| {
+        holder.signal(signal).with_context(|| {
+            format!("cannot signal pilothouse (process id {pid}); check whether it belongs to another user")
+        })
+    };
     signal(Signal::SIGTERM)?;
     let longest = |stage| {
         let instances = plan
@@ -184,7 +162,7 @@ mod tests {
         base_fs::create_private_directory(&paths.run()).unwrap();
         assert!(holder(&paths).await.unwrap().is_none());
         let _held = FileLock::acquire(&paths.lock()).unwrap();
-        assert!(matches!(holder(&paths).await, Err(DownError::UnknownHolder)));
+        assert!(holder(&paths).await.unwrap_err().to_string().starts_with("cannot find the process"));
         // A process in a container or on another machine can have the same pid.
         let own = ProcessIdentity::own().unwrap();
         let elsewhere = ProcessIdentity { start_time: own.start_time + 1, ..own.clone() };

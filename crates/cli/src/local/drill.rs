@@ -8,6 +8,7 @@ mod content;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use backup::restore::{Restore, Source};
 use base_names::Component;
 use etcd_planner::encryption::KmsPlugin;
@@ -28,10 +29,11 @@ use crate::local::paths::StatePaths;
 use crate::local::plan::{Instance, Plan};
 use crate::local::ports::{PortBlock, PortUse};
 use crate::local::runner::RunnerContext;
+use crate::local::seed::CANNOT_RESTORE;
 use crate::local::up::{Running, start};
 use crate::local::views::Views;
 use crate::local::{
-    PrepareError, caller_tokens, components, instance_values, port_check, prepare, settings_record, status,
+    caller_tokens, components, instance_values, port_check, prepare, settings_record, status,
 };
 
 const NAME: &str = "drill";
@@ -63,47 +65,21 @@ pub(crate) struct DrillReport {
     pub(crate) text: String,
 }
 
-/// A drill could not be completed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DrillError {
-    #[error("cannot restore the backup")]
-    Restore(#[from] backup::restore::RestoreError),
-    #[error(transparent)]
-    Keys(#[from] pki_authority::ImportError),
-    #[error(transparent)]
-    EncryptionKeys(#[from] supervisor_flags::EncryptionKeyError),
-    #[error(transparent)]
-    Name(#[from] crate::local::NameError),
-    #[error(transparent)]
-    Prepare(#[from] PrepareError),
-    #[error(transparent)]
-    Probes(#[from] net::health::HealthClientError),
-    #[error("cannot read from the restored etcd")]
-    Read(#[from] etcd_api::EtcdError),
-    #[error("the restore failed in {instance}: {reason}")]
-    Failed { instance: String, reason: String },
-    #[error("the drill did not finish within {0:?}; check the messages above, or raise --timeout")]
-    Timeout(Duration),
-    #[error("cannot create a temporary directory; set TMPDIR")]
-    Create(#[source] std::io::Error),
-    #[error("cannot remove the temporary directory; delete it, because it holds the cluster's keys")]
-    Remove(#[source] std::io::Error),
-}
-
 impl Drill {
     /// Runs the drill, and removes its processes and files. If `interrupt` resolves first, its output
     /// takes the place of the report. Must run in a `LocalSet` on the main thread.
-    pub(crate) async fn run<T>(
-        &self,
-        interrupt: impl Future<Output = T>,
-    ) -> Result<Result<DrillReport, T>, DrillError> {
-        let directory = tempfile::TempDir::with_prefix("pilothouse-drill-").map_err(DrillError::Create)?;
+    pub(crate) async fn run<T>(&self, interrupt: impl Future<Output = T>) -> Result<Result<DrillReport, T>> {
+        let directory = tempfile::TempDir::with_prefix("pilothouse-drill-")
+            .context("cannot create a temporary directory; set TMPDIR")?;
         let paths = StatePaths::new(directory.path().join("state"));
-        let (block, _reserved) = port_check::free_block(NAME, &[]).ok_or(PrepareError::NoPorts)?;
+        let (block, _reserved) = port_check::free_block(NAME, &[])?;
         let mut running = Vec::new();
         let outcome = tokio::select! {
             report = Box::pin(self.restore(&paths, block, &mut running)) => report.map(Ok),
-            () = tokio::time::sleep(self.timeout) => Err(DrillError::Timeout(self.timeout)),
+            () = tokio::time::sleep(self.timeout) => Err(anyhow!(
+                "the drill did not finish within {:?}; check the messages above, or raise --timeout",
+                self.timeout
+            )),
             output = interrupt => Ok(Err(output)),
         };
         for instance in running.into_iter().rev() {
@@ -111,7 +87,9 @@ impl Drill {
             // A runner that panicked has killed its process.
             let _exited = instance.runner.await;
         }
-        directory.close().map_err(DrillError::Remove)?;
+        directory.close().context(
+            "cannot remove the temporary directory; delete it, because it holds the cluster's keys",
+        )?;
         outcome
     }
 
@@ -120,8 +98,8 @@ impl Drill {
         paths: &StatePaths,
         block: PortBlock,
         running: &mut Vec<Running>,
-    ) -> Result<DrillReport, DrillError> {
-        let mut restore = Restore::plan(&self.source).await?;
+    ) -> Result<DrillReport> {
+        let mut restore = Restore::plan(&self.source).await.context(CANNOT_RESTORE)?;
         let bundles = RestoreBundles {
             newest: &restore.newest_keys,
             later: &restore.later_keys,
@@ -133,7 +111,7 @@ impl Drill {
         let expected = self.expected(settings_record::of_backup(&keys.settings)?);
         let plan = self.prepare(&NAME.parse()?, paths, block, &expected).await?;
         base_telemetry::print_stderr(&format!("Restoring {restore} in {}.", paths.root().display()));
-        restore.download(&paths.data(&Component::Etcd.instance(0))).await?;
+        restore.download(&paths.data(&Component::Etcd.instance(0))).await.context(CANNOT_RESTORE)?;
         keys.write_directory(&paths.authority())?;
 
         let views = Views::new(&plan.instances);
@@ -143,7 +121,9 @@ impl Drill {
         let likely = expected.etcd_prefix.as_deref().map(KeySpace::new).unwrap_or_default();
         let mut content = Content::default();
         for member in plan.select(Component::Etcd.name()) {
-            content = Box::pin(read(member, paths, &encryption_keys, &likely)).await?;
+            content = Box::pin(read(member, paths, &encryption_keys, &likely))
+                .await
+                .context("cannot read from the restored etcd")?;
         }
         let kms = expected.kms_name.as_deref().map_or(KmsPlugin::Absent, KmsPlugin::Named);
         let result = content.check(kms, expected.kms_resources);
@@ -176,7 +156,7 @@ impl Drill {
         paths: &StatePaths,
         block: PortBlock,
         expected: &ExpectedSnapshot,
-    ) -> Result<Plan, PrepareError> {
+    ) -> Result<Plan> {
         if let Some(download) = &self.download {
             Box::pin(download.run()).await?;
         }
@@ -205,7 +185,7 @@ impl Drill {
 }
 
 /// Supervisors retry forever, but a drill fails at the first crash or rejection.
-async fn until_restored(plan: &Plan, views: &Views) -> Result<(), DrillError> {
+async fn until_restored(plan: &Plan, views: &Views) -> Result<()> {
     let (mut changes, mut display) = (views.changes(), crate::local::Display::on_stderr());
     while !views.all_ready() {
         let mut rows = Vec::new();
@@ -216,7 +196,7 @@ async fn until_restored(plan: &Plan, views: &Views) -> Result<(), DrillError> {
             if let Some(reason) =
                 rejection.or_else(|| (row.phase == Phase::Failed).then(|| row.detail.clone()))
             {
-                return Err(DrillError::Failed { instance: instance.name.clone(), reason });
+                bail!("the restore failed in {}: {reason}", instance.name);
             }
             rows.push(row);
         }
@@ -233,7 +213,7 @@ async fn read(
     paths: &StatePaths,
     keys: &[EncryptionKey],
     likely: &KeySpace,
-) -> Result<Content, DrillError> {
+) -> Result<Content, etcd_api::EtcdError> {
     let leaf = RuntimeDirectory::new(paths.runtime(&member.name)).certificate(Profile::EtcdMemberClient);
     let authority = paths.trust().join(Authority::Etcd.bundle());
     let files = net::tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };

@@ -6,7 +6,8 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_telemetry::{Logging, TelemetryError};
+use anyhow::{Context as _, Result, anyhow};
+use base_telemetry::Logging;
 
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::plan::Plan;
@@ -19,10 +20,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Sends the log of this process to its file in the state directory. The terminal shows progress.
-pub(crate) fn log_to_state_directory(arguments: &Logging, paths: &StatePaths) -> Result<(), LogError> {
+pub(crate) fn log_to_state_directory(arguments: &Logging, paths: &StatePaths) -> Result<()> {
     let path = paths.log(SELF);
     let opened = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
-    Ok(arguments.install_to(opened.map_err(|source| LogError::Unwritable { path, source })?)?)
+    let file = opened.with_context(|| format!("cannot write the log {}", path.display()))?;
+    Ok(arguments.install_to(file)?)
 }
 
 /// Rotates large logs until the future is dropped.
@@ -82,48 +84,13 @@ pub(crate) struct LogRequest {
     pub(crate) tail: Option<usize>,
 }
 
-/// A log cannot be written or printed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum LogError {
-    /// The target is neither a component nor an instance.
-    #[error("there is no {target} in this control plane; choose one of {}", known.join(", "))]
-    Unknown {
-        /// The requested target.
-        target: String,
-        /// The valid component names.
-        known: Vec<String>,
-    },
-    /// A log file cannot be read.
-    #[error("cannot read {}", path.display())]
-    Unreadable {
-        /// The log file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-    /// The log file of this process cannot be opened.
-    #[error("cannot write the log {}", path.display())]
-    Unwritable {
-        /// The log file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-    /// The log filter is invalid, or logging is already set up.
-    #[error(transparent)]
-    Telemetry(#[from] TelemetryError),
-    /// The output cannot be written, for example because it is a file on a full disk.
-    #[error("cannot print the log")]
-    Output(#[source] io::Error),
-}
-
 /// Prints logs. With several instances, each line has a prefix. Returns when `output` is closed.
 pub(crate) async fn print_logs(
     plan: &Plan,
     paths: &StatePaths,
     request: &LogRequest,
     output: &mut dyn Write,
-) -> Result<(), LogError> {
+) -> Result<()> {
     let mut names: Vec<String> =
         plan.select(&request.target).iter().map(|instance| instance.name.clone()).collect();
     if request.target == SELF {
@@ -134,7 +101,7 @@ pub(crate) async fn print_logs(
             plan.instances.iter().map(|instance| instance.component.name().to_owned()).collect();
         known.dedup();
         known.push(SELF.to_owned());
-        return Err(LogError::Unknown { target: request.target.clone(), known });
+        return Err(unknown_log_target(&request.target, &known));
     }
     let several = names.len() > 1;
     let mut logs = Vec::new();
@@ -160,6 +127,19 @@ pub(crate) async fn print_logs(
         }
     }
     Ok(())
+}
+
+pub(crate) fn unknown_log_target(target: &str, known: &[String]) -> anyhow::Error {
+    anyhow!("there is no {target} in this control plane; choose one of {}", known.join(", "))
+}
+
+/// Checks the result of printing a line. A closed pipe, as after `| head`, is no error.
+pub(crate) fn output_is_open(written: io::Result<()>) -> Result<bool> {
+    match written {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(error).context("cannot print the log"),
+    }
 }
 
 /// Returns the last lines after byte offset `from`, or an empty string if the file is unreadable.
@@ -189,7 +169,7 @@ struct Log {
 
 impl Log {
     /// Prints the complete lines after the offset. Returns false if the output is closed.
-    async fn print_new(&mut self, output: &mut dyn Write) -> Result<bool, LogError> {
+    async fn print_new(&mut self, output: &mut dyn Write) -> Result<bool> {
         let Some(mut reader) = self.open()? else { return Ok(true) };
         let mut line = Vec::new();
         loop {
@@ -200,10 +180,8 @@ impl Log {
             }
             self.offset += length as u64;
             let written = output.write_all(self.prefix.as_bytes()).and_then(|()| output.write_all(&line));
-            match written {
-                Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(false),
-                Err(error) => return Err(LogError::Output(error)),
+            if !output_is_open(written)? {
+                return Ok(false);
             }
             // Yield so that an interrupt is handled while a long log is printed.
             tokio::task::yield_now().await;
@@ -211,7 +189,7 @@ impl Log {
     }
 
     /// Skips to the last `lines` complete lines. Returns how many lines short of that the log is.
-    fn skip_to_last(&mut self, lines: usize) -> Result<usize, LogError> {
+    fn skip_to_last(&mut self, lines: usize) -> Result<usize> {
         let Some(mut reader) = self.open()? else { return Ok(lines) };
         let (mut starts, mut next) = (vec![0_u64], 0);
         let mut line = Vec::new();
@@ -232,7 +210,7 @@ impl Log {
 
     /// Opens the log at the offset, or at the start after a rotation. Returns `None` if it is
     /// missing.
-    fn open(&mut self) -> Result<Option<BufReader<File>>, LogError> {
+    fn open(&mut self) -> Result<Option<BufReader<File>>> {
         let mut file = match File::open(&self.path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -246,8 +224,8 @@ impl Log {
         Ok(Some(BufReader::new(file)))
     }
 
-    fn unreadable(&self, source: io::Error) -> LogError {
-        LogError::Unreadable { path: self.path.clone(), source }
+    fn unreadable(&self, source: io::Error) -> anyhow::Error {
+        anyhow!(source).context(format!("cannot read {}", self.path.display()))
     }
 }
 

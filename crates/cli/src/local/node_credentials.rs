@@ -6,18 +6,19 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_fs::{FileError, replace_directory};
+use anyhow::{Context as _, Result, bail};
+use base_fs::replace_directory;
 use base_names::Component;
 use pki_authority::authn::{Caller, RegistryError};
 use pki_certificates::kubeconfig::{CredentialPaths, portable_key};
-use pki_certificates::{Authority, AuthorityClient, Profile, RequestError, SubjectAltName, identities};
+use pki_certificates::{Authority, AuthorityClient, Profile, SubjectAltName, identities};
 use time::OffsetDateTime;
 
 use crate::local::cluster_name::ClusterName;
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::plan::Plan;
 use crate::local::ports::PortUse;
-use crate::local::state_directory::{StateError, read_manifest};
+use crate::local::state_directory::read_manifest;
 
 /// How long the token for the certificate requests is valid. Issuing three certificates takes about
 /// a second, and the token is revoked afterward.
@@ -36,56 +37,6 @@ pub(crate) struct NodeRequest {
     pub(crate) server: Option<String>,
     /// The output directory. It is created, or replaced if it holds only node credentials.
     pub(crate) output: PathBuf,
-}
-
-/// Node credentials could not be issued.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum NodeError {
-    /// The state directory cannot be used.
-    #[error(transparent)]
-    State(#[from] StateError),
-    /// An instance has the same name.
-    #[error("{name:?} is an instance of this control plane; choose another node name")]
-    NameTaken {
-        /// The node name.
-        name: String,
-    },
-    /// The name is not a lowercase DNS name.
-    #[error("invalid node name {name:?}: use lowercase letters, digits, - and .")]
-    Name {
-        /// The node name.
-        name: String,
-    },
-    /// The output path exists and is not a directory of node credentials.
-    #[error("{} exists and holds no node credentials; name a new directory", path.display())]
-    OutputTaken {
-        /// The output directory.
-        path: PathBuf,
-    },
-    /// Replacing the output directory would delete another file.
-    #[error("{} also holds {other}, which would be lost; move it, or name another directory", path.display())]
-    OutputShared {
-        /// The output directory.
-        path: PathBuf,
-        /// The name of the other file.
-        other: String,
-    },
-    /// The node cannot be enrolled with the certificate authority.
-    #[error(transparent)]
-    Caller(#[from] RegistryError),
-    /// The certificate authority did not issue a certificate.
-    #[error("cannot get the {profile} certificate for {node}; check that the control plane is running")]
-    Request {
-        /// The profile of the certificate.
-        profile: Profile,
-        /// The node name.
-        node: String,
-        /// The cause.
-        source: RequestError,
-    },
-    /// A file cannot be read or written.
-    #[error(transparent)]
-    File(#[from] FileError),
 }
 
 /// The names of the files in the output directory. All have mode 0600.
@@ -127,7 +78,7 @@ pub(crate) async fn node_credentials(
     paths: &StatePaths,
     name: &ClusterName,
     request: &NodeRequest,
-) -> Result<(), NodeError> {
+) -> Result<()> {
     let manifest = read_manifest(paths, name)?;
     let plan = Plan::recorded(&manifest, paths);
     let caller = caller(&plan, request)?;
@@ -181,23 +132,23 @@ impl Drop for TemporaryEnrollment {
     }
 }
 
-fn caller(plan: &Plan, request: &NodeRequest) -> Result<Caller, NodeError> {
+fn caller(plan: &Plan, request: &NodeRequest) -> Result<Caller> {
     let name = request.node.clone();
     match name.parse() {
         Ok(SubjectAltName::Dns(parsed)) if parsed == name => {}
-        _ => return Err(NodeError::Name { name }),
+        _ => bail!("invalid node name {name:?}: use lowercase letters, digits, - and ."),
     }
     // Enrolling this name would replace the instance's token.
     if name == SELF || plan.instances.iter().any(|instance| instance.name == name) {
-        return Err(NodeError::NameTaken { name });
+        bail!("{name:?} is an instance of this control plane; choose another node name");
     }
     let names = request.addresses.iter().copied().map(SubjectAltName::Ip).collect();
     Ok(Caller { component: Component::Node, instance: name, names })
 }
 
-fn check_output(output: &Path) -> Result<(), NodeError> {
+fn check_output(output: &Path) -> Result<()> {
     if output.exists() && !output.join(node_files::KUBELET_KUBECONFIG).is_file() {
-        return Err(NodeError::OutputTaken { path: output.to_owned() });
+        bail!("{} exists and holds no node credentials; name a new directory", output.display());
     }
     // A user might store the kubelet's configuration in the same directory.
     let names = std::fs::read_dir(output).into_iter().flatten().flatten().map(|entry| entry.file_name());
@@ -205,7 +156,10 @@ fn check_output(output: &Path) -> Result<(), NodeError> {
         .map(|name| name.to_string_lossy().into_owned())
         .find(|name| !node_files::ALL.contains(&&**name))
     {
-        Some(other) => Err(NodeError::OutputShared { path: output.to_owned(), other }),
+        Some(other) => bail!(
+            "{} also holds {other}, which would be lost; move it, or name another directory",
+            output.display()
+        ),
         None => Ok(()),
     }
 }
@@ -219,7 +173,7 @@ pub(crate) fn authority_url(plan: &Plan) -> String {
     format!("https://{}", authority.unwrap_or_default())
 }
 
-async fn certificates(client: &AuthorityClient, node: &str) -> Result<Vec<(String, Vec<u8>)>, NodeError> {
+async fn certificates(client: &AuthorityClient, node: &str) -> Result<Vec<(String, Vec<u8>)>> {
     let mut contents = Vec::new();
     for (profile, certificate, key) in [
         (Profile::NodeClient, node_files::KUBELET_CLIENT_CERTIFICATE, node_files::KUBELET_CLIENT_KEY),
@@ -230,10 +184,10 @@ async fn certificates(client: &AuthorityClient, node: &str) -> Result<Vec<(Strin
             node_files::KUBE_PROXY_CLIENT_KEY,
         ),
     ] {
-        let leaf = client.issue(profile).await.map_err(|source| NodeError::Request {
-            profile,
-            node: node.to_owned(),
-            source,
+        let leaf = client.issue(profile).await.with_context(|| {
+            format!(
+                "cannot get the {profile} certificate for {node}; check that the control plane is running"
+            )
         })?;
         contents.push((certificate.to_owned(), leaf.certificate_pem.into_bytes()));
         contents.push((key.to_owned(), portable_key(leaf.key_pem.as_bytes())));
@@ -291,10 +245,12 @@ mod tests {
     #[test]
     fn invalid_names_and_instance_names_are_rejected() {
         for taken in ["etcd-0", "kube-apiserver-1", SELF] {
-            assert!(matches!(caller(&plan(), &request(taken)), Err(NodeError::NameTaken { .. })), "{taken}");
+            let error = caller(&plan(), &request(taken)).unwrap_err().to_string();
+            assert!(error.contains("is an instance of this control plane"), "{error}");
         }
         for wrong in ["Node-1", "a/b", "..", "192.0.2.7", ""] {
-            assert!(matches!(caller(&plan(), &request(wrong)), Err(NodeError::Name { .. })), "{wrong}");
+            let error = caller(&plan(), &request(wrong)).unwrap_err().to_string();
+            assert!(error.starts_with("invalid node name"), "{error}");
         }
         let known = caller(&plan(), &request("node-1.example")).unwrap();
         assert_eq!(known.component, Component::Node);
@@ -319,7 +275,9 @@ mod tests {
     #[test]
     fn a_directory_with_other_files_is_not_replaced() {
         let directory = tempfile::tempdir().unwrap();
-        assert!(matches!(check_output(directory.path()), Err(NodeError::OutputTaken { .. })));
+        assert!(
+            check_output(directory.path()).unwrap_err().to_string().contains("holds no node credentials")
+        );
         base_fs::write_private(&directory.path().join(node_files::KUBELET_KUBECONFIG), b"{}").unwrap();
         check_output(directory.path()).unwrap();
         check_output(&directory.path().join("absent")).unwrap();

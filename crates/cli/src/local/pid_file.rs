@@ -2,6 +2,7 @@
 //!
 //! A pid file includes the start time and boot ID, so a reused pid does not match.
 
+use anyhow::Result;
 use base_fs::FileError;
 use base_process::{IdentityError, ProcessIdentity};
 use serde::{Deserialize, Serialize};
@@ -22,15 +23,6 @@ pub struct PidFile {
     pub ready: bool,
 }
 
-/// A process cannot be recorded in its pid file.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum RecordError {
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    #[error(transparent)]
-    File(#[from] FileError),
-}
-
 /// Largest pid file. A real file has about 150 bytes.
 const MAX_BYTES: u64 = 4096;
 
@@ -48,7 +40,7 @@ impl PidFile {
         ready: bool,
         paths: &StatePaths,
         instance: &str,
-    ) -> Result<(), RecordError> {
+    ) -> Result<()> {
         Ok(Self { process: process?, restarts, ready }.write(paths, instance)?)
     }
 
@@ -63,7 +55,6 @@ impl PidFile {
         Self::read(paths, instance).filter(Self::is_running)
     }
 
-    /// Returns whether the recorded process is running.
     pub(crate) fn is_running(&self) -> bool {
         self.process.is_alive().unwrap_or(false)
     }

@@ -7,40 +7,13 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::UnixListener;
 use std::{fs, io};
 
-use crate::local::plan::Plan;
-use crate::local::ports::PortBlock;
+use anyhow::{Context as _, Result, anyhow};
 
-/// A planned address is not available.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PortError {
-    /// Another listener has the address.
-    #[error("cannot listen on {address} for {needed_by}: the port is in use by {holder}; {remedy}")]
-    Taken {
-        /// The address.
-        address: SocketAddr,
-        /// The instance that needs the address, or the API server proxy.
-        needed_by: String,
-        /// The process that has the address, if `/proc` shows it.
-        holder: String,
-        /// What the user can do.
-        remedy: &'static str,
-    },
-    /// The machine does not have the address, or the user may not bind the port.
-    #[error("cannot listen on {address} for {needed_by}; {remedy}")]
-    Unavailable {
-        /// The address.
-        address: SocketAddr,
-        /// The instance that needs the address, or the API server proxy.
-        needed_by: String,
-        /// What the user can do.
-        remedy: &'static str,
-        /// The cause.
-        source: io::Error,
-    },
-}
+use crate::local::plan::Plan;
+use crate::local::ports::{BLOCK_SIZE, HIGHEST, LOWEST, PortBlock};
 
 /// Checks that all listeners of the plan can bind their ports.
-pub(crate) fn all_free(plan: &Plan) -> Result<(), PortError> {
+pub(crate) fn all_free(plan: &Plan) -> Result<()> {
     for address in &plan.proxy {
         check(*address, "the API server", PROXY_REMEDY)?;
     }
@@ -48,12 +21,7 @@ pub(crate) fn all_free(plan: &Plan) -> Result<(), PortError> {
         for (_, address) in &instance.listeners {
             // The port is free now, but the proxy binds first and the instance would wait forever.
             if plan.proxy.contains(address) {
-                return Err(PortError::Taken {
-                    address: *address,
-                    needed_by: instance.name.clone(),
-                    holder: "the API server proxy".to_owned(),
-                    remedy: "use another --port",
-                });
+                return Err(in_use(*address, &instance.name, "the API server proxy", "use another --port"));
             }
             check(*address, &instance.name, INSTANCE_REMEDY)?;
         }
@@ -61,13 +29,12 @@ pub(crate) fn all_free(plan: &Plan) -> Result<(), PortError> {
     Ok(())
 }
 
-fn check(address: SocketAddr, needed_by: &str, if_taken: &'static str) -> Result<(), PortError> {
+fn check(address: SocketAddr, needed_by: &str, if_taken: &'static str) -> Result<()> {
     let Err(source) = TcpListener::bind(address) else { return Ok(()) };
-    let needed_by = needed_by.to_owned();
     let remedy = match source.kind() {
         io::ErrorKind::AddrInUse => {
             let holder = holder(address.port()).unwrap_or_else(|| "another process".to_owned());
-            return Err(PortError::Taken { address, needed_by, holder, remedy: if_taken });
+            return Err(in_use(address, needed_by, &holder, if_taken));
         }
         // The stored address can disappear when the machine moves to another network.
         io::ErrorKind::AddrNotAvailable => {
@@ -76,7 +43,11 @@ fn check(address: SocketAddr, needed_by: &str, if_taken: &'static str) -> Result
         io::ErrorKind::PermissionDenied => "use a --port that this user may listen on, such as 6443",
         _ => "use another --port or --advertise-address",
     };
-    Err(PortError::Unavailable { address, needed_by, remedy, source })
+    Err(source).context(format!("cannot listen on {address} for {needed_by}; {remedy}"))
+}
+
+fn in_use(address: SocketAddr, needed_by: &str, holder: &str, remedy: &str) -> anyhow::Error {
+    anyhow!("cannot listen on {address} for {needed_by}: the port is in use by {holder}; {remedy}")
 }
 
 /// Reserves a block of ports, so that concurrent starts choose different blocks.
@@ -98,12 +69,18 @@ impl Reservation {
 }
 
 /// Reserves the first block that is completely free and does not belong to a sibling control plane.
-pub(crate) fn free_block(name: &str, sibling_manifests: &[PortBlock]) -> Option<(PortBlock, Reservation)> {
+pub(crate) fn free_block(name: &str, sibling_manifests: &[PortBlock]) -> Result<(PortBlock, Reservation)> {
     PortBlock::candidates(name)
         .filter(|block| !sibling_manifests.iter().any(|sibling| sibling.overlaps(*block)))
         .filter_map(|block| Reservation::take(block).map(|reservation| (block, reservation)))
         .find(|(block, _)| {
             block.ports().all(|port| is_free(SocketAddr::new(crate::local::plan::LOOPBACK, port)))
+        })
+        .with_context(|| {
+            format!(
+                "no block of {BLOCK_SIZE} consecutive ports is free between {LOWEST} and {HIGHEST}; \
+                 remove unused control planes, or stop other programs that listen there"
+            )
         })
 }
 
@@ -213,7 +190,7 @@ mod tests {
     fn an_address_that_the_machine_lacks_is_not_reported_as_in_use() {
         // RFC 5737 reserves this address for documentation.
         let error = check("192.0.2.7:6443".parse().unwrap(), "the API server", PROXY_REMEDY).unwrap_err();
-        assert!(matches!(error, PortError::Unavailable { .. }), "{error}");
+        assert!(!error.to_string().contains("in use"), "{error}");
         assert!(error.to_string().contains("set --advertise-address to a current address"), "{error}");
     }
 }

@@ -4,32 +4,31 @@
 
 use std::path::PathBuf;
 
+use anyhow::{Result, bail};
 use base_fs::FileError;
 use base_names::Component;
 use base_process::ProcessIdentity;
 use base_telemetry::print_stderr;
-use pki_authority::authn::RegistryError;
 use serde_json::Value;
 use supervisor_flags::KubernetesVersion;
 use supervisor_flags::skew::SkewCheck;
 use supervisor_runtime::config::{ConfigError, Document, ensure, parse};
-use supervisor_runtime::records::{RejectedChange, StoreError, VersionRecord};
+use supervisor_runtime::records::VersionRecord;
 
-use crate::download::{Download, DownloadError, Mirror, Release};
+use crate::download::{Download, Mirror, Release};
 use crate::local::cluster_name::ClusterName;
-use crate::local::components::{ComponentError, check_components, check_supervisors};
+use crate::local::components::{check_components, check_supervisors};
 use crate::local::display::Display;
-use crate::local::log_files::{LogError, log_to_state_directory};
+use crate::local::log_files::log_to_state_directory;
 use crate::local::manifest::{FORMAT_VERSION, Manifest, Settings};
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::pid_file::PidFile;
 use crate::local::plan::Plan;
-use crate::local::port_check::{self, PortError, Reservation};
-use crate::local::ports::{BLOCK_SIZE, HIGHEST, LOWEST, PortBlock};
-use crate::local::seed::{self, SeedError};
-use crate::local::state_directory::{StateDirectory, StateError, read_manifest, sibling_manifests};
+use crate::local::port_check::{self, Reservation};
+use crate::local::ports::PortBlock;
+use crate::local::state_directory::{StateDirectory, find_manifest, sibling_manifests};
 use crate::local::values::{Values, make_paths_absolute};
-use crate::local::{caller_tokens, instance_values, leftovers, settings_record, stores};
+use crate::local::{caller_tokens, instance_values, leftovers, seed, settings_record, stores};
 
 const VERSION: &str = "kubernetesVersion";
 const EMULATED: &str = "emulatedVersion";
@@ -37,9 +36,7 @@ const EMULATED: &str = "emulatedVersion";
 /// The arguments of `pilothouse up`.
 #[derive(Debug, Clone)]
 pub(crate) struct UpRequest {
-    /// The name of the control plane.
     pub(crate) name: ClusterName,
-    /// The state directory.
     pub(crate) paths: StatePaths,
     /// The values to merge over the saved ones.
     pub(crate) values: Document,
@@ -48,60 +45,7 @@ pub(crate) struct UpRequest {
     pub(crate) components: Option<PathBuf>,
     /// The directory of the Pilothouse binaries.
     pub(crate) supervisors: PathBuf,
-    /// The mirror to download from.
     pub(crate) mirror: Option<Mirror>,
-}
-
-/// A control plane cannot be started.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PrepareError {
-    /// The state directory cannot be used.
-    #[error(transparent)]
-    State(#[from] StateError),
-    /// A value is invalid.
-    #[error(transparent)]
-    Settings(#[from] ConfigError),
-    /// The upstream binaries cannot be downloaded.
-    #[error(transparent)]
-    Download(#[from] DownloadError),
-    /// A binary cannot be used.
-    #[error(transparent)]
-    Component(#[from] ComponentError),
-    /// The version skew policy does not allow this version after the one that ran before.
-    #[error("cannot use the binaries in {}: {reason}", components.display())]
-    Version {
-        /// The directory of the binaries.
-        components: PathBuf,
-        /// The violated rule and its remedy.
-        reason: String,
-    },
-    /// A changed value would damage the cluster.
-    #[error(transparent)]
-    Change(#[from] RejectedChange),
-    /// The version record or the settings record cannot be used.
-    #[error(transparent)]
-    Record(#[from] StoreError),
-    /// The backup or the imported cluster cannot be used.
-    #[error(transparent)]
-    Seed(#[from] SeedError),
-    /// The log cannot be opened.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// A port is not available.
-    #[error(transparent)]
-    Port(#[from] PortError),
-    /// No block of ports is free for a new control plane.
-    #[error(
-        "no block of {BLOCK_SIZE} consecutive ports is free between {LOWEST} and {HIGHEST}; remove unused \
-         control planes, or stop other programs that listen there"
-    )]
-    NoPorts,
-    /// A caller token cannot be issued.
-    #[error(transparent)]
-    Caller(#[from] RegistryError),
-    /// A file in the state directory cannot be written.
-    #[error(transparent)]
-    File(#[from] FileError),
 }
 
 /// A control plane that is ready to start. It holds the lock on the state directory.
@@ -116,8 +60,8 @@ pub(crate) struct Prepared {
 }
 
 /// Validates the values, and returns those that a start would save, as YAML. Contacts and writes nothing.
-pub(crate) async fn dry_run(request: &UpRequest) -> Result<String, PrepareError> {
-    let recorded = recorded(request)?;
+pub(crate) async fn dry_run(request: &UpRequest) -> Result<String> {
+    let recorded = find_manifest(&request.paths, &request.name)?;
     let values = merged_values(request, recorded.as_ref()).await?;
     print_notices(request, &values, recorded.is_some())?;
     let saved = Value::Object(values.saved.0);
@@ -128,8 +72,8 @@ pub(crate) async fn dry_run(request: &UpRequest) -> Result<String, PrepareError>
 /// Validates the values and downloads the binaries if necessary, without touching the state directory.
 ///
 /// `up --detach` calls this first, so that errors, warnings and download progress reach the terminal.
-pub(crate) async fn validate_and_download(request: &UpRequest) -> Result<(), PrepareError> {
-    let recorded = recorded(request)?;
+pub(crate) async fn validate_and_download(request: &UpRequest) -> Result<()> {
+    let recorded = find_manifest(&request.paths, &request.name)?;
     let settings = resolve_settings(request, recorded.as_ref()).await?;
     print_notices(request, &settings.values, recorded.is_some())?;
     Box::pin(warn_if_untested(&settings)).await;
@@ -176,9 +120,9 @@ async fn warn_if_untested(settings: &Settings) {
 /// Prepares a control plane for [`up`](crate::local::up). Reports leftover processes on `display`.
 ///
 /// The process logs to the state directory, starting before a restore.
-pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepared, PrepareError> {
+pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepared> {
     // Invalid values or binaries must not leave a state directory behind.
-    let recorded = recorded(&request)?;
+    let recorded = find_manifest(&request.paths, &request.name)?;
     let mut settings = checked_settings(&request, recorded.as_ref()).await?;
 
     let mut directory = StateDirectory::open_or_create(request.paths.clone(), &request.name)?;
@@ -216,16 +160,8 @@ pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result
     Ok(Prepared { directory, manifest, previous, plan, ports })
 }
 
-fn recorded(request: &UpRequest) -> Result<Option<Manifest>, StateError> {
-    match read_manifest(&request.paths, &request.name) {
-        Ok(manifest) => Ok(Some(manifest)),
-        Err(StateError::Absent { .. }) => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
 /// Merges the given values over the saved ones, and validates the result.
-async fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Values, PrepareError> {
+async fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Values> {
     let earlier = recorded.map(|known| &known.settings.values);
     let mut document = earlier.map(|it| it.saved.clone()).unwrap_or_default();
     if request.components.is_some() {
@@ -254,7 +190,12 @@ async fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Resu
         .map_err(|error| ConfigError::new("etcd.extraEnv or the environment", error))?;
     if let Some(earlier) = earlier {
         if values.config.restore != earlier.config.restore || values.config.import != earlier.config.import {
-            return Err(SeedError::Exists(request.paths.clone()).into());
+            bail!(
+                "the control plane in {} already exists, and nothing was changed; omit the values \
+                 `restore` and `import`, use another --name, or delete it with `{}`",
+                request.paths.root().display(),
+                request.paths.command("down --purge")
+            );
         }
         let purge = request.paths.command("down --purge");
         let remedy = format!(
@@ -280,10 +221,7 @@ fn check_tested(version: KubernetesVersion, values: &Values) -> Result<(), Confi
 }
 
 /// Validates the values, and then selects the binaries and downloads the missing ones.
-async fn resolve_settings(
-    request: &UpRequest,
-    recorded: Option<&Manifest>,
-) -> Result<Settings, PrepareError> {
+async fn resolve_settings(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Settings> {
     let (values, requested) = (merged_values(request, recorded).await?, release(&request.values)?);
     // An existing control plane changes its binaries only on request.
     let kept = recorded.map(|known| &known.settings).filter(|known| {
@@ -311,10 +249,7 @@ async fn resolve_settings(
 ///
 /// The API server supervisors repeat this check. Doing it here reports the error before anything
 /// starts. Only the etcd supervisors can check etcd's version against its data.
-async fn checked_settings(
-    request: &UpRequest,
-    recorded: Option<&Manifest>,
-) -> Result<Settings, PrepareError> {
+async fn checked_settings(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Settings> {
     let settings = resolve_settings(request, recorded).await?;
     let version = check_components(&settings).await?;
     check_tested(version, &settings.values)?;
@@ -339,7 +274,7 @@ async fn checked_settings(
     match supervisor_flags::skew::api_server(version, previous, &[]) {
         SkewCheck::Allowed => Ok(settings),
         SkewCheck::Wait(reason) | SkewCheck::Rejected(reason) => {
-            Err(PrepareError::Version { components: settings.components, reason })
+            bail!("cannot use the binaries in {}: {reason}", settings.components.display())
         }
     }
 }
@@ -347,7 +282,7 @@ async fn checked_settings(
 /// Records that this process runs the control plane, and whether all instances have been ready.
 pub(crate) fn write_own_pid_file(paths: &StatePaths, ready: bool) {
     if let Err(error) = PidFile::record(ProcessIdentity::own(), 0, ready, paths, SELF) {
-        let error = base_telemetry::error_chain(&error);
+        let error = base_telemetry::error_chain(&*error);
         tracing::warn!(error, "cannot write the pid file; `pilothouse status` will not find this process");
     }
 }
@@ -356,15 +291,14 @@ fn manifest(
     directory: &StateDirectory,
     name: ClusterName,
     settings: Settings,
-) -> Result<(Manifest, Option<Reservation>), PrepareError> {
+) -> Result<(Manifest, Option<Reservation>)> {
     let (port_block, ports) = if let Some(known) = directory.manifest() {
         // If the block is reserved elsewhere, the port check names the process that uses it.
         (known.port_block, Reservation::take(known.port_block))
     } else {
         let taken: Vec<PortBlock> =
             sibling_manifests(directory.paths()).iter().map(|sibling| sibling.port_block).collect();
-        let (block, reservation) =
-            port_check::free_block(name.as_str(), &taken).ok_or(PrepareError::NoPorts)?;
+        let (block, reservation) = port_check::free_block(name.as_str(), &taken)?;
         (block, Some(reservation))
     };
     let restored_from = directory.manifest().and_then(|known| known.restored_from.clone());
@@ -481,7 +415,7 @@ mod tests {
         request.values.set("restore.revision", 7);
         for existing in [restored, Manifest::example()] {
             let error = merged_values(&request, Some(&existing)).await.unwrap_err();
-            assert!(matches!(error, PrepareError::Seed(SeedError::Exists(_))), "{error}");
+            assert!(error.to_string().contains("already exists, and nothing was changed"), "{error}");
         }
     }
 

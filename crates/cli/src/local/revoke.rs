@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use base_fs::{FileError, read_limited};
+use anyhow::{Result, anyhow, bail};
+use base_fs::read_limited;
 use base_names::{Component, files};
-use net::health::HealthClientError;
 use pki_certificates::{DesiredKeys, PublishedGenerations};
 use tokio::time::{Instant, sleep};
 use verdict::InstanceStatus;
@@ -13,8 +13,7 @@ use crate::local::admin_kubeconfig::stored_number;
 use crate::local::cluster_name::ClusterName;
 use crate::local::paths::StatePaths;
 use crate::local::plan::Plan;
-use crate::local::rotate::{RotateError, next_number, update_desired_keys};
-use crate::local::state_directory::StateError;
+use crate::local::rotate::{next_number, update_desired_keys};
 use crate::local::status::collect_status;
 
 /// How long to wait for a revocation to take effect. cluster-bootstrap compares its inputs every
@@ -24,49 +23,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Largest file of published generations. A real file has about 1 KiB.
 const MAX_BYTES: u64 = 256 * 1024;
 
-/// The earlier kubeconfigs may still work, now or after a restore.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum RevokeError {
-    /// The state directory cannot be used.
-    #[error(transparent)]
-    State(#[from] StateError),
-    /// The published or the desired number cannot be read or written.
-    #[error(transparent)]
-    File(#[from] FileError),
-    /// The number cannot be raised.
-    #[error(transparent)]
-    Number(#[from] RotateError),
-    /// The instances cannot be asked for their status.
-    #[error(transparent)]
-    Status(#[from] HealthClientError),
-    /// The revocation is recorded, and takes effect once the control plane works.
-    #[error("the revocation is recorded, but is not complete yet: {reason}")]
-    Pending {
-        /// What has not happened.
-        reason: String,
-    },
-    /// The revocation is in effect, but the backup does not have it.
-    #[error(
-        "the earlier admin kubeconfigs are revoked, but restoring the backup would make them valid again; \
-         repair the backup, and wait until `{status_command}` shows \"admin kubeconfig number {number} is \
-         stored\": {reason}"
-    )]
-    NotBackedUp {
-        /// The new admin kubeconfig number.
-        number: u64,
-        /// The `pilothouse status` command for this control plane.
-        status_command: String,
-        /// What etcd-backup reports.
-        reason: String,
-    },
-}
-
 /// Raises the admin kubeconfig number, and returns it once only the new kubeconfig is authorized
 /// and the backup, if there is one, has the number.
-pub(crate) async fn revoke_admin_kubeconfigs(
-    paths: &StatePaths,
-    name: &ClusterName,
-) -> Result<u64, RevokeError> {
+pub(crate) async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterName) -> Result<u64> {
     let plan = Plan::load(paths, name)?;
     let published = read_limited(&paths.trust().join(files::GENERATIONS), MAX_BYTES)?;
     let number = next_number(PublishedGenerations::parse(&published).admin_kubeconfig.unwrap_or(1))?;
@@ -84,7 +43,7 @@ pub(crate) async fn revoke_admin_kubeconfigs(
 }
 
 /// Checks that the revocation is complete. The error says what it is still waiting for.
-fn check(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result<(), RevokeError> {
+fn check(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result<()> {
     let behind = |component| {
         let late = statuses.iter().find(|status| {
             let applied = status.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG);
@@ -92,19 +51,24 @@ fn check(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result
         })?;
         Some((&late.name, late.last_observation.as_ref().unwrap_or(&late.reason)))
     };
+    let pending = |reason: String| anyhow!("the revocation is recorded, but is not complete yet: {reason}");
     if let Some((name, reason)) = behind(Component::ClusterBootstrap) {
         let reason = format!(
             "the old kubeconfigs still work, because {name} has not updated the ClusterRoleBinding ({reason}). \
              If a webhook or policy rejects the update, remove it. If you are locked out, run `{}`",
             paths.command("kubeconfig --emergency")
         );
-        return Err(RevokeError::Pending { reason });
+        return Err(pending(reason));
     }
     if stored_number(paths) != Some(number) {
         let reason = format!("{} has not been renewed", paths.kubeconfig().display());
-        return Err(RevokeError::Pending { reason });
+        return Err(pending(reason));
     }
     let Some((name, reason)) = behind(Component::EtcdBackup) else { return Ok(()) };
     let (status_command, reason) = (paths.command("status"), format!("{name}: {reason}"));
-    Err(RevokeError::NotBackedUp { number, status_command, reason })
+    bail!(
+        "the earlier admin kubeconfigs are revoked, but restoring the backup would make them \
+         valid again; repair the backup, and wait until `{status_command}` shows \"admin \
+         kubeconfig number {number} is stored\": {reason}"
+    )
 }

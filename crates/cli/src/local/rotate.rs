@@ -4,16 +4,16 @@
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, bail};
 use base_fs::{FileError, FileLock, read_limited, write_private};
 use base_names::Component;
-use net::health::{HealthClient, HealthClientError};
+use net::health::{HealthClient, RotationStatus};
 use pki_certificates::{DesiredKeys, RotationTarget};
 
 use crate::local::cluster_name::ClusterName;
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::pid_file::PidFile;
 use crate::local::plan::Plan;
-use crate::local::state_directory::StateError;
 use crate::local::status::is_from;
 
 /// Timeout of a status request. It is generous for a local process that responds from memory.
@@ -24,78 +24,51 @@ const MAX_BYTES: u64 = 4 * 1024;
 /// only while it writes one small file.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A rotation could not be started.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum RotateError {
-    /// The state directory cannot be used.
-    #[error(transparent)]
-    State(#[from] StateError),
-    /// The certificate authority does not respond.
-    #[error("the certificate authority does not respond; check that the control plane is running")]
-    Unresponsive(#[from] HealthClientError),
-    /// The response came from another control plane.
-    #[error("the control plane is not running, and another one uses its ports; start it with `{}`", paths.command("up"))]
-    Stopped {
-        /// The state directory.
-        paths: StatePaths,
-    },
-    /// The certificate authority is from another version of Pilothouse.
-    #[error(
-        "the certificate authority does not report which {} is in use ({target}) because it is from another version; \
-         restart it with `{}`",
-        target.singular(), paths.command("up")
-    )]
-    Unsupported {
-        /// The keys to rotate.
-        target: RotationTarget,
-        /// The state directory.
-        paths: StatePaths,
-    },
-    /// The previous rotation has not finished.
-    #[error("a rotation is already in progress: {stage}{}", waiting_for.as_ref().map_or_else(String::new, |target| format!("; waiting for {target}")))]
-    InProgress {
-        /// The current stage.
-        stage: String,
-        /// The condition that the stage waits for.
-        waiting_for: Option<String>,
-    },
-    /// No higher number exists.
-    #[error(
-        "the sequence number {0} cannot be raised, so nothing was changed; restore a backup with a lower one"
-    )]
-    Exhausted(u64),
-    /// The file of desired keys cannot be read or written.
-    #[error(transparent)]
-    File(#[from] FileError),
+/// Returns the sequence number that starts the next rotation or revocation.
+pub(crate) fn next_number(current: u64) -> Result<u64> {
+    current.checked_add(1).with_context(|| {
+        format!(
+            "the sequence number {current} cannot be raised, so nothing was changed; restore a \
+             backup with a lower one"
+        )
+    })
 }
 
-/// Returns the sequence number that starts the next rotation or revocation.
-pub(crate) fn next_number(current: u64) -> Result<u64, RotateError> {
-    current.checked_add(1).ok_or(RotateError::Exhausted(current))
+pub(crate) fn check_not_in_progress(rotation: &RotationStatus) -> Result<()> {
+    if rotation.in_progress {
+        let waiting = rotation.waiting_for.as_ref().map(|target| format!("; waiting for {target}"));
+        bail!("a rotation is already in progress: {}{}", rotation.stage, waiting.unwrap_or_default());
+    }
+    Ok(())
 }
 
 /// Starts a rotation and returns the number of the new key or CAs.
-pub(crate) async fn rotate(
-    paths: &StatePaths,
-    name: &ClusterName,
-    target: RotationTarget,
-) -> Result<u64, RotateError> {
+pub(crate) async fn rotate(paths: &StatePaths, name: &ClusterName, target: RotationTarget) -> Result<u64> {
     let plan = Plan::load(paths, name)?;
-    let health = HealthClient::new(RESPONSE_TIMEOUT)?;
+    let unresponsive = "the certificate authority does not respond; check that the control plane is running";
+    let health = HealthClient::new(RESPONSE_TIMEOUT).context(unresponsive)?;
     let mut rotations = Vec::new();
     for instance in plan.select(Component::CertificateAuthority.name()) {
-        let document = health.status(&instance.health_url()).await?;
+        let document = health.status(&instance.health_url()).await.context(unresponsive)?;
         let pid_file = PidFile::read(paths, &instance.name);
         if !is_from(instance, &document, pid_file.as_ref(), PidFile::read_running(paths, SELF).is_some()) {
-            return Err(RotateError::Stopped { paths: paths.clone() });
+            bail!(
+                "the control plane is not running, and another one uses its ports; start it with `{}`",
+                paths.command("up")
+            );
         }
         rotations = document.rotations;
     }
     let rotation = rotations.into_iter().find(|rotation| rotation.key_set == target.key_set());
-    let rotation = rotation.ok_or_else(|| RotateError::Unsupported { target, paths: paths.clone() })?;
-    if rotation.in_progress {
-        return Err(RotateError::InProgress { stage: rotation.stage, waiting_for: rotation.waiting_for });
-    }
+    let Some(rotation) = rotation else {
+        bail!(
+            "the certificate authority does not report which {} is in use ({target}) because it is \
+             from another version; restart it with `{}`",
+            target.singular(),
+            paths.command("up")
+        );
+    };
+    check_not_in_progress(&rotation)?;
     let number = next_number(rotation.key)?;
     request_key(&paths.desired_keys(), target, number).await?;
     Ok(number)
@@ -131,7 +104,7 @@ mod tests {
     use std::sync::Barrier;
 
     use base_process::ProcessIdentity;
-    use net::health::{HealthServer, RotationStatus, StatusRegistry};
+    use net::health::{HealthServer, StatusRegistry};
     use tokio_util::sync::CancellationToken;
 
     use super::*;
@@ -161,8 +134,8 @@ mod tests {
         });
         let (server, stop) = (HealthServer::bind(address).await.unwrap(), CancellationToken::new());
         let asking = async {
-            let rejected = rotate(&paths, &name, RotationTarget::Encryption).await;
-            assert!(matches!(rejected, Err(RotateError::Stopped { .. })), "{rejected:?}");
+            let rejected = rotate(&paths, &name, RotationTarget::Encryption).await.unwrap_err();
+            assert!(rejected.to_string().contains("another one uses its ports"), "{rejected}");
             assert!(!paths.desired_keys().exists());
             base_fs::create_private_directory(&paths.run()).unwrap();
             let process = ProcessIdentity::own().unwrap();

@@ -125,7 +125,7 @@ fn start(instance: &Instance, paths: &StatePaths) -> Result<Child, SpawnError> {
 
 fn write_pid_file(child: &Child, restarts: u32, paths: &StatePaths, name: &str) {
     if let Err(error) = PidFile::record(child.identity(), restarts, false, paths, name) {
-        let error = error_chain(&error);
+        let error = error_chain(&*error);
         tracing::warn!(
             instance = name,
             error,

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use backup::restore::{Restore, RestoreError, Source};
+use anyhow::{Context as _, Result, anyhow};
+use backup::restore::{Restore, Source};
 use backup::store::StoreConfig;
 use base_fs::FileError;
 use base_names::Component;
 use etcd_api::staging::Staging;
-use pki_authority::{ImportError, ImportedKeys, PROVIDED_FILES, RestoreBundles, ServedNames};
+use pki_authority::{ImportedKeys, PROVIDED_FILES, RestoreBundles, ServedNames};
 use pki_certificates::{NamingSettings, Requester};
 use supervisor_flags::KubernetesVersion;
-use supervisor_runtime::config::{Config, ConfigError};
+use supervisor_runtime::config::Config;
 use supervisor_runtime::records::RecordedSettings;
 use time::OffsetDateTime;
 
@@ -22,38 +23,7 @@ use crate::local::paths::StatePaths;
 use crate::local::{settings_record, stores};
 
 const MAX_PEM_BYTES: u64 = 256 * 1024;
-
-/// A control plane cannot be restored or imported. It was not created.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum SeedError {
-    /// The state directory holds a control plane.
-    #[error(
-        "the control plane in {} already exists, and nothing was changed; omit the values `restore` and \
-         `import`, use another --name, or delete it with `{}`",
-        .0.root().display(), .0.command("down --purge")
-    )]
-    Exists(StatePaths),
-    /// A value cannot be applied.
-    #[error(transparent)]
-    Settings(#[from] ConfigError),
-    /// The backup cannot be read.
-    #[error("cannot restore the backup")]
-    Restore(#[from] RestoreError),
-    /// The keys cannot be used.
-    #[error(transparent)]
-    Keys(#[from] ImportError),
-    /// The snapshot cannot be opened.
-    #[error("cannot read the snapshot {}", path.display())]
-    Snapshot {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
-    /// A file cannot be read or written.
-    #[error(transparent)]
-    File(#[from] FileError),
-}
+pub(super) const CANNOT_RESTORE: &str = "cannot restore the backup";
 
 /// Returns whether a new control plane starts from a backup or from imported keys.
 pub(crate) fn is_requested(config: &Config) -> bool {
@@ -70,15 +40,15 @@ pub(crate) async fn write(
     manifest: &mut Manifest,
     version: KubernetesVersion,
     display: &mut Display,
-) -> Result<RecordedSettings, SeedError> {
+) -> Result<RecordedSettings> {
     base_fs::write_private(&paths.purged(), b"")?;
     let (config, volume) = (manifest.settings.config(), paths.data(&Component::Etcd.instance(0)));
     if let Some(keys) = import_keys(&manifest.settings)? {
         if let Some(path) = &config.import.snapshot_file {
-            let unreadable = |source| SeedError::Snapshot { path: path.clone(), source };
+            let unreadable = || format!("cannot read the snapshot {}", path.display());
             let staging = Staging::on_volume(&volume);
             base_fs::create_private_directory(staging.directory())?;
-            base_fs::copy_private(&staging.snapshot(), &mut File::open(path).map_err(unreadable)?)?;
+            base_fs::copy_private(&staging.snapshot(), &mut File::open(path).with_context(unreadable)?)?;
         }
         keys.write_directory(&paths.authority())?;
         return Ok(RecordedSettings::default());
@@ -86,11 +56,17 @@ pub(crate) async fn write(
     let (Some(mut source), mut backup) = (Source::read(config)?, StoreConfig::for_backup(config)?) else {
         return Ok(RecordedSettings::default());
     };
-    let _source_bundle = stores::trust(&mut source.store, config.restore.ca_bundle.as_deref())?;
+    // A `ConfigError` would exit with the code for invalid values, but only a temporary file can fail here.
+    let trust =
+        |store: &mut StoreConfig, bundle| stores::trust(store, bundle).map_err(|error| anyhow!("{error}"));
+    let _source_bundle = trust(&mut source.store, config.restore.ca_bundle.as_deref())?;
     let _backup_bundle =
-        backup.as_mut().map(|it| stores::trust(it, config.backup.ca_bundle.as_deref())).transpose()?;
-    let mut restore = Restore::plan(&source).await?;
-    restore.check_destination(manifest.name.as_str(), backup.as_ref(), &config.accepted_changes).await?;
+        backup.as_mut().map(|it| trust(it, config.backup.ca_bundle.as_deref())).transpose()?;
+    let mut restore = Restore::plan(&source).await.context(CANNOT_RESTORE)?;
+    restore
+        .check_destination(manifest.name.as_str(), backup.as_ref(), &config.accepted_changes)
+        .await
+        .context(CANNOT_RESTORE)?;
     let bundles = RestoreBundles {
         newest: &restore.newest_keys,
         later: &restore.later_keys,
@@ -108,7 +84,7 @@ pub(crate) async fn write(
         base_fs::write_private(&paths.version_record(), recorded.as_bytes())?;
     }
     display.message(&format!("Restoring {restore}, with the cluster CA {}.", keys.fingerprint));
-    restore.download(&volume).await?;
+    restore.download(&volume).await.context(CANNOT_RESTORE)?;
     let state = format!("{restore}, with the cluster CA {}", keys.fingerprint);
     tracing::info!(state, "downloaded the backup");
     manifest.restored_from = Some(state);
@@ -117,7 +93,7 @@ pub(crate) async fn write(
 }
 
 /// Reads and checks the keys in `import.directory`, and prints their warnings. A restore has its own keys.
-pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>, SeedError> {
+pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>> {
     let Config { import, restore, network, accepted_changes, .. } = settings.config();
     let (Some(pki), None) = (&import.directory, &restore.url) else { return Ok(None) };
     let naming = NamingSettings {

@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base_fs::{FileError, FileLock};
 use serde::Deserialize;
 use supervisor_runtime::config::{ConfigError, Document};
@@ -23,114 +24,22 @@ pub struct StateDirectory {
     _lock: FileLock,
 }
 
-/// A state directory cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum StateError {
-    /// The control plane does not exist.
-    #[error("there is no control plane {name} in {}; create one with `{}`", paths.root().display(), paths.command("up"))]
-    Absent {
-        /// The state directory.
-        paths: StatePaths,
-        /// The requested name.
-        name: ClusterName,
-    },
-    /// The directory holds unrelated files.
-    #[error("{} is not empty and not a state directory of pilothouse; use another --state-dir", root.display())]
-    Foreign {
-        /// The directory.
-        root: PathBuf,
-    },
-    /// The directory belongs to a control plane with another name.
-    #[error("{} belongs to the control plane {found}, not {requested}; use --name {found} or another --state-dir", root.display())]
-    OtherName {
-        /// The directory.
-        root: PathBuf,
-        /// The name in the manifest.
-        found: String,
-        /// The requested name.
-        requested: ClusterName,
-    },
-    /// The directory has another format version.
-    #[error(
-        "{} has format version {found}, but this pilothouse supports {FORMAT_VERSION}; use the pilothouse that created it",
-        root.display()
-    )]
-    OtherFormat {
-        /// The directory.
-        root: PathBuf,
-        /// The format version in the manifest.
-        found: u32,
-    },
-    /// The manifest has a value that this version does not know.
-    #[error("{} has values that this pilothouse cannot read; use the pilothouse that wrote it, or remove them from the file", path.display())]
-    OtherValues {
-        /// The manifest.
-        path: PathBuf,
-        /// Names the key.
-        source: ConfigError,
-    },
-    /// The manifest cannot be parsed.
-    #[error(
-        "{} is damaged; restore it from a copy, or delete the state directory and lose the control plane's data",
-        path.display()
-    )]
-    Damaged {
-        /// The manifest.
-        path: PathBuf,
-        /// The parse error.
-        source: serde_json::Error,
-    },
-    /// Another process holds the lock.
-    #[error("the control plane is already running{}; inspect it with `{}`, or stop it with `{}`",
-        holder.map_or_else(String::new, |pid| format!(" (pilothouse has process id {pid})")),
-        paths.command("status"), paths.command("down"))]
-    Running {
-        /// The state directory.
-        paths: StatePaths,
-        /// The process ID of the lock holder.
-        holder: Option<u32>,
-    },
-    /// A file operation failed.
-    #[error("cannot use the state directory {}; make it accessible or use another --state-dir", root.display())]
-    Unusable {
-        /// The directory.
-        root: PathBuf,
-        /// The cause.
-        source: FileError,
-    },
-    /// A purge failed partway. It can be repeated.
-    #[error("cannot remove {}; remove it manually", path.display())]
-    Removal {
-        /// The file or directory that could not be removed.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-}
-
 impl StateDirectory {
     /// Locks the state directory, creating it if necessary. Finishes an interrupted purge.
-    pub fn open_or_create(paths: StatePaths, name: &ClusterName) -> Result<Self, StateError> {
+    pub fn open_or_create(paths: StatePaths, name: &ClusterName) -> Result<Self> {
         reject_foreign(&paths)?;
-        let unusable = |source| StateError::Unusable { root: paths.root().to_owned(), source };
-        base_fs::create_private_directory(paths.root()).map_err(unusable)?;
+        base_fs::create_private_directory(paths.root()).with_context(|| unusable(&paths))?;
         let lock = lock(&paths)?;
-        let manifest = match read_manifest(&paths, name) {
-            // A manifest next to a purge marker was restored from a backup, so the data stays.
-            Ok(manifest) => Some(manifest),
-            Err(StateError::Absent { .. }) => {
-                if paths.purged().exists() {
-                    clear(&paths)?;
-                }
-                None
-            }
-            Err(error) => return Err(error),
-        };
+        let manifest = find_manifest(&paths, name)?;
+        // A manifest next to a purge marker was restored from a backup, so the data stays.
+        if manifest.is_none() && paths.purged().exists() {
+            clear(&paths)?;
+        }
         Ok(Self { paths, manifest, _lock: lock })
     }
 
     /// Locks the state directory of an existing control plane.
-    pub fn open(paths: StatePaths, name: &ClusterName) -> Result<Self, StateError> {
+    pub fn open(paths: StatePaths, name: &ClusterName) -> Result<Self> {
         let manifest = read_manifest(&paths, name)?;
         let lock = lock(&paths)?;
         Ok(Self { paths, manifest: Some(manifest), _lock: lock })
@@ -141,25 +50,22 @@ impl StateDirectory {
         self.manifest.as_ref()
     }
 
-    /// The paths in the directory.
     pub(crate) fn paths(&self) -> &StatePaths {
         &self.paths
     }
 
     /// Replaces the manifest atomically.
-    pub fn record(&mut self, manifest: Manifest) -> Result<(), StateError> {
+    pub fn record(&mut self, manifest: Manifest) -> Result<()> {
         let path = self.paths.manifest();
-        let mut text = serde_json::to_vec_pretty(&manifest)
-            .map_err(|source| StateError::Damaged { path: path.clone(), source })?;
+        let mut text = serde_json::to_vec_pretty(&manifest).with_context(|| damaged(&path))?;
         text.push(b'\n');
-        base_fs::write_private(&path, &text)
-            .map_err(|source| StateError::Unusable { root: self.paths.root().to_owned(), source })?;
+        base_fs::write_private(&path, &text).with_context(|| unusable(&self.paths))?;
         self.manifest = Some(manifest);
         Ok(())
     }
 
     /// Removes the directory. If this is interrupted, the next `open_or_create` finishes the removal.
-    pub fn remove(self) -> Result<(), StateError> {
+    pub fn remove(self) -> Result<()> {
         self.begin_removal()?;
         clear(&self.paths)?;
         // The empty directory stays if it is a mount point, if its parent is read-only, or if another
@@ -169,64 +75,85 @@ impl StateDirectory {
     }
 
     /// Renames the manifest. This one atomic step deletes the control plane.
-    fn begin_removal(&self) -> Result<(), StateError> {
+    fn begin_removal(&self) -> Result<()> {
         let manifest = self.paths.manifest();
         let renamed = fs::rename(&manifest, self.paths.purged())
             .and_then(|()| fs::File::open(self.paths.root())?.sync_all());
         match renamed {
             // A first start that failed early has no manifest.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            renamed => renamed.map_err(|source| StateError::Removal { path: manifest, source }),
+            renamed => renamed.with_context(|| cannot_remove(&manifest)),
         }
     }
 }
 
 /// Removes everything except the lock file. The purge marker is removed last.
-fn clear(paths: &StatePaths) -> Result<(), StateError> {
-    let removal = |path: &Path, source| StateError::Removal { path: path.to_owned(), source };
+fn clear(paths: &StatePaths) -> Result<()> {
     let entries = fs::read_dir(paths.root()).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    let mut entries = entries.map_err(|source| removal(paths.root(), source))?;
+    let mut entries = entries.with_context(|| cannot_remove(paths.root()))?;
     entries.retain(|entry| entry.file_name() != LOCK);
     entries.sort_by_key(|entry| entry.file_name() == PURGED);
     for entry in entries {
         let path = entry.path();
         let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
         let removed = if is_directory { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
-        removed.map_err(|source| removal(&path, source))?;
+        removed.with_context(|| cannot_remove(&path))?;
     }
     Ok(())
 }
 
 impl Plan {
     /// Reads the manifest and returns [`Plan::recorded`] for it.
-    pub fn load(paths: &StatePaths, name: &ClusterName) -> Result<Self, StateError> {
+    pub fn load(paths: &StatePaths, name: &ClusterName) -> Result<Self> {
         Ok(Self::recorded(&read_manifest(paths, name)?, paths))
     }
 }
 
 /// Reads the manifest without locking the directory.
-pub(crate) fn read_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Manifest, StateError> {
-    let root = || paths.root().to_owned();
+pub(crate) fn read_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Manifest> {
+    find_manifest(paths, name)?.with_context(|| {
+        format!(
+            "there is no control plane {name} in {}; create one with `{}`",
+            paths.root().display(),
+            paths.command("up")
+        )
+    })
+}
+
+/// Like [`read_manifest`], but returns `None` if the control plane does not exist.
+pub(crate) fn find_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Option<Manifest>> {
+    let root = paths.root().display();
     let path = paths.manifest();
     let bytes = match base_fs::read_limited(&path, MAX_MANIFEST_BYTES) {
         Ok(bytes) => bytes,
         Err(error) if error.is_not_found() => {
             reject_foreign(paths)?;
-            return Err(StateError::Absent { paths: paths.clone(), name: name.clone() });
+            return Ok(None);
         }
-        Err(source) => return Err(StateError::Unusable { root: root(), source }),
+        Err(source) => return Err(source).context(unusable(paths)),
     };
-    let damaged = |source| StateError::Damaged { path: path.clone(), source };
-    let head: ManifestHead = serde_json::from_slice(&bytes).map_err(damaged)?;
+    let head: ManifestHead = serde_json::from_slice(&bytes).with_context(|| damaged(&path))?;
     if head.format_version != FORMAT_VERSION {
-        return Err(StateError::OtherFormat { root: root(), found: head.format_version });
+        bail!(
+            "{root} has format version {}, but this pilothouse supports {FORMAT_VERSION}; use the \
+             pilothouse that created it",
+            head.format_version
+        );
     }
     if head.name != name.as_str() {
-        return Err(StateError::OtherName { root: root(), found: head.name, requested: name.clone() });
+        let found = head.name;
+        bail!(
+            "{root} belongs to the control plane {found}, not {name}; use --name {found} or another \
+             --state-dir"
+        );
     }
-    serde_json::from_slice(&bytes).map_err(|error| match rejected_values(&bytes) {
-        Some(source) => StateError::OtherValues { path: path.clone(), source },
-        None => damaged(error),
+    serde_json::from_slice(&bytes).map(Some).map_err(|error| match rejected_values(&bytes) {
+        Some(source) => anyhow!(source).context(format!(
+            "{} has values that this pilothouse cannot read; use the pilothouse that wrote it, or \
+             remove them from the file",
+            path.display()
+        )),
+        None => anyhow!(error).context(damaged(&path)),
     })
 }
 
@@ -262,16 +189,21 @@ struct ManifestHead {
 /// Largest manifest. A manifest holds the values, which Helm limits to 1 MiB. Indentation adds to that.
 const MAX_MANIFEST_BYTES: u64 = 16 << 20;
 
-fn lock(paths: &StatePaths) -> Result<FileLock, StateError> {
+fn lock(paths: &StatePaths) -> Result<FileLock> {
     FileLock::acquire(&paths.lock()).map_err(|error| match error {
-        FileError::Locked { holder, .. } => StateError::Running { paths: paths.clone(), holder },
-        source => StateError::Unusable { root: paths.root().to_owned(), source },
+        FileError::Locked { holder, .. } => anyhow!(
+            "the control plane is already running{}; inspect it with `{}`, or stop it with `{}`",
+            holder.map_or_else(String::new, |pid| format!(" (pilothouse has process id {pid})")),
+            paths.command("status"),
+            paths.command("down")
+        ),
+        source => anyhow!(source).context(unusable(paths)),
     })
 }
 
 /// Rejects a directory without a manifest, unless it is missing, empty, or holds only the files of a
 /// first start that was killed before it wrote the manifest.
-fn reject_foreign(paths: &StatePaths) -> Result<(), StateError> {
+fn reject_foreign(paths: &StatePaths) -> Result<()> {
     if paths.manifest().exists() || paths.purged().exists() {
         return Ok(());
     }
@@ -282,7 +214,31 @@ fn reject_foreign(paths: &StatePaths) -> Result<(), StateError> {
     let foreign = entries.flatten().any(|entry| {
         !expected.contains(&entry.path()) && !entry.file_name().to_string_lossy().starts_with(&staged)
     });
-    if foreign { Err(StateError::Foreign { root: paths.root().to_owned() }) } else { Ok(()) }
+    ensure!(
+        !foreign,
+        "{} is not empty and not a state directory of pilothouse; use another --state-dir",
+        paths.root().display()
+    );
+    Ok(())
+}
+
+fn unusable(paths: &StatePaths) -> String {
+    format!(
+        "cannot use the state directory {}; make it accessible or use another --state-dir",
+        paths.root().display()
+    )
+}
+
+fn damaged(manifest: &Path) -> String {
+    format!(
+        "{} is damaged; restore it from a copy, or delete the state directory and lose the \
+         control plane's data",
+        manifest.display()
+    )
+}
+
+fn cannot_remove(path: &Path) -> String {
+    format!("cannot remove {}; remove it manually", path.display())
 }
 
 /// Returns the parent of the default state directories, if `XDG_STATE_HOME` or `HOME` is set.

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use anyhow::{Context as _, Result, bail};
 use base_names::Component;
 use base_process::Signals;
-use net::health::HealthClientError;
 use net::proxy::Routing;
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
@@ -21,38 +21,8 @@ use crate::local::plan::{Instance, LOOPBACK, Plan, SHUTDOWN_STAGES};
 use crate::local::ports::PortUse;
 use crate::local::prepare::{Prepared, write_own_pid_file};
 use crate::local::runner::{self, RunnerContext, Stop};
-use crate::local::state_directory::StateError;
 use crate::local::views::Views;
 use crate::local::{admin_kubeconfig, caller_tokens, log_files, shell, status};
-
-/// A prepared control plane failed to start.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum UpError {
-    /// Another process took the proxy's address after the port check.
-    #[error("cannot listen on {address} for the API server; use another --port or --advertise-address")]
-    Proxy {
-        /// The address.
-        address: SocketAddr,
-        /// The cause.
-        source: std::io::Error,
-    },
-    /// The health client cannot be created.
-    #[error(transparent)]
-    Probes(#[from] HealthClientError),
-    /// A supervisor rejected its configuration.
-    #[error("{instance} rejected its configuration, so the control plane was stopped:\n{message}\n{values}")]
-    Rejected {
-        /// The name of the instance.
-        instance: String,
-        /// The supervisor's error message.
-        message: String,
-        /// Says which values the next start uses.
-        values: &'static str,
-    },
-    /// The earlier values cannot be saved again.
-    #[error(transparent)]
-    State(#[from] StateError),
-}
 
 pub(crate) struct Running {
     instance: Rc<Instance>,
@@ -63,7 +33,7 @@ pub(crate) struct Running {
 /// Runs the control plane until a stop is requested and all processes have exited.
 ///
 /// Must run in a `LocalSet` on the main thread.
-pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Display) -> Result<(), UpError> {
+pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Display) -> Result<()> {
     let Prepared { mut directory, manifest, previous, plan, ports: _reserved } = prepared;
     let paths = directory.paths().clone();
     let views = Views::new(&plan.instances);
@@ -118,7 +88,7 @@ pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Disp
         // etcd may already have data that depends on them.
         None => "The values of this first start are saved. Correct a key with --set, or set it to null.",
     };
-    Err(UpError::Rejected { instance, message, values })
+    bail!("{instance} rejected its configuration, so the control plane was stopped:\n{message}\n{values}")
 }
 
 /// Waits for the next change. Unlike `changed`, it never completes after the sender is dropped.
@@ -136,12 +106,14 @@ async fn start_proxy(
     views: &Views,
     stop: &CancellationToken,
     tasks: &mut JoinSet<()>,
-) -> Result<(), UpError> {
+) -> Result<()> {
     let (ready, servers) = watch::channel(Routing::default());
     for address in addresses {
-        let listener = TcpListener::bind(address)
-            .await
-            .map_err(|source| UpError::Proxy { address: *address, source })?;
+        let listener = TcpListener::bind(address).await.with_context(|| {
+            format!(
+                "cannot listen on {address} for the API server; use another --port or --advertise-address"
+            )
+        })?;
         tasks.spawn_local(net::proxy::serve(listener, servers.clone(), stop.clone()));
     }
     let listeners: Vec<(String, SocketAddr)> = plan

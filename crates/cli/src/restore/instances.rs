@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow};
 use backup::service::control::Purpose;
 use backup::service::in_place::{self as service, NotStored};
 use base_names::Component;
@@ -20,7 +21,6 @@ use supervisor_runtime::records::{Record as _, RecordedSettings};
 use supervisor_runtime::{Fence, StoredState, fence_file};
 use tokio::time::{Instant, sleep};
 
-use super::error::RestoreError;
 use crate::backup::{IMMEDIATELY, Release, is_running};
 use crate::commands::Target;
 use crate::local::{PidFile, Plan, StatePaths};
@@ -43,10 +43,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Sends a request that takes little time.
-    pub(super) async fn call<T: DeserializeOwned>(
-        &mut self,
-        request: impl Serialize,
-    ) -> Result<T, RestoreError> {
+    pub(super) async fn call<T: DeserializeOwned>(&mut self, request: impl Serialize) -> Result<T> {
         self.channel.timeout = RESPONSE_TIMEOUT;
         Ok(self.exchange(request, &[]).await?.0)
     }
@@ -56,16 +53,13 @@ impl Connection {
         &mut self,
         request: impl Serialize,
         data: &[u8],
-    ) -> Result<(T, Vec<u8>), RestoreError> {
+    ) -> Result<(T, Vec<u8>)> {
         self.channel.timeout = DATA_TIMEOUT;
         self.exchange(request, data).await
     }
 
     /// Asks etcd-backup to store etcd's current revision. The connection stays usable after the inner error.
-    pub(super) async fn flush(
-        &mut self,
-        max_wait: Duration,
-    ) -> Result<Result<StoredState, NotStored>, RestoreError> {
+    pub(super) async fn flush(&mut self, max_wait: Duration) -> Result<Result<StoredState, NotStored>> {
         self.channel.timeout = max_wait + RESPONSE_TIMEOUT;
         Ok(self.exchange(service::Request::Flush { max_wait }, &[]).await?.0)
     }
@@ -74,7 +68,7 @@ impl Connection {
         &mut self,
         request: impl Serialize,
         data: &[u8],
-    ) -> Result<(T, Vec<u8>), RestoreError> {
+    ) -> Result<(T, Vec<u8>)> {
         self.run(async |channel| {
             channel.send(request, data).await?;
             channel.receive().await
@@ -82,23 +76,20 @@ impl Connection {
         .await
     }
 
-    async fn run<T>(
-        &mut self,
-        work: impl AsyncFnOnce(&mut Channel) -> Result<T, ChannelError>,
-    ) -> Result<T, RestoreError> {
+    async fn run<T>(&mut self, work: impl AsyncFnOnce(&mut Channel) -> Result<T, ChannelError>) -> Result<T> {
         let result = tokio::select! {
             // The last message may explain the end.
             biased;
             result = work(&mut self.channel) => result,
-            () = &mut self.ended => return Err(RestoreError::Unreachable(self.instance.clone())),
+            () = &mut self.ended => return Err(cannot_connect(&self.instance)),
         };
         result.map_err(|error| self.error(error))
     }
 
-    pub(super) fn error(&self, error: ChannelError) -> RestoreError {
+    pub(super) fn error(&self, error: ChannelError) -> anyhow::Error {
         match error {
-            ChannelError::Closed(_) => RestoreError::Unreachable(self.instance.clone()),
-            source => RestoreError::Instance { instance: self.instance.clone(), source },
+            ChannelError::Closed(_) => cannot_connect(&self.instance),
+            source => anyhow!(source).context(self.instance.clone()),
         }
     }
 }
@@ -109,6 +100,18 @@ impl Drop for Connection {
     }
 }
 
+fn cannot_connect(instance: &str) -> anyhow::Error {
+    anyhow!(
+        "cannot connect to {instance}, or the connection was closed; check `pilothouse status`, \
+         and try again"
+    )
+}
+
+/// Returns whether an instance has rejected the connection because it serves another restore.
+pub(super) fn is_busy(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(ChannelError::Busy))
+}
+
 /// The instances of one control plane.
 pub(super) enum Instances<'a> {
     Local(&'a StatePaths, Plan),
@@ -116,7 +119,7 @@ pub(super) enum Instances<'a> {
 }
 
 impl<'a> Instances<'a> {
-    pub(super) async fn open(target: &'a Target) -> Result<Self, RestoreError> {
+    pub(super) async fn open(target: &'a Target) -> Result<Self> {
         Ok(match target {
             Target::Local(paths, name) => Self::Local(paths, Plan::load(paths, name)?),
             Target::Hosted(access) => Self::Hosted(Box::new(Release::open(access).await?)),
@@ -124,7 +127,7 @@ impl<'a> Instances<'a> {
     }
 
     /// Returns the names of the running instances of a component, in order.
-    pub(super) async fn running(&self, component: Component) -> Result<Vec<String>, RestoreError> {
+    pub(super) async fn running(&self, component: Component) -> Result<Vec<String>> {
         Ok(match self {
             Self::Local(paths, plan) => {
                 let own = plan.instances.iter().filter(|instance| instance.component == component);
@@ -147,8 +150,8 @@ impl<'a> Instances<'a> {
         &self,
         component: Component,
         instance: &str,
-    ) -> Result<(Connection, T), RestoreError> {
-        let unreachable = || RestoreError::Unreachable(instance.to_owned());
+    ) -> Result<(Connection, T)> {
+        let unreachable = || cannot_connect(instance);
         let (channel, mut process) = match self {
             Self::Local(paths, _) => {
                 let stream = channel::connect(&paths.runtime(instance)).await;
@@ -173,16 +176,16 @@ impl<'a> Instances<'a> {
     }
 
     /// Returns the fence that keeps API servers from starting.
-    pub(super) async fn fence(&self) -> Result<Option<Fence>, RestoreError> {
+    pub(super) async fn fence(&self) -> Result<Option<Fence>> {
         match self {
             Self::Local(paths, _) => {
                 Ok(read_optional(&fence_file(&paths.version_record()))?.as_deref().map(Fence::parse))
             }
-            Self::Hosted(release) => Ok(release.fence(&release.objects.version_record()).await?),
+            Self::Hosted(release) => release.fence(&release.objects.version_record()).await,
         }
     }
 
-    pub(super) async fn set_fence(&self, value: Option<&Fence>) -> Result<(), RestoreError> {
+    pub(super) async fn set_fence(&self, value: Option<&Fence>) -> Result<()> {
         match (self, value) {
             (Self::Local(paths, _), Some(value)) => {
                 base_fs::write_private(&fence_file(&paths.version_record()), value.to_json().as_bytes())?;
@@ -194,23 +197,28 @@ impl<'a> Instances<'a> {
     }
 
     /// Fails if [`Self::replace`] would fail for a reason that is known in advance.
-    pub(super) async fn check_replaceable(&self, components: &[Component]) -> Result<(), RestoreError> {
+    pub(super) async fn check_replaceable(&self, components: &[Component]) -> Result<()> {
         match self {
             Self::Local(..) => Ok(()),
-            Self::Hosted(release) => Ok(release.check_stoppable(components).await?),
+            Self::Hosted(release) => release.check_stoppable(components).await,
         }
     }
 
     /// Kills the instances of these components, and waits until they have exited. Kubernetes or
     /// `pilothouse up` starts new ones.
-    pub(super) async fn replace(&self, components: &[Component]) -> Result<(), RestoreError> {
+    pub(super) async fn replace(&self, components: &[Component]) -> Result<()> {
         let (paths, plan) = match self {
             Self::Local(paths, plan) => (paths, plan),
-            Self::Hosted(release) => return Ok(release.stop(components, IMMEDIATELY).await?),
+            Self::Hosted(release) => return release.stop(components, IMMEDIATELY).await,
         };
         for instance in plan.instances.iter().filter(|instance| components.contains(&instance.component)) {
             let Some(file) = PidFile::read(paths, &instance.name) else { continue };
-            let failed = || RestoreError::Stop(instance.name.clone());
+            let failed = || {
+                anyhow!(
+                    "cannot stop {}; run the command as the user who started the control plane",
+                    instance.name
+                )
+            };
             // The kernel kills the child of a supervisor with it.
             if let Some(process) = file.process.open().map_err(|_| failed())? {
                 process.signal(Signal::SIGKILL).map_err(|_| failed())?;
@@ -221,7 +229,7 @@ impl<'a> Instances<'a> {
     }
 
     /// Fails for a missing or damaged record, because the API servers could not start again without it.
-    pub(super) async fn settings_record(&self) -> Result<RecordedSettings, RestoreError> {
+    pub(super) async fn settings_record(&self) -> Result<RecordedSettings> {
         let text = match self {
             Self::Local(paths, _) => read_optional(&paths.settings_record())?,
             Self::Hosted(release) => {
@@ -229,11 +237,16 @@ impl<'a> Instances<'a> {
                 record.data.unwrap_or_default().remove(SETTINGS_RECORD_KEY)
             }
         };
-        Ok(RecordedSettings::parse(text.ok_or(RestoreError::NoSettings)?.as_bytes())?)
+        let text = text.context(
+            "the settings record is missing, so the API servers could not start again; to rebuild \
+             it, run `pilothouse down` and `pilothouse up`, or delete the empty ConfigMap of a \
+             release",
+        )?;
+        RecordedSettings::parse(text.as_bytes()).context("cannot read the settings record")
     }
 
     /// Returns the settings of cluster-bootstrap, which publishes them in the hosted cluster.
-    pub(super) async fn bootstrap_config(&self) -> Result<Option<Config>, RestoreError> {
+    pub(super) async fn bootstrap_config(&self) -> Result<Option<Config>> {
         let component = Component::ClusterBootstrap;
         let values = match self {
             Self::Local(paths, _) => {
@@ -255,10 +268,7 @@ impl<'a> Instances<'a> {
 }
 
 /// Repeats `attempt` until it succeeds, and returns its last error after `timeout`.
-pub(super) async fn retry<T>(
-    timeout: Duration,
-    attempt: impl AsyncFn() -> Result<T, RestoreError>,
-) -> Result<T, RestoreError> {
+pub(super) async fn retry<T>(timeout: Duration, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
     let deadline = Instant::now() + timeout;
     loop {
         match attempt().await {
@@ -268,7 +278,7 @@ pub(super) async fn retry<T>(
     }
 }
 
-fn read_optional(path: &std::path::Path) -> Result<Option<String>, RestoreError> {
+fn read_optional(path: &std::path::Path) -> Result<Option<String>> {
     match base_fs::read_limited(path, MAX_RECORD_BYTES) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.is_not_found() => Ok(None),

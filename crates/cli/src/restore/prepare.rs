@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow};
 use backup::service::in_place::{self as service, Chunk, CurrentKeys, Planned};
 use base_names::Component;
 use base_telemetry::print_stderr;
@@ -23,8 +24,7 @@ use supervisor_runtime::records::RecordedSettings;
 use tokio::time::timeout;
 
 use super::content::{Content, Report};
-use super::error::RestoreError;
-use super::instances::{Connection, Instances, retry};
+use super::instances::{Connection, Instances, is_busy, retry};
 use super::rules;
 use super::steps::Undo;
 use crate::backup::MAX_IDENTITY_SIZE;
@@ -38,6 +38,8 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same wait in a preview or with `--discard-data`, which continue in any case.
 const OPTIONAL_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const NO_UNDO: &str =
+    "cannot store the current state (repair the backup, or add --discard-data to restore without an undo)";
 
 /// The arguments of `pilothouse restore`.
 pub(crate) struct RestoreRequest {
@@ -75,26 +77,24 @@ pub(super) struct Prepared {
 
 /// Makes each member follow the cluster record, and returns the first name and all states of those
 /// that did. The others cannot form a quorum.
-pub(super) async fn sync_members(
-    instances: &Instances<'_>,
-) -> Result<(String, Vec<MemberState>), RestoreError> {
+pub(super) async fn sync_members(instances: &Instances<'_>) -> Result<(String, Vec<MemberState>)> {
     let running = instances.running(Component::Etcd).await?;
     let sync = async |name: String| {
         let (_, state) = instances.connect::<MemberState>(Component::Etcd, &name).await?;
-        Ok::<_, RestoreError>((name, state))
+        anyhow::Ok((name, state))
     };
     let mut pending: FuturesUnordered<_> = running.into_iter().map(sync).collect();
     let (mut names, mut states) = (Vec::new(), Vec::new());
-    let mut result = Err(RestoreError::NotRunning(Component::Etcd));
+    let mut result = Err(not_running(Component::Etcd));
     loop {
         let patience = if result.is_ok() { MINORITY_TIMEOUT } else { Duration::MAX };
         match timeout(patience, pending.next()).await {
             Ok(Some(Ok((name, state)))) => {
                 names.push(name);
                 states.push(state);
-                result = rules::check_majority(&states).map_err(RestoreError::from);
+                result = rules::check_majority(&states).map_err(anyhow::Error::from);
             }
-            Ok(Some(Err(error))) if error.is_busy() => return Err(error),
+            Ok(Some(Err(error))) if is_busy(&error) => return Err(error),
             Ok(Some(Err(error))) if states.is_empty() => result = Err(error),
             Ok(Some(Err(_))) => {}
             // A scale-down removes the first member last.
@@ -105,19 +105,28 @@ pub(super) async fn sync_members(
     }
 }
 
-pub(super) async fn connect_backup(instances: &Instances<'_>) -> Result<Connection, RestoreError> {
+pub(super) async fn connect_backup(instances: &Instances<'_>) -> Result<Connection> {
     let component = Component::EtcdBackup;
-    let name = instances.running(component).await?.pop().ok_or(RestoreError::NotRunning(component))?;
+    let name = instances.running(component).await?.pop().ok_or_else(|| not_running(component))?;
     Ok(instances.connect::<()>(component, &name).await?.0)
+}
+
+fn not_running(component: Component) -> anyhow::Error {
+    anyhow!(
+        "the control plane has no running {component}; it must have the value backup.url, and \
+         must not be stopped or paused"
+    )
 }
 
 pub(super) async fn prepare(
     instances: &Instances<'_>,
     control_plane: &Target,
     request: &RestoreRequest,
-) -> Result<Prepared, RestoreError> {
+) -> Result<Prepared> {
     let identity_text = base_fs::read_mounted_secret(&request.identity_file, MAX_IDENTITY_SIZE)?;
-    let identity: Identity = String::from_utf8_lossy(&identity_text).parse()?;
+    let wrong_identity =
+        "cannot open the current keys; pass an identity whose public key is in backup.recipients";
+    let identity: Identity = String::from_utf8_lossy(&identity_text).parse().context(wrong_identity)?;
     let mut backup = connect_backup(instances).await?;
     let (first, states) = sync_members(instances).await?;
     let SelectedState { timeline, target } = request.state.clone();
@@ -125,14 +134,18 @@ pub(super) async fn prepare(
         rules::check_members(&states, target == backup::store::Target::Latest, request.discard_data)?;
     // This also proves that the identity can undo the restore.
     let keys: CurrentKeys = backup.call(service::Request::Keys).await?;
-    let bundle = KeyBundle::open(&STANDARD.decode(&keys.bundle).unwrap_or_default(), &identity)?;
+    let bundle = KeyBundle::open(&STANDARD.decode(&keys.bundle).unwrap_or_default(), &identity)
+        .context(wrong_identity)?;
     let now = DataKeys::open(&bundle.keys, &identity)?;
 
     let undo = if serves { check_undo(&mut backup, request).await? } else { Undo::Impossible };
     print_stderr("Reading the backup.");
     let (mut planned, bundle) =
         backup.transfer::<Planned>(service::Request::Plan { timeline, target }, &[]).await?;
-    let bundle = KeyBundle::open(&bundle, &identity).map_err(RestoreError::TargetKeys)?;
+    let bundle = KeyBundle::open(&bundle, &identity).context(
+        "cannot open the keys of that state; add an identity whose public key was in \
+         backup.recipients at that time to the identity file, or choose another state",
+    )?;
     let then = DataKeys::open(&bundle.keys, &identity)?;
     let version =
         rules::check_version(then.kubernetes_version.as_deref(), now.kubernetes_version.as_deref())?;
@@ -178,14 +191,14 @@ async fn current_kms_key(control_plane: &Target) -> Option<String> {
 
 /// Tries to store etcd's current revision. That shows whether an undo is possible, and makes the last
 /// seconds available as a target.
-async fn check_undo(backup: &mut Connection, request: &RestoreRequest) -> Result<Undo, RestoreError> {
+async fn check_undo(backup: &mut Connection, request: &RestoreRequest) -> Result<Undo> {
     print_stderr("Checking the backup.");
     let is_optional = request.discard_data || !request.confirmed;
     let stored = backup.flush(if is_optional { OPTIONAL_FLUSH_TIMEOUT } else { FLUSH_TIMEOUT }).await?;
     let undo = Undo::decide(stored.is_ok(), request.discard_data);
     if let Err(cause) = stored {
         if undo.is_none() && request.confirmed {
-            return Err(RestoreError::NoUndo(cause));
+            return Err(cause).context(NO_UNDO);
         }
         print_stderr(&format!("Warning: if you restore now, you cannot undo it: {cause}."));
     }
@@ -200,7 +213,7 @@ async fn build_copy(
     name: &str,
     planned: &mut Planned,
     may_reclaim: bool,
-) -> Result<Connection, RestoreError> {
+) -> Result<Connection> {
     loop {
         let connect = async || instances.connect::<MemberState>(Component::Etcd, name).await;
         let (mut member, _) = Box::pin(retry(CLEANUP_TIMEOUT, connect)).await?;
@@ -214,7 +227,7 @@ async fn build_copy(
 
 /// Passes on the chunks of the snapshot and of the changes, including the empty one that ends each.
 /// Returns the new plan if the copy must start again.
-async fn copy(backup: &mut Connection, member: &mut Connection) -> Result<Option<Planned>, RestoreError> {
+async fn copy(backup: &mut Connection, member: &mut Connection) -> Result<Option<Planned>> {
     for request in [member::Request::Snapshot, member::Request::Apply] {
         loop {
             let data = match backup.transfer::<Chunk>(service::Request::Read, &[]).await? {
@@ -231,11 +244,7 @@ async fn copy(backup: &mut Connection, member: &mut Connection) -> Result<Option
 }
 
 /// The encryption keys stay in this process, so that etcd's Pods never see them.
-async fn check_objects(
-    member: &mut Connection,
-    mut content: Content,
-    serves: bool,
-) -> Result<Report, RestoreError> {
+async fn check_objects(member: &mut Connection, mut content: Content, serves: bool) -> Result<Report> {
     while serves && let Some(page) = read_page(member, member::Request::ReadCurrent).await? {
         for object in &page {
             content.add_current(object);
@@ -253,10 +262,7 @@ async fn check_objects(
     Ok(content.finish()?)
 }
 
-async fn read_page(
-    member: &mut Connection,
-    request: member::Request,
-) -> Result<Option<Vec<Change>>, RestoreError> {
+async fn read_page(member: &mut Connection, request: member::Request) -> Result<Option<Vec<Change>>> {
     let ((), data) = member.transfer(request, &[]).await?;
     let page = Change::decode_all(&data).map_err(|_| member.error(ChannelError::Unexpected))?;
     Ok(Some(page).filter(|page| !page.is_empty()))

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use backup::service::in_place::{self as service, CurrentKeys};
 use base_names::Component;
 use base_telemetry::{error_chain, print_stderr};
@@ -10,9 +11,8 @@ use futures_util::future::join;
 use supervisor_runtime::{Fence, Switch};
 use tokio::time::Instant;
 
-use super::error::RestoreError;
 use super::instances::{Connection, Instances, retry};
-use super::prepare::{FLUSH_TIMEOUT, Prepared, sync_members};
+use super::prepare::{FLUSH_TIMEOUT, NO_UNDO, Prepared, sync_members};
 use super::rules;
 use super::steps::{Next, Outcome, Step, Undo, next_step};
 use crate::commands::Target;
@@ -27,13 +27,16 @@ const CONTROLLERS: [Component; 4] = [
 ];
 /// The time for the members to confirm the result, and again for the removal of the fence.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
+const ABORTED: &str = "the etcd member has aborted the restore; run the command again";
+pub(super) const FENCED_FOR_MOVE: &str =
+    "the release is fenced for a move; if no copy of it runs elsewhere, run `pilothouse unfence` first";
 
 /// The result of a restore that has removed its fence.
 pub(super) enum Finished {
     /// etcd has the restored data. `lock` is the connection to etcd-backup, if this command has one.
     Switched { switch: Switch, lock: Option<Box<Connection>> },
     /// etcd has its old data, for this reason.
-    Aborted(Box<RestoreError>),
+    Aborted(anyhow::Error),
 }
 
 /// Switches to the `prepared` data. Without such data, finishes the interrupted restore `switch`. After an
@@ -43,13 +46,13 @@ pub(super) async fn run(
     target: &Target,
     switch: Switch,
     prepared: Option<Prepared>,
-) -> Result<Finished, RestoreError> {
+) -> Result<Finished> {
     let (mut step, undo) = match &prepared {
         Some(prepared) => (Step::FIRST, prepared.undo),
         None => (Step::AFTER_INTERRUPTION, Undo::Impossible),
     };
     let mut driver = Driver { instances, switch, prepared, lock: None };
-    let mut last_error = RestoreError::Aborted;
+    let mut last_error = anyhow!(ABORTED);
     loop {
         let outcome = Box::pin(driver.execute(step)).await.unwrap_or_else(|error| {
             last_error = error;
@@ -60,12 +63,12 @@ pub(super) async fn run(
             Next::Finished { has_switched: true } => {
                 return Ok(Finished::Switched { switch: driver.switch, lock: driver.lock });
             }
-            Next::Finished { has_switched: false } => return Ok(Finished::Aborted(Box::new(last_error))),
+            Next::Finished { has_switched: false } => return Ok(Finished::Aborted(last_error)),
             Next::StillFenced => {
-                return Err(RestoreError::StillFenced {
-                    unfence: target.command("unfence"),
-                    source: Box::new(last_error),
-                });
+                let unfence = target.command("unfence");
+                return Err(last_error.context(format!(
+                    "the API servers are still stopped (run the command again, or run `{unfence}`)"
+                )));
             }
         }
     }
@@ -81,7 +84,7 @@ struct Driver<'a, 'b> {
 }
 
 impl Driver<'_, '_> {
-    async fn execute(&mut self, step: Step) -> Result<Outcome, RestoreError> {
+    async fn execute(&mut self, step: Step) -> Result<Outcome> {
         let instances = self.instances;
         match step {
             Step::Fence => {
@@ -91,8 +94,7 @@ impl Driver<'_, '_> {
             Step::StopApiServers => stop_api_servers(instances).await?,
             Step::StoreLastWrite => {
                 print_stderr("Storing the last write.");
-                let stored =
-                    self.prepared()?.backup.flush(FLUSH_TIMEOUT).await?.map_err(RestoreError::NoUndo)?;
+                let stored = self.prepared()?.backup.flush(FLUSH_TIMEOUT).await?.context(NO_UNDO)?;
                 self.switch.previous = Some(stored);
                 self.write_fence().await?;
             }
@@ -115,43 +117,44 @@ impl Driver<'_, '_> {
         Ok(Outcome::Done)
     }
 
-    fn prepared(&mut self) -> Result<&mut Prepared, RestoreError> {
-        self.prepared.as_mut().ok_or(RestoreError::Aborted)
+    fn prepared(&mut self) -> Result<&mut Prepared> {
+        self.prepared.as_mut().context(ABORTED)
     }
 
-    async fn write_fence(&self) -> Result<(), RestoreError> {
+    async fn write_fence(&self) -> Result<()> {
         self.instances.set_fence(Some(&Fence::Restore(self.switch.clone()))).await
     }
 
     /// Leaves a fence in place that another command has set meanwhile.
-    async fn remove_fence(&self) -> Result<(), RestoreError> {
+    async fn remove_fence(&self) -> Result<()> {
         match self.instances.fence().await? {
             Some(Fence::Restore(current)) if current.id == self.switch.id => {
                 self.instances.set_fence(None).await
             }
-            Some(Fence::Move { .. }) => Err(RestoreError::Moved),
+            Some(Fence::Move { .. }) => bail!(FENCED_FOR_MOVE),
             Some(Fence::Restore(_)) | None => Ok(()),
         }
     }
 }
 
-async fn stop_api_servers(instances: &Instances<'_>) -> Result<(), RestoreError> {
+async fn stop_api_servers(instances: &Instances<'_>) -> Result<()> {
     // New controllers wait for a ready API server, so they cannot fill their caches from a stopping one.
     let (stopped, restarted) = join(instances.replace(&API_SERVERS), instances.replace(&CONTROLLERS)).await;
     // The restore can continue, because a controller's supervisor restarts it when it sees the new revision.
     if let Err(error) = restarted {
-        print_stderr(&format!("Warning: {}.", error_chain(&error)));
+        print_stderr(&format!("Warning: {}.", error_chain(&*error)));
     }
     stopped
 }
 
 /// Waits until only one etcd cluster can serve. Returns whether that is the one of the restore `id`.
-async fn confirm(instances: &Instances<'_>, id: &str) -> Result<bool, RestoreError> {
+async fn confirm(instances: &Instances<'_>, id: &str) -> Result<bool> {
     let began = Instant::now();
     let attempt = async || {
         let waited = began.elapsed();
         let (_, states) = sync_members(instances).await?;
-        rules::has_switched(&states, id, waited).ok_or(RestoreError::Undecided)
+        rules::has_switched(&states, id, waited)
+            .context("the etcd members do not agree on the current cluster yet")
     };
     Box::pin(retry(FINISH_TIMEOUT, attempt)).await
 }
@@ -162,7 +165,7 @@ pub(super) async fn check_before_outage(
     target: &Target,
     prepared: &mut Prepared,
     confirmed: bool,
-) -> Result<(), RestoreError> {
+) -> Result<()> {
     if let Target::Hosted(access) = target {
         crate::backup::check_cluster_is_paused(access, print_stderr).await?;
     }
@@ -172,13 +175,18 @@ pub(super) async fn check_before_outage(
     instances.check_replaceable(&components).await?;
     // The backup can have failed while the copy was built.
     if confirmed && prepared.undo == Undo::Required {
-        prepared.backup.flush(FLUSH_TIMEOUT).await?.map_err(RestoreError::NoUndo)?;
+        prepared.backup.flush(FLUSH_TIMEOUT).await?.context(NO_UNDO)?;
     }
     check_keys(prepared).await?;
-    instances.fence().await?.map_or(Ok(()), |_| Err(RestoreError::Moved))
+    ensure!(instances.fence().await?.is_none(), FENCED_FOR_MOVE);
+    Ok(())
 }
 
-async fn check_keys(prepared: &mut Prepared) -> Result<(), RestoreError> {
+async fn check_keys(prepared: &mut Prepared) -> Result<()> {
     let keys: CurrentKeys = prepared.backup.call(service::Request::Keys).await?;
-    if keys.id == prepared.keys_id { Ok(()) } else { Err(RestoreError::KeysChanged) }
+    ensure!(
+        keys.id == prepared.keys_id,
+        "the keys, version or settings of the API servers have changed meanwhile; run the command again"
+    );
+    Ok(())
 }

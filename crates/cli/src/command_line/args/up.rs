@@ -9,7 +9,7 @@ use serde_json::Value;
 use supervisor_runtime::config::{Document, ValueArguments};
 
 use super::selection::{DownloadArguments, Selection, own_directory, positive_duration};
-use crate::local::{ADVERTISED, PrepareError, UpRequest};
+use crate::local::{ADVERTISED, UpRequest};
 
 /// Largest size, in bytes, of the merged values that `--detach` passes on.
 const MAX_VALUES_SIZE: u64 = 1024 * 1024;
@@ -85,7 +85,7 @@ impl UpArguments {
         })
     }
 
-    fn document(&self) -> Result<Document, PrepareError> {
+    fn document(&self) -> Result<Document> {
         if let Some(file) = &self.background {
             let text = base_fs::read_private(file, MAX_VALUES_SIZE)?;
             base_fs::remove_file(file)?;

@@ -15,7 +15,7 @@ fn control_plane() -> (TempDir, StatePaths, Plan) {
     (state, paths, plan)
 }
 
-async fn printed(of: &str, tail: Option<usize>) -> Result<String, LogError> {
+async fn printed(of: &str, tail: Option<usize>) -> Result<String> {
     let (_state, paths, plan) = control_plane();
     let mut output = Vec::new();
     let request = LogRequest { target: of.into(), follow: false, tail };
@@ -62,7 +62,7 @@ async fn a_failed_write_is_an_error_but_a_closed_pipe_is_not() {
     let request = LogRequest { target: "etcd-0".into(), follow: false, tail: None };
     let mut full = OpenOptions::new().write(true).open("/dev/full").unwrap();
     let lost = print_logs(&plan, &paths, &request, &mut full).await;
-    assert!(matches!(lost, Err(LogError::Output(_))), "{lost:?}");
+    assert_eq!(lost.unwrap_err().to_string(), "cannot print the log");
     let (reads, mut writes) = io::pipe().unwrap();
     drop(reads);
     print_logs(&plan, &paths, &request, &mut writes).await.unwrap();

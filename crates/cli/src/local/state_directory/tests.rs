@@ -62,11 +62,11 @@ fn other_formats_and_damaged_manifests_are_rejected() {
     base_fs::write_private(&paths.manifest(), br#"{"formatVersion": 1, "name": "first", "new": true}"#)
         .unwrap();
     let error = read_manifest(&paths, &name("first")).unwrap_err();
-    assert!(matches!(error, StateError::OtherFormat { found: 1, .. }), "{error}");
+    assert!(error.to_string().contains("has format version 1,"), "{error}");
     for broken in [&b"{\"formatVersion\": 2, \"na"[..], b"", br#"{"formatVersion": 2, "name": "first"}"#] {
         base_fs::write_private(&paths.manifest(), broken).unwrap();
         let error = StateDirectory::open_or_create(paths.clone(), &name("first")).unwrap_err();
-        assert!(matches!(error, StateError::Damaged { .. }), "{error}");
+        assert!(error.to_string().contains("is damaged"), "{error}");
     }
 }
 
@@ -82,7 +82,7 @@ fn a_foreign_directory_is_not_modified() {
         StateDirectory::open_or_create(paths.clone(), &name("first")).unwrap_err(),
         StateDirectory::open(paths.clone(), &name("first")).unwrap_err(),
     ] {
-        assert!(matches!(error, StateError::Foreign { .. }), "{error}");
+        assert!(error.to_string().contains("not a state directory"), "{error}");
     }
     assert_eq!(root.metadata().unwrap().permissions().mode() & 0o777, 0o755);
     assert!(root.join("album").exists());
@@ -116,7 +116,7 @@ fn a_path_that_cannot_be_a_directory_is_unusable() {
     base_fs::write_private(&file, b"").unwrap();
     let error =
         StateDirectory::open_or_create(StatePaths::new(file.join("below")), &name("first")).unwrap_err();
-    assert!(matches!(error, StateError::Unusable { .. }), "{error}");
+    assert!(error.to_string().starts_with("cannot use the state directory"), "{error}");
     assert!(error.to_string().contains("--state-dir"), "{error}");
 }
 
@@ -151,7 +151,7 @@ fn an_interrupted_purge_is_finished() {
         let parent = TempDir::new().unwrap();
         let paths = half_removed(&parent, gone);
         let error = read_manifest(&paths, &name("first")).unwrap_err();
-        assert!(matches!(error, StateError::Absent { .. }), "{error}");
+        assert!(error.to_string().starts_with("there is no control plane"), "{error}");
 
         // `up` can create any control plane in the directory.
         let mut reopened = StateDirectory::open_or_create(paths.clone(), &name("second")).unwrap();

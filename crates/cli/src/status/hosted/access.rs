@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use base_names::is_dns_label;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
@@ -15,7 +16,7 @@ use kube::client::ConfigExt as _;
 use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use net::tls::{client_with_connector, client_with_keepalive};
 
-use crate::status::hosted::error::{HostedError, KubeMessage};
+use crate::status::hosted::error::HostedError;
 use crate::status::hosted::proxy;
 
 const SOCKS_PORT: u16 = 1080;
@@ -68,7 +69,6 @@ pub(crate) struct Connection {
 pub(crate) struct KubeconfigSource {
     /// A value for `KUBECONFIG`, with absolute paths. Empty for a Pod's `ServiceAccount`.
     pub(crate) files: String,
-    /// The name of the context.
     pub(crate) context: Option<String>,
 }
 
@@ -97,7 +97,6 @@ impl KubeconfigSource {
 }
 
 impl ObjectName {
-    /// Returns the name as a string.
     pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
@@ -142,10 +141,12 @@ impl<R> Access<R> {
 
     /// Reads the kubeconfig and runs its credential plugin, if any. Without a kubeconfig, uses the Pod's
     /// `ServiceAccount`. Sends no request.
-    pub(crate) async fn connect(&self) -> Result<Connection, HostedError> {
+    pub(crate) async fn connect(&self) -> Result<Connection> {
         let (mut configuration, proxy, source) = match self.read_kubeconfig().await {
-            Err(missing @ HostedError::NoKubeconfig { .. })
-                if self.kubeconfig.is_none() && self.context.is_none() =>
+            Err(missing)
+                if matches!(missing.downcast_ref(), Some(HostedError::NoKubeconfig { .. }))
+                    && self.kubeconfig.is_none()
+                    && self.context.is_none() =>
             {
                 (Config::incluster().map_err(|_not_in_a_pod| missing)?, None, KubeconfigSource::default())
             }
@@ -172,7 +173,7 @@ impl<R> Access<R> {
     }
 
     /// Returns the selected context's configuration, its `proxy-url` and its source.
-    async fn read_kubeconfig(&self) -> Result<(Config, Option<String>, KubeconfigSource), HostedError> {
+    async fn read_kubeconfig(&self) -> Result<(Config, Option<String>, KubeconfigSource)> {
         let KubeconfigSource { files, context } = self.source();
         let read = match &self.kubeconfig {
             Some(path) => Kubeconfig::read_from(path),
@@ -180,7 +181,7 @@ impl<R> Access<R> {
         };
         let mut kubeconfig = read.map_err(|error| match error {
             KubeconfigError::ReadConfig(source, path) if source.kind() == std::io::ErrorKind::NotFound => {
-                HostedError::NoKubeconfig { path }
+                HostedError::NoKubeconfig { path }.into()
             }
             error => self.unusable(error.to_string()),
         })?;
@@ -201,21 +202,24 @@ impl<R> Access<R> {
         cluster.cluster.as_ref()?.proxy_url.clone().filter(|proxy| !proxy.is_empty())
     }
 
-    fn unusable(&self, message: String) -> HostedError {
+    fn unusable(&self, message: String) -> anyhow::Error {
         let file = match &self.kubeconfig {
             Some(path) => format!("the kubeconfig {}", path.display()),
             None => "the default kubeconfig".to_owned(),
         };
         let origin =
             self.context.as_ref().map_or(file.clone(), |context| format!("{file} with context {context}"));
-        HostedError::Kubeconfig { origin, source: KubeMessage(message) }
+        anyhow!(message).context(format!("cannot use {origin}; check --kubeconfig and --context"))
     }
 }
 
 /// Builds a client that sends all requests through `proxy`, including exec and port forwarding.
-fn proxied_client(configuration: &Config, proxy: &str) -> Result<kube::Result<Client>, HostedError> {
+fn proxied_client(configuration: &Config, proxy: &str) -> Result<kube::Result<Client>> {
+    // The message omits the URL, because it may contain a password.
+    let invalid =
+        "cannot use the proxy; set proxy-url or HTTPS_PROXY to an http://, https:// or socks5:// URL";
     let parsed = Matcher::builder().all(proxy).build().intercept(&configuration.cluster_url);
-    let proxy = parsed.ok_or(HostedError::Proxy)?;
+    let proxy = parsed.context(invalid)?;
     // TCP keepalive would only reach the proxy.
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
@@ -233,13 +237,13 @@ fn proxied_client(configuration: &Config, proxy: &str) -> Result<kube::Result<Cl
         Some("socks5" | "socks5h") => {
             let (host, port) = (proxy.uri().host().unwrap_or_default(), proxy.uri().port_u16());
             let address = format!("socks5://{host}:{}", port.unwrap_or(SOCKS_PORT));
-            let mut socks = SocksV5::new(address.parse().map_err(|_| HostedError::Proxy)?, tcp);
+            let mut socks = SocksV5::new(address.parse().map_err(|_| anyhow!(invalid))?, tcp);
             if let Some((user, password)) = proxy.raw_auth() {
                 socks = socks.with_auth(user.to_owned(), password.to_owned());
             }
             Ok(client_with_connector(configuration, socks))
         }
-        _ => Err(HostedError::Proxy),
+        _ => bail!(invalid),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
+use anyhow::{Result, anyhow, bail};
 use base_names::{ReleaseObjects, labels};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
@@ -28,7 +29,7 @@ pub(crate) struct HostedControlPlane {
 
 impl HostedControlPlane {
     /// Reads the kubeconfig. Only [`status`](Self::status) checks that the control plane exists.
-    pub(crate) async fn open(access: &Access) -> Result<Self, HostedError> {
+    pub(crate) async fn open(access: &Access) -> Result<Self> {
         let connection = access.connect().await?;
         // Pin the context, because the user can switch the current one during a watch.
         let access = Access { context: connection.source.context.clone(), ..access.clone() };
@@ -36,10 +37,7 @@ impl HostedControlPlane {
     }
 
     /// Finds the releases of the chart by their Deployments, and returns them with their names.
-    pub(crate) async fn find_all(
-        access: &Access<()>,
-        all_namespaces: bool,
-    ) -> Result<Vec<(String, Self)>, HostedError> {
+    pub(crate) async fn find_all(access: &Access<()>, all_namespaces: bool) -> Result<Vec<(String, Self)>> {
         let connection = access.connect().await?;
         let (client, server) = (connection.client.clone(), connection.server.clone());
         let api: Api<Deployment> =
@@ -52,7 +50,7 @@ impl HostedControlPlane {
                 server,
                 source: KubeMessage(describe(&it)),
             })?,
-            Err(_elapsed) => return Err(HostedError::Timeout { action, server, timeout: access.timeout }),
+            Err(_elapsed) => bail!(HostedError::Timeout { action, server, timeout: access.timeout }),
         };
         let names = listed.iter().filter_map(|it| it.namespace().zip(it.labels().get(labels::INSTANCE)));
         let releases = names.collect::<BTreeSet<_>>().into_iter().filter_map(|(namespace, name)| {
@@ -63,13 +61,12 @@ impl HostedControlPlane {
         Ok(releases.collect())
     }
 
-    /// The connection to the management cluster.
     pub(crate) fn connection(&self) -> &Connection {
         &self.connection
     }
 
     /// Returns the Pods that run a component. There is at least one.
-    pub(crate) async fn pods(&self) -> Result<Vec<Pod>, HostedError> {
+    pub(crate) async fn pods(&self) -> Result<Vec<Pod>> {
         let mut pods = self.list::<Pod>("pods").await?;
         pods.retain(|pod| component_of_pod(pod).is_some());
         if !pods.is_empty() {
@@ -78,7 +75,10 @@ impl HostedControlPlane {
         let deployments = Box::pin(self.list::<Deployment>("deployments")).await.unwrap_or_default();
         let workloads = Observation { deployments, ..Observation::default() };
         if workloads.is_paused() {
-            return Err(HostedError::Paused(self.access.release.to_string()));
+            bail!(
+                "control plane {} is paused and has no Pods; to resume, set the value `paused` to false",
+                self.access.release
+            );
         }
         Err(self.not_found().await?)
     }
@@ -87,7 +87,7 @@ impl HostedControlPlane {
     ///
     /// Takes at most four times the timeout. After a failure, the next call rereads the kubeconfig, so it
     /// picks up renewed credentials.
-    pub(crate) async fn status(&mut self) -> Result<ControlPlaneStatus, HostedError> {
+    pub(crate) async fn status(&mut self) -> Result<ControlPlaneStatus> {
         if self.last_attempt_failed {
             let connection = self.access.connect().await?;
             (self.connection.client, self.connection.server) = (connection.client, connection.server);
@@ -97,7 +97,7 @@ impl HostedControlPlane {
         result
     }
 
-    async fn collect(&self) -> Result<ControlPlaneStatus, HostedError> {
+    async fn collect(&self) -> Result<ControlPlaneStatus> {
         let workloads = tokio::try_join!(
             self.list::<Deployment>("deployments"),
             self.list::<StatefulSet>("statefulsets")
@@ -183,15 +183,15 @@ impl HostedControlPlane {
     }
 
     /// Explains an empty result: either the namespace or the release does not exist.
-    async fn not_found(&self) -> Result<HostedError, HostedError> {
+    async fn not_found(&self) -> Result<anyhow::Error> {
         let namespaces = Api::<Namespace>::all(self.connection.client.clone());
         let namespace = timeout(self.access.timeout, namespaces.get_opt(&self.connection.namespace)).await;
         // A user who may not read namespaces can still have named an existing one.
         if matches!(namespace, Ok(Ok(None))) {
-            return Ok(HostedError::NoNamespace {
-                namespace: self.connection.namespace.clone(),
-                server: self.connection.server.clone(),
-            });
+            let Connection { namespace, server, .. } = &self.connection;
+            return Ok(anyhow!(
+                "there is no namespace {namespace} at {server}; check --namespace and --context"
+            ));
         }
         let labelled = ListParams::default().labels(&format!("{}={}", labels::NAME, labels::CHART));
         let action = || format!("list pods in namespace {}", self.connection.namespace);
@@ -209,8 +209,8 @@ impl HostedControlPlane {
                 format!("set --release to one of: {}", names.join(", "))
             }
         };
-        let (release, namespace) = (self.access.release.to_string(), self.connection.namespace.clone());
-        Ok(HostedError::NoRelease { release, namespace, hint })
+        let (release, namespace) = (&self.access.release, &self.connection.namespace);
+        Ok(anyhow!("there is no control plane {release} in namespace {namespace}; {hint}"))
     }
 
     fn failed(

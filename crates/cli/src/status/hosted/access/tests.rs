@@ -32,7 +32,7 @@ fn access(kubeconfig: &Path) -> Access {
 
 async fn rejection(access: &Access) -> String {
     let Err(error) = access.connect().await else { panic!("{access:?} connects") };
-    base_telemetry::error_chain(&error)
+    base_telemetry::error_chain(&*error)
 }
 
 #[tokio::test]

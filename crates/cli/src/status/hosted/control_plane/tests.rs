@@ -24,7 +24,7 @@ const HANGS: u16 = 0;
 async fn collect(answer: fn(&str, &str) -> Reply) -> Result<Vec<InstanceStatus>, String> {
     let result =
         with_fake_server(answer, async |access| HostedControlPlane::open(&access).await?.status().await);
-    result.await.map(|it| it.instances).map_err(|error| base_telemetry::error_chain(&error))
+    result.await.map(|it| it.instances).map_err(|error| base_telemetry::error_chain(&*error))
 }
 
 /// Runs `test` against a fake API server.
@@ -150,7 +150,8 @@ async fn after_a_failure_the_same_context_is_read_again() {
         |path: &str, _: &str| if path.starts_with("/new/") { of_pods(path) } else { error_response(401) };
     let rows = with_fake_server(answer, async |access| {
         let mut hosted = HostedControlPlane::open(&access).await.unwrap();
-        assert!(matches!(hosted.status().await, Err(HostedError::Unauthorized { .. })));
+        let error = hosted.status().await.unwrap_err();
+        assert!(matches!(error.downcast_ref(), Some(HostedError::Unauthorized { .. })));
         let kubeconfig = access.kubeconfig.unwrap();
         let mut content: Value = serde_json::from_slice(&std::fs::read(&kubeconfig).unwrap()).unwrap();
         content["current-context"] = json!("another");
