@@ -5,6 +5,7 @@
 
 mod download;
 mod init_container;
+mod later_keys;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 pub use crate::restore::init_container::RestoreCommand;
+use crate::restore::later_keys::{Relation, Summary};
 use crate::store::{
     ANCESTOR_PREFIX, BundleName, Catalog, Change, Plan, PlanError, Point, Resolved, Store, StoreConfig,
     StoreError, Target, Timeline, rfc3339,
@@ -23,10 +25,6 @@ use crate::store::{
 
 /// Largest identity file. A file with many post-quantum keys and their comments is far smaller.
 const MAX_IDENTITY_BYTES: u64 = 256 * 1024;
-/// The maximum number of later timelines whose keys a restore reads. The keys of a timeline take
-/// about 20 kB of the restore ConfigMap, which holds 1 MiB. Each restore passes the rotations on,
-/// so the newest timelines have all of them.
-const MAX_LATER_TIMELINES: usize = 16;
 
 /// What to restore.
 #[derive(Debug, Clone)]
@@ -268,39 +266,27 @@ impl Restore {
                 since: rfc3339(since),
             });
         }
-        let (mut other_store, mut other) = (None, Catalog::default());
-        if let Some(backup) = backup.filter(|it| it.url != self.source.store.url) {
-            let mut store = Store::open(backup).map_err(RestoreError::BackupStore)?;
-            // A key must have the same index in both catalogs.
-            store.keys.clone_from(&self.data.store.keys);
-            let unlocked = Box::pin(store.unlock(&self.identity)).await;
-            let store = other_store.insert(unlocked.map_err(RestoreError::BackupStore)?);
-            other = store.catalog().await.map_err(RestoreError::BackupStore)?;
-        }
+        let (other_store, other) = match backup.filter(|it| it.url != self.source.store.url) {
+            Some(backup) => self.open_other(backup).await.map_err(RestoreError::BackupStore)?,
+            None => (self.data.store.clone(), Catalog::default()),
+        };
         let (selected, source) = (&self.data.plan.timeline, &self.source);
         let current =
             [self.catalog.newest(&selected.info.cluster), self.catalog.newest(name), other.newest(name)];
         selected.check_replaces(current.into_iter().flatten(), source.cluster.as_deref(), accepted)?;
-        let mut related = Vec::new();
-        for (store, catalog) in [(Some(&self.data.store), &self.catalog), (other_store.as_ref(), &other)] {
-            let is_related =
-                |it: &&Timeline| it.info.cluster == name || it.info.cluster == selected.info.cluster;
-            related.extend(catalog.timelines.iter().filter(is_related).filter_map(|it| Some((store?, it))));
-        }
-        related.retain(|(_, it)| it.key_index == selected.key_index);
-        for (_, timeline) in &related {
-            self.admin_kubeconfig = self.admin_kubeconfig.max(timeline.admin_kubeconfig());
-        }
         self.data.highest_revision = self.data.highest_revision.max(other.highest_revision(selected));
 
-        related.retain(|(_, it)| it.info.created >= selected.info.created);
-        related.sort_by_key(|(_, it)| it.info.created);
-        let first = related.len().saturating_sub(MAX_LATER_TIMELINES).max(1);
-        for (index, (store, timeline)) in related.iter().enumerate().skip(first) {
-            // A copy that began while its source still ran, such as a drill, has no nodes.
-            let is_copy =
-                related[..index].iter().any(|(_, it)| it.last_active() > Some(timeline.info.created));
-            let keys = if is_copy { None } else { intact_keys(store, timeline, &self.identity).await? };
+        let in_source = self.catalog.timelines.iter().map(|it| (&self.data.store, it));
+        let all: Vec<_> = in_source.chain(other.timelines.iter().map(|it| (&other_store, it))).collect();
+        let summaries: Vec<_> = all.iter().map(|(_, it)| Summary::of(it)).collect();
+        let decision = later_keys::decide(Summary::of(selected), name, &summaries);
+        self.admin_kubeconfig = self.admin_kubeconfig.max(decision.admin_kubeconfig);
+        for (index, relation) in decision.later {
+            let (store, timeline) = all[index];
+            let keys = match relation {
+                Relation::Successor => intact_keys(store, timeline, &self.identity).await?,
+                Relation::Concurrent => None,
+            };
             let is_complete =
                 keys.as_ref().is_some_and(|it| it.next.is_none()) && timeline.newest_bundle().is_some();
             if timeline.has_data() && !is_complete {
@@ -309,6 +295,16 @@ impl Restore {
             self.later_keys.extend(keys.map(|it| it.keys));
         }
         Ok(())
+    }
+
+    /// Opens and lists a store other than the source.
+    async fn open_other(&self, config: &StoreConfig) -> Result<(Store, Catalog), StoreError> {
+        let mut store = Store::open(config)?;
+        // A key must have the same index in both catalogs.
+        store.keys.clone_from(&self.data.store.keys);
+        let store = Box::pin(store.unlock(&self.identity)).await?;
+        let catalog = store.catalog().await?;
+        Ok((store, catalog))
     }
 
     /// Stages the data on `volume`, which is the `instance.dataDirectory` of an etcd supervisor. After an
