@@ -120,7 +120,7 @@ impl Installation {
                     .to_owned()
             }
             Self::Release { .. } => format!(
-                "the kubelet restarts an unresponsive container within a minute; if it does not, find the node \
+                "the kubelet restarts an unresponsive container within 2 minutes; if it does not, find the node \
                  and the Events with `{} describe pod {name}`",
                 self.kubectl()
             ),
@@ -130,7 +130,9 @@ impl Installation {
     /// Returns the remedy for a component without replicas.
     pub(crate) fn scale_up(&self, component: Component) -> String {
         let value = format!("{}.replicas", component.descriptor().values_key);
-        format!("set {} to 1 or more, and apply the values again", self.setting(value, "spec.replicas"))
+        // Fewer members than etcd's data lists may have no quorum.
+        let count = if component == Component::Etcd { "its previous value" } else { "1 or more" };
+        format!("set {} to {count}, and apply the values again", self.setting(value, "spec.replicas"))
     }
 
     /// Returns how to stop the old Pods that fill a quota (`docs/design/settings.md#first-install`).
