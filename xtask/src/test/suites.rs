@@ -4,9 +4,9 @@
 //! `cargo test` skips. There, `#[ignore]` marks long tests. Elsewhere it marks tests that need root.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::path::Path;
 use std::process::Command;
+use std::{env, thread};
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -21,6 +21,10 @@ use crate::steps::Step;
 use crate::{chart, products, program, scratch};
 
 const ROUNDS: &str = "PILOTHOUSE_ROUNDS";
+const THREADS: &str = "RUST_TEST_THREADS";
+/// Many unit tests wait for a process or a socket. With one test per core, two cores were idle for half
+/// of the suite.
+const MIN_UNIT_THREADS: usize = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(super) enum Suite {
@@ -150,6 +154,8 @@ impl Context<'_> {
 
     fn run_unit(&self, tests: &[Test]) -> Result<()> {
         let mut command = self.cargo_test(Suite::Unit);
+        let threads = thread::available_parallelism().map_or(0, usize::from).max(MIN_UNIT_THREADS);
+        command.env(THREADS, env::var(THREADS).unwrap_or_else(|_| threads.to_string()));
         command.args(["--quiet", "--"]).args(&self.selection.options);
         run_exactly(&mut command, tests)
     }

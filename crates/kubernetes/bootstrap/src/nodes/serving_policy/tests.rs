@@ -1,9 +1,16 @@
 //! Property tests of the policy. Each starts from a kubelet's ordinary request and changes one thing.
 
+use std::sync::LazyLock;
+
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
+use supervisor_runtime::config::{Config, Document};
 
 use super::*;
+
+/// Parsing the default values takes far longer than a case.
+static DEFAULTS: LazyLock<ServingCertificates> =
+    LazyLock::new(|| Config::new(&Document::default()).unwrap().nodes.serving_certificates);
 
 /// A cluster, and a request by its first node for all of that node's addresses.
 #[derive(Debug, Clone)]
@@ -59,7 +66,7 @@ prop_compose! {
             groups: vec!["system:authenticated".to_owned(), "system:nodes".to_owned()],
             usages: usages.map(str::to_owned).collect(),
         };
-        Case { nodes, request, settings: supervisor_runtime::config::Config::new(&supervisor_runtime::config::Document::default()).unwrap().nodes.serving_certificates }
+        Case { nodes, request, settings: DEFAULTS.clone() }
     }
 }
 
