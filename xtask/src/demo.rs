@@ -15,16 +15,16 @@ pub(crate) fn run() -> Result<()> {
     let workspace = Workspace::read()?;
     let binaries = products::demo_directory(&workspace);
     let images = workspace.target_directory.join("demo/images");
-    let mut steps = Steps::new(5);
+    let mut steps = Steps::new(4);
 
-    steps.start(steps::BUILD_PILOTHOUSE);
-    requirements::ensure(&[Need::Protoc])?;
-    program::run(&mut products::debug_build(&workspace))?;
+    steps.start(steps::BUILD_ALL);
+    let ((), control_plane) = steps::in_parallel(
+        || products::build_for_development(&workspace),
+        components::ensure_demo_control_plane,
+    )?;
     steps.start(steps::BUILD_IMAGES);
     products::link_for_demo(&workspace)?;
     images::of_binaries(&workspace, &binaries, &images)?;
-    steps.start(steps::BUILD_COMPONENTS);
-    let control_plane = components::ensure_demo_control_plane()?;
     steps.start(steps::BUILD_NODES);
     let tools = components::ensure_demo_tools()?;
 

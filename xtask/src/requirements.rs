@@ -233,7 +233,8 @@ fn ensure_protox() -> Result<PathBuf> {
     thread::scope(|scope| {
         // The build that follows repeats a failed download, and reports its error.
         scope.spawn(move || program::output(&mut fetch));
-        cargo_tools::ensure("protox", PROTOX, &["--features", "bin"])
+        let alternative = "the Debian packages protobuf-compiler and libprotobuf-dev";
+        cargo_tools::ensure("protox", PROTOX, &["--features", "bin"], alternative)
     })
 }
 

@@ -1,4 +1,8 @@
-//! Announces the long steps of a command, so that a first run shows how much is left.
+//! Announces the long steps of a command, so that a first run shows how much is left, and overlaps them.
+
+use std::{panic, thread};
+
+use anyhow::Result;
 
 /// A step, and its time in minutes on two cores with empty caches.
 #[derive(Clone, Copy)]
@@ -9,9 +13,9 @@ pub(crate) struct Step {
 
 // These times are rounded up from the run in docs/benchmarks/first-start.md.
 pub(crate) const BUILD_PILOTHOUSE: Step = Step { title: "Build Pilothouse", minutes: 4 };
-pub(crate) const BUILD_COMPONENTS: Step = Step { title: "Build Kubernetes and etcd", minutes: 5 };
+pub(crate) const BUILD_ALL: Step = Step { title: "Build Pilothouse, Kubernetes and etcd", minutes: 8 };
 pub(crate) const GET_COMPONENTS: Step =
-    Step { title: "Download Kubernetes and etcd, or else build them", ..BUILD_COMPONENTS };
+    Step { title: "Download Kubernetes and etcd, or else build them", minutes: 5 };
 pub(crate) const START: Step = Step { title: "Start the control plane", minutes: 1 };
 pub(crate) const BUILD_TESTS: Step = Step { title: "Build the tests", minutes: 3 };
 pub(crate) const BUILD_IMAGES: Step = Step { title: "Link static binaries and build images", minutes: 1 };
@@ -41,6 +45,18 @@ impl Steps {
             self.started, self.total
         )
     }
+}
+
+/// Runs two builds at the same time, because each leaves cores idle while it downloads or links. If one
+/// fails, the other still finishes, so that no compiler is left running.
+pub(crate) fn in_parallel<A, B: Send>(
+    first: impl FnOnce() -> Result<A>,
+    second: impl FnOnce() -> Result<B> + Send,
+) -> Result<(A, B)> {
+    thread::scope(|scope| {
+        let second = scope.spawn(second);
+        Ok((first()?, second.join().unwrap_or_else(|cause| panic::resume_unwind(cause))?))
+    })
 }
 
 #[cfg(test)]

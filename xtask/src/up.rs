@@ -8,7 +8,6 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, DEFAULT_KUBERNETES, Release};
-use crate::requirements::{self, Need};
 use crate::steps::{self, Steps};
 use crate::{products, program};
 
@@ -44,19 +43,26 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     arguments.check_order()?;
     let needs_components =
         !["--components", "--help", "-h"].into_iter().any(|flag| arguments.passes_on(flag));
-    let mut steps = Steps::new(if needs_components { 3 } else { 2 });
-    steps.start(steps::BUILD_PILOTHOUSE);
-    requirements::ensure(&[Need::Protoc])?;
+    let downloads = needs_components && !arguments.from_source;
+    let mut steps = Steps::new(if downloads { 3 } else { 2 });
     let workspace = Workspace::read()?;
-    program::run(&mut products::debug_build(&workspace))?;
+    let build_pilothouse = || products::build_for_development(&workspace);
+    let build_components = || components::ensure_minimal(&release);
     let pilothouse = pilothouse(&workspace);
     let mut up = program::in_current_directory(&pilothouse);
     up.arg("up");
-    if needs_components {
-        steps.start(if arguments.from_source { steps::BUILD_COMPONENTS } else { steps::GET_COMPONENTS });
-        let downloaded =
-            if arguments.from_source { None } else { arguments.download(&pilothouse, &release)? };
-        up.arg("--components").arg(downloaded.map_or_else(|| components::ensure_minimal(&release), Ok)?);
+    if needs_components && arguments.from_source {
+        steps.start(steps::BUILD_ALL);
+        let ((), directory) = steps::in_parallel(build_pilothouse, build_components)?;
+        up.arg("--components").arg(directory);
+    } else {
+        steps.start(steps::BUILD_PILOTHOUSE);
+        build_pilothouse()?;
+    }
+    if downloads {
+        steps.start(steps::GET_COMPONENTS);
+        up.arg("--components")
+            .arg(arguments.download(&pilothouse, &release)?.map_or_else(build_components, Ok)?);
     }
     steps.start(steps::START);
     Err(program::exec(up.args(&arguments.flags)))

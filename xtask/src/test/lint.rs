@@ -31,5 +31,6 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
 
 /// The installed cargo-deny, or else one that is built once into the cache directory.
 fn cargo_deny() -> Result<PathBuf> {
-    requirements::find("cargo-deny").map_or_else(|| cargo_tools::ensure("cargo-deny", CARGO_DENY, &[]), Ok)
+    let build = || cargo_tools::ensure("cargo-deny", CARGO_DENY, &[], "cargo-deny");
+    requirements::find("cargo-deny").map_or_else(build, Ok)
 }

@@ -59,7 +59,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     let mut steps = Steps::new(if selection.only_lists { 1 } else { 1 + suites.len() });
     steps.start(steps::BUILD_TESTS);
-    requirements::ensure(&[Need::Protoc])?;
     let scratch = Scratch::claim()?;
     let workspace = Workspace::read()?;
     let needs_all_suites = [Suite::Chart, Suite::Local, Suite::Hosted, Suite::Release]
@@ -67,7 +66,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         .any(|suite| suites.contains(suite));
     let context =
         Context { release, workspace, scratch: scratch.path(), selection: &selection, needs_all_suites };
-    let plans = suites.into_iter().map(|suite| context.plan(suite)).collect::<Result<Vec<_>>>()?;
+    let build_tests = || {
+        requirements::ensure(&[Need::Protoc])?;
+        suites.iter().map(|suite| context.plan(*suite)).collect::<Result<Vec<_>>>()
+    };
+    // With a filter, only the built tests show whether a control plane is needed.
+    let runs_smoke = suites.contains(&Suite::Smoke) && !selection.is_narrowed() && !selection.only_lists;
+    let build_components = || runs_smoke.then(|| components::ensure_minimal(&context.release)).transpose();
+    let (plans, _) = steps::in_parallel(build_tests, build_components)?;
     let selected: Vec<_> = plans.iter().flat_map(|plan| &plan.tests).collect();
     selection.check(&selected)?;
     ensure!(!plans.iter().all(Plan::is_empty), "no test is selected");
