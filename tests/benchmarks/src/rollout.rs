@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Error, Result};
 use base_names::Component;
+use management_cluster::ComponentVersions;
 use test_harness::hosted::{Helm, HostedApi, HostedPlane, Release, Tenant, TestNodes, helm_binary};
 use test_harness::{Build, Writer, eventually, with_slow_polling};
 use tokio::time::{Instant, sleep};
 
+use crate::baseline::{self, Baseline, Images};
 use crate::builds::Builds;
 use crate::cleanup::remove;
 use crate::page::{Page, ratio};
@@ -26,6 +28,7 @@ const EVERY_POD: &str = "--set=pods.annotations.c=d";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Row {
     Install,
+    InstallPlain,
     InstallSmall,
     PatchUpgrade,
     EveryPod,
@@ -38,6 +41,7 @@ impl Row {
         const FIRST: &str = "The first new API server is Ready";
         match self {
             Self::Install => ["Install the defaults", FIRST],
+            Self::InstallPlain => ["Install plain Pods, until all are Ready", FIRST],
             Self::InstallSmall => ["Install the small preset", FIRST],
             Self::PatchUpgrade => ["Replace the API servers and controllers", FIRST],
             Self::EveryPod => ["Replace every Pod", FIRST],
@@ -117,6 +121,8 @@ async fn measure(build: &Build, round: u32, times: &mut Times) -> Result<()> {
     }
     remove(&[&tenant]).await?;
 
+    record(Row::InstallPlain, install_plain_pods(&nodes).await?);
+
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "defaults").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
     let release = Release::new(&tenant, &helm, "demo", &[]).with_build(build);
@@ -127,6 +133,23 @@ async fn measure(build: &Build, round: u32, times: &mut Times) -> Result<()> {
         record(row, timed(&release, async || drop(release.upgrade(&build.chart(), values).await)).await?);
     }
     Ok(nodes.cluster.down().await?)
+}
+
+/// Returns the seconds until all Pods are Ready, and until an API server is. The certificates exist before.
+async fn install_plain_pods(nodes: &TestNodes) -> Result<[f64; 2]> {
+    let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "plain").await;
+    let helm = Helm::new(helm_binary(), tenant.kubeconfig());
+    let versions = ComponentVersions::of(&test_harness::components()).await?;
+    let images = Images::loaded(tenant.administrator(), &versions).await?;
+    let prepared = Baseline::prepare(&tenant, &images, None, None).await?;
+    let release = prepared.release(&tenant, &helm);
+    let began = Instant::now();
+    release.install().await;
+    let first = until_new_is_ready(&release, Component::KubeApiserver, &BTreeSet::new(), began).await;
+    release.until_ready(baseline::PODS, TIMEOUT).await;
+    let total = began.elapsed().as_secs_f64();
+    remove(&[&tenant]).await?;
+    Ok([total, first])
 }
 
 /// Returns the seconds until `wait` returns, and until a new API server is Ready.

@@ -21,6 +21,8 @@ pub(super) struct Cost {
     node: Rows,
     /// MiB of the processes in the Pods.
     memory: f64,
+    /// MiB of the largest of Pilothouse's own processes.
+    largest_own_memory: f64,
     api: Rows,
     etcd: Rows,
 }
@@ -32,6 +34,8 @@ impl Cost {
 
     pub(super) fn add_round(&mut self, usage: &Usage, empty_node: &Usage, rates: Rates) {
         self.rounds += 1;
+        let own = usage.processes.iter().filter(|process| process.ours);
+        self.largest_own_memory += own.map(|process| process.memory).fold(0.0, f64::max);
         for process in &usage.processes {
             if NODE_PROGRAMS.contains(&process.name.as_str()) {
                 *self.node.entry(process.name.clone()).or_default() += process.millicores;
@@ -75,6 +79,9 @@ pub(super) fn fill(mut page: Page, sides: &[Cost]) -> Page {
         row("Of that, kubelet and container runtime", sides, 0, |side| side.mean(side.node.values().sum())),
         row("Millicores of Pilothouse's own processes", sides, 1, |side| side.mean(side.ours())),
         row("Memory of the Pods in MiB", sides, 0, |side| side.mean(side.memory)),
+        row("Of that, the largest of Pilothouse's own processes", sides, 1, |side| {
+            side.mean(side.largest_own_memory)
+        }),
         row("API requests per second", sides, 1, |side| side.mean(side.api.values().sum())),
         row("etcd calls per second", sides, 1, |side| side.mean(side.etcd.values().sum())),
     ];
