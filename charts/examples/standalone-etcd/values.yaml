@@ -11,3 +11,7 @@ caOverlap: 20m
 storage: 1Gi
 # Database size at which etcd rejects writes. Leave 20% of the volume, and at least 400Mi, free.
 quota: 512Mi
+# Resources of each member. The memory limit should be four times the quota.
+resources:
+  requests: {cpu: 100m, memory: 192Mi}
+  limits: {memory: 2Gi}

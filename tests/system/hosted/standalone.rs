@@ -97,6 +97,8 @@ async fn etcd_alone_keeps_every_write_when_it_loses_a_volume() {
             .from_chart(repository_root().join("charts/examples/standalone-etcd"));
         release.install().await;
         release.until_ready(3, TIMEOUT).await;
+        let status = test_harness::Status::of(&release, tenant.kubeconfig()).await;
+        assert_eq!(status.rows.iter().filter(|row| row.ready).count(), 3, "{}", status.output);
         let etcdctl = async |pod: &str, command: &str| {
             let line = format!(
                 "exec {pod} --container=etcd -- /usr/local/bin/etcdctl --endpoints=https://127.0.0.1:2379 \

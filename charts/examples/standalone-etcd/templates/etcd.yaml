@@ -10,6 +10,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
+  labels: {app.kubernetes.io/instance: {{ $name }}, app.kubernetes.io/component: etcd}
 spec:
   replicas: 3
   serviceName: {{ $name }}
@@ -19,8 +20,17 @@ spec:
     matchLabels: {app.kubernetes.io/instance: {{ $name }}}
   template:
     metadata:
-      labels: {app.kubernetes.io/instance: {{ $name }}}
+      labels:
+        # `pilothouse status` finds the Pods by these two labels and the health port.
+        app.kubernetes.io/instance: {{ $name }}
+        app.kubernetes.io/component: etcd
+        # Keep service meshes out. The members use mutual TLS, and must reach unready Pods.
+        sidecar.istio.io/inject: "false"
+        istio.io/dataplane-mode: none
+        kuma.io/sidecar-injection: disabled
       annotations:
+        linkerd.io/inject: disabled
+        consul.hashicorp.com/connect-inject: "false"
         backup.velero.io/backup-volumes-excludes: runtime
         cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: pilothouse
     spec:
@@ -46,6 +56,9 @@ spec:
         - name: install-supervisor
           image: {{ .Values.images.supervisor }}
           args: [install, /pilothouse]
+          resources:
+            requests: {cpu: 10m, memory: 32Mi}
+            limits: {memory: 128Mi}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
@@ -66,6 +79,9 @@ spec:
             - '--set-json=peers.etcd.replicas={{ toJson $members }}'
             - --
             - /usr/local/bin/etcd
+          ports:
+            - {name: health, containerPort: 8686}
+          resources: {{ toJson .Values.resources }}
           livenessProbe:
             httpGet: {path: /livez, port: 8686}
             timeoutSeconds: 5
