@@ -1,30 +1,66 @@
-# Settings to choose before you install. Keep one copy per control plane, in version control.
-# Unedited, it gives a control plane without an external address and without a backup.
+## The values of one control plane. Keep your copy in version control.
+## Unedited, this file gives a control plane without an external address and without a backup.
+## For production, uncomment the lines with a single "#", and replace the examples.
+## docs/how-to/install.md creates the Secret and the priority class.
 
-# Always set both versions. Otherwise, a newer chart upgrades Kubernetes and etcd.
+## Always set both versions. Otherwise, a newer chart upgrades Kubernetes and etcd.
 kubernetesVersion: 1.37.2
 etcd:
   version: 3.7.5
-  storage:
-    # Choose fast disks: a later change takes manual steps. Empty means the default StorageClass.
-    className: ""
-
-# The address for nodes and users. See docs/how-to/expose-the-api.md.
-apiServer:
-  service:
-    type: ClusterIP       # LoadBalancer makes the API reachable from outside
-  # Optional: your DNS name for the load balancer, such as [demo.example.com].
-  # You can create its record after the install.
-  externalAddresses: []
+  ## Choose fast disks: a later change takes manual steps. Empty means the default StorageClass.
+  storage: {className: "", size: 10Gi}
 
 network:
-  serviceSubnets: [10.96.0.0/16]   # cannot be changed later
+  ## Cannot be changed later.
+  serviceSubnets: [10.96.0.0/16]
 
-# See docs/how-to/back-up.md. Keep the private key: you cannot restore without it.
-backup:
-  url: ""                 # such as s3://backups/demo?region=eu-west-1
-  recipients: []          # the public key from age-keygen, such as [age1...]
-  credentialsSecret: ""   # an existing Secret with the store's credentials
+apiServer:
+  replicas: 2
 
-# For a private registry:
-# global: {imagePullSecrets: [registry]}
+  ## A private load balancer for nodes and users, on ports 6443 and 8132.
+  ## Keep only your cloud's annotations. No cloud has been tested.
+  # service:
+    # type: LoadBalancer
+    # loadBalancerSourceRanges: [10.0.0.0/8]
+    # annotations:
+      ## EKS with the AWS Load Balancer Controller. A public scheme is "internet-facing".
+      # service.beta.kubernetes.io/aws-load-balancer-type: external
+      # service.beta.kubernetes.io/aws-load-balancer-nlb-target-type: ip
+      # service.beta.kubernetes.io/aws-load-balancer-scheme: internal
+      ## GKE. Without this annotation, the address is public.
+      # networking.gke.io/load-balancer-type: Internal
+      ## AKS. Without this annotation, the address is public.
+      # service.beta.kubernetes.io/azure-load-balancer-internal: "true"
+  ## Your DNS name for the load balancer. You can create its record after the install.
+  # externalAddresses: [api.example.com]
+
+  ## OIDC. Without the prefixes, the provider could put a user into system:masters.
+  # jwtAuthenticators:
+    # - issuer: {url: "https://login.example.com", audiences: [kubernetes]}
+      # claimMappings:
+        # username: {claim: sub, prefix: "oidc:"}
+        # groups: {claim: groups, prefix: "oidc:"}
+
+## A continuous backup. Give each control plane its own prefix, credentials and key.
+# backup:
+  # url: s3://backups/demo?region=eu-west-1
+  ## The public key from age-keygen. You cannot restore without the private key.
+  # recipients: [AGE_PUBLIC_KEY]
+  # credentialsSecret: backup-credentials
+
+## Monitoring by kube-prometheus-stack, here the release "prometheus" in the namespace "monitoring".
+# podMonitor: {enabled: true, labels: {release: prometheus}}
+# prometheusRule: {enabled: true, labels: {release: prometheus}}
+# networkPolicies:
+  # metricsFrom:
+    # - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
+## One dashboard shows all control planes, so enable it in one release only.
+# grafanaDashboard: {enabled: true}
+
+# pods:
+  ## Without a priority class, other Pods can preempt the control plane.
+  # priorityClassName: hosted-control-plane
+  ## Tolerate the loss of any one node. Needs three nodes.
+  # spreadOverNodes: DoNotSchedule
+
+## For a private registry, add `global: {imagePullSecrets: [registry]}`.

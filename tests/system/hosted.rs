@@ -30,6 +30,7 @@ pub(crate) mod node_failure;
 mod older_nodes;
 mod oldest_cluster;
 mod platform;
+mod production;
 mod readme;
 mod remote_access;
 mod resize;

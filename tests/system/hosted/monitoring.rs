@@ -118,7 +118,7 @@ async fn get(tenant: &Tenant, object: &str) -> Value {
 }
 
 /// Installs schemaless CRDs in place of the Prometheus Operator's, and lets namespace admins use them.
-async fn install_custom_resources(cluster: &ManagementCluster) {
+pub(super) async fn install_custom_resources(cluster: &ManagementCluster) {
     let definition = |kind: &str, plural: &str| {
         json!({
             "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",

@@ -26,7 +26,7 @@ const ADDRESS_CHANGE_TIMEOUT: Duration = Duration::from_secs(150);
 const NODE_PORT: u16 = 30_643;
 /// The address that the fake cloud assigns (tests/support/upstream/cloud-controller-manager-fake),
 /// a replacement address, and an address that is in no certificate.
-const BALANCER: &str = "203.0.113.10";
+pub(super) const BALANCER: &str = "203.0.113.10";
 const NEXT_BALANCER: &str = "203.0.113.20";
 const UNKNOWN_ADDRESS: &str = "203.0.113.99";
 /// The range of these addresses (TEST-NET-3).

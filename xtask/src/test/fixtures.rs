@@ -68,6 +68,7 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::node_failure::", &[Workers]),
     ("hosted::older_nodes::", &[OlderVersions, OlderNodes]),
     ("hosted::oldest_cluster::", &[OldestCluster]),
+    ("hosted::production::", &[Minio]),
     ("hosted::readme::", &[Registry, Workers]),
     ("hosted::readme::a_release", &[OtherLibraries]),
     ("hosted::remote_access::", &[Minio, Proxies]),
