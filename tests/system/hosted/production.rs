@@ -187,7 +187,7 @@ async fn create_objects(operator: &Operator, tenant: &Tenant) {
     let node = json!({
         "apiVersion": "v1", "kind": "Node",
         "metadata": {"name": "worker", "annotations": {"pilothouse.io/api-address": address}},
-        "status": {"conditions": [{"type": "Ready", "status": "False"}]},
+        "status": {"nodeInfo": {"kubeletVersion": "v1.37.2"}, "conditions": [{"type": "Ready", "status": "True"}]},
     });
     operator.write("objects.json", &format!("{secret}\n{node}"));
     operator.in_hosted("create --filename=objects.json").await;
