@@ -150,10 +150,11 @@ pub(crate) fn describe_run(conditions: &str, day: &str, machine: &str) -> String
     format!("{conditions}\nMeasured on {day}. Machine: {machine}.")
 }
 
-/// Formats a sample as `median unit (minimum to maximum)`.
+/// Formats a sample as `median unit (minimum to maximum)`, without the range if the measurements are equal.
 pub(crate) fn range(sample: &Sample, decimals: usize, unit: &str) -> String {
-    let (median, min, max) = (sample.median(), sample.min(), sample.max());
-    format!("{median:.decimals$} {unit} ({min:.decimals$} to {max:.decimals$})")
+    let [median, min, max] =
+        [sample.median(), sample.min(), sample.max()].map(|it| format!("{it:.decimals$}"));
+    if min == max { format!("{median} {unit}") } else { format!("{median} {unit} ({min} to {max})") }
 }
 
 /// Formats the ratio of two medians.
