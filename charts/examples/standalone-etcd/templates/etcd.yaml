@@ -16,8 +16,10 @@ spec:
   serviceName: {{ $name }}
   # No member is ready before a second one runs.
   podManagementPolicy: Parallel
+  # For production, set `updateStrategy: {type: OnDelete}`, and delete one Pod at a time. Since Kubernetes 1.37,
+  # a rolling update deletes all unready Pods at once, so one slow election can stop every member.
   selector:
-    matchLabels: {app.kubernetes.io/instance: {{ $name }}}
+    matchLabels: {app.kubernetes.io/instance: {{ $name }}, app.kubernetes.io/component: etcd}
   template:
     metadata:
       labels:
@@ -44,7 +46,7 @@ spec:
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {app.kubernetes.io/instance: {{ $name }}}
+            matchLabels: {app.kubernetes.io/instance: {{ $name }}, app.kubernetes.io/component: etcd}
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -116,7 +118,7 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {app.kubernetes.io/instance: {{ $name }}}
+  selector: {app.kubernetes.io/instance: {{ $name }}, app.kubernetes.io/component: etcd}
   ports:
     - {name: client, port: 2379}
 ---
@@ -127,4 +129,4 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app.kubernetes.io/instance: {{ $name }}}
+    matchLabels: {app.kubernetes.io/instance: {{ $name }}, app.kubernetes.io/component: etcd}
