@@ -1,6 +1,7 @@
 ## The values of one control plane. Keep your copy in version control.
 ## Unedited, this file gives a control plane without an external address and without a backup.
 ## For production, uncomment the lines with a single "#", and replace the examples.
+## Never repeat a section such as etcd, because Helm uses only the last one.
 ## docs/how-to/install.md creates the Secret and the priority class.
 
 ## Always set both versions. Otherwise, a newer chart upgrades Kubernetes and etcd.
@@ -18,9 +19,11 @@ apiServer:
   replicas: 2
 
   ## A private load balancer for nodes and users, on ports 6443 and 8132.
-  ## Keep only your cloud's annotations. No cloud has been tested.
+  ## Keep only your cloud's annotations. Another cloud needs its own, or the address is public.
+  ## No cloud has been tested.
   # service:
     # type: LoadBalancer
+    ## The networks of your nodes and users. All others are blocked.
     # loadBalancerSourceRanges: [10.0.0.0/8]
     # annotations:
       ## EKS with the AWS Load Balancer Controller. A public scheme is "internet-facing".
