@@ -97,6 +97,8 @@ impl Source {
         {
             println!("warning: cannot time the steps: {error:#}");
         }
+        // A killed etcd with a large database can still hold its ports when the next control plane starts.
+        plane.stop().await;
         Ok([etcd_ready, all_ready].map(|ready| (ready - began).as_seconds_f64()))
     }
 
