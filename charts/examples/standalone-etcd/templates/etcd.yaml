@@ -16,8 +16,9 @@ spec:
   serviceName: {{ $name }}
   # No member is ready before a second one runs.
   podManagementPolicy: Parallel
-  # For production, set `updateStrategy: {type: OnDelete}`, and delete one Pod at a time. Since Kubernetes 1.37,
-  # a rolling update deletes all unready Pods at once, so one slow election can stop every member.
+  # After a change, delete one Pod at a time. Since Kubernetes 1.37, a rolling update deletes all unready
+  # Pods at once, so one slow election can stop every member.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/instance: {{ $name }}, app.kubernetes.io/component: etcd}
   template:
