@@ -152,9 +152,7 @@ pub(crate) fn describe_run(conditions: &str, day: &str, machine: &str) -> String
 
 /// Formats a sample as `median unit (minimum to maximum)`, without the range if the measurements are equal.
 pub(crate) fn range(sample: &Sample, decimals: usize, unit: &str) -> String {
-    let [median, min, max] =
-        [sample.median(), sample.min(), sample.max()].map(|it| format!("{it:.decimals$}"));
-    if min == max { format!("{median} {unit}") } else { format!("{median} {unit} ({min} to {max})") }
+    sample.summary_with(decimals, &format!(" {unit}"))
 }
 
 /// Formats the ratio of two medians.

@@ -35,8 +35,13 @@ impl Sample {
 
     /// Formats the median, and the range if the measurements differ.
     pub(crate) fn summary(&self, decimals: usize) -> String {
+        self.summary_with(decimals, "")
+    }
+
+    /// Like [`Self::summary`], with `suffix` after the median.
+    pub(crate) fn summary_with(&self, decimals: usize, suffix: &str) -> String {
         let [median, min, max] = [self.median(), self.min(), self.max()].map(|it| format!("{it:.decimals$}"));
-        if min == max { median } else { format!("{median} ({min} to {max})") }
+        if min == max { format!("{median}{suffix}") } else { format!("{median}{suffix} ({min} to {max})") }
     }
 
     pub(crate) fn min(&self) -> f64 {
