@@ -31,7 +31,10 @@ async fn a_running_etcd_gains_the_supervisor_and_goes_back_without_losing_a_writ
         cluster.load_images(&shell_archives(&cache).await.unwrap()).await.unwrap();
         let etcd = Etcd::new(cluster, tenant).await;
         let chart = Rendered::named("charts/examples/standalone-etcd", "db", "shop").unwrap();
-        let example = chart.object("StatefulSet", "db").unwrap();
+        let mut example = chart.object("StatefulSet", "db").unwrap().clone();
+        // An existing etcd has the default rolling update, which only the guide's patch may turn off.
+        example["spec"].as_object_mut().unwrap().remove("updateStrategy");
+        let example = &example;
         for object in chart.objects().filter(|it| it["kind"] != "StatefulSet") {
             etcd.apply(object).await;
         }
