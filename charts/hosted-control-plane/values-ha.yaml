@@ -3,7 +3,7 @@
 # The memory limits allow for 256Mi of objects. If the namespace has a ResourceQuota or a LimitRange,
 # see docs/how-to/size-the-control-plane.md first.
 # Merge this preset into the sections of your copy of values-starter.yaml, which has the priority class.
-# Do not append it, because Helm uses only the last section of a name.
+# Do not append it, because Helm ignores the first of two sections with the same name.
 pods:
   # Require a component's replicas to be spread over nodes. Provide a node for each etcd member.
   # Without a spare node, the etcd member of a drained node is Pending until that node returns. With
