@@ -87,6 +87,15 @@ pub struct Alarms {
     pub corrupt: Vec<MemberId>,
 }
 
+/// Whether etcd's authentication lets this client read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Access {
+    /// Authentication is off, or the client's user has the permission.
+    Granted,
+    /// The member works, and has denied the read.
+    Denied,
+}
+
 impl MemberClient {
     /// Creates a client for `endpoint`. It connects on the first request.
     pub async fn new(endpoint: &str, files: &TlsFiles) -> Result<Self, EtcdError> {
@@ -121,17 +130,31 @@ impl MemberClient {
     }
 
     /// Performs a linearizable read, which succeeds only if the member has a quorum.
-    pub async fn read_linearizable(&self, timeout: Duration) -> Result<(), EtcdError> {
-        let mut client = self.client.clone();
-        let read = client.get(PROBE_KEY, Some(GetOptions::new().with_count_only()));
-        self.request(timeout, "serve a linearizable read", read).await.map(drop)
+    ///
+    /// A denial is no error. etcd checks permissions after the quorum has confirmed the read
+    /// (`EtcdServer.Range`), so `etcdctl endpoint health` also counts it as healthy.
+    pub async fn read_linearizable(&self, timeout: Duration) -> Result<Access, EtcdError> {
+        self.probe(timeout, "serve a linearizable read", GetOptions::new()).await
     }
 
     /// Performs a read that needs no quorum. It is the only check of etcd's own `/livez`.
-    pub async fn read_serializable(&self, timeout: Duration) -> Result<(), EtcdError> {
+    pub async fn read_serializable(&self, timeout: Duration) -> Result<Access, EtcdError> {
+        self.probe(timeout, "serve a local read", GetOptions::new().with_serializable()).await
+    }
+
+    async fn probe(
+        &self,
+        timeout: Duration,
+        action: &'static str,
+        options: GetOptions,
+    ) -> Result<Access, EtcdError> {
         let mut client = self.client.clone();
-        let read = client.get(PROBE_KEY, Some(GetOptions::new().with_count_only().with_serializable()));
-        self.request(timeout, "serve a local read", read).await.map(drop)
+        let read = client.get(PROBE_KEY, Some(options.with_count_only()));
+        match self.request(timeout, action, read).await {
+            Ok(_) => Ok(Access::Granted),
+            Err(error) if error.is_denied() => Ok(Access::Denied),
+            Err(error) => Err(error),
+        }
     }
 
     /// Lists the members as confirmed by a quorum.
@@ -139,12 +162,12 @@ impl MemberClient {
     /// The client library has no linearizable member list. After a linearizable read, the member's
     /// local list is at least as recent as that read.
     pub async fn quorum(&self, timeout: Duration) -> Result<Quorum, EtcdError> {
+        let started = tokio::time::Instant::now();
+        self.read_linearizable(timeout).await?;
+
         let mut client = self.client.clone();
-        let list = async {
-            client.get(PROBE_KEY, Some(GetOptions::new().with_count_only())).await?;
-            client.member_list().await
-        };
-        let response = self.request(timeout, "list the members with a quorum", list).await?;
+        let remaining = timeout.saturating_sub(started.elapsed());
+        let response = self.request(remaining, "list the members", client.member_list()).await?;
         let header = response.header().ok_or_else(|| self.missing_header())?;
         Ok(Quorum {
             cluster: ClusterId(header.cluster_id()),

@@ -67,11 +67,36 @@ impl EtcdError {
         self.message_contains("not supported for learner")
     }
 
+    /// Whether etcd's authentication is on, and the client's user is missing or lacks a permission.
+    pub fn is_denied(&self) -> bool {
+        matches!(self, Self::Request { cause, .. } if is_denial(cause))
+    }
+
+    /// Whether etcd and the client have exchanged certificates, and one of them has rejected the other's.
+    pub fn is_certificate_rejection(&self) -> bool {
+        matches!(self, Self::Request { cause, .. } if is_certificate_rejection(cause))
+    }
+
     /// Whether etcd returned a gRPC status whose message contains `text`.
     pub(crate) fn message_contains(&self, text: &str) -> bool {
         let Self::Request { cause, .. } = self else { return false };
         matches!(cause.as_ref(), etcd_client::Error::GRpcStatus(status) if status.message().contains(text))
     }
+}
+
+/// [`EtcdError::is_denied`] for an error of the etcd client library.
+pub fn is_denial(error: &etcd_client::Error) -> bool {
+    let etcd_client::Error::GRpcStatus(status) = error else { return false };
+    status.message().contains("etcdserver: permission denied")
+        || status.message().contains("etcdserver: user name is empty")
+}
+
+/// [`EtcdError::is_certificate_rejection`] for an error of the etcd client library.
+pub fn is_certificate_rejection(error: &etcd_client::Error) -> bool {
+    // With TLS 1.3, the server's alert arrives after the handshake. The HTTP/2 library has the
+    // connection by then, and keeps only the text of the error.
+    let text = describe_error(error);
+    text.contains("received fatal alert") || text.contains("invalid peer certificate")
 }
 
 /// Formats an error of the etcd client library as its gRPC code and root cause, without metadata.

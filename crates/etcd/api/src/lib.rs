@@ -18,10 +18,10 @@ mod rejoin_lock;
 mod usage;
 
 pub use client::{
-    Alarms, DEFRAGMENT_TIMEOUT, MemberClient, MemberStatus, SnapshotStream, URGENT_DEFRAGMENTATION,
+    Access, Alarms, DEFRAGMENT_TIMEOUT, MemberClient, MemberStatus, SnapshotStream, URGENT_DEFRAGMENTATION,
 };
 pub use connect::{etcd_client, etcd_client_for_address, etcd_client_without_timeout};
 pub use data::Scan;
-pub use error::{ConnectError, EtcdError, describe_error};
+pub use error::{ConnectError, EtcdError, describe_error, is_certificate_rejection, is_denial};
 pub use pages::EtcdPages;
 pub use rejoin_lock::{LockAttempt, RejoinLock};

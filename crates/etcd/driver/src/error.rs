@@ -26,6 +26,11 @@ pub(crate) enum StepError {
 }
 
 impl StepError {
+    /// Whether etcd has denied the supervisor's request.
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self, Self::Etcd(error) | Self::Lock(error) if error.is_denied())
+    }
+
     /// What the next attempt needs, phrased to follow "waiting for".
     pub(crate) fn waiting_for(&self) -> &'static str {
         match self {

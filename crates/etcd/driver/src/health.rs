@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use base_names::timings::health::READ_TIMEOUT;
 pub(crate) use disk::monitor_disk;
+use etcd_api::{Access, EtcdError};
 use etcd_planner::health::{Observation, Probe};
 pub(crate) use monitor::monitor;
 use net::health::ProbeOutcome;
@@ -16,7 +17,11 @@ use supervisor_runtime::lifecycle::Health;
 use tokio::time::{Instant, timeout};
 
 use crate::child::Child;
+use crate::denial;
 use crate::member::Member;
+
+/// The name under which the probes report a denial.
+pub(crate) const ACCESS_CHECK: &str = "access";
 
 /// Runs one poll of the lifecycle.
 pub(crate) async fn poll(member: &Rc<Member>, child: &Child) -> Health {
@@ -57,12 +62,27 @@ async fn read(member: Rc<Member>, probe: Probe) -> Observation {
         Ok(etcd) => etcd.read_linearizable(READ_TIMEOUT).await,
         Err(error) => Err(error),
     };
+    report_access(&member, &result);
+
     let result = match result {
-        Ok(()) => Ok(sent.elapsed()),
+        Ok(_) => Ok(sent.elapsed()),
+        // The local read only asks whether etcd hangs, and etcd has responded.
+        Err(error) if probe == Probe::LocalRead && error.is_certificate_rejection() => Ok(sent.elapsed()),
         Err(error) if error.is_from_learner() => {
             Err("it is a learner and will be promoted once it has caught up".to_owned())
         }
         Err(error) => Err(error.to_string()),
     };
     Observation::Response(probe, result)
+}
+
+fn report_access(member: &Member, result: &Result<Access, EtcdError>) {
+    let problem = match result {
+        Ok(Access::Granted) => None,
+        Ok(Access::Denied) => Some(denial::permission_denied()),
+        Err(error) if error.is_certificate_rejection() => Some(denial::certificate_rejected(error)),
+        // Any other error says nothing about the credentials.
+        Err(_) => return,
+    };
+    member.status.problem(ACCESS_CHECK, problem);
 }

@@ -18,6 +18,7 @@ mod child;
 mod cluster;
 mod configuration;
 mod defrag;
+mod denial;
 mod error;
 mod health;
 mod lost_volume;

@@ -278,6 +278,7 @@ impl Supervised for EtcdSupervisor {
             (it.leader, it.serving) = (None, None);
             (it.awaits_etcd, it.defragmenting) = (false, false);
         });
+        member.status.problem(health::ACCESS_CHECK, None);
         for key in ["clusterId", "memberId", "learner", "members"] {
             member.status.detail(key, "");
         }

@@ -86,7 +86,10 @@ pub enum Reason {
     EtcdDataLost,
     /// An etcd member does not start, because its volume holds etcd data that the supervisor does not manage.
     EtcdForeignData,
-    /// An etcd member without data cannot join, because a downgrade of etcd is enabled.
+    /// etcd denies the requests of a supervisor, or rejects its certificate. A restart does not help.
+    EtcdAccessDenied,
+    /// An etcd member without data cannot join, because a downgrade of etcd is enabled, or because another
+    /// process still runs as that member.
     EtcdJoinBlocked,
     /// A downgrade of etcd is enabled. Until it ends, a member that loses its data cannot rejoin.
     EtcdDowngradeEnabled,
@@ -221,6 +224,7 @@ impl Reason {
             | Self::EtcdVolumeLost
             | Self::EtcdDataLost
             | Self::EtcdForeignData
+            | Self::EtcdAccessDenied
             | Self::EtcdJoinBlocked
             | Self::EvictionBlocked
             | Self::CredentialsRejected

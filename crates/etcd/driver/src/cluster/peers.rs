@@ -231,14 +231,14 @@ impl Peer {
     /// A client, if the peer serves a linearizable read.
     async fn serving_client(&self) -> Option<MemberClient> {
         let client = self.connect().await?;
-        client.read_linearizable(REQUEST_TIMEOUT).await.ok().map(|()| client)
+        client.read_linearizable(REQUEST_TIMEOUT).await.ok().map(|_| client)
     }
 
     /// Returns whether the peer's etcd responds at all, and its member list if it has a quorum.
     async fn quorum(&self) -> (bool, Option<Quorum>) {
         let Some(client) = self.connect().await else { return (false, None) };
         match tokio::join!(client.status(REQUEST_TIMEOUT), client.quorum(REQUEST_TIMEOUT)) {
-            (Err(_), Err(error)) => {
+            (Err(_), Err(error)) if !error.is_denied() => {
                 tracing::debug!(peer = self.member.name, %error, "peer did not respond");
                 (false, None)
             }

@@ -16,6 +16,7 @@ use supervisor_runtime::lifecycle::PrepareError;
 use super::command_line::Start;
 use super::downgrade;
 use crate::cluster::{KnownMember, Lookup};
+use crate::denial;
 use crate::error::StepError;
 use crate::member::{Member, RECORD_TIMEOUT, initial_members, unix_time};
 use crate::record::{ClusterRecord, Creation, MemberEntry};
@@ -57,7 +58,14 @@ pub(crate) async fn plan_start(
     let mut waiter = Waiter::new(progress);
     let join_problem = ProblemGuard::new(&member.status, "join");
     loop {
-        let outcome = Box::pin(iterate(member, recovery)).await;
+        let outcome = match Box::pin(iterate(member, recovery)).await {
+            Err(error) if error.is_denied() => Ok(Outcome::Blocked {
+                waiting_for: "etcd's permission to join".to_owned(),
+                detail: error_chain(&error),
+                problem: denial::permission_denied(),
+            }),
+            outcome => outcome,
+        };
         member.status.signal(|it| it.awaits_restore = matches!(outcome, Ok(Outcome::AwaitRestore(_))));
         join_problem.set(match &outcome {
             Ok(Outcome::Blocked { problem, .. }) => Some(problem.clone()),

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use base_names::environment;
 use base_process::{Child, ChildExit, Spawn, SpawnError, WaitError};
-use etcd_api::{EtcdError, MemberClient};
+use etcd_api::{Access, EtcdError, MemberClient};
 use etcd_planner::health::STARTUP_TIMEOUT;
 use nix::sys::signal::Signal;
 use pki_certificates::{Authority, Profile};
 use supervisor_flags::{ArgumentError, EtcdFlags};
 use supervisor_runtime::Context;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::{REQUEST_TIMEOUT, listen_url};
 use crate::member::Member;
@@ -45,8 +45,15 @@ pub(super) enum PrivateEtcdError {
     Client(#[from] EtcdError),
     #[error("etcd cannot run on the restored data ({0:?}); see its messages in the supervisor's log")]
     Exited(ChildExit),
-    #[error("etcd did not {0} within {1:?} on the restored data")]
-    Timeout(&'static str, Duration),
+    #[error(
+        "the data has etcd's authentication turned on, and denies the supervisor's requests; give the \
+         certificate etcd-member-client the common name of a user with the role root, such as `root`"
+    )]
+    Denied,
+    #[error("etcd did not serve within {STARTUP_TIMEOUT:?} on the restored data")]
+    NotServing(#[source] EtcdError),
+    #[error("etcd did not stop within {STOP_TIMEOUT:?} on the restored data")]
+    NotStopped,
 }
 
 /// A running etcd. Dropping it kills the process.
@@ -91,17 +98,14 @@ impl PrivateEtcd {
             .start()?;
         let files = context.paths.tls_files(Profile::EtcdMemberClient, Authority::Etcd);
         let client = MemberClient::new(&url, &files).await?;
-        let serves = async {
-            while client.read_linearizable(REQUEST_TIMEOUT).await.is_err() {
-                sleep(POLL_INTERVAL).await;
-            }
-        };
-        tokio::select! {
+        let access = tokio::select! {
             exit = process.wait() => return Err(PrivateEtcdError::Exited(exit?)),
-            serves = timeout(STARTUP_TIMEOUT, serves) => {
-                serves.map_err(|_elapsed| PrivateEtcdError::Timeout("serve", STARTUP_TIMEOUT))?;
-            }
+            access = wait_until_serving(&client) => access?,
+        };
+        if access == Access::Denied {
+            return Err(PrivateEtcdError::Denied);
         }
+
         // A snapshot carries the alarm, which would reject all changes. etcd raises it again if the
         // database is still above its quota.
         for alarmed in client.alarms(REQUEST_TIMEOUT).await?.no_space {
@@ -117,7 +121,20 @@ impl PrivateEtcd {
         // If the signal cannot be sent, the wait times out.
         let _sent = process.signal(Signal::SIGTERM);
         let exit = timeout(STOP_TIMEOUT, process.wait()).await;
-        exit.map_err(|_elapsed| PrivateEtcdError::Timeout("stop", STOP_TIMEOUT))??;
+        exit.map_err(|_elapsed| PrivateEtcdError::NotStopped)??;
         Ok(())
+    }
+}
+
+/// Reads until etcd answers. A rejected certificate ends the wait at once, because waiting cannot help.
+async fn wait_until_serving(client: &MemberClient) -> Result<Access, PrivateEtcdError> {
+    let deadline = Instant::now() + STARTUP_TIMEOUT;
+    loop {
+        match client.read_linearizable(REQUEST_TIMEOUT).await {
+            Ok(access) => return Ok(access),
+            Err(error) if error.is_certificate_rejection() => return Err(error.into()),
+            Err(error) if Instant::now() >= deadline => return Err(PrivateEtcdError::NotServing(error)),
+            Err(_) => sleep(POLL_INTERVAL).await,
+        }
     }
 }
