@@ -363,6 +363,7 @@ fn listed_member(member: &etcd_client::Member) -> ListedMember {
         id: MemberId(member.id()),
         name: member.name().to_owned(),
         peer_urls: member.peer_urls().to_vec(),
+        client_urls: member.client_urls().to_vec(),
         started: !member.client_urls().is_empty(),
         learner: member.is_learner(),
     }

@@ -540,6 +540,7 @@ mod tests {
             id: MemberId(id),
             name: format!("etcd-{id}"),
             peer_urls: Vec::new(),
+            client_urls: Vec::new(),
             started: true,
             learner: false,
         };

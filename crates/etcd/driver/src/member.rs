@@ -42,6 +42,8 @@ pub(crate) struct Member {
     pub(crate) last_record: RefCell<Option<ClusterRecord>>,
     /// Acquired before a rejoining etcd starts, and released once that etcd is a voter.
     pub(crate) rejoin_lock: RefCell<Option<RejoinLock>>,
+    /// Whether another process was found to run as this member.
+    pub(crate) has_duplicate: Cell<bool>,
     /// The quota for the next start, in bytes. A full cluster can raise it above the configured one.
     pub(crate) quota: Cell<u64>,
     /// The version of the etcd binary, once it is known.
@@ -75,6 +77,7 @@ impl Member {
             desired,
             last_record: RefCell::default(),
             rejoin_lock: RefCell::default(),
+            has_duplicate: Cell::new(false),
             quota: Cell::new(config.etcd.quota.0),
             version: Cell::default(),
             started: Instant::now(),

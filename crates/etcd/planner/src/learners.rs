@@ -92,7 +92,14 @@ mod tests {
     use super::*;
 
     fn learner(id: u64, started: bool) -> ListedMember {
-        ListedMember { id: MemberId(id), name: String::new(), peer_urls: Vec::new(), started, learner: true }
+        ListedMember {
+            id: MemberId(id),
+            name: String::new(),
+            peer_urls: Vec::new(),
+            client_urls: Vec::new(),
+            started,
+            learner: true,
+        }
     }
 
     fn view(leader: u64, members: Vec<ListedMember>, applied: &[(u64, u64)]) -> ClusterView {

@@ -36,8 +36,8 @@ pub use leadership::{
 pub use learners::{ClusterView, LEARNER_STALL_TIMEOUT, LearnerAction, LearnerMonitor};
 pub use lost_volume::{Placement, VolumeEvidence, VolumeVerdict};
 pub use observation::{
-    Crashes, Data, DesiredMember, Identity, ListedMember, LiveView, Observation, PeerView, PeerVolume,
-    Quorum, Record, RecordEntry, Volume,
+    Crashes, Data, DesiredMember, Identity, ListedMember, LiveView, NameOwner, Observation, PeerView,
+    PeerVolume, Quorum, Record, RecordEntry, Volume,
 };
 pub use preconditions::{ShutdownStep, needs_disk_space, plan_shutdown_step};
 pub use quota::{QuotaPlanner, QuotaRestart, QuotaView};

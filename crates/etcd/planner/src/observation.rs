@@ -33,6 +33,33 @@ pub struct Observation {
     pub rejoin_lock: Option<ClusterId>,
     /// Recent crashes of the local etcd.
     pub crashes: Crashes,
+    /// Whether another process runs as the local member. See [`NameOwner::shows_duplicate`].
+    pub has_duplicate: bool,
+}
+
+/// What answers at the addresses of a member whose supervisor has no data and runs no etcd.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NameOwner {
+    /// An etcd with the listed member ID, or a supervisor that has the member's name and data.
+    AnotherProcess,
+    /// The supervisor that asks.
+    ThisSupervisor,
+    /// Neither of them.
+    Unknown,
+}
+
+impl NameOwner {
+    /// Returns whether another process runs as the member, given the previous result.
+    ///
+    /// A duplicate that stops answering may only be restarting. It is gone once its address leads to
+    /// this supervisor.
+    pub fn shows_duplicate(self, had_duplicate: bool) -> bool {
+        match self {
+            Self::AnotherProcess => true,
+            Self::ThisSupervisor => false,
+            Self::Unknown => had_duplicate,
+        }
+    }
 }
 
 /// The state of the local volume.
@@ -130,6 +157,8 @@ pub struct ListedMember {
     pub name: String,
     /// The URLs for peer traffic.
     pub peer_urls: Vec<String>,
+    /// The URLs for clients. Empty until the member has started.
+    pub client_urls: Vec<String>,
     /// Whether the member has published its client URLs, which proves that it has run. A name does
     /// not prove this, because initial members have one from the start.
     pub started: bool,

@@ -250,8 +250,12 @@ impl Observation {
     /// Whether the peers list the local member as a learner. A learner can publish its name, and so
     /// count as started, before it has received any data.
     pub fn awaits_database(&self) -> bool {
-        let quorum = self.live.as_ref().and_then(|live| live.quorum.as_ref());
-        quorum.and_then(|quorum| self.listed(quorum)).is_some_and(|me| me.learner)
+        self.own_entry().is_some_and(|me| me.learner)
+    }
+
+    /// The local member's entry, if the peers were queried, have a quorum and list it.
+    pub fn own_entry(&self) -> Option<&ListedMember> {
+        self.listed(self.live.as_ref()?.quorum.as_ref()?)
     }
 
     /// The local member's entry among the desired members.

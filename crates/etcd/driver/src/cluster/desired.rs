@@ -441,6 +441,7 @@ mod tests {
             id: MemberId(1),
             name: name.into(),
             peer_urls: vec![url.into()],
+            client_urls: Vec::new(),
             started: true,
             learner: false,
         };

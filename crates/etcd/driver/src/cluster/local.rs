@@ -131,6 +131,7 @@ impl PeerApiMember {
             name: self.name,
             peer_urls: self.peer_urls,
             started: !self.client_urls.is_empty(),
+            client_urls: self.client_urls,
             learner: self.is_learner,
         }
     }

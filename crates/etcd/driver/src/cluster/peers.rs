@@ -9,7 +9,9 @@ use base_names::timings::health::PROBE_INTERVAL;
 use etcd_api::{MemberClient, MemberStatus};
 use etcd_planner::health::Diagnosis;
 use etcd_planner::recovery::OtherMember;
-use etcd_planner::{LiveView, MemberId, PeerIntent, PeerState, PeerView, PeerVolume, Quorum};
+use etcd_planner::{
+    ListedMember, LiveView, MemberId, NameOwner, PeerIntent, PeerState, PeerView, PeerVolume, Quorum,
+};
 use net::health::{HealthClient, State, StatusDocument};
 use net::tls::TlsFiles;
 use supervisor_runtime::ReplicaService;
@@ -49,6 +51,36 @@ impl Peers {
         let (mut peers, quorums): (Vec<_>, Vec<_>) = queries.join_all().await.into_iter().unzip();
         peers.sort_by(|a, b| a.name.cmp(&b.name));
         LiveView { quorum: quorums.into_iter().flatten().next(), peers }
+    }
+
+    /// Finds out what answers at the local member's own addresses, while it has no data. `entry` is that
+    /// member as etcd lists it, and `own` is this supervisor's status.
+    pub(crate) async fn name_owner(&self, entry: Option<&ListedMember>, own: &StatusDocument) -> NameOwner {
+        let me = self.peer(self.desired.me().clone());
+        let (etcd_answers, supervisor) = tokio::join!(self.entry_answers(entry), me.document());
+        if etcd_answers {
+            return NameOwner::AnotherProcess;
+        }
+
+        // A stale address can lead to any Pod.
+        let Some(supervisor) = supervisor.filter(|it| it.name == own.name) else { return NameOwner::Unknown };
+        if PeerStatus::from_document(&supervisor).has_data == Some(true) {
+            return NameOwner::AnotherProcess;
+        }
+
+        // Every container has the same process ID, but `since` has nanoseconds.
+        if supervisor.since == own.since { NameOwner::ThisSupervisor } else { NameOwner::Unknown }
+    }
+
+    /// Whether an etcd with the entry's member ID responds at one of the entry's client URLs.
+    async fn entry_answers(&self, entry: Option<&ListedMember>) -> bool {
+        let Some(entry) = entry else { return false };
+
+        let me = self.desired.me();
+        let at_url = |url: &String| KnownMember { client_url: url.clone(), ..me.clone() };
+        let query = async |peer: Peer| peer.connect().await?.status(REQUEST_TIMEOUT).await.ok();
+        let statuses = self.query(entry.client_urls.iter().map(at_url).collect(), query).await;
+        statuses.iter().any(|status| status.member == entry.id)
     }
 
     /// The peers' part of a diagnosis. It comes from their supervisors, so that trouble here adds no load

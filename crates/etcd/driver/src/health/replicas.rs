@@ -48,6 +48,7 @@ mod tests {
             id: MemberId(ordinal.into()),
             name: known.name,
             peer_urls: vec![known.peer_url],
+            client_urls: Vec::new(),
             started: true,
             learner: ordinal >= voters,
         };

@@ -121,6 +121,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     }
     if step == Step::QueryPeers {
         observation.live = Some(member.peers.live_view().await);
+        observation.has_duplicate = Box::pin(has_duplicate(member, &observation)).await;
         step = next_step(&observation);
     }
     if step == Step::CreateRecord && member.config.restore.required {
@@ -239,7 +240,34 @@ async fn observe(member: &Member) -> Result<Observation, StepError> {
         live: None,
         rejoin_lock: member.rejoin_lock.borrow().as_ref().and_then(RejoinLock::held_in),
         crashes: member.crashes().at(unix_time()),
+        has_duplicate: false,
     })
+}
+
+/// Checks whether another process runs as this member (`docs/design/etcd.md#duplicates`).
+async fn has_duplicate(member: &Member, observation: &Observation) -> bool {
+    // A member with data changes no entry, and neither does one that finds no quorum.
+    let has_quorum = observation.live.as_ref().is_some_and(|live| live.quorum.is_some());
+    if observation.volume.data == Data::Present || !has_quorum {
+        return false;
+    }
+
+    let owner = member.peers.name_owner(observation.own_entry(), &member.status.summary()).await;
+    let has_duplicate = owner.shows_duplicate(member.has_duplicate.get());
+    member.has_duplicate.set(has_duplicate);
+    has_duplicate
+}
+
+fn wait_for_duplicate(member: &Member) -> Outcome {
+    let message =
+        format!("another process runs as the member {}, so this Pod does not replace it", member.name);
+    let remedy = "if this Pod is a copy, give the members in peers.etcd their own addresses; if it replaces \
+                  that process, stop the process, and then restart this Pod";
+    Outcome::Blocked {
+        waiting_for: format!("the other {} to stop", member.name),
+        detail: message.clone(),
+        problem: Problem::new(Reason::EtcdJoinBlocked, message, remedy),
+    }
 }
 
 fn record_view(mut record: ClusterRecord, me: &str) -> Record {
@@ -266,6 +294,7 @@ async fn execute(member: &Member, step: Step, observation: &Observation) -> Resu
             return Ok(Outcome::Blocked { waiting_for, detail, problem });
         }
         Step::Wait { waiting_for, detail } => return Ok(Outcome::Wait { waiting_for, detail }),
+        Step::WaitForDuplicate => return Ok(wait_for_duplicate(member)),
         Step::Fail { problem, remedy } => {
             return Ok(Outcome::Fail(PrepareError { what: problem, remedy, source: None }));
         }

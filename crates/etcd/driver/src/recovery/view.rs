@@ -221,6 +221,7 @@ mod tests {
             id: MemberId(1),
             name: name.into(),
             peer_urls: Vec::new(),
+            client_urls: Vec::new(),
             started: true,
             learner: name == "etcd-3",
         };

@@ -8,6 +8,12 @@ use crate::quorum::{has_quorum, quorum, removal_is_safe, tolerated_losses};
 
 pub(super) fn rejoin(view: &Observation) -> Step {
     let Some(live) = &view.live else { return Step::QueryPeers };
+
+    // An empty volume does not prove that the member has lost its data. This supervisor may be a copy.
+    if view.has_duplicate {
+        return release_or(view, Step::WaitForDuplicate);
+    }
+
     let Some(quorum) = &live.quorum else {
         return release_or(view, wait("a quorum of the other members", describe_no_quorum(view, live)));
     };

@@ -2,7 +2,7 @@
 
 use crate::MemberId;
 
-/// The next startup step. After any step except `Start*`, `Wait` and `Fail`, observe and plan
+/// The next startup step. After any step except `Start*`, `Wait*` and `Fail`, observe and plan
 /// again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
@@ -39,6 +39,8 @@ pub enum Step {
     /// Delete the identity, which is valid for one start only. Then start without data, with
     /// cluster state `existing` and these members (name, peer URL), which include the local member.
     StartJoining(Vec<(String, String)>),
+    /// Wait, because another process runs as the local member. Then plan again.
+    WaitForDuplicate,
     /// Wait, then plan again.
     Wait {
         /// Completes "waiting for ...".

@@ -2,8 +2,8 @@
 //! after any of the choices.
 
 use super::*;
-use crate::MemberId;
 use crate::observation::{Crashes, DesiredMember, Identity, ListedMember, LiveView, PeerView, Volume};
+use crate::{MemberId, NameOwner};
 
 fn desired(name: &str) -> DesiredMember {
     DesiredMember {
@@ -35,6 +35,7 @@ fn healthy() -> Observation {
         live: None,
         rejoin_lock: None,
         crashes: Crashes::default(),
+        has_duplicate: false,
     }
 }
 
@@ -43,6 +44,7 @@ fn listed(id: u64, name: &str) -> ListedMember {
         id: MemberId(id),
         name: name.into(),
         peer_urls: vec![format!("https://{name}:2380")],
+        client_urls: vec![format!("https://{name}:2379")],
         started: true,
         learner: false,
     }
@@ -169,6 +171,33 @@ fn member_without_data_rejoins_under_the_lock() {
         listed(12, "etcd-2"),
     ]));
     assert_eq!(next_step(&lost), Step::RemoveSelf(MemberId(20)), "it ran: its log is gone");
+}
+
+#[test]
+fn a_copy_changes_nothing_while_the_original_runs() {
+    let mut copy = Observation { has_duplicate: true, ..healthy() };
+    (copy.volume.data, copy.volume.identity) = (Data::Empty, None);
+
+    // The original may be listed, or be in the middle of its own rejoin.
+    for members in [all(), all()[1..].to_vec()] {
+        for record in [healthy().record, Record::Absent] {
+            let view = Observation { live: Some(live(members.clone())), record, ..copy.clone() };
+            assert_eq!(next_step(&view), Step::WaitForDuplicate);
+
+            let with_lock = Observation { rejoin_lock: Some(ClusterId(1)), ..view };
+            assert_eq!(next_step(&with_lock), Step::ReleaseRejoinLock);
+        }
+    }
+}
+
+#[test]
+fn a_duplicate_is_remembered_until_its_address_leads_to_this_supervisor() {
+    use NameOwner::{AnotherProcess, ThisSupervisor, Unknown};
+    let after = |history: &[NameOwner]| history.iter().fold(false, |had, owner| owner.shows_duplicate(had));
+
+    assert!(!after(&[Unknown, Unknown]), "a lost volume, before DNS has the new address");
+    assert!(after(&[AnotherProcess, Unknown, Unknown]), "the original restarts");
+    assert!(!after(&[AnotherProcess, Unknown, ThisSupervisor]), "a deleted Pod that stopped late");
 }
 
 #[test]

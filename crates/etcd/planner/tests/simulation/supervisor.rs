@@ -145,6 +145,7 @@ impl World {
             },
             record,
             live: None,
+            has_duplicate: false,
             rejoin_lock: self.supervisors[slot]
                 .as_ref()
                 .and_then(|supervisor| supervisor.lock_in)
@@ -178,7 +179,7 @@ impl World {
 
     fn act(&mut self, slot: Slot, step: &Step, parts: usize, is_late: bool) {
         match step {
-            Step::Wait { .. } => {}
+            Step::Wait { .. } | Step::WaitForDuplicate => {}
             Step::QueryPeers | Step::Fail { .. } => self.violations.push(format!("{}: {step:?}", name(slot))),
             Step::PrepareVolume => {
                 if parts >= 1 {
@@ -496,6 +497,7 @@ fn answer(cluster: u64, applied: &Applied) -> Quorum {
             id: MemberId(*id),
             name: if member.named { name(member.slot) } else { String::new() },
             peer_urls: vec![url(member.slot)],
+            client_urls: Vec::new(),
             started: member.started,
             learner: member.learner,
         })
