@@ -5,6 +5,7 @@ use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
+use crate::mounts::is_mount_point;
 use crate::{FileError, staging};
 
 /// The size of each write of a copy.
@@ -98,15 +99,6 @@ pub fn create_private_directory(path: &Path) -> Result<(), FileError> {
 pub fn prepare_volume_directory(path: &Path) -> Result<(), FileError> {
     let foreign = path.metadata().is_ok_and(|metadata| metadata.uid() != nix::unistd::geteuid().as_raw());
     if foreign && is_mount_point(path) { Ok(()) } else { create_private_directory(path) }
-}
-
-/// Reads the mount table, because a volume may be on the same device as its parent directory.
-fn is_mount_point(path: &Path) -> bool {
-    let Ok(path) = path.canonicalize() else { return false };
-    let Ok(table) = fs::read_to_string("/proc/self/mountinfo") else { return false };
-    // The mount point is the fifth field (proc(5)). Spaces are escaped in octal there, but
-    // Pilothouse's volume paths contain none.
-    table.lines().filter_map(|line| line.split(' ').nth(4)).any(|mounted| Path::new(mounted) == path)
 }
 
 fn replace_file(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {

@@ -9,7 +9,7 @@ use pki_certificates::{Authority, Profile};
 use supervisor_runtime::config::process::{Location, Replica};
 use supervisor_runtime::config::{Config, ConfigError, ensure, required};
 use supervisor_runtime::lifecycle::{CleanExits, Configuration};
-use supervisor_runtime::{Context, Credentials, RuntimeError};
+use supervisor_runtime::{Context, Credentials, RuntimeError, management_access};
 
 use crate::cluster::{KnownMember, MemberSource, StatefulSetMembers};
 use crate::record::RecordStore;
@@ -64,6 +64,12 @@ impl EtcdConfiguration {
             Location::Object(name) => RecordStore::config_map(context.management.api()?, name),
             Location::Path(file) => RecordStore::file(file),
         })
+    }
+
+    /// Whether the member is the container of a Pod. The environment alone does not show that, because
+    /// `pilothouse up` can run inside a Pod too.
+    pub(crate) fn runs_in_pod(&self, config: &Config) -> bool {
+        matches!(self.cluster_record, Location::Object(_)) && management_access(config).is_from_pod()
     }
 
     pub(crate) fn members(&self, context: &Context) -> Result<MemberSource, RuntimeError> {

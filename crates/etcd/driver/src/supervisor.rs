@@ -31,6 +31,7 @@ use crate::{defrag, health, lost_volume, rollout};
 pub struct EtcdSupervisor {
     context: Context,
     binary: UpstreamBinary,
+    runs_in_pod: bool,
     member: Rc<Member>,
     recovery: Rc<Recovery>,
     volume_lock: RefCell<Option<FileLock>>,
@@ -74,6 +75,7 @@ impl EtcdSupervisor {
         }
         Ok(Self {
             binary: UpstreamBinary::new(context.child.program.clone()),
+            runs_in_pod: configuration.runs_in_pod(config),
             member: Rc::new(Member::new(configuration, &context)?),
             recovery: Rc::new(Recovery::new(context.clone())),
             volume_lock: RefCell::default(),
@@ -113,6 +115,7 @@ impl EtcdSupervisor {
         let arguments = self.command(arguments)?.arguments;
         let etcd_version =
             self.binary.validate_etcd(&arguments, &self.context.child.extra_arguments, &Silent).await?;
+        self.check_volume_is_mounted().await?;
         self.lock_volume(progress).await;
         version::wait_until_compatible(&self.member, &self.context.events, etcd_version.into(), progress)
             .await;
@@ -150,6 +153,26 @@ impl EtcdSupervisor {
             wait_for_port(address, progress).await?;
         }
         start.arguments(&self.member, &self.context)
+    }
+
+    /// Rejects a data directory in the container's own file system. The member would take that for a lost
+    /// volume, and lose its data again with each container.
+    async fn check_volume_is_mounted(&self) -> Result<(), PrepareError> {
+        if !self.runs_in_pod {
+            return Ok(());
+        }
+
+        let volume = &self.member.volume;
+        let is_on_root_mount = volume.blocking(|volume| Ok(base_fs::is_on_root_mount(&volume.root))).await;
+        if !matches!(is_on_root_mount, Ok(true)) {
+            return Ok(());
+        }
+
+        Err(PrepareError {
+            what: format!("the data directory {} is on no volume of this Pod", volume.root.display()),
+            remedy: "set instance.dataDirectory to the mountPath of etcd's volume".to_owned(),
+            source: None,
+        })
     }
 
     /// Locks the volume again for each process. Wiping the volume also deletes the lock file, which

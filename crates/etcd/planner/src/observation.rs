@@ -203,6 +203,14 @@ pub struct Crashes {
     pub last_exit: String,
 }
 
+impl Volume {
+    /// Whether the volume has data that no supervisor has started yet. A supervisor writes the volume's ID
+    /// before its first start.
+    pub fn is_taken_over(&self) -> bool {
+        self.data == Data::Present && self.id.is_none() && self.identity.is_none()
+    }
+}
+
 impl ListedMember {
     /// Whether this entry belongs to the desired member, by peer URL or by name.
     pub fn matches(&self, desired: &DesiredMember) -> bool {

@@ -47,6 +47,11 @@ struct Cached {
 }
 
 impl ManagementAccess {
+    /// Returns whether this process would use the API server that a kubelet has put into its environment.
+    pub fn is_from_pod(&self) -> bool {
+        self.url.is_none() && std::env::var_os(HOST).is_some()
+    }
+
     /// Creates a client without sending a request.
     pub fn connect(&self) -> Result<ManagementApi, ManagementError> {
         let server = self

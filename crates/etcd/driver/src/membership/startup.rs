@@ -22,7 +22,7 @@ use crate::member::{Member, RECORD_TIMEOUT, initial_members, unix_time};
 use crate::record::{ClusterRecord, Creation, MemberEntry};
 use crate::recovery::{self, Advance, Recovery};
 use crate::status_line::ProblemGuard;
-use crate::volume::{ABANDONED, VolumeFiles};
+use crate::volume::{ABANDONED, MIB, VolumeFiles};
 
 /// Timeout for reading the cluster record if the volume has data. A member with data reads the
 /// record only to detect that it was deleted or that a recovery abandoned the cluster. A serving
@@ -88,7 +88,8 @@ pub(crate) async fn plan_start(
 ///
 /// 1. Read the desired members, and continue any recovery, which may replace the data.
 /// 2. Plan from the volume and the record. Query the peers only if the planner asks for them.
-/// 3. Override the step if a restore is due, a downgrade blocks a join, or disk space is short.
+/// 3. Override the step if the quota is too low for taken-over data, a restore is due, a downgrade blocks
+///    a join, or disk space is short.
 /// 4. Return the start to the caller, or execute any other step.
 async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepError> {
     // If this fails, etcd runs into the same problem and reports it.
@@ -109,6 +110,11 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     }
     let mut observation = observe(member).await?;
     let mut step = next_step(&observation);
+    if observation.volume.is_taken_over()
+        && let Some(rejected) = check_quota(member).await?
+    {
+        return Ok(rejected);
+    }
     if step == Step::RewriteRecord {
         let error = match Box::pin(execute(member, step, &observation)).await {
             Ok(outcome) => return Ok(outcome),
@@ -176,6 +182,29 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
         return Ok(Outcome::Start(start));
     }
     Box::pin(execute(member, step, &observation)).await
+}
+
+/// Rejects a quota below the size of the database. The member's first write would raise an alarm, which
+/// stops the writes of all members.
+async fn check_quota(member: &Member) -> Result<Option<Outcome>, StepError> {
+    let quota = member.quota.get();
+    let database = member.volume.blocking(VolumeFiles::database_bytes).await?;
+    if quota > database {
+        return Ok(None);
+    }
+
+    let message = format!(
+        "etcd.quota is {}Mi, but the existing database has {}Mi, so this member would stop all writes",
+        quota / MIB,
+        database.div_ceil(MIB)
+    );
+    let remedy = "set etcd.quota to the other members' --quota-backend-bytes, which is 2Gi by default, or \
+                  higher if they are full; then replace this Pod";
+    Ok(Some(Outcome::Blocked {
+        waiting_for: "a higher etcd.quota".to_owned(),
+        detail: message.clone(),
+        problem: Problem::new(Reason::ChangeRejected, message, remedy),
+    }))
 }
 
 /// Reads the desired members, and returns an outcome if the member must wait for them. A member

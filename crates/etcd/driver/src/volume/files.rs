@@ -301,6 +301,17 @@ impl VolumeFiles {
         new.filter_map(|file| file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()).max()
     }
 
+    /// The size of the database file, or 0 if there is none. bbolt allocates up to 16 MiB more than etcd
+    /// counts for its quota.
+    pub(crate) fn database_bytes(&self) -> Result<u64, VolumeError> {
+        let path = self.data().join(DATABASE);
+        match path.metadata() {
+            Ok(file) => Ok(file.len()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+            Err(error) => Err(io_error("access", &path)(error)),
+        }
+    }
+
     /// The inode of the database file. It changes when etcd replaces the file.
     pub(crate) fn database_inode(&self) -> Option<u64> {
         Some(std::os::unix::fs::MetadataExt::ino(&self.data().join(DATABASE).metadata().ok()?))
