@@ -5,7 +5,7 @@
 mod replacement;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use std::time::Duration;
 use base_names::{Component, labels, ports};
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{
-    EvictionReason, EvictionTarget, ListedMember, PeerIntent, PodState, RolloutMember, RolloutPlanner,
-    RolloutView,
+    CRASH_PAUSE, EvictionReason, EvictionTarget, ListedMember, PeerIntent, PodState, RolloutMember,
+    RolloutPlanner, RolloutView,
 };
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::batch::v1::Job;
@@ -31,9 +31,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::child::Child;
-use crate::cluster::objects::{is_ephemeral, template_quota, template_version};
+use crate::cluster::objects::{is_ephemeral, last_container_exit, template_quota, template_version};
 use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
-use crate::member::Member;
+use crate::member::{Member, unix_time};
 use crate::membership::remove_surplus;
 use crate::membership::version::cluster_version;
 use crate::risks;
@@ -268,7 +268,8 @@ impl Rollout<'_> {
         let api_servers = member.config.peer(Component::KubeApiserver).service_at(ports::HEALTH);
         let api_servers =
             member.peers.api_servers(api_servers.filter(|_| !others.is_empty()).map(Into::into));
-        let (mut serving, api_servers) = tokio::join!(member.peers.serving_among(others), api_servers);
+        let (mut serving, api_servers, crashed) =
+            tokio::join!(member.peers.serving_among(others), api_servers, self.recently_crashed(&pods));
         serving.insert(member.name.clone());
         let rollout_member = |known: &KnownMember| RolloutMember {
             name: known.name.clone(),
@@ -278,6 +279,7 @@ impl Rollout<'_> {
             unused_by: pods.get(&known.name).and_then(|pod| unused_by(pod, &pods, &api_servers)),
             ephemeral: is_volume_deleted
                 || pods.get(&known.name).is_some_and(|pod| is_ephemeral(pod, &member.volume.data())),
+            crashed_recently: crashed.contains(&known.name),
         };
         let view = RolloutView {
             me: member.name.clone(),
@@ -289,6 +291,7 @@ impl Rollout<'_> {
         let plan = self.planner.plan(&view, self.started.elapsed());
         // A blocked update has no status, so it neither polls nor delays a defragmentation.
         let problem = plan.blocked.as_deref().map(update_blocked);
+        let problem = problem.or(plan.crashed.as_deref().map(paused_by_crash));
         self.plan_problem.set(problem.or(plan.unreached.map(member_unreached)));
         let Some(status) = plan.status else { return Update::Idle };
         let Some(target) = plan.evict else { return Update::Running(status) };
@@ -301,6 +304,26 @@ impl Rollout<'_> {
             Some(obstacle) => format!("{status}; {obstacle}"),
             None => status,
         })
+    }
+
+    /// Returns the names of those `pods` in which etcd or its container has crashed within [`CRASH_PAUSE`].
+    async fn recently_crashed(&self, pods: &BTreeMap<String, Pod>) -> BTreeSet<String> {
+        if pods.is_empty() {
+            return BTreeSet::new();
+        }
+
+        let member = self.member;
+        let mut supervisors = member.peers.supervisor_statuses().await;
+        supervisors.insert(member.name.clone(), member.peer_status.current());
+
+        let mut crashed = BTreeSet::new();
+        for (name, pod) in pods {
+            let etcd_crash = supervisors.get(name).and_then(|status| status.last_crash);
+            if is_recent(etcd_crash, unix_time()) || is_recent(last_container_exit(pod), unix_time()) {
+                crashed.insert(name.clone());
+            }
+        }
+        crashed
     }
 
     /// Returns whether this member is the only one, and its claim or data directory was deleted. With
@@ -388,6 +411,24 @@ fn member_unreached((server, member): (String, String)) -> Problem {
         format!("the rollout of etcd waits, because {server} does not reach {member}"),
         format!(
             "allow traffic from the API servers to etcd's port 2379; `pilothouse logs {server}` has the error"
+        ),
+    )
+}
+
+/// The times are in seconds, and come from two nodes. A clock that is far ahead must not pause a rollout
+/// until this node's clock catches up.
+fn is_recent(crash: Option<i64>, now: i64) -> bool {
+    crash.is_some_and(|at| at.abs_diff(now) < CRASH_PAUSE.as_secs())
+}
+
+fn paused_by_crash(pod: &str) -> Problem {
+    Problem::new(
+        Reason::InstanceNotReady,
+        format!("the rollout of etcd is paused, because the updated member {pod} has crashed"),
+        format!(
+            "if it keeps crashing, undo the change; `pilothouse logs {pod}` has the error; the rollout \
+             continues after {}s without a crash",
+            CRASH_PAUSE.as_secs()
         ),
     )
 }
@@ -560,6 +601,27 @@ mod tests {
         for directory in ["/data/scratch/etcd", "/generic", "/database"] {
             assert!(is_ephemeral(&pod, directory.as_ref()), "{directory}");
         }
+    }
+
+    #[test]
+    fn only_a_recent_exit_of_the_supervisors_container_is_a_crash() {
+        let exited = |name: &str, at: &str| {
+            let state = json!({"terminated": {"exitCode": 137, "finishedAt": at}});
+            json!({"name": name, "image": "", "imageID": "", "ready": true, "restartCount": 1, "lastState": state})
+        };
+        let pod: Pod = serde_json::from_value(json!({
+            "spec": {"containers": [{"name": "sidecar"}, {"name": "etcd", "ports": [{"containerPort": 8686}]}]},
+            "status": {"containerStatuses": [
+                exited("sidecar", "1970-01-01T02:00:00Z"), exited("etcd", "1970-01-01T01:00:00Z"),
+            ]},
+        }))
+        .unwrap();
+
+        let crash = last_container_exit(&pod);
+        assert_eq!(
+            [0, 3599, 3719, 3720, 7200].map(|now| is_recent(crash, now)),
+            [false, true, true, false, false]
+        );
     }
 
     #[test]

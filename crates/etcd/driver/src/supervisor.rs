@@ -305,12 +305,16 @@ impl Supervised for EtcdSupervisor {
         for key in ["clusterId", "memberId", "learner", "members"] {
             member.status.detail(key, "");
         }
+        let has_crashed = member.status.signals().crashed;
         member.peer_status.update(|status| {
             status.defragmenting = false;
             status.has_clients = false;
             status.heap_bytes = None;
             status.data_deleted = false;
             status.restarting_to_leave = self.restart_to_leave.get();
+            if has_crashed {
+                status.last_crash = Some(unix_time());
+            }
         });
         if stopping {
             Box::pin(shutdown::confirm_new_leader(member, child.member_id())).await;

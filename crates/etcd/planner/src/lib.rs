@@ -42,7 +42,8 @@ pub use observation::{
 pub use preconditions::{ShutdownStep, needs_disk_space, plan_shutdown_step};
 pub use quota::{QuotaPlanner, QuotaRestart, QuotaView};
 pub use rollout::{
-    EvictionReason, EvictionTarget, PodState, RolloutMember, RolloutPlan, RolloutPlanner, RolloutView,
+    CRASH_PAUSE, EvictionReason, EvictionTarget, PodState, RolloutMember, RolloutPlan, RolloutPlanner,
+    RolloutView,
 };
 pub use scale_down::{
     Leaving, LeavingView, MemberRole, Removal, SurplusMember, SurplusView, plan_leave, plan_removal,

@@ -2,7 +2,8 @@
 //!
 //! Pods are evicted one at a time: unhealthy members first, the leader last. An eviction must leave
 //! a quorum that the API servers can use. The same Pod must remain the right choice for the settle time,
-//! which reveals a new member that crashes. A Pod that holds the only copy of the data is never evicted.
+//! which reveals a new member that crashes at once. One that crashes later pauses the rollout. A Pod that
+//! holds the only copy of the data is never evicted.
 
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ pub struct RolloutView {
 
 /// A desired member and its Pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the member")]
 pub struct RolloutMember {
     /// The name of the member and of its Pod.
     pub name: String,
@@ -38,6 +40,8 @@ pub struct RolloutMember {
     pub unused_by: Option<String>,
     /// Whether the member's data is deleted with its Pod, as with an emptyDir or a deleted claim.
     pub ephemeral: bool,
+    /// Whether etcd or its container has crashed in this Pod within the last [`CRASH_PAUSE`].
+    pub crashed_recently: bool,
 }
 
 /// The state of a member's Pod.
@@ -70,7 +74,13 @@ pub struct RolloutPlan {
     pub blocked: Option<String>,
     /// An API server that has not reached an updated member for too long, and that member.
     pub unreached: Option<(String, String)>,
+    /// An updated member whose recent crash pauses the rollout.
+    pub crashed: Option<String>,
 }
+
+/// How long a crash of an updated member pauses the rollout. A member that crashes more often than this
+/// stops it. This is longer than a rollout takes, so it outlasts the time that the member ran before its crash.
+pub const CRASH_PAUSE: Duration = Duration::from_secs(120);
 
 /// How long an API server may take to reach a new member. Without address hints, it waits for a DNS cache.
 const REACH_TIMEOUT: Duration = Duration::from_secs(120);
@@ -105,6 +115,8 @@ pub struct RolloutPlanner {
     settle: Duration,
     /// The target revision, the chosen Pod, and the time at which it was chosen.
     chosen: Option<(String, EvictionTarget, Duration)>,
+    /// The target revision, and since when all members have been healthy, apart from outdated ones that crash.
+    stable: Option<(String, Duration)>,
 }
 
 /// The next action, before the settle time is applied.
@@ -113,6 +125,8 @@ enum Choice<'a> {
     Nothing,
     /// `next` must wait.
     Wait { next: &'a RolloutMember, waiting_for: String },
+    /// `next` is a good member, and stays because the updated member `crashed` may crash again.
+    Paused { next: &'a RolloutMember, crashed: &'a RolloutMember },
     /// Evicting this member would delete the only copy of the data.
     Blocked(&'a RolloutMember),
     /// This Pod can be evicted.
@@ -122,75 +136,156 @@ enum Choice<'a> {
 impl RolloutPlanner {
     /// Creates a planner. A Pod is evicted once it has been the right choice for `settle`.
     pub fn new(settle: Duration) -> Self {
-        Self { settle, chosen: None }
+        Self { settle, chosen: None, stable: None }
     }
 
     /// Returns the action to take now. `now` is the time on any monotonic clock.
     pub fn plan(&mut self, view: &RolloutView, now: Duration) -> RolloutPlan {
         let Some(revision) = &view.revision else {
-            self.chosen = None;
+            *self = Self::new(self.settle);
             let status = "waiting for the StatefulSet controller to observe the latest spec".to_owned();
             return RolloutPlan { status: Some(status), ..RolloutPlan::default() };
         };
-        let updated = view.members.iter().filter(|member| member.is_updated(revision)).count();
-        let progress = format!("{updated} of {} members at revision {revision}", view.members.len());
-        match choose(view, revision) {
-            Choice::Nothing => {
-                self.chosen = None;
-                RolloutPlan::default()
-            }
+
+        self.observe_stability(view, revision, now);
+        let choice = choose(view, revision);
+        if !matches!(choice, Choice::Evict(_)) {
+            self.chosen = None;
+        }
+
+        match choice {
+            Choice::Nothing => RolloutPlan::default(),
             Choice::Blocked(member) => {
-                self.chosen = None;
                 RolloutPlan { blocked: Some(member.name.clone()), ..RolloutPlan::default() }
             }
-            Choice::Wait { next, waiting_for } => {
-                self.chosen = None;
-                let status = format!("{progress}; next: {}, waiting for {waiting_for}", next.name);
-                RolloutPlan { status: Some(status), ..RolloutPlan::default() }
+            Choice::Wait { next, waiting_for } => waiting(view, revision, &next.name, &waiting_for),
+            Choice::Paused { next, crashed } => {
+                let waiting_for =
+                    format!("{} to run for {}s without a crash", crashed.name, CRASH_PAUSE.as_secs());
+                let plan = waiting(view, revision, &next.name, &waiting_for);
+                RolloutPlan { crashed: Some(crashed.name.clone()), ..plan }
             }
-            Choice::Evict(target) => {
-                let same = self.chosen.as_ref().filter(|(its, known, _)| its == revision && *known == target);
-                let is_healthy =
-                    matches!(target.reason, EvictionReason::OthersHealthy | EvictionReason::Leader);
-                let since = same.map_or(now, |(_, _, since)| *since);
-                self.chosen = Some((revision.clone(), target.clone(), since));
-                let settled =
-                    target.reason == EvictionReason::OnlyMember || now.saturating_sub(since) >= self.settle;
-                // This wait does not restart the settle time, because a busy API server misses single probes.
-                let mut others = view.members.iter().filter(|it| is_healthy && it.name != target.name);
-                if let Some((server, member)) = others.find_map(|it| Some((it.unused_by.as_ref()?, &it.name)))
-                {
-                    let status =
-                        format!("{progress}; next: {}, waiting for {server} to reach {member}", target.name);
-                    let is_late = now.saturating_sub(since) >= REACH_TIMEOUT;
-                    let unreached = is_late.then(|| (server.clone(), member.clone()));
-                    return RolloutPlan { status: Some(status), unreached, ..RolloutPlan::default() };
-                }
-                let status = format!("{progress}; next: {}", target.describe(self.settle));
-                RolloutPlan {
-                    status: Some(status),
-                    evict: settled.then_some(target),
-                    ..RolloutPlan::default()
-                }
-            }
+            Choice::Evict(target) => self.plan_eviction(view, revision, target, now),
         }
+    }
+
+    /// Evicts `target` once the settle time has passed, and the API servers can use the other members.
+    fn plan_eviction(
+        &mut self,
+        view: &RolloutView,
+        revision: &str,
+        target: EvictionTarget,
+        now: Duration,
+    ) -> RolloutPlan {
+        let since = match &self.chosen {
+            Some((known, chosen, since)) if known == revision && *chosen == target => *since,
+            _ => now,
+        };
+        self.chosen = Some((revision.to_owned(), target.clone(), since));
+        let chosen_for = now.saturating_sub(since);
+
+        // This wait does not restart the settle time, because a busy API server misses single probes.
+        if let Some((server, member)) = unreached_member(view, &target) {
+            let plan = waiting(view, revision, &target.name, &format!("{server} to reach {member}"));
+            let unreached = (chosen_for >= REACH_TIMEOUT).then(|| (server.to_owned(), member.to_owned()));
+            return RolloutPlan { unreached, ..plan };
+        }
+
+        // Each crash of an outdated member changes the choice. That must not hold up a revert.
+        let is_crashing = view.members.iter().any(|it| it.name == target.name && it.crashed_recently);
+        let is_settled = target.reason == EvictionReason::OnlyMember
+            || chosen_for >= self.settle
+            || (is_crashing && self.has_been_stable(now));
+
+        let status = format!("{}; next: {}", progress(view, revision), target.describe(self.settle));
+        RolloutPlan { status: Some(status), evict: is_settled.then_some(target), ..RolloutPlan::default() }
+    }
+
+    fn observe_stability(&mut self, view: &RolloutView, revision: &str, now: Duration) {
+        let is_stable =
+            view.members.iter().all(|it| it.is_healthy() || it.is_outdated_and_crashing(revision));
+        if !is_stable {
+            self.stable = None;
+        } else if self.stable.as_ref().is_none_or(|(known, _)| known != revision) {
+            self.stable = Some((revision.to_owned(), now));
+        }
+    }
+
+    fn has_been_stable(&self, now: Duration) -> bool {
+        self.stable.as_ref().is_some_and(|(_, since)| now.saturating_sub(*since) >= self.settle)
     }
 }
 
+fn progress(view: &RolloutView, revision: &str) -> String {
+    let updated = view.members.iter().filter(|member| member.is_updated(revision)).count();
+    format!("{updated} of {} members at revision {revision}", view.members.len())
+}
+
+fn waiting(view: &RolloutView, revision: &str, next: &str, waiting_for: &str) -> RolloutPlan {
+    let status = format!("{}; next: {next}, waiting for {waiting_for}", progress(view, revision));
+    RolloutPlan { status: Some(status), ..RolloutPlan::default() }
+}
+
+/// Returns an API server, and a member that it cannot use but needs once the healthy `target` is gone.
+fn unreached_member<'a>(view: &'a RolloutView, target: &EvictionTarget) -> Option<(&'a str, &'a str)> {
+    if !matches!(target.reason, EvictionReason::OthersHealthy | EvictionReason::Leader) {
+        return None;
+    }
+
+    let mut others = view.members.iter().filter(|member| member.name != target.name);
+    others.find_map(|member| Some((member.unused_by.as_deref()?, member.name.as_str())))
+}
+
 fn choose<'a>(view: &'a RolloutView, revision: &str) -> Choice<'a> {
-    let old = || view.members.iter().rev().filter(|member| member.is_outdated(revision));
-    let unhealthy = old().find(|member| member.name != view.me && !member.is_healthy());
-    // All other evictions would wait for a member that an API server cannot use.
-    let followers = old().filter(|member| member.name != view.me);
-    let follower = followers.min_by_key(|member| member.unused_by.is_none());
-    let next = unhealthy.or(follower).or_else(|| old().next());
-    let Some(next) = next else { return Choice::Nothing };
-    match blocker(view, next, unhealthy.is_some()) {
-        Some(waiting_for) => Choice::Wait { next, waiting_for },
-        None if next.ephemeral && !may_delete_copy(others_serving(view, next), view.voters) => {
-            Choice::Blocked(next)
+    let Some(next) = next_member(view, revision) else { return Choice::Nothing };
+    let is_unhealthy = next.name != view.me && !next.is_healthy();
+
+    // The pause protects only a good member. For any other, the rollout may be the fix, such as a revert.
+    let is_good = !is_unhealthy && !next.crashed_recently;
+    let crashed = view.members.iter().find(|member| member.is_updated(revision) && member.crashed_recently);
+    if is_good && let Some(crashed) = crashed {
+        return Choice::Paused { next, crashed };
+    }
+
+    if let Some(waiting_for) = blocker(view, next, is_unhealthy) {
+        return Choice::Wait { next, waiting_for };
+    }
+    if next.ephemeral && !may_delete_copy(others_serving(view, next), view.voters) {
+        return Choice::Blocked(next);
+    }
+    evict(view, next, is_unhealthy)
+}
+
+/// Returns the outdated member that goes next. Among equals, that is the one with the highest ordinal.
+fn next_member<'a>(view: &'a RolloutView, revision: &str) -> Option<&'a RolloutMember> {
+    let outdated = view.members.iter().rev().filter(|member| member.is_outdated(revision));
+    outdated.min_by_key(|member| Turn::of(member, &view.me))
+}
+
+/// The order in which outdated members are replaced.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Turn {
+    Unhealthy,
+    /// All other evictions would wait for a member that an API server cannot use.
+    Unused,
+    Crashing,
+    Healthy,
+    Leader,
+}
+
+impl Turn {
+    fn of(member: &RolloutMember, leader: &str) -> Self {
+        if member.name == leader {
+            Self::Leader
+        } else if !member.is_healthy() {
+            Self::Unhealthy
+        } else if member.unused_by.is_some() {
+            Self::Unused
+        } else if member.crashed_recently {
+            Self::Crashing
+        } else {
+            Self::Healthy
         }
-        None => evict(view, next, unhealthy.is_some()),
     }
 }
 
@@ -260,6 +355,10 @@ impl EvictionTarget {
 impl RolloutMember {
     fn is_outdated(&self, desired: &str) -> bool {
         matches!(&self.pod, PodState::Present { revision, .. } if revision != desired)
+    }
+
+    fn is_outdated_and_crashing(&self, desired: &str) -> bool {
+        self.is_outdated(desired) && self.crashed_recently
     }
 
     fn is_updated(&self, desired: &str) -> bool {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use base_names::labels;
+use base_names::{labels, ports};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use supervisor_flags::{EtcdVersion, Release};
@@ -43,4 +43,19 @@ pub(crate) fn is_ephemeral(pod: &Pod, directory: &Path) -> bool {
         .max_by_key(|mount| mount.mount_path.len())
         .and_then(|mount| spec.volumes.iter().flatten().find(|volume| volume.name == mount.name))
         .is_none_or(|volume| volume.empty_dir.is_some() || volume.ephemeral.is_some())
+}
+
+/// Returns when the supervisor's container last exited, in seconds since the Unix epoch. On cgroup v2, the
+/// kernel kills the supervisor together with an etcd that runs out of memory.
+pub(crate) fn last_container_exit(pod: &Pod) -> Option<i64> {
+    let container = pod.spec.as_ref()?.containers.iter().find(|it| has_health_port(it))?;
+    let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
+    let status = statuses.iter().find(|it| it.name == container.name)?;
+
+    let exit = status.last_state.as_ref()?.terminated.as_ref()?;
+    Some(exit.finished_at.as_ref()?.0.as_second())
+}
+
+fn has_health_port(container: &Container) -> bool {
+    container.ports.iter().flatten().any(|port| port.container_port == i32::from(ports::HEALTH))
 }

@@ -46,6 +46,8 @@ pub(crate) struct PeerStatus {
     pub(crate) data_deleted: bool,
     /// Whether etcd crashed while leaving the cluster and the supervisor starts it again.
     pub(crate) restarting_to_leave: bool,
+    /// When an etcd of this supervisor last crashed or was killed as hung, in seconds since the Unix epoch.
+    pub(crate) last_crash: Option<i64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -186,6 +188,7 @@ mod tests {
             has_clients: true,
             data_deleted: false,
             restarting_to_leave: true,
+            last_crash: Some(10),
         };
         let registry = registry();
         PeerStatusPublisher::new(registry.clone()).update(|published| *published = status);
@@ -195,7 +198,7 @@ mod tests {
             "version": 1, "hasData": true, "diskFreeBytes": u64::MAX, "receivedBytes": 7,
             "defragmenting": true, "hasClients": true, "dataDeleted": false, "restartingToLeave": true,
             "heapBytes": 8, "memoryLimitBytes": 9, "sendsSnapshot": true, "defragmentationInterrupted": false,
-            "flushMilliseconds": 350, "diskSlow": true, "inCooldown": true,
+            "flushMilliseconds": 350, "diskSlow": true, "inCooldown": true, "lastCrash": 10,
         });
         assert_eq!(received.peer, Some(expected));
         assert_eq!(PeerStatus::from_document(&received), status);

@@ -13,7 +13,15 @@ const MAX_EVICTION_DELAY: Duration = Duration::from_secs(7);
 
 fn healthy(name: &str, revision: &str) -> RolloutMember {
     let pod = PodState::Present { uid: format!("{name}-{revision}"), revision: revision.into(), ready: true };
-    RolloutMember { name: name.into(), pod, votes: true, serves: true, unused_by: None, ephemeral: false }
+    RolloutMember {
+        name: name.into(),
+        pod,
+        votes: true,
+        serves: true,
+        unused_by: None,
+        ephemeral: false,
+        crashed_recently: false,
+    }
 }
 
 fn view(me: &str, members: &[RolloutMember]) -> RolloutView {
@@ -147,6 +155,29 @@ fn a_healthy_member_stays_until_the_api_servers_can_use_the_others() {
 }
 
 #[test]
+fn a_recent_crash_pauses_the_rollout_only_if_it_is_of_an_updated_member_and_the_next_one_is_good() {
+    let crashed = |name, revision| RolloutMember { crashed_recently: true, ..healthy(name, revision) };
+    let evicted =
+        |members: [RolloutMember; 3]| after_settling(&view("e-0", &members)).1.map(|(name, _)| name);
+
+    let paused = view("e-0", &[healthy("e-0", "old"), healthy("e-1", "old"), crashed("e-2", "new")]);
+    let (status, evict) = after_settling(&paused);
+    assert_eq!(evict, None);
+    assert!(status.ends_with("next: e-1, waiting for e-2 to run for 120s without a crash"), "{status}");
+    assert_eq!(RolloutPlanner::new(SETTLE).plan(&paused, SETTLE).crashed.as_deref(), Some("e-2"));
+
+    // The update may be the fix for a member that crashed before it.
+    let before_the_update = [healthy("e-0", "old"), crashed("e-1", "old"), healthy("e-2", "old")];
+    assert_eq!(evicted(before_the_update).as_deref(), Some("e-1"));
+
+    let revert = [crashed("e-0", "new"), healthy("e-1", "new"), crashed("e-2", "old")];
+    assert_eq!(evicted(revert).as_deref(), Some("e-2"));
+
+    let complete = view("e-0", &[healthy("e-0", "new"), healthy("e-1", "new"), crashed("e-2", "new")]);
+    assert_eq!(RolloutPlanner::new(SETTLE).plan(&complete, SETTLE), RolloutPlan::default());
+}
+
+#[test]
 fn settle_time_restarts_when_the_choice_changes() {
     let members = [healthy("e-0", "old"), healthy("e-1", "old"), healthy("e-2", "old")];
     let now = view("e-0", &members);
@@ -174,6 +205,7 @@ struct RealPod {
     revision: u32,
     leaving: bool,
     ready: bool,
+    crashed_at: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -209,7 +241,7 @@ enum Event {
 
 impl World {
     fn new(size: usize) -> Self {
-        let pod = |uid| RealPod { uid, revision: 0, leaving: false, ready: true };
+        let pod = |uid| RealPod { uid, revision: 0, leaving: false, ready: true, crashed_at: None };
         let members = (0..size).map(|number| Real {
             pod: Some(pod(u32::try_from(number).unwrap())),
             down_until: Duration::ZERO,
@@ -250,6 +282,11 @@ impl World {
         let member = |(number, real): (usize, &Real)| RolloutMember {
             unused_by: None,
             ephemeral: false,
+            crashed_recently: real
+                .pod
+                .as_ref()
+                .and_then(|pod| pod.crashed_at)
+                .is_some_and(|at| self.now < at + CRASH_PAUSE),
             name: format!("e-{number}"),
             pod: match &real.pod {
                 None => PodState::Missing,
@@ -329,8 +366,13 @@ impl World {
             Some(pod) => pod.ready = !self.broken.contains(&pod.revision),
             None => {
                 self.next_uid += 1;
-                let pod =
-                    RealPod { uid: self.next_uid, revision: self.revision, leaving: false, ready: false };
+                let pod = RealPod {
+                    uid: self.next_uid,
+                    revision: self.revision,
+                    leaving: false,
+                    ready: false,
+                    crashed_at: None,
+                };
                 real.pod = Some(pod);
             }
         }
@@ -360,7 +402,11 @@ impl World {
             Event::Kubelet(member) => self.kubelet(member % size),
             Event::Crash(member, seconds) => {
                 self.faults += 1;
-                self.members[member % size].down_until = self.now + Duration::from_secs(*seconds);
+                let real = &mut self.members[member % size];
+                real.down_until = self.now + Duration::from_secs(*seconds);
+                if let Some(pod) = &mut real.pod {
+                    pod.crashed_at = Some(self.now);
+                }
             }
             Event::Revise { broken } => {
                 self.latest += 1;
@@ -377,6 +423,25 @@ impl World {
         for _ in 0..200 {
             self.now += Duration::from_secs(2);
             (0..self.members.len()).for_each(|member| self.kubelet(member));
+            self.apply(&Event::Plan);
+        }
+    }
+
+    /// Runs for `seconds`. Each member at `revision` crashes once per `period`, and is down for 2 s.
+    fn run_with_crashes(&mut self, revision: u32, period: u64, seconds: u64) {
+        for _ in 0..seconds {
+            self.now += Duration::from_secs(1);
+            for member in 0..self.members.len() {
+                self.kubelet(member);
+
+                // The members take turns, which leaves the shortest time in which all are healthy.
+                let offset = member as u64 * period / 2;
+                let has_revision =
+                    self.members[member].pod.as_ref().is_some_and(|pod| pod.revision == revision);
+                if has_revision && (self.now.as_secs() + offset).is_multiple_of(period) {
+                    self.apply(&Event::Crash(member, 2));
+                }
+            }
             self.apply(&Event::Plan);
         }
     }
@@ -460,6 +525,25 @@ proptest! {
         prop_assert_eq!(members.last(), Some(&leader));
         members.sort_unstable();
         prop_assert_eq!(members, (0..size).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn repeated_crashes_stop_a_rollout_and_a_revert_does_not_wait_for_them(period in 10_u64..100) {
+        let mut world = World::new(3);
+        world.apply(&Event::Revise { broken: false });
+
+        // Both followers are updated before the first crash.
+        while world.evictions.len() < 2 {
+            world.run_with_crashes(u32::MAX, period, 1);
+        }
+        world.run_with_crashes(u32::MAX, period, 3);
+        world.apply(&Event::Crash(2, 2));
+        world.run_with_crashes(1, period, 1000);
+        prop_assert_eq!(world.evictions.len(), 2, "the last good member stays");
+
+        world.apply(&Event::RollBack);
+        world.run_with_crashes(1, period, 4 * SETTLE.as_secs());
+        prop_assert!(world.is_done(), "{world:#?}");
     }
 
     #[test]
