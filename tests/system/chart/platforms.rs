@@ -18,6 +18,15 @@ fn the_values_in_the_platform_guide_render() -> Result<()> {
 }
 
 #[test]
+fn the_values_for_clouds_never_delete_a_claim() {
+    let blocks = guide_blocks::<10>("prepare-a-platform.md", "yaml");
+    for class in ["gp3", "premium-rwo", "managed-csi-premium"] {
+        let block = blocks.iter().find(|block| block.contains(class)).unwrap();
+        assert!(block.contains("lostVolumeTimeout: 0s"), "{block}");
+    }
+}
+
+#[test]
 fn every_pod_avoids_meshes_and_nodes_that_cannot_run_it() -> Result<()> {
     let copies = ChartCopies::new()?;
     let released = copies.with_version(CHART, "1.0.0")?;

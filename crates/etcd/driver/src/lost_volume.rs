@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use etcd_planner::{PeerIntent, Placement, VolumeEvidence, VolumeVerdict};
+use etcd_planner::{PeerIntent, Placement, VolumeEvidence, VolumePolicy, VolumeVerdict};
 use k8s_openapi::api::core::v1::Pod;
 use net::health::{Problem, Reason};
 use net::management_api::{
@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::child::Child;
+use crate::cluster::objects::requires_zones;
 use crate::cluster::{KnownMember, REQUEST_TIMEOUT, count_voters};
 use crate::member::Member;
 use crate::remedy::replace_volume;
@@ -26,96 +27,170 @@ use crate::status_line::ProblemGuard;
 /// The time between checks for a lost volume. Kubernetes deletes a Pod at least 40 s after its
 /// Node, and the watch must have begun by then.
 const INTERVAL: Duration = Duration::from_secs(15);
+const NODE_OR_NEW_VOLUME: &str = "bring the node back, or let the member start with a new volume";
 
 /// A member whose supervisor does not respond.
 struct Absent {
+    name: String,
     evidence: Rc<RefCell<VolumeEvidence>>,
     since: Instant,
     /// Follows the member's Pod until it is dropped.
-    _watch: JoinSet<()>,
+    watch: Option<JoinSet<()>>,
 }
 
-/// Runs until it is dropped. Returns at once if the member list is fixed or the timeout is zero.
+/// What the leader reports about an absent member.
+struct Report {
+    message: String,
+    remedy: String,
+}
+
+/// Runs until it is dropped. Returns at once if the member list is fixed.
 pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
-    let is_enabled = !member.config.etcd.lost_volume_timeout.0.is_zero();
-    let Some(set) = member.desired.set().filter(|_| is_enabled) else { return };
-    let report = ProblemGuard::new(&member.status, "lostVolume");
+    let Some(set) = member.desired.set() else { return };
+    let replaces_volumes = !member.config.etcd.lost_volume_timeout.0.is_zero();
+    let problem = ProblemGuard::new(&member.status, "lostVolume");
     let mut absent = BTreeMap::new();
+
     loop {
         base_wait::next_tick(INTERVAL).await;
-        let (mut before, mut lines) = (std::mem::take(&mut absent), Vec::new());
-        let mut remedy = "bring the node back, or let the member start with a new volume".to_owned();
+        let mut before = std::mem::take(&mut absent);
+
+        // The leader alone reports. The evidence of the others is needed only to delete a claim.
+        if !replaces_volumes && !child.leads() {
+            problem.set(None);
+            continue;
+        }
+
+        let mut reports = Vec::new();
         for peer in member.peers.states().await {
             if peer.intent != PeerIntent::Unknown {
                 continue;
             }
-            let watched = before
-                .remove(&peer.name)
-                .unwrap_or_else(|| Absent::watch(set.api.clone(), peer.name.clone()));
-            if child.leads() && watched.evidence.borrow().has_conflict() {
-                let result = Box::pin(watched.reconcile(&member, &set.api, &peer.name, &mut remedy)).await;
-                lines.extend(result.unwrap_or_else(|error| {
-                    Some(format!("cannot replace the volume of {}: {}", peer.name, error.summary()))
-                }));
+
+            let mut missing = before.remove(&peer.name).unwrap_or_else(|| Absent::new(&peer.name));
+            if replaces_volumes {
+                missing.watch(&set.api);
             }
-            absent.insert(peer.name, watched);
+            if child.leads() {
+                reports.extend(Box::pin(missing.check(&member, &set.api)).await);
+            }
+            absent.insert(peer.name, missing);
         }
-        report
-            .set((!lines.is_empty()).then(|| Problem::new(Reason::EtcdVolumeLost, lines.join("; "), remedy)));
+        problem.set(combine(&reports));
     }
 }
 
+fn combine(reports: &[Report]) -> Option<Problem> {
+    if reports.is_empty() {
+        return None;
+    }
+
+    let messages: Vec<_> = reports.iter().map(|it| it.message.as_str()).collect();
+    let mut remedies: Vec<_> = reports.iter().map(|it| it.remedy.as_str()).collect();
+    remedies.dedup();
+    Some(Problem::new(Reason::EtcdVolumeLost, messages.join("; "), remedies.join("; ")))
+}
+
 impl Absent {
-    fn watch(api: ManagementApi, name: String) -> Self {
-        let (evidence, since) = (Rc::<RefCell<VolumeEvidence>>::default(), Instant::now());
-        let (shared, mut watch) = (Rc::clone(&evidence), JoinSet::new());
-        watch.spawn_local(async move {
+    fn new(name: &str) -> Self {
+        Self { name: name.to_owned(), evidence: Rc::default(), since: Instant::now(), watch: None }
+    }
+
+    /// Starts to follow the Pod, unless that has begun. A poll would miss the Pod's deletion with its Node.
+    fn watch(&mut self, api: &ManagementApi) {
+        if self.watch.is_some() {
+            return;
+        }
+
+        let api = api.clone();
+        let name = self.name.clone();
+        let evidence = Rc::clone(&self.evidence);
+        let since = self.since;
+        self.watch.insert(JoinSet::new()).spawn_local(async move {
             let observe = |event| {
                 let pod = if let Followed::Present(pod) = event { pod } else { Box::default() };
-                shared.borrow_mut().observe(placement(&pod), since.elapsed());
+                evidence.borrow_mut().observe(placement(&pod), since.elapsed());
             };
             Box::pin(follow::<Pod>(&api, &name, observe)).await;
         });
-        Self { evidence, since, _watch: watch }
     }
 
-    /// Replaces the volume of the member `name` if the planner says so. Returns a status, and adds
-    /// the command to `remedy` if the operator must decide.
+    /// Returns a report if the member's volume keeps its Pod off the nodes.
+    async fn check(&self, member: &Member, api: &ManagementApi) -> Option<Report> {
+        if self.watch.is_none() {
+            let pod = find::<Pod>(api, &self.name).await.ok()??;
+            self.evidence.borrow_mut().observe(placement(&pod), self.since.elapsed());
+        }
+        if !self.evidence.borrow().has_conflict() {
+            return None;
+        }
+
+        match Box::pin(self.reconcile(member, api)).await {
+            Ok(report) => report,
+            Err(error) => Some(Report {
+                message: format!("cannot replace the volume of {}: {}", self.name, error.summary()),
+                remedy: NODE_OR_NEW_VOLUME.to_owned(),
+            }),
+        }
+    }
+
+    /// Replaces the member's volume if the planner says so. Otherwise returns why it stays.
     async fn reconcile(
         &self,
         member: &Member,
         api: &ManagementApi,
-        name: &str,
-        remedy: &mut String,
-    ) -> Result<Option<String>, ManagementError> {
+    ) -> Result<Option<Report>, ManagementError> {
+        let name = &self.name;
         let Some((serving, voters)) = Box::pin(serving_voters(member, name)).await else { return Ok(None) };
+
         // The watch may have stalled.
         let Some(pod) = find::<Pod>(api, name).await? else { return Ok(None) };
-        let (timeout, now) = (member.config.etcd.lost_volume_timeout.0, self.since.elapsed());
+        let now = self.since.elapsed();
         self.evidence.borrow_mut().observe(placement(&pod), now);
-        let verdict = self.evidence.borrow().verdict(serving.len(), voters, timeout, now);
-        let claim = format!("data-{name}");
+
+        let timeout = member.config.etcd.lost_volume_timeout.0;
+        let policy = VolumePolicy { timeout, requires_zones: requires_zones(&pod) };
+        let verdict = self.evidence.borrow().verdict(serving.len(), voters, policy, now);
+
+        let command = replace_volume(api.namespace(), name, &serving);
         Ok(match verdict {
             VolumeVerdict::Keep => None,
-            VolumeVerdict::Unproven => {
-                let command = replace_volume(api.namespace(), name, &serving);
-                *remedy = format!("{remedy}; if the node of {name} will not return, run `{command}`");
-                Some(format!("{name} waits for the node with its volume"))
-            }
-            VolumeVerdict::Wait => Some(format!(
-                "the node with the volume of {name} is gone; the member gets a new volume after {}s \
-                 (etcd.lostVolumeTimeout)",
-                timeout.as_secs()
-            )),
+            VolumeVerdict::Unproven => Some(Report {
+                message: format!("{name} waits for the node with its volume"),
+                remedy: format!(
+                    "{NODE_OR_NEW_VOLUME}; if the node of {name} will not return, run `{command}`"
+                ),
+            }),
+            VolumeVerdict::AwaitOperator => Some(Report {
+                message: format!("{name} waits for a node that can reach its volume, and keeps its claim"),
+                remedy: format!(
+                    "add a node in the zone of the volume; or give {name} a new volume, which may be in the \
+                     zone of another member, with `{command}`"
+                ),
+            }),
+            VolumeVerdict::Wait => Some(Report {
+                message: format!(
+                    "the node with the volume of {name} is gone; the member gets a new volume after {}s \
+                     (etcd.lostVolumeTimeout)",
+                    timeout.as_secs()
+                ),
+                remedy: NODE_OR_NEW_VOLUME.to_owned(),
+            }),
             VolumeVerdict::Replace => {
-                delete_claim(api, &claim).await?;
-                self.evidence.take();
-                tracing::warn!(claim, "deleted the claim of a member whose node is gone");
-                // The StatefulSet controller does not watch claims. It creates one with the next Pod.
-                evict(api, name, &pod.metadata.uid.unwrap_or_default()).await?;
+                self.replace(api, pod).await?;
                 None
             }
         })
+    }
+
+    async fn replace(&self, api: &ManagementApi, pod: Pod) -> Result<(), ManagementError> {
+        let claim = format!("data-{}", self.name);
+        delete_claim(api, &claim).await?;
+        self.evidence.take();
+        tracing::warn!(claim, "deleted the claim of a member whose node is gone");
+
+        // The StatefulSet controller does not watch claims. It creates one with the next Pod.
+        evict(api, &self.name, &pod.metadata.uid.unwrap_or_default()).await.map(drop)
     }
 }
 
@@ -142,5 +217,30 @@ fn placement(pod: &Pod) -> Placement<'_> {
             Placement::Unschedulable(it.message.as_deref().unwrap_or_default())
         }
         _ => Placement::Unknown,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_a_hard_rule_about_zones_requires_them() {
+        let requires = |spec: Value| requires_zones(&serde_json::from_value(json!({"spec": spec})).unwrap());
+        let spread = |key: &str, policy: &str| json!({"topologySpreadConstraints": [{"topologyKey": key, "whenUnsatisfiable": policy}]});
+        let anti_affinity =
+            |field: &str, term: Value| json!({"affinity": {"podAntiAffinity": {field: [term]}}});
+        let zone = "topology.kubernetes.io/zone";
+        let term = json!({"topologyKey": zone});
+
+        assert!(requires(spread(zone, "DoNotSchedule")));
+        assert!(requires(anti_affinity("requiredDuringSchedulingIgnoredDuringExecution", term.clone())));
+
+        assert!(!requires(spread(zone, "ScheduleAnyway")));
+        assert!(!requires(spread("kubernetes.io/hostname", "DoNotSchedule")));
+        let preference = json!({"weight": 100, "podAffinityTerm": term});
+        assert!(!requires(anti_affinity("preferredDuringSchedulingIgnoredDuringExecution", preference)));
     }
 }

@@ -34,7 +34,7 @@ pub use leadership::{
     Handover, HandoverPlanner, HandoverView, Successor, choose_successor, successor_at_shutdown,
 };
 pub use learners::{ClusterView, LEARNER_STALL_TIMEOUT, LearnerAction, LearnerMonitor};
-pub use lost_volume::{Placement, VolumeEvidence, VolumeVerdict};
+pub use lost_volume::{Placement, VolumeEvidence, VolumePolicy, VolumeVerdict};
 pub use observation::{
     Crashes, Data, DesiredMember, Identity, ListedMember, LiveView, NameOwner, Observation, PeerView,
     PeerVolume, Quorum, Record, RecordEntry, Volume,

@@ -31,10 +31,22 @@ pub enum VolumeVerdict {
     Keep,
     /// The Pod cannot reach its volume, but the Node may only be cordoned, full or restarting.
     Unproven,
+    /// No node can reach the volume, but the volume may be intact in a zone that has no node for now.
+    AwaitOperator,
     /// The Node is gone, but the timeout has not passed or the other members have no quorum.
     Wait,
     /// Delete the claim, so that the member joins again with a new volume.
     Replace,
+}
+
+/// When a volume that no node can reach is replaced.
+#[derive(Debug, Clone, Copy)]
+pub struct VolumePolicy {
+    /// How long the Pod waits first. Zero never replaces a volume.
+    pub timeout: Duration,
+    /// Whether the members must be in different zones. The scheduler reports a zone without nodes like a
+    /// deleted Node, and a new volume would stay in the zone of another member.
+    pub requires_zones: bool,
 }
 
 /// The evidence about one member. Times are measured from any fixed point.
@@ -66,14 +78,26 @@ impl VolumeEvidence {
     }
 
     /// `serving` counts the other voters that answer a linearizable read.
-    pub fn verdict(&self, serving: usize, voters: usize, timeout: Duration, now: Duration) -> VolumeVerdict {
-        match self.lost_since {
-            Some(since) if now.saturating_sub(since) >= timeout && may_delete_copy(serving, voters) => {
-                VolumeVerdict::Replace
-            }
-            Some(_) => VolumeVerdict::Wait,
-            None if self.has_conflict => VolumeVerdict::Unproven,
-            None => VolumeVerdict::Keep,
+    pub fn verdict(
+        &self,
+        serving: usize,
+        voters: usize,
+        policy: VolumePolicy,
+        now: Duration,
+    ) -> VolumeVerdict {
+        if !self.has_conflict {
+            return VolumeVerdict::Keep;
+        }
+        let Some(lost_since) = self.lost_since else { return VolumeVerdict::Unproven };
+        if policy.timeout.is_zero() || policy.requires_zones {
+            return VolumeVerdict::AwaitOperator;
+        }
+
+        let has_waited = now.saturating_sub(lost_since) >= policy.timeout;
+        if has_waited && may_delete_copy(serving, voters) {
+            VolumeVerdict::Replace
+        } else {
+            VolumeVerdict::Wait
         }
     }
 }
@@ -90,7 +114,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::Placement::{NodeDeleted, Scheduled, Unknown, Unschedulable};
-    use super::VolumeVerdict::{Keep, Replace, Unproven, Wait};
+    use super::VolumeVerdict::{AwaitOperator, Keep, Replace, Unproven, Wait};
     use super::*;
 
     const NO_NODE: Placement<'_> = Unschedulable(
@@ -102,14 +126,25 @@ mod tests {
     );
     const FULL: Placement<'_> = Unschedulable("0/2 nodes are available: 2 Insufficient cpu.");
 
-    /// Each state lasts for a minute, and the timeout is two minutes.
+    const POLICY: VolumePolicy = VolumePolicy { timeout: Duration::from_mins(2), requires_zones: false };
+
     fn verdict(history: &[Placement<'_>], serving: usize, voters: usize) -> VolumeVerdict {
+        verdict_with(POLICY, history, serving, voters)
+    }
+
+    /// Each state lasts for a minute.
+    fn verdict_with(
+        policy: VolumePolicy,
+        history: &[Placement<'_>],
+        serving: usize,
+        voters: usize,
+    ) -> VolumeVerdict {
         let (mut evidence, mut now) = (VolumeEvidence::default(), Duration::ZERO);
         for placement in history {
             evidence.observe(*placement, now);
             now += Duration::from_mins(1);
         }
-        evidence.verdict(serving, voters, Duration::from_mins(2), now)
+        evidence.verdict(serving, voters, policy, now)
     }
 
     fn histories(of: &'static [Placement<'static>]) -> impl Strategy<Value = Vec<Placement<'static>>> {
@@ -126,6 +161,16 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_volume_stays_if_zones_are_required_or_the_timeout_is_zero(
+            history in histories(&[NodeDeleted, NO_NODE, TAINTED, Unknown]),
+        ) {
+            let history = [history, vec![NO_NODE; 3]].concat();
+            for policy in [VolumePolicy { requires_zones: true, ..POLICY }, VolumePolicy { timeout: Duration::ZERO, ..POLICY }] {
+                prop_assert_eq!(verdict_with(policy, &history, 2, 3), AwaitOperator);
+            }
+        }
+
         #[test]
         fn a_volume_stays_while_its_node_exists(
             before in histories(&[NodeDeleted, NO_NODE]), since in histories(&[Scheduled, Unknown, TAINTED, FULL]),

@@ -8,6 +8,8 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 use supervisor_flags::{EtcdVersion, Release};
 use supervisor_runtime::config::{Bytes, ContainerArguments};
 
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+
 /// Returns the template's etcd version: that of the image's tag, or else the value `etcd.version`.
 pub(crate) fn template_version(set: &StatefulSet) -> Option<Release> {
     let declared = || Release::parse(set.metadata.annotations.as_ref()?.get(labels::ETCD_VERSION)?).ok();
@@ -58,4 +60,19 @@ pub(crate) fn last_container_exit(pod: &Pod) -> Option<i64> {
 
 fn has_health_port(container: &Container) -> bool {
     container.ports.iter().flatten().any(|port| port.container_port == i32::from(ports::HEALTH))
+}
+
+/// Returns whether the scheduler must spread the Pod and its peers over zones.
+pub(crate) fn requires_zones(pod: &Pod) -> bool {
+    let Some(spec) = &pod.spec else { return false };
+
+    let mut constraints = spec.topology_spread_constraints.iter().flatten();
+    if constraints.any(|it| it.topology_key == ZONE_LABEL && it.when_unsatisfiable == "DoNotSchedule") {
+        return true;
+    }
+
+    let anti_affinity = spec.affinity.as_ref().and_then(|it| it.pod_anti_affinity.as_ref());
+    let Some(anti_affinity) = anti_affinity else { return false };
+    let mut terms = anti_affinity.required_during_scheduling_ignored_during_execution.iter().flatten();
+    terms.any(|term| term.topology_key == ZONE_LABEL)
 }
