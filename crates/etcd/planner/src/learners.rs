@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::{ListedMember, MemberId};
+use crate::{DesiredMember, ListedMember, MemberId};
 
 /// A learner that makes no progress for this long is removed, because etcd allows only one learner
 /// at a time. k3s and Talos use the same timeout.
@@ -18,11 +18,21 @@ pub struct ClusterView {
     pub leader: Option<MemberId>,
     /// All members.
     pub members: Vec<ListedMember>,
+    /// The members that should exist. The supervisor queries no others.
+    pub desired: Vec<DesiredMember>,
     /// The applied raft index of each member that responds.
     pub applied: BTreeMap<MemberId, u64>,
     /// Bytes of the initial snapshot that each learner has received. A learner's etcd does not
     /// respond until the snapshot is complete.
     pub received_bytes: BTreeMap<MemberId, u64>,
+}
+
+impl ClusterView {
+    /// Whether `member` runs without being desired, such as a replica that an operator has added. Its
+    /// progress is unknown, so nothing shows that it has stalled.
+    fn is_foreign(&self, member: &ListedMember) -> bool {
+        member.started && !self.desired.iter().any(|desired| member.matches(desired))
+    }
 }
 
 /// An action on a learner.
@@ -56,7 +66,8 @@ impl LearnerMonitor {
             self.learners.clear();
             return Vec::new();
         }
-        let learners: Vec<&ListedMember> = view.members.iter().filter(|member| member.learner).collect();
+        let learners: Vec<&ListedMember> =
+            view.members.iter().filter(|member| member.learner && !view.is_foreign(member)).collect();
         self.learners.retain(|known, _| learners.iter().any(|learner| learner.id == *known));
         let mut actions = Vec::new();
         for learner in learners {
@@ -91,11 +102,14 @@ impl LearnerMonitor {
 mod tests {
     use super::*;
 
+    const PEER_URL: &str = "https://etcd-2:2380";
+
     fn learner(id: u64, started: bool) -> ListedMember {
+        let peer_urls = vec![PEER_URL.to_owned()];
         ListedMember {
             id: MemberId(id),
             name: String::new(),
-            peer_urls: Vec::new(),
+            peer_urls,
             client_urls: Vec::new(),
             started,
             learner: true,
@@ -105,7 +119,12 @@ mod tests {
     fn view(leader: u64, members: Vec<ListedMember>, applied: &[(u64, u64)]) -> ClusterView {
         let applied = applied.iter().map(|(id, index)| (MemberId(*id), *index)).collect();
         let leader = Some(MemberId(leader));
-        ClusterView { me: MemberId(1), leader, members, applied, received_bytes: BTreeMap::new() }
+        let desired = vec![DesiredMember {
+            name: "etcd-2".into(),
+            peer_url: PEER_URL.into(),
+            client_url: String::new(),
+        }];
+        ClusterView { me: MemberId(1), leader, members, desired, applied, received_bytes: BTreeMap::new() }
     }
 
     #[test]
@@ -155,5 +174,22 @@ mod tests {
         }
         assert_eq!(plan(63, Some(30)), []);
         assert_eq!(plan(65, None), [LearnerAction::RemoveStalled(MemberId(9))]);
+    }
+
+    #[test]
+    fn a_running_learner_that_an_operator_has_added_is_kept() {
+        let after_the_timeout = |learner| {
+            let mut monitor = LearnerMonitor::default();
+            let view = view(1, vec![learner], &[]);
+            monitor.plan(&view, Duration::ZERO);
+            monitor.plan(&view, LEARNER_STALL_TIMEOUT)
+        };
+        let foreign =
+            |started| ListedMember { peer_urls: vec!["https://copy:2380".into()], ..learner(9, started) };
+        assert_eq!(after_the_timeout(foreign(true)), []);
+
+        let removal = [LearnerAction::RemoveStalled(MemberId(9))];
+        assert_eq!(after_the_timeout(foreign(false)), removal, "it has never started");
+        assert_eq!(after_the_timeout(learner(9, true)), removal, "it is desired, and does not respond");
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::downgrade;
 use super::version::cluster_version;
 use crate::child::Child;
-use crate::cluster::{REQUEST_TIMEOUT, display_name};
+use crate::cluster::{KnownMember, REQUEST_TIMEOUT, display_name};
 use crate::error::StepError;
 use crate::member::Member;
 use crate::record::{ClusterRecord, MemberEntry};
@@ -127,6 +127,7 @@ impl Reconciler<'_> {
             me: status.member,
             leader: status.leader,
             members: Vec::new(),
+            desired: Vec::new(),
             applied: BTreeMap::new(),
             received_bytes: BTreeMap::new(),
         };
@@ -313,6 +314,7 @@ impl Reconciler<'_> {
             };
             view.received_bytes = view.members.iter().filter_map(received).collect();
         }
+        view.desired = desired.known().iter().map(KnownMember::desired).collect();
         for action in self.learners.plan(&view, now) {
             match action {
                 LearnerAction::Promote(learner) => match etcd.promote(learner).await {
