@@ -28,6 +28,8 @@ pub(crate) async fn remove_surplus(
         .iter()
         .filter(|listed| !member.desired.contains(listed))
         .filter_map(|listed| set.resolve(listed).map(|(ordinal, known)| (ordinal, known, listed)))
+        // The missing Pod is the proof of a scale-down, and says nothing about a member that runs elsewhere.
+        .filter(|(_, known, listed)| known.has_address_of(listed))
         .collect();
     if candidates.is_empty() {
         status.clear();
