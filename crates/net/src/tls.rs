@@ -16,6 +16,6 @@ pub use kubernetes::{
     kubernetes_client, limit_responses, watching_client,
 };
 pub use rustls_configuration::{
-    client_configuration, http_client, http_client_for_address, install_provider, server_configuration,
-    unverified_probe_client, verify_server,
+    client_configuration, http_client, http_client_for_address, install_provider, is_certificate_rejection,
+    server_configuration, unverified_probe_client, verify_server,
 };

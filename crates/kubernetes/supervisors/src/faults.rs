@@ -160,6 +160,40 @@ fn no_api_server_can_read_objects() {
 }
 
 #[test]
+fn etcd_denies_all_api_servers() {
+    for run in runs(|_| Situation { etcd_denies: [true; 2], etcd_denies_proxies: true, ..HEALTHY }) {
+        run.holds("the network is not blamed", !run.reasons.contains(&Reason::APIServerStorageFailing));
+        run.closes_and_kills_nothing();
+    }
+}
+
+#[test]
+fn etcd_denies_one_api_server() {
+    for run in runs(|_| Situation { etcd_denies: [true, false], ..HEALTHY }) {
+        run.holds("it leaves the Service", run.last_ready[0] <= 8.5);
+        run.holds("the controller leaves it", run.controller_moved < 15.0);
+        run.holds("it does not restart", run.restarted[0].is_infinite() && run.liveness_failed_for[0] < 30.0);
+        run.keeps_an_endpoint();
+    }
+}
+
+#[test]
+fn etcd_denies_only_the_probes_of_the_proxies() {
+    for run in runs(|_| Situation { etcd_denies_proxies: true, ..HEALTHY }) {
+        run.holds("both API servers stay ready", run.unready.iter().all(|it| it.is_infinite()));
+        run.closes_and_kills_nothing();
+    }
+}
+
+#[test]
+fn the_api_servers_reject_all_probes() {
+    for run in runs(|_| Situation { rejects_certificates: true, ..HEALTHY }) {
+        run.holds("the status names the denial", run.reasons == [Reason::CredentialsRejected]);
+        run.closes_and_kills_nothing();
+    }
+}
+
+#[test]
 fn everything_is_late() {
     for late in [0.3, 0.6, 1.0, 2.0] {
         let situation =

@@ -11,3 +11,4 @@ pub mod konnectivity;
 #[cfg(test)]
 mod faults;
 mod memory;
+mod rejection;

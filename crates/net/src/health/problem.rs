@@ -100,7 +100,7 @@ pub enum Reason {
     DefragmentationFailed,
     /// A Pod does not respond, and cannot be evicted.
     EvictionBlocked,
-    /// A certificate or key file is invalid.
+    /// A certificate or key file is invalid, or a server rejects the credentials of an instance.
     CredentialsRejected,
     /// The kernel has killed a process for lack of memory in the last 10 minutes.
     OutOfMemory,

@@ -1,10 +1,11 @@
 //! rustls configurations and reqwest clients. They trust only the given bundle, never system roots.
 
+use std::error::Error;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{AlertDescription, ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 
@@ -53,6 +54,33 @@ pub fn verify_server(chain_pem: &[u8], bundle_pem: &[u8], now: SystemTime) -> Re
             )
         })
         .map_err(|source| TlsError::Rustls { origin: origin.to_owned(), source })
+}
+
+/// Returns whether a connection has failed because either side rejected the other's certificate. The
+/// server has then responded.
+pub fn is_certificate_rejection(error: &(dyn Error + 'static)) -> bool {
+    if let Some(error) = error.downcast_ref::<rustls::Error>() {
+        return matches!(
+            error,
+            rustls::Error::InvalidCertificate(_)
+                | rustls::Error::AlertReceived(
+                    AlertDescription::AccessDenied
+                        | AlertDescription::BadCertificate
+                        | AlertDescription::CertificateExpired
+                        | AlertDescription::CertificateRequired
+                        | AlertDescription::CertificateRevoked
+                        | AlertDescription::CertificateUnknown
+                        | AlertDescription::UnknownCA
+                        | AlertDescription::UnsupportedCertificate
+                )
+        );
+    }
+
+    // The `source` of an I/O error skips the error that it wraps.
+    if let Some(wrapped) = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {
+        return is_certificate_rejection(wrapped);
+    }
+    error.source().is_some_and(is_certificate_rejection)
 }
 
 /// Creates a server configuration that does not request client certificates.

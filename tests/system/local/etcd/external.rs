@@ -269,6 +269,27 @@ async fn data_from_before_a_rotation_stays_readable_and_a_missing_key_is_named()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revoked_role_is_named_with_its_remedy() {
+    let etcd = Etcd::start(&TestCa::new("etcd")).await;
+    let (mut root, mut plane) = (etcd.client("root").await, LocalPlane::planned(&[]));
+    etcd.up(&mut plane, "a", &[]);
+    plane.until_ready(TIMEOUT).await;
+    let before = plane.instance(API_SERVER).await;
+
+    root.user_revoke_role("a", "a").await.unwrap();
+    let has_remedy = |it: &net::health::Problem| it.remedy.contains("--prefix readwrite /a/`");
+    plane
+        .until_verdict("the denial is named", TIMEOUT, |it| {
+            it.find(Reason::EtcdAccessDenied, "permission denied").is_some_and(has_remedy)
+        })
+        .await;
+
+    root.user_grant_role("a", "a").await.unwrap();
+    plane.until_verdict("the problems have ended", TIMEOUT, |it| it.health == Health::Ready).await;
+    assert_eq!(plane.instance(API_SERVER).await.pid, before.pid);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_or_dead_etcd_makes_a_sleeping_control_plane_unavailable() {
     Box::pin(with_slow_polling(async {
         let etcd = Etcd::start(&TestCa::new("etcd")).await;

@@ -45,6 +45,7 @@ pub struct Adopted {
     /// Created by the first poll of each child.
     probes: RefCell<Option<Rc<Probes<Requests>>>>,
     _discovery: AbortOnDropHandle<()>,
+    _etcd_monitor: AbortOnDropHandle<()>,
     _memory: AbortOnDropHandle<()>,
 }
 
@@ -74,6 +75,7 @@ impl Adopted {
         let memory = memory::start(&context, requests, async || None);
         let discovery = tokio::task::spawn_local(discovery::run(etcd.clone(), context.clone()));
         Ok(Self {
+            _etcd_monitor: etcd.clone().monitor(Rc::default(), context.registry.clone()),
             flags,
             arguments,
             binary,

@@ -101,9 +101,10 @@ impl ApiServerView {
             (Report::Known(state), _) => self.access_failure().unwrap_or_else(|| state.clone()),
             (Report::Missing, HealthResponse::Healthy) => BackendState::Serving,
             // It closes its port before it has finished its requests.
-            (Report::Stopping, HealthResponse::Healthy | HealthResponse::Unreachable(_)) => {
-                BackendState::NotServing("it is stopping".into())
-            }
+            (
+                Report::Stopping,
+                HealthResponse::Healthy | HealthResponse::Unreachable(_) | HealthResponse::BadCertificate(_),
+            ) => BackendState::NotServing("it is stopping".into()),
             // Without etcd, its watches stay open and get no events.
             (_, own @ HealthResponse::Failing(checks)) if checks.iter().any(|it| it.starts_with("etcd")) => {
                 BackendState::Unresponsive(own.to_string())
@@ -115,9 +116,12 @@ impl ApiServerView {
 
     /// A 401 can come from a wrong clock. Such a server keeps its watches open, so it must be disconnected.
     fn access_failure(&self) -> Option<BackendState> {
-        let fails =
-            |it: &&HealthResponse| matches!(it, HealthResponse::Unreachable(_) | HealthResponse::Other(401));
-        self.own.as_ref().filter(fails).map(|it| BackendState::Unresponsive(it.to_string()))
+        let own = self.own.as_ref()?;
+        let fails = matches!(
+            own,
+            HealthResponse::Unreachable(_) | HealthResponse::BadCertificate(_) | HealthResponse::Other(401)
+        );
+        fails.then(|| BackendState::Unresponsive(own.to_string()))
     }
 }
 
@@ -145,13 +149,14 @@ mod tests {
 
     #[test]
     fn the_supervisor_decides_about_health_and_the_own_probe_about_access() {
-        use HealthResponse::{Failing, Healthy, Other, TimedOut, Unreachable};
+        use HealthResponse::{BadCertificate, Failing, Healthy, Other, TimedOut, Unreachable};
         let running = |serving| Some((State::Running, serving));
         for (supervisor, own, expected) in [
             (running(Serving::Promptly), Other(403), "Serving"),
             (running(Serving::Promptly), TimedOut, "Serving"),
             (running(Serving::Promptly), Other(401), "Unresponsive"),
             (running(Serving::Promptly), Unreachable("blocked".into()), "Unresponsive"),
+            (running(Serving::Promptly), BadCertificate("expired".into()), "Unresponsive"),
             (running(Serving::Slowly), TimedOut, "Slow"),
             (running(Serving::No), Healthy, "Unresponsive"),
             (Some((State::Starting, Serving::Promptly)), Healthy, "NotServing"),

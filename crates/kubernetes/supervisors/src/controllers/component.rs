@@ -39,7 +39,7 @@ use crate::controllers::scheduler_configuration::{self, SchedulerConfiguration};
 use crate::controllers::shutdown::no_api_server_remains;
 use crate::controllers::standby::Standby;
 use crate::controllers::{ControllerConfiguration, Kind};
-use crate::memory;
+use crate::{memory, rejection};
 
 /// Longest time that releasing the Lease may delay a start or a shutdown. An unreleased Lease
 /// blocks the standbys and the next child for 15 s.
@@ -293,6 +293,7 @@ impl Supervised for Controller {
             }
         };
         let mut health = tokio::join!(self.probes.poll(), self.restart_if_locked_out(), search).0;
+        registry.failure(rejection::CHECK, self.probes.rejection());
         let needs_no_caches = self.scheduler.get().delay_cache_until_active && self.leadership.is_standby();
         if health.ready.passed() || (self.probes.is_unsynced() && needs_no_caches) {
             self.denied_list.reset(registry);
@@ -320,6 +321,7 @@ impl Supervised for Controller {
     }
 
     async fn on_exit(&self, _exit: ChildExit, stopping: bool) {
+        self.context.registry.failure(rejection::CHECK, None);
         if !stopping {
             return self.leadership.release(RELEASE_TIMEOUT_AFTER_CRASH, &Silent).await;
         }

@@ -41,13 +41,29 @@ const LISTS: [(&str, u32); 19] = [
 ];
 
 /// Returns the problem of a component that may not do `action`, such as `read its leader Lease`.
-pub(crate) fn denied(registry: &StatusRegistry, action: &str) -> Problem {
+fn denied(registry: &StatusRegistry, action: &str) -> Problem {
     let component = registry.document().component;
     Problem::new(
         Reason::RequestsDenied,
         format!("{component} does not work, because the hosted cluster does not let it {action}"),
         "restore its RBAC roles and bindings in the hosted cluster, and check the flow control there",
     )
+}
+
+/// Returns the problem if the HTTP status `code` denies the read of the leader Lease. Nothing else shows
+/// that, because the child passes its probes as a standby.
+pub(crate) fn lease_denial(registry: &StatusRegistry, code: u16) -> Option<Problem> {
+    let status = registry.document();
+    match code {
+        401 => Some(Problem::new(
+            Reason::CredentialsRejected,
+            format!("the API server rejects the client certificate of {} (HTTP 401)", status.component),
+            "check the clocks of both nodes, and that the certificate is valid and comes from the cluster's CA",
+        )),
+        // Before the child starts, the RBAC roles may not exist yet.
+        403 if status.ready => Some(denied(registry, "read its leader Lease")),
+        _ => None,
+    }
 }
 
 /// The search for a denied list, which keeps a scheduler from filling its caches.
@@ -123,5 +139,24 @@ impl DeniedList {
             // A slow or failing API also explains empty caches, so the search pauses.
             _ => self.unsynced_since.set(None),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base_names::Component;
+    use net::health::State;
+
+    use super::*;
+
+    #[test]
+    fn a_standby_that_cannot_read_its_lease_names_the_denial() {
+        let registry = StatusRegistry::new("kube-scheduler-0", Component::KubeScheduler, "1");
+        let reasons = || [401, 403, 500].map(|code| lease_denial(&registry, code).map(|it| it.reason));
+        assert_eq!(reasons(), [Some(Reason::CredentialsRejected), None, None]);
+
+        registry.enter(State::Running, "ready");
+        registry.readiness(ProbeOutcome::Passed);
+        assert_eq!(reasons(), [Some(Reason::CredentialsRejected), Some(Reason::RequestsDenied), None]);
     }
 }

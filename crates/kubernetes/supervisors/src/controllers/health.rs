@@ -6,12 +6,14 @@ mod decision;
 use std::cell::RefCell;
 use std::path::Path;
 
+use net::health::Problem;
 use supervisor_runtime::lifecycle::Health;
 use supervisor_runtime::probes::health::HealthProbe;
 use tokio::time::Instant;
 
 use self::decision::ControllerHealth;
 use crate::controllers::Kind;
+use crate::rejection::rejected_probe;
 
 /// Sends the requests that [`ControllerHealth`] asks for, one at a time.
 pub(crate) struct Probes {
@@ -43,6 +45,11 @@ impl Probes {
             self.state.borrow_mut().observe(response, now);
         }
         self.state.borrow().health(self.kind)
+    }
+
+    /// Returns the problem if the child has rejected the last probe.
+    pub(crate) fn rejection(&self) -> Option<Problem> {
+        rejected_probe(self.kind.component(), self.state.borrow().response()?)
     }
 
     /// Returns whether the child is unready only because it is a scheduler that has not filled its caches.

@@ -12,7 +12,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use net::health::{Problem, Reason, State, StatusRegistry};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::controllers::denial::denied;
+use crate::controllers::denial::lease_denial;
 use crate::controllers::lease::{
     LeaderLease, LeaseError, ReleaseOutcome, holder_of, is_held_by_host, own_hostname, version_of,
 };
@@ -94,10 +94,8 @@ impl Leadership {
 
     async fn poll(&self) -> Option<Lease> {
         let read = self.lease.read().await;
-        // Such a child passes its probes as a standby. Before it starts, the RBAC roles may not exist yet.
-        let is_denied = read.as_ref().is_err_and(LeaseError::is_forbidden) && self.registry.document().ready;
-        self.registry
-            .failure("leaseAccess", is_denied.then(|| denied(&self.registry, "read its leader Lease")));
+        let code = read.as_ref().err().and_then(LeaseError::code);
+        self.registry.failure("leaseAccess", code.and_then(|code| lease_denial(&self.registry, code)));
         match read {
             Ok(lease) => {
                 if let Some(version) = lease.as_ref().and_then(version_of) {

@@ -61,9 +61,10 @@ pub(crate) enum LeaseError {
 }
 
 impl LeaseError {
-    pub(crate) fn is_forbidden(&self) -> bool {
-        let Self::Request { source, .. } = self else { return false };
-        source.downcast_ref::<Rejection>().is_some_and(|it| it.0.code == 403)
+    /// Returns the HTTP status with which the API server has rejected the request.
+    pub(crate) fn code(&self) -> Option<u16> {
+        let Self::Request { source, .. } = self else { return None };
+        source.downcast_ref::<Rejection>().map(|it| it.0.code)
     }
 }
 

@@ -18,6 +18,9 @@ pub(super) const HEALTHY: Situation = Situation {
     api_servers: [0.0; 2],
     cannot_read: [false; 2],
     supervisors: 0.0,
+    etcd_denies: [false; 2],
+    etcd_denies_proxies: false,
+    rejects_certificates: false,
 };
 
 /// The numbers are mean delays in seconds. Each response takes 0.5 to 1.5 times as long.
@@ -28,6 +31,12 @@ pub(super) struct Situation {
     pub(super) api_servers: [f64; 2],
     pub(super) cannot_read: [bool; 2],
     pub(super) supervisors: f64,
+    /// Whether etcd denies all requests of an API server.
+    pub(super) etcd_denies: [bool; 2],
+    /// Whether etcd denies the reads with which the API servers' proxies probe it.
+    pub(super) etcd_denies_proxies: bool,
+    /// Whether the API servers answer 401 to the probes of their supervisors and of the controller.
+    pub(super) rejects_certificates: bool,
 }
 
 /// What the health checks do to the children.
@@ -103,17 +112,29 @@ impl Fakes {
 
     pub(super) async fn livez(&self, server: usize) -> HealthResponse {
         self.delay(|it| it.api_servers[server]).await;
-        HealthResponse::Healthy
+        if self.situation().rejects_certificates {
+            HealthResponse::Other(401)
+        } else {
+            HealthResponse::Healthy
+        }
     }
 
     pub(super) async fn readyz(&self, server: usize) -> HealthResponse {
-        self.livez(server).await;
-        let has_read = self.read(|| self.connections[server].get(), 2).await;
+        if let rejection @ HealthResponse::Other(_) = self.livez(server).await {
+            return rejection;
+        }
+        let is_allowed = !self.situation().etcd_denies[server];
+        let has_read = is_allowed && self.read(|| self.connections[server].get(), 2).await;
         if has_read { HealthResponse::Healthy } else { HealthResponse::Failing(vec!["etcd".to_owned()]) }
     }
 
     pub(super) async fn object(&self, server: usize) -> HealthResponse {
-        self.livez(server).await;
+        if let rejection @ HealthResponse::Other(_) = self.livez(server).await {
+            return rejection;
+        }
+        if self.situation().etcd_denies[server] {
+            return HealthResponse::Other(500);
+        }
         let member = || self.connections[server].get().filter(|_| !self.situation().cannot_read[server]);
         match self.read(member, 5).await {
             true => HealthResponse::Healthy,

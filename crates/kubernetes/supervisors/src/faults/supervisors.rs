@@ -103,6 +103,7 @@ impl Backends for Members {
         self.0.record(Event::EtcdProbe);
         cached.unwrap_or_else(|| self.0.record(Event::Handshake));
         let state = match self.0.read(|| Some(member), READ_TIMEOUT.as_secs()).await {
+            true if self.0.situation().etcd_denies_proxies => BackendState::NotServing(String::new()),
             true if self.0.situation().leader == Some(member) => BackendState::Leader,
             true => BackendState::Serving,
             false => BackendState::Unresponsive(String::new()),

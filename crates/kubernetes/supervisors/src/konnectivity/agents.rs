@@ -58,6 +58,7 @@ impl AgentCounter {
         // /readyz changes with the first and the last agent, but ignores agents without identifiers.
         let ready = match self.readiness.poll(REQUEST_TIMEOUT).await.unwrap_or(HealthResponse::TimedOut) {
             failure @ (HealthResponse::TimedOut | HealthResponse::Unreachable(_)) => return Err(failure),
+            // The server also fails /readyz while the API server denies it the review of the agents' tokens.
             response => response == HealthResponse::Healthy,
         };
         let last = self.last.get().filter(|last| last.ready == ready);
@@ -88,7 +89,38 @@ fn agents_in(metrics: &str) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
+    use http::StatusCode;
+    use net::http::{Limits, Request, respond, serve};
+    use tokio::net::TcpListener;
+    use tokio::task::{LocalSet, spawn_local};
+    use tokio_util::sync::CancellationToken;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_server_that_admits_no_agent_is_alive() {
+        net::tls::install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let bundle = directory.path().join("ca.crt");
+        let authority = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        base_fs::write_private(&bundle, authority.cert.pem().as_bytes()).unwrap();
+
+        for code in [StatusCode::SERVICE_UNAVAILABLE, StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let counter = AgentCounter::new(listener.local_addr().unwrap(), bundle.clone()).unwrap();
+            let answer = move |_: Request| std::future::ready(respond(code, "text/plain", ""));
+            let first_response = async {
+                spawn_local(serve(listener, None, Limits::default(), answer, CancellationToken::new()));
+                loop {
+                    match counter.poll().await {
+                        Err(HealthResponse::TimedOut) => {}
+                        result => break result,
+                    }
+                }
+            };
+            assert_eq!(LocalSet::new().run_until(first_response).await, Ok(0), "{code}");
+        }
+    }
 
     #[test]
     fn only_the_default_strategy_is_counted() {

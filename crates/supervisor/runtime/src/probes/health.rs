@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use net::tls::{CachedClient, TlsFiles, http_client, unverified_probe_client};
+use net::tls::{CachedClient, TlsFiles, http_client, is_certificate_rejection, unverified_probe_client};
 use reqwest::RequestBuilder;
 pub use response::HealthResponse;
 use tokio_util::task::AbortOnDropHandle;
@@ -145,7 +145,7 @@ impl HealthProbe {
         };
         let cached = CachedClient::or_new(cached, &files, make).await;
         let cached =
-            cached.map_err(|error| HealthResponse::Unreachable(base_telemetry::error_chain(&error)))?;
+            cached.map_err(|error| HealthResponse::BadCertificate(base_telemetry::error_chain(&error)))?;
         Ok(self.client.borrow_mut().insert(cached).client.clone())
     }
 }
@@ -173,6 +173,9 @@ async fn send(request: RequestBuilder) -> HealthResponse {
             HealthResponse::parse(status, &crate::probes::body::beginning(response).await.unwrap_or_default())
         }
         Err(error) if error.is_timeout() => HealthResponse::TimedOut,
+        Err(error) if is_certificate_rejection(&error) => {
+            HealthResponse::BadCertificate(describe_request_error(&error))
+        }
         Err(error) => HealthResponse::Unreachable(describe_request_error(&error)),
     }
 }
@@ -188,5 +191,63 @@ pub fn describe_request_error(error: &reqwest::Error) -> String {
         "connection closed".to_owned()
     } else {
         format!("request failed: {cause}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::rc::Rc;
+    use std::sync::Arc;
+
+    use net::http::{Limits, Request, TlsSource, respond, serve};
+    use rcgen::{CertificateParams, KeyPair};
+    use reqwest::StatusCode;
+    use tokio::net::TcpListener;
+    use tokio::task::{LocalSet, spawn_local};
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    /// Probes a server that answers 200 with a self-signed certificate. The bundle has that certificate
+    /// if `is_trusted`, and does not exist otherwise.
+    async fn probe_server(valid_until_year: i32, is_trusted: bool) -> HealthResponse {
+        net::tls::install_provider();
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        params.not_after = rcgen::date_time_ymd(valid_until_year, 1, 1);
+        let certificate = params.self_signed(&key).unwrap().pem();
+
+        let directory = tempfile::tempdir().unwrap();
+        let bundle = directory.path().join("ca.crt");
+        if is_trusted {
+            base_fs::write_private(&bundle, certificate.as_bytes()).unwrap();
+        }
+
+        let configuration =
+            net::tls::server_configuration(certificate.as_bytes(), key.serialize_pem().as_bytes());
+        let configuration = Arc::new(configuration.unwrap());
+        let tls: TlsSource = Rc::new(move || Arc::clone(&configuration));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let probe = HealthProbe::new(format!("https://{}", listener.local_addr().unwrap()), bundle);
+        let answer = |_: Request| std::future::ready(respond(StatusCode::OK, "text/plain", "ok"));
+        let run = async {
+            spawn_local(serve(listener, Some(tls), Limits::default(), answer, CancellationToken::new()));
+            probe.get("/readyz").await
+        };
+        LocalSet::new().run_until(run).await
+    }
+
+    #[tokio::test]
+    async fn an_expired_certificate_or_a_missing_bundle_is_no_unreachable_server() {
+        assert_eq!(probe_server(4000, true).await, HealthResponse::Healthy);
+
+        let expired = probe_server(2000, true).await;
+        assert!(
+            matches!(&expired, HealthResponse::BadCertificate(why) if why.contains("expired")),
+            "{expired:?}"
+        );
+
+        let without_bundle = probe_server(4000, false).await;
+        assert!(matches!(without_bundle, HealthResponse::BadCertificate(_)), "{without_bundle:?}");
     }
 }

@@ -21,8 +21,8 @@ pub(crate) struct EtcdAccess {
     /// The etcd cluster that responded most recently.
     pub(crate) serving: Rc<Cell<Option<EtcdCluster>>>,
     _proxy: Option<Proxy>,
-    /// Updates `serving` if there is no proxy to do so.
-    _cluster_id_poller: Option<AbortOnDropHandle<()>>,
+    /// Updates `serving` and reports a denial if there is no proxy to do so.
+    _monitor: Option<AbortOnDropHandle<()>>,
     _external_monitor: Option<AbortOnDropHandle<()>>,
 }
 
@@ -51,9 +51,9 @@ impl EtcdAccess {
             external.map(|_| ExternalEtcd::new(quorum.clone(), context).map(Rc::new)).transpose()?;
         Ok(Self {
             _external_monitor: external.clone().map(ExternalEtcd::monitor),
-            _cluster_id_poller: proxy
+            _monitor: proxy
                 .is_none()
-                .then(|| quorum.clone().poll_cluster_id(Rc::clone(&serving), context.registry.clone())),
+                .then(|| quorum.clone().monitor(Rc::clone(&serving), context.registry.clone())),
             _proxy: proxy,
             quorum,
             external,

@@ -24,6 +24,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::claim::{Claim, Conflict, Content, Step};
+use crate::apiserver::etcd::denial::Denial;
 use crate::apiserver::etcd::read::{EtcdCluster, EtcdError, EtcdQuorum, put_if_unchanged};
 
 /// kubeadm's `MinExternalEtcdVersion` in Kubernetes 1.35 to 1.38.
@@ -45,7 +46,7 @@ const KINE_HEALTH_KEY: &str = "/registry/health";
 #[derive(Debug, thiserror::Error)]
 enum Problem {
     #[error("{0}")]
-    Etcd(String),
+    Etcd(Box<EtcdError>),
     #[error("{0} runs etcd {1}; upgrade it to {MIN_VERSION} or later, or change etcd.external.endpoints")]
     TooOld(String, Release),
     #[error("{0} belongs to another etcd cluster than {1}; list one cluster in etcd.external.endpoints")]
@@ -58,7 +59,7 @@ enum Problem {
 
 impl<E: Into<EtcdError>> From<E> for Problem {
     fn from(error: E) -> Self {
-        Self::Etcd(error.into().to_string())
+        Self::Etcd(Box::new(error.into()))
     }
 }
 
@@ -129,12 +130,17 @@ impl ExternalEtcd {
     }
 
     async fn probe(&self, may_write: bool) -> Result<(), net::health::Problem> {
-        let mut client = self.etcd.client().await.map_err(|it| probe::unavailable(&it))?.kv_client();
-        let is_owned = self.is_owned(&mut client).await.map_err(|it| probe::unavailable(&it))?;
+        let prefix = &self.etcd.prefix;
+        let mut client = self.etcd.client().await.map_err(|it| probe::unavailable(&it, prefix))?.kv_client();
+        let is_owned = self.is_owned(&mut client).await.map_err(|it| probe::unavailable(&it, prefix))?;
         if !is_owned && self.record.is_some() {
             return Err(probe::lost(self.prefix()));
         }
-        if may_write { probe::write(&mut client, &self.etcd.key("write-probe")).await } else { Ok(()) }
+        if may_write {
+            probe::write(&mut client, &self.etcd.key("write-probe"), prefix).await
+        } else {
+            Ok(())
+        }
     }
 
     fn prefix(&self) -> &str {
@@ -248,16 +254,14 @@ impl Condition for &ExternalEtcd {
         CheckResult::NotYet(match result {
             Ok(Some(cluster)) => return CheckResult::Met(cluster),
             Ok(None) => "claiming the prefix".to_owned(),
-            Err(Problem::Etcd(why)) if why.contains("permission denied") => format!(
-                "correct etcd.external.prefix, or run `etcdctl role grant-permission ROLE --prefix readwrite {}` \
-                 for the user in the client certificate's common name ({why})",
-                self.etcd.prefix
-            ),
-            Err(Problem::Etcd(why)) => {
-                format!(
+            Err(Problem::Etcd(why)) => match why.denial() {
+                Some(denial @ Denial::Permission(_)) => {
+                    format!("correct etcd.external.prefix, or {} ({why})", denial.remedy(&self.etcd.prefix))
+                }
+                _ => format!(
                     "check etcd.external.endpoints, etcd's health, and the client certificate and its ca.crt ({why})"
-                )
-            }
+                ),
+            },
             Err(other) => base_telemetry::error_chain(&other),
         })
     }

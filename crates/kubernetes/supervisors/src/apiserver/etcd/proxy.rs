@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base_names::timings::health::{FAILOVER, LATE_AFTER};
+use base_names::timings::health::{FAILOVER, LATE_AFTER, SPARE_INTERVAL};
 use etcd_api::etcd_client_for_address;
 use net::health::StatusRegistry;
 use net::proxy::{BackendState, Backends, DisconnectAfter, LookupError, Proxy, Resolved, resolve_all};
@@ -15,7 +15,8 @@ use net::tls::{CachedClient, TlsFiles};
 use supervisor_runtime::{ReplicaService, RuntimeError};
 use tokio::time::Instant;
 
-use crate::apiserver::etcd::read::{EtcdCluster, linearizable_read};
+use crate::apiserver::etcd::denial;
+use crate::apiserver::etcd::read::{EtcdCluster, EtcdError, linearizable_read};
 
 /// A member that cannot serve reads is disconnected whether or not it responds. An election takes
 /// one to two seconds, and the proxy disconnects nothing while no member serves.
@@ -61,12 +62,7 @@ impl EtcdMembers {
         if self.replicas.is_none() && self.endpoints.len() <= 1 {
             return Ok(None);
         }
-        let members = MemberBackends {
-            members: self.clone(),
-            files: files.clone(),
-            registry: registry.clone(),
-            serving,
-        };
+        let members = MemberBackends::new(self.clone(), files.clone(), registry.clone(), serving);
         let report = move |line: &str| registry.detail("etcdMembers", line);
         Proxy::start("etcd member", members, DISCONNECT_AFTER, report)
             .map(Some)
@@ -79,6 +75,35 @@ struct MemberBackends {
     files: TlsFiles,
     registry: StatusRegistry,
     serving: Rc<Cell<Option<EtcdCluster>>>,
+    /// When any member has last served a probe.
+    served_at: Cell<Option<Instant>>,
+}
+
+impl MemberBackends {
+    fn new(
+        members: EtcdMembers,
+        files: TlsFiles,
+        registry: StatusRegistry,
+        serving: Rc<Cell<Option<EtcdCluster>>>,
+    ) -> Self {
+        Self { members, files, registry, serving, served_at: Cell::new(None) }
+    }
+
+    fn record_success(&self, cluster: EtcdCluster) {
+        self.serving.set(Some(cluster));
+        self.served_at.set(Some(Instant::now()));
+        self.registry.failure(denial::CHECK, None);
+    }
+
+    fn record_failure(&self, error: &EtcdError) {
+        // A Pod's former address can belong to another etcd, so a denial counts only while no member serves.
+        if self.served_at.get().is_some_and(|at| at.elapsed() < 2 * SPARE_INTERVAL) {
+            return;
+        }
+        if let Some(denied) = error.denial() {
+            self.registry.failure(denial::CHECK, Some(denied.problem("")));
+        }
+    }
 }
 
 impl Backends for MemberBackends {
@@ -122,10 +147,11 @@ impl Backends for MemberBackends {
         let (member, began) = (&mut cached.client, Instant::now());
         let state = match linearizable_read(&mut member.client, "").await {
             Ok(header) => {
-                self.serving.set(Some(header.cluster));
+                self.record_success(header.cluster);
                 if member.leads(header.term).await { BackendState::Leader } else { BackendState::Serving }
             }
             Err(error) => {
+                self.record_failure(&error);
                 member.leadership = None;
                 let is_late = began.elapsed() >= LATE_AFTER;
                 (if is_late { BackendState::Unresponsive } else { BackendState::NotServing })(
@@ -200,11 +226,7 @@ mod tests {
     }
 
     async fn found(members: EtcdMembers) -> Vec<(SocketAddr, String)> {
-        MemberBackends { members, files: files(), registry: registry(), serving: Rc::default() }
-            .resolve()
-            .await
-            .unwrap()
-            .replicas
+        MemberBackends::new(members, files(), registry(), Rc::default()).resolve().await.unwrap().replicas
     }
 
     #[tokio::test]
@@ -223,9 +245,7 @@ mod tests {
         let expected = [("127.0.0.1:2389".parse().unwrap(), "127.0.0.1".to_owned())];
         assert_eq!(found(EtcdMembers { endpoints, replicas: None }).await, expected);
         let members = EtcdMembers { endpoints: vec![gone.clone(), gone], replicas: None };
-        let why = MemberBackends { members, files: files(), registry: registry(), serving: Rc::default() }
-            .resolve()
-            .await;
+        let why = MemberBackends::new(members, files(), registry(), Rc::default()).resolve().await;
         assert!(why.unwrap_err().to_string().contains("has no address yet"));
     }
 

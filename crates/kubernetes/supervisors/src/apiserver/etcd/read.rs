@@ -19,6 +19,8 @@ use net::tls::TlsFiles;
 use tokio::task::{JoinError, JoinSet, spawn_local};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::apiserver::etcd::denial::{self, Denial};
+
 /// Poll interval for the cluster ID, which changes only when an operator runs a recovery.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -53,10 +55,31 @@ pub(crate) enum EtcdError {
     Inconsistent(String),
 }
 
+impl EtcdError {
+    /// Returns the denial that has caused this error, if any.
+    pub(crate) fn denial(&self) -> Option<Denial> {
+        match self {
+            Self::Request(error) => Denial::of(error),
+            Self::NoMember(error) => error.denial(),
+            _ => None,
+        }
+    }
+}
+
 /// The read has failed at every endpoint. The message lists all failures.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", list_failures(.0))]
 pub(crate) struct NoMemberResponds(Vec<FailedRead>);
+
+impl NoMemberResponds {
+    /// Returns the denial of any endpoint. The other members may be down.
+    pub(crate) fn denial(&self) -> Option<Denial> {
+        self.0.iter().find_map(|failure| match failure {
+            FailedRead::Request { cause, .. } => cause.denial(),
+            FailedRead::Task(_) => None,
+        })
+    }
+}
 
 #[derive(Debug, thiserror::Error)]
 enum FailedRead {
@@ -153,9 +176,9 @@ impl EtcdQuorum {
         Err(NoMemberResponds(failures))
     }
 
-    /// Keeps `serving` updated with the responding cluster until the handle is dropped. Must be
-    /// called in a `LocalSet`, and only if there is no proxy.
-    pub(crate) fn poll_cluster_id(
+    /// Keeps `serving` updated with the responding cluster, and reports a denial, until the handle is
+    /// dropped. Must be called in a `LocalSet`, and only if there is no proxy.
+    pub(crate) fn monitor(
         self,
         serving: Rc<Cell<Option<EtcdCluster>>>,
         registry: StatusRegistry,
@@ -165,9 +188,14 @@ impl EtcdQuorum {
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 registry.until_awake().await;
-                if let Ok(cluster) = reader.read(&self).await {
+
+                let read = reader.read(&self).await;
+                if let Ok(cluster) = read {
                     serving.set(Some(cluster));
                 }
+
+                let denied = read.err().and_then(|error| error.denial());
+                registry.failure(denial::CHECK, denied.map(|it| it.problem(&self.prefix)));
             }
         }))
     }

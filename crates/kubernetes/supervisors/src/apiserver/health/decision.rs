@@ -181,8 +181,10 @@ impl ApiServerHealth {
         let was_aborted = matches!(response, HealthResponse::Unreachable(_)) && now >= sent + READ_TIMEOUT;
         let response = if was_aborted { HealthResponse::Other(504) } else { response };
         let (is_late, was_ready) = (now >= sent + LATE_AFTER, self.was_ready());
+        let is_connected =
+            !matches!(response, HealthResponse::Unreachable(_) | HealthResponse::BadCertificate(_));
         match probe {
-            _ if matches!(response, HealthResponse::Unreachable(_)) => self.checks = Checks::Fail(response),
+            _ if !is_connected => self.checks = Checks::Fail(response),
             Probe::Readyz => {
                 self.storage.record_checks(response == HealthResponse::Healthy && !is_late);
                 let is_confirmed = self.storage.read_failed()
@@ -315,7 +317,8 @@ impl ApiServerHealth {
         }
     }
 
-    /// A wait for etcd does not count. A restart would not repair etcd, and all replicas would restart.
+    /// A wait for etcd does not count. A restart would not repair etcd, and all replicas would restart. The
+    /// same holds for a rejected certificate, with which only the open connections still work.
     fn liveness_failure(&self, now: Duration) -> Option<String> {
         let limit = if matches!(self.latest, Some((Probe::Object, _))) { STALL } else { POLL_WAIT };
         match &self.checks {
@@ -323,6 +326,11 @@ impl ApiServerHealth {
             Checks::Fail(HealthResponse::Unreachable(why)) => Some(why.clone()),
             _ => self.livez_failure.clone(),
         }
+    }
+
+    /// Returns the response that keeps the child unready, unless only etcd's checks fail.
+    pub(crate) fn failed_response(&self) -> Option<&HealthResponse> {
+        if let Checks::Fail(response) = &self.checks { Some(response) } else { None }
     }
 
     /// Returns whether reads have failed for a while, and still do.

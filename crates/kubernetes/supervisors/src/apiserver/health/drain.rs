@@ -19,7 +19,15 @@ pub(crate) async fn until_futile(delay: Duration, is_storage_broken: bool, etcd:
         sleep(delay).await;
         return "the API server cannot read objects from etcd".to_owned();
     }
-    no_quorum(delay, async || etcd.read().await.map(drop).into()).await
+    no_quorum(delay, async || responds(etcd).await).await
+}
+
+/// A denial passes. It does not show a lost quorum, and the child's own requests may still succeed.
+async fn responds(etcd: &EtcdQuorum) -> ProbeOutcome {
+    match etcd.read().await {
+        Err(error) if error.denial().is_some() => ProbeOutcome::Passed,
+        read => read.map(drop).into(),
+    }
 }
 
 /// Returns the reason once `read` has not succeeded for ten seconds.

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::pin::pin;
 use std::rc::Rc;
 
-use base_names::Serving;
 use base_names::timings::health::{LATE_AFTER, POLL_WAIT};
+use base_names::{Component, Serving};
 use futures_util::future::{Fuse, FusedFuture as _, FutureExt as _, OptionFuture};
 use net::health::{Problem, Reason, StatusRegistry};
 use supervisor_runtime::lifecycle::Health;
@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::apiserver::health::decision::{ApiServerHealth, CANNOT_READ, Decision, Fault, Observation, Probe};
+use crate::rejection::{self, rejected_probe};
 
 const CHECK: &str = "health";
 
@@ -85,6 +86,7 @@ impl<S: Surroundings> Probes<S> {
         let is_frozen = decision.serving == Serving::No && decision.fault == Some(Fault::Unresponsive);
         self.registry.signal(|it| (it.serving, it.unresponsive) = (Some(decision.serving), is_frozen));
         self.registry.problem(CHECK, decision.fault.map(|it| self.problem(it)));
+        self.report_rejection();
         if decision.restart {
             self.surroundings.restart(&format!("the API server {CANNOT_READ}"));
         }
@@ -94,6 +96,13 @@ impl<S: Surroundings> Probes<S> {
             self.open.replace(Some(AbortOnDropHandle::new(task)));
         }
         decision
+    }
+
+    /// The report has a grace period, because an adopted API server denies probes while it starts.
+    fn report_rejection(&self) {
+        let health = self.health.borrow();
+        let problem = health.failed_response().and_then(|it| rejected_probe(Component::KubeApiserver, it));
+        self.registry.failure(rejection::CHECK, problem);
     }
 
     fn is_probing(&self) -> bool {
@@ -148,5 +157,6 @@ impl<S> Drop for Probes<S> {
     fn drop(&mut self) {
         self.registry.signal(|it| (it.serving, it.unresponsive) = (None, false));
         self.registry.problem(CHECK, None);
+        self.registry.failure(rejection::CHECK, None);
     }
 }

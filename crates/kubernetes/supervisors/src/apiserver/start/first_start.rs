@@ -112,7 +112,10 @@ fn has_allocated(readyz: &HealthResponse) -> bool {
     match readyz {
         HealthResponse::Healthy => true,
         HealthResponse::Failing(checks) => !checks.iter().any(|check| check == ALLOCATION),
-        HealthResponse::Other(_) | HealthResponse::TimedOut | HealthResponse::Unreachable(_) => false,
+        HealthResponse::Other(_)
+        | HealthResponse::TimedOut
+        | HealthResponse::BadCertificate(_)
+        | HealthResponse::Unreachable(_) => false,
     }
 }
 

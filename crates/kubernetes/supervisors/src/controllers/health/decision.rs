@@ -55,8 +55,18 @@ impl ControllerHealth {
             {
                 Health { alive: ProbeOutcome::Passed, ready: response.outcome() }
             }
+            // The child has responded without running a check, as when it denies the probe. A new child
+            // would do the same.
+            Some(response @ (HealthResponse::Other(_) | HealthResponse::BadCertificate(_))) => {
+                Health { alive: ProbeOutcome::Passed, ready: response.outcome() }
+            }
             Some(response) => Health { alive: response.outcome(), ready: response.outcome() },
         }
+    }
+
+    /// Returns the last response, unless a request is unanswered.
+    pub(super) fn response(&self) -> Option<&HealthResponse> {
+        self.response.as_ref()
     }
 
     pub(super) fn is_unsynced(&self) -> bool {
@@ -89,6 +99,26 @@ mod tests {
             state.observe(response, Duration::ZERO);
             let health = state.health(kind);
             assert_eq!((health.alive.passed(), health.ready.passed()), (alive, ready), "{state:?}");
+        }
+    }
+
+    #[test]
+    fn a_rejected_probe_is_no_hang() {
+        use HealthResponse::{BadCertificate, Other, Unreachable};
+        let mut state = ControllerHealth::default();
+        for kind in [Kind::ControllerManager, Kind::Scheduler, Kind::CloudControllerManager] {
+            for (response, alive) in [
+                (Other(401), true),
+                (Other(403), true),
+                // The child cannot ask an API server whether the probe is allowed.
+                (Other(500), true),
+                (BadCertificate("certificate expired".into()), true),
+                (Unreachable("connection refused".into()), false),
+            ] {
+                state.observe(Some(response), Duration::ZERO);
+                let health = state.health(kind);
+                assert_eq!((health.alive.passed(), health.ready.passed()), (alive, false), "{state:?}");
+            }
         }
     }
 

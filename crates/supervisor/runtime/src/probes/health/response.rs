@@ -15,6 +15,9 @@ pub enum HealthResponse {
     Other(u16),
     /// No response within the timeout. The server may only be slow.
     TimedOut,
+    /// Either side rejected the other's certificate, or the probe cannot load its own, for this reason.
+    /// That is no evidence of a hang.
+    BadCertificate(String),
     /// The request failed, for this reason.
     Unreachable(String),
 }
@@ -67,7 +70,7 @@ impl fmt::Display for HealthResponse {
             }
             Self::Other(status) => write!(formatter, "HTTP {status}"),
             Self::TimedOut => formatter.write_str("request timed out"),
-            Self::Unreachable(why) => formatter.write_str(why),
+            Self::BadCertificate(why) | Self::Unreachable(why) => formatter.write_str(why),
         }
     }
 }

@@ -15,8 +15,8 @@ use crate::apiserver::etcd::read::{EtcdError, put_if_unchanged};
 pub(super) const INTERVAL: Duration = Duration::from_secs(12);
 
 /// Updates `key`. A conflict counts as success, because another replica has just written the key.
-pub(super) async fn write(client: &mut KvClient, key: &str) -> Result<(), Problem> {
-    let found = client.get(key, None).await.map_err(|error| unavailable(&error.into()))?;
+pub(super) async fn write(client: &mut KvClient, key: &str, prefix: &str) -> Result<(), Problem> {
+    let found = client.get(key, None).await.map_err(|error| unavailable(&error.into(), prefix))?;
     let revision = found.kvs().first().map_or(0, KeyValue::mod_revision);
     client.txn(put_if_unchanged(key, revision, "probe", None)).await.map(drop).map_err(|error| {
         Problem::new(
@@ -28,12 +28,14 @@ pub(super) async fn write(client: &mut KvClient, key: &str) -> Result<(), Proble
     })
 }
 
-pub(super) fn unavailable(error: &EtcdError) -> Problem {
-    Problem::new(
-        Reason::EtcdUnavailable,
-        format!("cannot read from the external etcd: {error}"),
-        "check the servers in etcd.external.endpoints, the network to them, and the client certificate",
-    )
+pub(super) fn unavailable(error: &EtcdError, prefix: &str) -> Problem {
+    let remedy = match error.denial() {
+        Some(denial) => &denial.remedy(prefix),
+        None => {
+            "check the servers in etcd.external.endpoints, the network to them, and the client certificate"
+        }
+    };
+    Problem::new(Reason::EtcdUnavailable, format!("cannot read from the external etcd: {error}"), remedy)
 }
 
 /// Returns the problem for a prefix that has lost its owner key, marked as an outage. No API server

@@ -1,6 +1,6 @@
 //! The decision for one child. The table of faults tests it together with the other processes.
 
-use HealthResponse::{Healthy, Other, TimedOut, Unreachable};
+use HealthResponse::{BadCertificate, Healthy, Other, TimedOut, Unreachable};
 use proptest::prelude::*;
 
 use super::*;
@@ -47,6 +47,15 @@ fn only_etcd_gets_a_grace_period_and_only_own_checks_fail_liveness() {
     ] {
         let Decision { ready, alive, .. } = after(seconds, &responses);
         assert_eq!([ready.passed(), alive.passed()], expected, "{seconds} s of {responses:?}");
+    }
+}
+
+#[test]
+fn a_rejected_probe_is_no_hang() {
+    for rejection in [Other(401), Other(403), BadCertificate("certificate expired".into())] {
+        let decision = after(600, &[rejection.clone(), rejection.clone(), rejection.clone()]);
+        assert!(decision.alive.passed() && !decision.restart, "{rejection:?}: {decision:?}");
+        assert!(!decision.ready.passed(), "{rejection:?}");
     }
 }
 

@@ -1,0 +1,55 @@
+//! Tells an etcd that denies the API server's credentials from one that does not work
+//! (`docs/design/supervisors.md#denials`). No I/O.
+
+use etcd_api::{describe_error, is_certificate_rejection, is_denial};
+use net::health::{Problem, Reason};
+
+/// The name under which the problem is reported.
+pub(crate) const CHECK: &str = "etcdAccess";
+
+/// A response of etcd that no restart changes. Each variant holds the error.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Denial {
+    /// etcd's authentication is on, and the user lacks a permission.
+    Permission(String),
+    /// Either side has rejected the other's certificate.
+    Certificate(String),
+}
+
+impl Denial {
+    pub(crate) fn of(error: &etcd_client::Error) -> Option<Self> {
+        if is_denial(error) {
+            Some(Self::Permission(describe_error(error)))
+        } else if is_certificate_rejection(error) {
+            Some(Self::Certificate(describe_error(error)))
+        } else {
+            None
+        }
+    }
+
+    /// `prefix` is the start of all keys that the supervisor uses. It is empty in an etcd of our own.
+    pub(crate) fn remedy(&self, prefix: &str) -> String {
+        match self {
+            Self::Permission(_) if prefix.is_empty() => {
+                "run `etcdctl auth disable`, or give the role root to the user in the common name of the \
+                 certificate apiserver-etcd-client"
+                    .to_owned()
+            }
+            Self::Permission(_) => format!(
+                "run `etcdctl role grant-permission ROLE --prefix readwrite {prefix}` for the user in the \
+                 client certificate's common name"
+            ),
+            Self::Certificate(_) => {
+                "check the clocks, and that etcd and the API server have valid certificates from a CA that \
+                 the other trusts"
+                    .to_owned()
+            }
+        }
+    }
+
+    pub(crate) fn problem(&self, prefix: &str) -> Problem {
+        let (Self::Permission(why) | Self::Certificate(why)) = self;
+        let message = format!("etcd responds, but the API server's credentials cannot read from it: {why}");
+        Problem::new(Reason::EtcdAccessDenied, message, self.remedy(prefix))
+    }
+}
