@@ -14,6 +14,16 @@ pub(crate) enum Error {
     Response(EtcdError),
     #[error("cannot {action} at {endpoint}: {reason}")]
     Etcd { action: &'static str, endpoint: String, reason: String },
+    #[error(
+        "cannot {action} at {endpoint}: {reason}; run `etcdctl auth disable`, or give the role root to the \
+         user in the common name of etcd-backup's client certificate"
+    )]
+    EtcdDenies { action: &'static str, endpoint: String, reason: String },
+    #[error(
+        "cannot {action} at {endpoint}: {reason}; check the clocks, and that etcd and etcd-backup have valid \
+         certificates from a CA that the other trusts"
+    )]
+    EtcdCertificate { action: &'static str, endpoint: String, reason: String },
     #[error("cannot {action} at {endpoint}: no response within {timeout:?}")]
     Unresponsive { action: &'static str, endpoint: String, timeout: Duration },
     #[error("cannot take a base until etcd, which is full, has been defragmented")]
@@ -60,6 +70,12 @@ pub(crate) enum Error {
 impl From<EtcdError> for Error {
     fn from(error: EtcdError) -> Self {
         match error {
+            EtcdError::Request { endpoint, action, cause } if etcd_api::is_denial(&cause) => {
+                Self::EtcdDenies { action, endpoint, reason: etcd_api::describe_error(&cause) }
+            }
+            EtcdError::Request { endpoint, action, cause } if etcd_api::is_certificate_rejection(&cause) => {
+                Self::EtcdCertificate { action, endpoint, reason: etcd_api::describe_error(&cause) }
+            }
             EtcdError::Request { endpoint, action, cause } => {
                 let reason = match *cause {
                     etcd_client::Error::GRpcStatus(status) => status.message().to_owned(),

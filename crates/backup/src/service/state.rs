@@ -194,6 +194,8 @@ impl Service {
                 | Error::Connect(_)
                 | Error::Response(_)
                 | Error::Etcd { .. }
+                | Error::EtcdDenies { .. }
+                | Error::EtcdCertificate { .. }
                 | Error::Unresponsive { .. }
         );
         let (error, mut failures) = (error_chain(error), self.failures.borrow_mut());

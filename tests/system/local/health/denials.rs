@@ -1,16 +1,31 @@
 //! A denial by the hosted cluster is a problem in the status. An operator's mistake is unreadiness.
+//! No denial restarts or kills a child.
 
 use std::time::Duration;
 
 use base_process::{ChildExit, Spawn, capture};
-use net::health::Reason;
-use test_harness::{Health, LocalPlane, SMALLEST, component, eventually};
+use etcd_client::{Permission, UserAddOptions};
+use net::health::{Effect, Reason};
+use net::tls::TlsFiles;
+use nix::sys::signal::Signal;
+use pki_certificates::{Authority, Profile, RuntimeDirectory};
+use test_harness::{
+    Backups, Health, Instance, LocalPlane, SMALLEST, client, component, create_secret, eventually,
+    send_signal,
+};
 use tokio::time::Instant;
+
+use crate::local::log_of;
 
 const TIMEOUT: Duration = Duration::from_secs(150);
 const POLICY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/local/health/denials.yaml");
 /// A supervisor waits 10 s, and then tries all lists of its scheduler in 10 s.
 const SEARCH_TIME: Duration = Duration::from_secs(30);
+/// Longer than the 30 s after which a hung child is killed, and the 24 s of a restart for failing reads.
+const BEYOND_TIMEOUTS: Duration = Duration::from_secs(40);
+const API_SERVER: &str = "kube-apiserver-0";
+/// The common name of the API server's client certificate for etcd.
+const API_SERVER_USER: &str = "kube-apiserver-etcd-client";
 
 async fn kubectl(plane: &LocalPlane, arguments: &[&str]) {
     let kubeconfig = format!("--kubeconfig={}", plane.kubeconfig().display());
@@ -97,4 +112,99 @@ async fn a_scheduler_names_the_api_that_a_feature_gate_needs() {
             scheduler.contains("v1beta1.PodGroup") && scheduler.contains("--runtime-config")
         })
         .await;
+}
+
+/// Waits until the child of `before` has been unready for [`BEYOND_TIMEOUTS`]. Fails if it is replaced.
+async fn outlasts_its_timeouts(plane: &LocalPlane, before: &Instance) {
+    let unready_since = std::cell::OnceCell::new();
+    plane
+        .until("the child has been unready for long", TIMEOUT, |all| {
+            let now = all.iter().find(|it| it.name == before.name).unwrap();
+            // The row of a supervisor that responds late has no child.
+            assert!(now.pid.is_none() || now.pid == before.pid, "the child was replaced: {now:?}");
+            now.pid.is_some()
+                && !now.ready
+                && unready_since.get_or_init(Instant::now).elapsed() > BEYOND_TIMEOUTS
+        })
+        .await;
+}
+
+/// Waits until the status has a fault with `text` in its message, and `remedy` in its remedy.
+async fn until_named(plane: &LocalPlane, reason: Reason, text: &str, remedy: &str) {
+    let is_named = |it: &net::health::Problem| it.effect != Effect::Progressing && it.remedy.contains(remedy);
+    plane.until_verdict(text, TIMEOUT, |it| it.find(reason, text).is_some_and(is_named)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scheduler_that_denies_its_probes_is_not_killed() {
+    let mistake = "--set=scheduler.extraArgs={--authorization-always-allow-paths=/metrics}";
+    let plane = LocalPlane::ready(&[&SMALLEST[..], &[mistake]].concat()).await;
+    let scheduler = plane.instance("kube-scheduler-0").await;
+
+    // The scheduler now asks the API server whether an anonymous user may get /readyz.
+    kubectl(&plane, &["delete", "clusterrolebinding/system:public-info-viewer"]).await;
+    outlasts_its_timeouts(&plane, &scheduler).await;
+    until_named(&plane, Reason::CredentialsRejected, "HTTP 403", "--authorization-always-allow-paths").await;
+}
+
+/// Turns etcd's authentication on, and returns a client with the role root. The API server's user has
+/// only the permission `granted`, and etcd-backup has no user.
+async fn enable_authentication(plane: &LocalPlane, granted: Permission) -> etcd_client::Client {
+    let runtime = RuntimeDirectory::new(plane.state_directory().join("instances/etcd-0/runtime"));
+    let leaf = runtime.certificate(Profile::EtcdMemberClient);
+    let files =
+        TlsFiles { authority: runtime.trust(Authority::Etcd), certificate: leaf.certificate, key: leaf.key };
+    let url = plane.instance("etcd-0").await.child_flag("advertise-client-urls").unwrap();
+    let mut root = etcd_api::etcd_client(&[url], &files).await.unwrap();
+
+    root.role_add("root").await.unwrap();
+    root.role_add(API_SERVER_USER).await.unwrap();
+    root.role_grant_permission(API_SERVER_USER, granted).await.unwrap();
+    for (user, role) in
+        [("root", "root"), ("pilothouse:etcd-supervisor", "root"), (API_SERVER_USER, API_SERVER_USER)]
+    {
+        root.user_add(user, "", Some(UserAddOptions::new().with_no_pwd())).await.unwrap();
+        root.user_grant_role(user, role).await.unwrap();
+    }
+    root.auth_enable().await.unwrap();
+    root
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_api_server_that_etcd_denies_is_neither_restarted_nor_killed() {
+    // Three members, so that the API server has a proxy. The delay outlasts the 10 s without a quorum
+    // after which a shutdown is futile.
+    let backups = Backups::in_directory();
+    let mut plane =
+        backups.source(&[&SMALLEST[1..], &["--etcd=3", "--set=apiServer.shutdown.delay=12s"]].concat());
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+    let server = plane.instance(API_SERVER).await;
+    let api = client(&plane.kubeconfig()).await;
+
+    // The objects are allowed, so only the supervisor's own reads are denied.
+    let mut root = enable_authentication(&plane, Permission::read_write("/registry/").with_prefix()).await;
+    until_named(&plane, Reason::EtcdAccessDenied, "the API server's credentials", "auth disable").await;
+    create_secret(&api, "default", "allowed").await;
+    until_named(&plane, Reason::BackupFailing, "auth disable", "").await;
+
+    root.user_revoke_role(API_SERVER_USER, API_SERVER_USER).await.unwrap();
+    outlasts_its_timeouts(&plane, &server).await;
+    root.user_grant_role(API_SERVER_USER, API_SERVER_USER).await.unwrap();
+    let is_back = |it: &Instance| it.pid == server.pid && it.ready;
+    plane.until("the same child is ready again", TIMEOUT, |all| all.iter().any(is_back)).await;
+
+    send_signal(server.supervisor_pid.unwrap(), Signal::SIGTERM);
+    let is_new = |it: &Instance| {
+        it.name == API_SERVER && it.supervisor_pid.is_some() && it.supervisor_pid != server.supervisor_pid
+    };
+    plane.until("the supervisor has exited", TIMEOUT, |all| all.iter().any(is_new)).await;
+    let log = log_of(&plane, API_SERVER);
+    assert!(log.contains("SIGTERM sent"), "{log}");
+    for action in ["SIGKILL sent", "closing the connections to"] {
+        assert_eq!(log.lines().find(|it| it.contains(action)), None);
+    }
+
+    root.auth_disable().await.unwrap();
+    plane.until_verdict("the problems have ended", TIMEOUT, |it| it.health == Health::Ready).await;
 }
