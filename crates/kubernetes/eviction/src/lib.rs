@@ -4,6 +4,7 @@
 //! An eviction removes a Pod from all of its Services at once. Kubernetes alone needs about 50 s.
 //! [`StrandedPods`] replaces the etcd Pods that a wrong template keeps from starting.
 
+mod denial;
 mod monitor;
 mod observe;
 mod planner;

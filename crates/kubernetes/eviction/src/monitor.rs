@@ -16,6 +16,7 @@ use net::management_api::{Evicted, ManagementApi, ManagementError, evict, list};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::denial::denial;
 use crate::observe::{health_url, probe, read_statuses, replica};
 use crate::planner::{Obstacle, Planner, Replica};
 
@@ -92,7 +93,7 @@ impl Monitor {
     }
 
     async fn monitor(&self) -> Infallible {
-        let (mut planner, mut reported) = (Planner::default(), String::new());
+        let mut planner = Planner::default();
         let mut backoff = Backoff::growing(Duration::from_millis(100), LONGEST_RETRY, 2.0);
         let mut disconnected = None;
         loop {
@@ -100,17 +101,9 @@ impl Monitor {
                 Some(address) => vec![address],
                 None => self.unresponsive().await,
             };
-            let status = self
-                .investigate(&failed, &mut planner)
-                .await
-                .unwrap_or_else(|error| format!("cannot evict unreachable Pods: {}", error.summary()));
-            if status != reported {
-                let remedy = "check the Pod's node; if it is dead, delete the Node object";
-                let problem = Problem::new(Reason::EvictionBlocked, &status, remedy);
-                self.registry.problem("eviction", (!status.is_empty()).then_some(problem));
-                reported = status;
-            }
-            if reported.is_empty() {
+            let problem = blocked(self.investigate(&failed, &mut planner).await);
+            self.registry.problem("eviction", problem.clone());
+            if problem.is_none() {
                 backoff.reset();
                 if failed.is_empty() {
                     disconnected = self.next_disconnect().await;
@@ -202,4 +195,20 @@ impl Monitor {
         }
         Ok(remaining.join("; "))
     }
+}
+
+/// Returns the problem for a result of [`Monitor::investigate`], unless nothing remains to evict.
+fn blocked(result: Result<String, ManagementError>) -> Option<Problem> {
+    const ACTION: &str = "evict unreachable Pods";
+    let message = match result {
+        Ok(remaining) if remaining.is_empty() => return None,
+        Ok(remaining) => remaining,
+        Err(error) => match denial(ACTION, &error) {
+            Some(problem) => return Some(problem),
+            None => format!("cannot {ACTION}: {}", error.summary()),
+        },
+    };
+
+    let remedy = "check the Pod's node; if it is dead, delete the Node object";
+    Some(Problem::new(Reason::EvictionBlocked, message, remedy))
 }

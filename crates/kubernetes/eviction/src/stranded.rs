@@ -16,6 +16,7 @@ use net::health::{
 };
 use net::management_api::{ManagementApi, ManagementError, delete_pod, find, is_claim_terminating, list};
 
+use crate::denial::denial;
 use crate::observe::health_url;
 
 /// The pause while no Pod is outdated. As a multiple of the other idle timers, it adds no wakeup.
@@ -24,6 +25,7 @@ const IDLE_INTERVAL: Duration = SLOW_INTERVAL.saturating_mul(3);
 const OBSERVATION_INTERVAL: Duration = Duration::from_secs(5);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const CLAIM_CHECK: &str = "deletedClaim";
+const ACCESS_CHECK: &str = "etcdPodAccess";
 
 /// Monitors the etcd Pods of one release.
 #[derive(Debug)]
@@ -50,7 +52,10 @@ impl StrandedPods {
     pub async fn run(&self) -> Infallible {
         loop {
             next_tick(IDLE_INTERVAL).await;
-            if let Err(error) = Box::pin(self.replace()).await {
+            let error = Box::pin(self.replace()).await.err();
+            let denied = error.as_ref().and_then(|it| denial("replace outdated etcd Pods", it));
+            self.registry.failure(ACCESS_CHECK, denied);
+            if let Some(error) = error {
                 tracing::warn!(
                     error = error.summary(),
                     "cannot check for outdated etcd Pods, or replace them"
