@@ -578,6 +578,14 @@ mod tests {
     }
 
     #[test]
+    fn a_tenants_own_object_with_the_name_of_a_disabled_add_on_is_not_deleted() {
+        for entries in [json!([{"manager": "helm"}]), json!([])] {
+            let value = json!({"metadata": {"managedFields": entries}});
+            assert!(!may_delete(&Projected { value, is_complete: true }));
+        }
+    }
+
+    #[test]
     fn only_a_workload_is_compared_by_its_generation() {
         let of = |kind: &str, version: &str| {
             let value = json!({"kind": kind, "metadata": {"generation": 1, "resourceVersion": version}});

@@ -326,6 +326,16 @@ fn without_a_policy_only_nospace_triggers_defragmentation() {
 }
 
 #[test]
+fn the_history_of_a_full_database_is_kept_until_writes_stop() {
+    let full = [member(0, 2048, 2040), member(1, 2048, 2040), member(2, 2048, 2040)];
+    let mut defragmenter = defragmenter();
+    for now in [0, 100, 10_000] {
+        assert_eq!(defragmenter.plan(&view(0, &full), seconds(now)).action, DefragmentationAction::Nothing);
+    }
+    assert_eq!(defragmenter.plan(&stopped(&full), seconds(10_001)).action, DefragmentationAction::Compact);
+}
+
+#[test]
 fn status_reports_both_a_full_quota_and_a_full_disk() {
     let mut members = [member(0, 2048, 2000), member(1, 2048, 2000), member(2, 2048, 2000)];
     for member in &mut members {
