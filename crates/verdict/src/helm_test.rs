@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base_names::labels;
+use base_names::{Component, ReleaseObjects, labels};
 use base_telemetry::{error_chain, printable};
 use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
@@ -74,7 +74,7 @@ async fn observe(
     health: &HealthClient,
     release: &str,
 ) -> Result<Observation, ManagementError> {
-    let selector = format!("{}={release}", labels::INSTANCE);
+    let selector = labels::selector(&ReleaseObjects::of(release), &Component::ALL);
     let deployments = list(api, &selector).await?;
     let stateful_sets = list(api, &selector).await?;
     let pods: Vec<Pod> = list(api, &selector).await?;

@@ -162,8 +162,8 @@ fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {
         // etcd's claims have the same owner as the keys.
         Permission::new("", "persistentvolumeclaims", Vec::new(), &["list"]),
         Permission::new("", "serviceaccounts", accounts, &["get"]),
-        // One watch follows all Services, and another the addresses of new Pods.
-        Permission::new("", "services", Vec::new(), &["get", "list", "watch"]),
+        api_service(objects),
+        // The addresses of new Pods are in EndpointSlices, which have random names.
         Permission::new("discovery.k8s.io", "endpointslices", Vec::new(), &["list", "watch"]),
     ]
 }

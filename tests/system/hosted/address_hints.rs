@@ -58,6 +58,7 @@ async fn with_wrong_addresses(plane: &HostedPlane<'_>, tenant: &Tenant) {
             "kubernetes.io/service-name": service,
             "service.kubernetes.io/headless": "",
             "app.kubernetes.io/instance": "demo",
+            "app.kubernetes.io/component": "etcd",
         });
         let endpoints = addresses.each_ref().map(|it| json!({"addresses": [it]}));
         let slice = json!({"metadata": {"name": "wrong", "labels": labels}, "addressType": "IPv4", "endpoints": endpoints});

@@ -17,7 +17,7 @@ use test_harness::hosted::{HostedPlane, Release, Tenant, TestNodes, api_server_m
 use tokio::time::Instant;
 
 const MAX_REQUESTS_PER_SECOND: f64 = 0.3;
-const MAX_WATCHES: i64 = 14;
+const MAX_WATCHES: i64 = 16;
 const HA_PODS: usize = 14;
 const TIMEOUT: Duration = Duration::from_secs(240);
 const SCHEMA_PREFIX: &str = "release-";

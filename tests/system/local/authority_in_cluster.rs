@@ -6,6 +6,7 @@
 mod authority;
 mod callers;
 mod keys;
+mod memory;
 mod security;
 mod tenancy;
 

@@ -37,7 +37,7 @@ certificate-authority:
   - {resource: configmaps, names: [trust], verbs: [get, create, delete, patch, update, watch]}
   - {resource: configmaps, names: [anchor], verbs: [get]}
   - {resource: configmaps, names: [etcd-record, version-record], verbs: [get, delete, update]}
-  - {resource: services, verbs: [get, list, watch]}
+  - {resource: services, names: [kube-apiserver], verbs: [get, watch]}
   - {resource: endpointslices, group: discovery.k8s.io, verbs: [list, watch]}
   - {resource: serviceaccounts, names: [certificate-authority, etcd, kube-apiserver, cluster-bootstrap], verbs: [get]}
   # Pods are read to authenticate callers, and listed to track a rotation.

@@ -52,8 +52,9 @@ rules:
     verbs: [get]
   - apiGroups: [""]
     resources: [services]
-    verbs: [get, list, watch]
-  # The supervisors get the addresses of new Pods from here, ahead of DNS.
+    resourceNames: [{{ $release }}-kube-apiserver, {{ $release }}-konnectivity]
+    verbs: [get, watch]
+  # The supervisors get the addresses of new Pods from here, ahead of DNS. EndpointSlices have random names.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]

@@ -36,7 +36,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use net::address_hints;
 use net::health::{HealthClient, StatusRegistry};
-use net::management_api::follow_all;
+use net::management_api::{Followed, follow, follow_all};
 use pki_certificates::{NamingSettings, Profile, Requester, SubjectAltName, TokenAlgorithm, pod_names};
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
@@ -328,7 +328,8 @@ impl Release {
             never = self.maintain_admin_kubeconfig(issuer) => never,
             never = self.maintain_metrics_client(issuer), if self.metrics_client => never,
             never = self.maintain_client_secrets(issuer) => never,
-            never = self.follow_services(issuer.signer) => never,
+            never = self.follow_api_server_service(issuer.signer) => never,
+            never = self.follow_konnectivity_service(issuer.signer) => never,
             never = self.follow_addresses() => never,
         }
     }
@@ -389,19 +390,40 @@ impl Release {
         .await
     }
 
-    /// Watches the addresses of the Services of the API servers and the konnectivity servers. One watch of the
-    /// namespace serves both, and needs no labels.
-    async fn follow_services(&self, signer: &Signer) -> Infallible {
+    /// Watches the addresses of the API servers' Service, which the konnectivity servers may share.
+    ///
+    /// Each Service is watched by its name. A list would also hold the Services of others, whose size
+    /// has no limit (`docs/design/management-cluster.md#api-load`).
+    async fn follow_api_server_service(&self, signer: &Signer) -> Infallible {
         let name = self.objects.component(Component::KubeApiserver);
-        follow_all::<Service>(&self.api, "", |seen| match seen {
-            Ok(all) => {
-                self.set_load_balancer(signer, all.get(&name).map(load_balancer_names).unwrap_or_default());
-                // Without that Service the names stay, because new ones would only restart the servers.
-                if let Some(service) = self.konnectivity_service.as_ref().and_then(|name| all.get(name)) {
-                    signer.set_discovered_konnectivity_names(reachable_names(service));
+        let is_shared = self.konnectivity_service.as_ref() == Some(&name);
+
+        follow::<Service>(&self.api, &name, |seen| match seen {
+            Followed::Present(service) => {
+                self.set_load_balancer(signer, load_balancer_names(&service));
+                if is_shared {
+                    signer.set_discovered_konnectivity_names(reachable_names(&service));
                 }
             }
-            Err(error) => self.reports.optional(LOAD_BALANCER_TASK, Err(TaskError::Watch(error))),
+            Followed::Absent => self.set_load_balancer(signer, Vec::new()),
+            Followed::Unavailable(error) => {
+                self.reports.optional(LOAD_BALANCER_TASK, Err(TaskError::Watch(error)));
+            }
+        })
+        .await
+    }
+
+    /// Watches the addresses of the konnectivity servers' Service, if they have their own.
+    async fn follow_konnectivity_service(&self, signer: &Signer) -> Infallible {
+        let Some(name) = &self.konnectivity_service else { return pending().await };
+        if *name == self.objects.component(Component::KubeApiserver) {
+            return pending().await;
+        }
+
+        follow::<Service>(&self.api, name, |seen| match seen {
+            Followed::Present(service) => signer.set_discovered_konnectivity_names(reachable_names(&service)),
+            // Without the Service the names stay, because new ones would only restart the servers.
+            Followed::Absent | Followed::Unavailable(_) => {}
         })
         .await
     }
@@ -420,8 +442,10 @@ impl Release {
     /// Passes the addresses of the release's Pods to the supervisors
     /// (`docs/design/management-cluster.md#address-hints`).
     async fn follow_addresses(&self) -> Infallible {
-        let selector =
-            format!("{}={},service.kubernetes.io/headless", labels::INSTANCE, self.objects.release());
+        // The Services of a parent chart have the same release label, so the component must match too.
+        let own = labels::selector(&self.objects, &Component::ALL);
+        let selector = format!("{own},service.kubernetes.io/headless");
+
         let mut has_warned = false;
         follow_all::<EndpointSlice>(&self.api, &selector, |seen| {
             if let Err(error) = &seen

@@ -125,8 +125,17 @@ impl Authority {
 
     /// The anonymous resident memory of the process.
     pub(crate) fn anonymous_kibibytes(&self) -> u64 {
+        self.kibibytes("RssAnon:")
+    }
+
+    /// The most resident memory that the process has had.
+    pub(crate) fn peak_kibibytes(&self) -> u64 {
+        self.kibibytes("VmHWM:")
+    }
+
+    fn kibibytes(&self, field: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.pid())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
         line.trim().trim_end_matches(" kB").parse().unwrap()
     }
 

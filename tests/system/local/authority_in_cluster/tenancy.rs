@@ -173,6 +173,13 @@ impl Tenancy {
         self.pods().patch_status(name, &PatchParams::default(), &Patch::Merge(&status)).await.unwrap();
     }
 
+    /// Gives a Service the address of its load balancer, as a cloud controller manager does.
+    pub(crate) async fn set_load_balancer(&self, service: &str, address: &str) {
+        let services: Api<Service> = Api::namespaced(self.client.clone(), &self.namespace);
+        let status = json!({ "status": { "loadBalancer": { "ingress": [{ "ip": address }] } } });
+        services.patch_status(service, &PatchParams::default(), &Patch::Merge(&status)).await.unwrap();
+    }
+
     /// Recreates a Secret from a backup.
     pub(crate) async fn restore(&self, mut secret: Secret) {
         secret.metadata.uid = None;
