@@ -91,7 +91,7 @@ pub use local::{
     LocalPlane, NetworkFault, PacketDelay, SMALLEST, START_TIMEOUT, SmallVolume, in_own_namespaces,
     pilothouse,
 };
-pub use logs::without_warnings;
+pub use logs::{Outage, without_warnings, without_warnings_except};
 pub use minio::Minio;
 pub use namespaces::{reexec_in_namespaces, shell};
 pub use net::health::BackupStatus;

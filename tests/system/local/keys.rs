@@ -11,7 +11,8 @@ mod trust;
 
 use pki_certificates::RotationTarget;
 use test_harness::{
-    Change, LocalPlane, Plane as _, SMALLEST, START_TIMEOUT, create_token, eventually, without_warnings,
+    Change, LocalPlane, Outage, Plane as _, SMALLEST, START_TIMEOUT, create_token, eventually,
+    without_warnings_except,
 };
 
 /// CI runs this test for every change.
@@ -31,7 +32,9 @@ async fn a_short_rotation_retires_the_old_tokens() {
     let old = create_token(&admin.client, "shop", "old").await;
     assert_eq!(status_with(&old).await, Ok(200));
 
-    without_warnings(&plane, plane.apply(&Change::Rotate(RotationTarget::ServiceAccount))).await;
+    // The only API server restarts, which can outlast a controller's Lease.
+    let rotation = Change::Rotate(RotationTarget::ServiceAccount);
+    without_warnings_except(&plane, &[Outage::LostLease], plane.apply(&rotation)).await;
     eventually("the old token is rejected", START_TIMEOUT, async || match status_with(&old).await {
         Ok(401) => Ok(()),
         other => Err(other),

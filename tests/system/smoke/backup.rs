@@ -1,8 +1,8 @@
 //! Backs up to a directory, and restores it in place, or into a new control plane with only the age identity.
 
 use test_harness::{
-    Backups, Credentials, SMALLEST, START_TIMEOUT, client, create_secret, eventually, has_secret,
-    without_warnings,
+    Backups, Credentials, Outage, SMALLEST, START_TIMEOUT, client, create_secret, eventually, has_secret,
+    without_warnings_except,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -46,7 +46,10 @@ async fn an_earlier_state_is_restored_in_place() {
     backups.until_stored(create_secret(&admin, "default", "after").await).await;
 
     let revision = format!("--revision={target}");
-    without_warnings(&plane, backups.restore_in_place(&plane, &[&revision, "--yes"])).await.unwrap();
+    let arguments = [revision.as_str(), "--yes"];
+    // A restore restarts etcd, and stops the API server for a time that can outlast a controller's Lease.
+    let restore = backups.restore_in_place(&plane, &arguments);
+    without_warnings_except(&plane, &[Outage::LostLease, Outage::LostQuorum], restore).await.unwrap();
     let admin = client(&plane.kubeconfig()).await;
     assert!(has_secret(&admin, "default", "before").await && !has_secret(&admin, "default", "after").await);
 }
