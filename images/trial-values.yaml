@@ -8,6 +8,8 @@ etcd:
 apiServer:
   service: {type: NodePort, nodePort: 30443}
   certSANs: [127.0.0.1]
+  # No load balancer has to notice that the API server stops.
+  shutdown: {delay: 1s}
 # The worker is a container, so it needs the settings that kind gives to its own nodes. Swap, the disk
 # and the connection tracking table belong to the host.
 nodes:

@@ -21,7 +21,6 @@ etcd:
 apiServer:
   replicas: 1
   shutdown:
-    delay: 1s
     watchGracePeriod: 5s
   resources:
     requests: {cpu: 50m, memory: 256Mi}

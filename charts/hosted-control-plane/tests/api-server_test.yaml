@@ -22,6 +22,21 @@ tests:
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
           pattern: '"delay":"30s"'
+  - it: overlaps the small preset's API servers until a load balancer has noticed both changes
+    template: apiserver/deployment.yaml
+    values: [../values-small.yaml]
+    set: {apiServer.service.type: LoadBalancer}
+    asserts:
+      - equal: {path: spec.minReadySeconds, value: 30}
+      - equal: {path: spec.strategy.rollingUpdate, value: {maxSurge: 1, maxUnavailable: 0}}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
+          pattern: '"delay":"30s"'
+  - it: does not hold the old API server without a load balancer
+    template: apiserver/deployment.yaml
+    values: [../values-small.yaml]
+    asserts:
+      - notExists: {path: spec.minReadySeconds}
   - it: accepts a shutdown delay of zero
     template: apiserver/deployment.yaml
     set: {apiServer.shutdown.delay: 0s}

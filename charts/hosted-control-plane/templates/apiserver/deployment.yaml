@@ -29,6 +29,11 @@ spec:
   {{- if not $api.autoscaled }}
   replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $api.replicas) }}
   {{- end }}
+  {{- if and (eq $api.service.type "LoadBalancer") (not (include "pilothouse.hasSeveralApiServers" .)) }}
+  {{- /* A load balancer that targets Pods can drop the old Pod as soon as it is deleted. It uses the new Pod
+         only after its own health checks, commonly three in 30 s. */}}
+  minReadySeconds: 30
+  {{- end }}
   {{- include "pilothouse.rollout" (dict "maxSurge" 1) | nindent 2 }}
   selector:
     matchLabels:

@@ -55,8 +55,13 @@ impl<'a> SmallCluster<'a> {
     pub async fn install(management: &'a ManagementCluster, tenant: Tenant, values: &[&str]) -> Self {
         let helm = Helm::new(helm_binary(), tenant.kubeconfig());
         let small = Release::values_file("values-small.yaml");
-        // The size of the conntrack table is host-wide.
-        let common = [small.as_str(), "--set=addons.kubeProxy.configuration.conntrack.maxPerCore=0"];
+        let common = [
+            small.as_str(),
+            // The size of the conntrack table is host-wide.
+            "--set=addons.kubeProxy.configuration.conntrack.maxPerCore=0",
+            // The fake load balancers run no health checks, and the delay prolongs each restart.
+            "--set=apiServer.shutdown.delay=1s",
+        ];
         let release = Release::new(&tenant, &helm, "demo", &[&common, values].concat());
         release.install().await;
         let api = HostedApi::new(management, &tenant, &release, WORKER_TIMEOUT).await;
