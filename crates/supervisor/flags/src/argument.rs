@@ -48,8 +48,8 @@ pub(crate) struct Rules {
     pub(crate) reserved: &'static [Reserved],
     /// Flags with comma-separated lists, to which the user's entries are added.
     pub(crate) extended: &'static [&'static str],
-    /// If the user sets the first flag, the second is dropped, because the binary rejects both
-    /// together.
+    /// If the user sets the first flag, the supervisor's second flag is dropped, because the two
+    /// conflict.
     pub(crate) supersedes: &'static [(&'static str, &'static str)],
 }
 

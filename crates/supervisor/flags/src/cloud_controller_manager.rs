@@ -13,7 +13,12 @@ pub struct CloudControllerManagerFlags {
     pub cluster_name: Option<String>,
 }
 
-const RULES: Rules = Rules { reserved: &[leader_elected::RESERVED], extended: &[], supersedes: &[] };
+const RULES: Rules = Rules {
+    reserved: &[leader_elected::RESERVED],
+    extended: &[],
+    // A user who names the range of the routes gets upstream's default, which is on.
+    supersedes: &[("cluster-cidr", "configure-cloud-routes")],
+};
 
 /// Returns the cloud-controller-manager's arguments, merged with the `user`'s extra arguments.
 pub fn cloud_controller_manager(
@@ -24,5 +29,10 @@ pub fn cloud_controller_manager(
     if let Some(name) = &flags.cluster_name {
         arguments.set("cluster-name", name);
     }
+
+    // With routes on and no `--cluster-cidr`, the leader exits on every cloud that has routes
+    // (`docs/design/nodes.md#cloud-routes`).
+    arguments.set("configure-cloud-routes", false);
+
     arguments.join(user, &RULES)
 }

@@ -216,6 +216,23 @@ fn cloud_controller_manager_of_any_cloud() {
 }
 
 #[test]
+fn cloud_routes_are_left_to_a_user_who_names_their_range() {
+    let flags =
+        CloudControllerManagerFlags { common: common("cloud-controller-manager"), cluster_name: None };
+    let route_flags = |user: &[&str]| -> Vec<String> {
+        let user: Vec<_> = user.iter().map(ToString::to_string).collect();
+        let argv = supervisor_flags::cloud_controller_manager(&flags, &user).unwrap();
+        argv.into_iter().filter(|it| it.starts_with("--configure-cloud-routes")).collect()
+    };
+
+    let range = "--cluster-cidr=10.32.0.0/16";
+    assert!(route_flags(&[range]).is_empty());
+    for choice in ["--configure-cloud-routes=true", "--configure-cloud-routes=false"] {
+        assert_eq!(route_flags(&[range, choice]), [choice]);
+    }
+}
+
+#[test]
 fn reserved_flags_are_rejected_with_a_reason() {
     let rejection = |flag: &str| {
         supervisor_flags::kube_apiserver(version("v1.37.2"), &apiserver_flags(), &[flag.to_owned()])

@@ -42,8 +42,8 @@ func main() {
 					ProviderID: "fake://" + node.Name, InstanceType: "fake", NodeAddresses: node.Status.Addresses,
 				}, nil
 			},
-			// Its route table is a nil map, which its first write would panic on.
-			DisableRoutes: true,
+			// The cloud has routes, like AWS, Azure and GCE. The first write to a nil map would panic.
+			RouteMap: map[string]*fake.Route{},
 		}, nil
 	})
 	defaults, err := options.NewCloudControllerManagerOptions()

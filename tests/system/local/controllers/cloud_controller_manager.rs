@@ -1,20 +1,24 @@
-//! The cloud controller manager assigns load balancer addresses, and fails over to its standby.
+//! The cloud controller manager initializes Nodes, creates load balancers and routes, and fails over to
+//! its standby.
 
 use std::time::Duration;
 
 use base_process::{ChildExit, Spawn, capture};
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{Node, Service};
 use kube::Client;
 use kube::api::{Api, PostParams};
-use serde_json::json;
-use test_harness::{Instance, LocalPlane, SMALLEST, client, component, eventually};
+use serde_json::{Value, json};
+use test_harness::{Instance, LocalPlane, Plane, SMALLEST, client, component, eventually};
 use tokio::time::Instant;
 
+use crate::hosted::shell::guide_blocks;
 use crate::local::controllers::leader_election::{MAX_FAILOVER, Replicas, TERMINATIONS, Termination};
 
 const COMPONENT: &str = "cloud-controller-manager";
 /// The address that the fake cloud provider assigns to every load balancer.
 const ADDRESS: &str = "203.0.113.10";
+const TAINT: &str = "node.cloudprovider.kubernetes.io/uninitialized";
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn services_get_addresses_before_and_after_failovers() {
@@ -63,6 +67,77 @@ async fn a_provider_can_use_its_own_service_accounts_and_no_others() {
         assert_eq!(may(&account, "auth can-i patch nodes").await, is_listed, "{name}");
         assert!(!may(&account, "get secrets").await, "{name}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_guides_values_work_on_a_cloud_with_routes_and_turn_them_on() {
+    let [basic, with_routes] =
+        guide_blocks("install.md", "yaml").map(|block| serde_saphyr::from_str::<Value>(&block).unwrap());
+    let pod_subnets = &with_routes["network"]["podSubnets"];
+    let mut plane = LocalPlane::planned(&[]);
+
+    start_with_the_fake_cloud(&mut plane, &basic, pod_subnets).await;
+    let nodes: Api<Node> = Api::all(client(&plane.kubeconfig()).await);
+    register_and_initialize(&nodes, "first").await;
+    // Only upstream's log tells that no route will come later.
+    let mut logs = plane.log_files().into_iter().filter_map(|path| std::fs::read_to_string(path).ok());
+    assert!(
+        logs.any(|log| log.contains("Will not configure cloud provider routes, --configure-cloud-routes"))
+    );
+    assert_eq!(network_reason(&nodes, "first").await, Ok(None));
+    plane.stop().await;
+
+    start_with_the_fake_cloud(&mut plane, &with_routes, pod_subnets).await;
+    let nodes: Api<Node> = Api::all(client(&plane.kubeconfig()).await);
+    register_and_initialize(&nodes, "second").await;
+    for name in ["first", "second"] {
+        eventually(&format!("Node {name} has its route"), TIMEOUT, async || {
+            let reason = network_reason(&nodes, name).await?;
+            if reason.as_deref() == Some("RouteCreated") { Ok(()) } else { Err(format!("{reason:?}")) }
+        })
+        .await;
+    }
+    plane.stop().await;
+}
+
+/// Starts the control plane with the `extraArgs` of an `example` from the guide.
+async fn start_with_the_fake_cloud(plane: &mut LocalPlane, example: &Value, pod_subnets: &Value) {
+    let extra_args = example["cloudControllerManager"]["extraArgs"].to_string();
+    let extra_args = extra_args.replace("my-cloud", "fake").replace("/etc/cloud/config", "/dev/null");
+    let cloud = [
+        "--set=cloudControllerManager.enabled=true,cloudControllerManager.replicas=1",
+        &format!("--set=cloudControllerManager.command={}", component(COMPONENT).display()),
+        &format!("--set-json=cloudControllerManager.extraArgs={extra_args}"),
+        &format!("--set-json=network.podSubnets={pod_subnets}"),
+    ];
+
+    plane.set_arguments(&[SMALLEST, cloud].concat());
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+}
+
+/// Creates a Node as a kubelet with `--cloud-provider=external` does, and waits for the controller.
+async fn register_and_initialize(nodes: &Api<Node>, name: &str) {
+    let node: Node = serde_json::from_value(json!({
+        "metadata": {"name": name},
+        "spec": {"taints": [{"key": TAINT, "value": "true", "effect": "NoSchedule"}]},
+    }))
+    .unwrap();
+    nodes.create(&PostParams::default(), &node).await.unwrap();
+
+    eventually(&format!("Node {name} is initialized"), TIMEOUT, async || {
+        let spec = nodes.get(name).await.map_err(|error| error.to_string())?.spec.unwrap_or_default();
+        let is_tainted = spec.taints.iter().flatten().any(|taint| taint.key == TAINT);
+        if spec.provider_id.is_some() && !is_tainted { Ok(()) } else { Err(format!("{spec:?}")) }
+    })
+    .await;
+}
+
+/// Returns the reason of the condition that the route controller sets.
+async fn network_reason(nodes: &Api<Node>, name: &str) -> Result<Option<String>, String> {
+    let status = nodes.get(name).await.map_err(|error| error.to_string())?.status.unwrap_or_default();
+    let condition = status.conditions.into_iter().flatten().find(|it| it.type_ == "NetworkUnavailable");
+    Ok(condition.and_then(|it| it.reason))
 }
 
 /// Creates a Service of type `LoadBalancer` and waits for its address.
