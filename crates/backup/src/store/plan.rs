@@ -111,9 +111,10 @@ pub enum PlanError {
     WrongClock { target: Target, revision: i64 },
     /// The restore would drop the work of another timeline.
     #[error(
-        "this restore reads timeline {selected}, and would drop all work in timeline {other}. If you do not \
-         need that work, as after an empty reinstall, add {} to acceptedChanges. To keep it, restore the \
-         latest state of timeline {other} instead", Loss::Timeline.entry(.other)
+        "this restore reads timeline {selected}, and would drop all work in timeline {other}. To keep that \
+         work, restore its latest state: remove restore.time and restore.revision, and set restore.cluster \
+         to {other}. If you do not need that work, as after an empty reinstall, add {} to acceptedChanges",
+        Loss::Timeline.entry(.other)
     )]
     DropsWork { selected: String, other: String },
     /// The timeline has no base that can be restored.

@@ -41,7 +41,8 @@ async fn a_restore_time_that_stays_in_the_settings_drops_no_work_and_no_revocati
     plane.stop().await;
 
     let later = backups.catalog().await.timelines.pop().unwrap().id;
-    restoring(&backups, time, &[]).assert_start_fails(&["would drop all work", &later]).await;
+    let message = ["would drop all work", "remove restore.time and restore.revision", &later];
+    restoring(&backups, time, &[]).assert_start_fails(&message).await;
     let ignore = ["--set", &format!("acceptedChanges={{drop-timeline/{later}}}")];
     let mut plane = restoring(&backups, time, &ignore);
     plane.start();
