@@ -39,7 +39,7 @@ impl Datastore {
             .run("initdb", &["--no-sync", "--no-locale", "--encoding=UTF8", "--username=kine"])
             .await
             .unwrap();
-        let flags = ["-F", "-k", &path, "--listen_addresses=", "--dynamic_shared_memory_type=mmap"];
+        let flags = ["-k", &path, "--listen_addresses=", "--dynamic_shared_memory_type=mmap"];
         store.spawn(store.tool("postgres").arguments(flags));
         eventually("PostgreSQL serves", TIMEOUT, async || store.query("SELECT 1").await).await;
         let line = format!(

@@ -1,11 +1,12 @@
 // kine with only its PostgreSQL driver. Upstream's program also links NATS, SQLite and Pebble.
-// The flags have upstream's names, and all other settings of the driver have upstream's defaults.
+// The flags have upstream's names, and all other settings have upstream's defaults.
 package main
 
 import (
 	"context"
 	"flag"
 	"log"
+	"math"
 	"net"
 	"sync"
 	"time"
@@ -15,6 +16,7 @@ import (
 	_ "github.com/k3s-io/kine/pkg/drivers/pgsql"
 	"github.com/k3s-io/kine/pkg/server"
 	"github.com/k3s-io/kine/pkg/tls"
+	"go.etcd.io/etcd/server/v3/embed"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
@@ -45,7 +47,14 @@ func main() {
 	check(err)
 	service := grpc.NewServer(
 		grpc.Creds(credentials.NewTLS(serving)),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: embed.DefaultGRPCKeepAliveMinTime}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{
+			Time:    embed.DefaultGRPCKeepAliveInterval,
+			Timeout: embed.DefaultGRPCKeepAliveTimeout,
+		}),
+		grpc.MaxConcurrentStreams(embed.DefaultMaxConcurrentStreams),
+		grpc.MaxRecvMsgSize(int(embed.DefaultMaxRequestBytes)+512*1024),
+		grpc.MaxSendMsgSize(math.MaxInt32),
 	)
 	server.New(backend, "https", 5*time.Second, "3.6.11").Register(service)
 	listener, err := net.Listen("tcp", *address)

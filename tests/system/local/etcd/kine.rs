@@ -1,10 +1,17 @@
 //! A control plane on PostgreSQL, with kine as its external etcd.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use etcd_client::{Client, Compare, CompareOp, Txn, TxnOp};
+use futures_util::future::join_all;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::api::{Api, ObjectMeta, PostParams};
 use net::health::Reason;
 use pki_certificates::RotationTarget::Encryption;
+use rand::{Rng as _, SeedableRng as _};
+use rand_xorshift::XorShiftRng;
 use test_harness::{
     Health, LocalPlane, Plane, client, create_secret, eventually, has_secret, with_slow_polling,
 };
@@ -15,6 +22,9 @@ use crate::scenarios::postgresql::Datastore;
 const TIMEOUT: Duration = Duration::from_secs(300);
 const OLD_VALUE: &str = "k8s:enc:secretbox:v1:key1:";
 const FIRST_START: &str = "/registry/pilothouse/first-start";
+const LARGE_SECRETS: usize = 30;
+const LARGE_BYTES: usize = 600_000;
+const SMALL_WRITERS: usize = 2;
 
 async fn delete(etcd: &mut Client, key: &str) {
     let revision = etcd.get(key, None).await.unwrap().kvs()[0].mod_revision();
@@ -91,4 +101,81 @@ async fn a_read_only_database_makes_the_control_plane_unavailable() {
         store.stop().await;
     }))
     .await;
+}
+
+/// kine 0.17.6 acknowledged a slow insert without storing it if a later insert had overtaken it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_creates_next_to_other_writes_are_stored_if_they_are_acknowledged() {
+    Box::pin(with_slow_polling(async {
+        let (store, mut plane) = (Datastore::start().await, LocalPlane::planned(&[]));
+        store.up(&mut plane, "null");
+        plane.until_ready(TIMEOUT).await;
+        let api = client(&plane.kubeconfig()).await;
+        let secrets: Api<Secret> = Api::default_namespaced(api.clone());
+
+        // PostgreSQL compresses values, so only random bytes make a large row.
+        let mut value = ByteString(vec![0; LARGE_BYTES]);
+        XorShiftRng::seed_from_u64(1).fill_bytes(&mut value.0);
+        let template = Secret { data: Some([("value".to_owned(), value)].into()), ..Secret::default() };
+
+        let is_done = Cell::new(false);
+        let large_writer = async {
+            let names = create_large_secrets(&secrets, &template).await;
+            is_done.set(true);
+            names
+        };
+        let small_writers = join_all((0..SMALL_WRITERS).map(|_| create_config_maps(&api, &is_done)));
+        let (acknowledged, small_writes) = tokio::join!(large_writer, small_writers);
+
+        let mut lost = Vec::new();
+        for name in &acknowledged {
+            let stored = secrets.get_opt(name).await.unwrap();
+            if stored.is_none_or(|secret| secret.data != template.data) {
+                lost.push(name);
+            }
+        }
+        assert!(lost.is_empty(), "{} of {LARGE_SECRETS} acknowledged Secrets are lost: {lost:?}", lost.len());
+
+        let small_writes: usize = small_writes.iter().sum();
+        println!("{LARGE_SECRETS} large Secrets were stored next to {small_writes} other writes");
+        assert!(small_writes >= LARGE_SECRETS, "only {small_writes} other writes competed");
+
+        plane.stop().await;
+        store.stop().await;
+    }))
+    .await;
+}
+
+/// Creates copies of `template` until [`LARGE_SECRETS`] are acknowledged, and returns their names.
+async fn create_large_secrets(secrets: &Api<Secret>, template: &Secret) -> Vec<String> {
+    let secret = Secret { metadata: generated_name("large-"), ..template.clone() };
+    let mut names = Vec::new();
+    for _ in 0..LARGE_SECRETS {
+        // A large write may fail under load. The guide states that limit.
+        let create = async || secrets.create(&PostParams::default(), &secret).await;
+        let created = eventually("a large Secret is acknowledged", TIMEOUT, create).await;
+        names.push(created.metadata.name.unwrap());
+    }
+    names
+}
+
+/// Creates empty ConfigMaps until `is_done`, and returns how many were acknowledged.
+async fn create_config_maps(api: &kube::Client, is_done: &Cell<bool>) -> usize {
+    let config_maps: Api<ConfigMap> = Api::default_namespaced(api.clone());
+    let config_map = ConfigMap { metadata: generated_name("small-"), ..ConfigMap::default() };
+    let mut pace = tokio::time::interval(Duration::from_millis(50));
+    pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
+    let mut acknowledged = 0;
+    while !is_done.get() {
+        pace.tick().await;
+        if config_maps.create(&PostParams::default(), &config_map).await.is_ok() {
+            acknowledged += 1;
+        }
+    }
+    acknowledged
+}
+
+fn generated_name(prefix: &str) -> ObjectMeta {
+    ObjectMeta { generate_name: Some(prefix.to_owned()), ..ObjectMeta::default() }
 }
