@@ -84,8 +84,6 @@ impl NodeConfiguration<'_> {
                 "udpTimeout": "0s",
                 "udpStreamTimeout": "0s",
             },
-            // Program a Service quickly after its first endpoint becomes ready.
-            "nftables": { "minSyncPeriod": "100ms", "syncPeriod": "30s" },
         })
     }
 }

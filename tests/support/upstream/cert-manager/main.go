@@ -28,9 +28,10 @@ func main() {
 		log.Fatal("usage: cert-manager KUBECONFIG")
 	}
 	ctx := context.Background()
-	options := controller.ContextOptions{Kubeconfig: os.Args[1]}
-	options.CertificateRequestMinimumBackoffDuration = time.Second
-	options.CertificateRequestMaximumBackoffDuration = time.Minute
+	// These are upstream's defaults, whose package is internal.
+	options := controller.ContextOptions{Kubeconfig: os.Args[1], KubernetesAPIQPS: 20, KubernetesAPIBurst: 50}
+	options.CertificateRequestMinimumBackoffDuration = time.Hour
+	options.CertificateRequestMaximumBackoffDuration = 32 * time.Hour
 	factory := must(controller.NewContextFactory(ctx, options))
 	for name, create := range controller.Known() {
 		created := must(create(factory))

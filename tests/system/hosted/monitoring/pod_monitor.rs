@@ -102,6 +102,11 @@ pub(super) async fn scrape_configurations(tenant: &Tenant, monitor: &Value, dire
 
 /// The target for the Pod's port of that name, with the labels that the operator gives it.
 fn target(pod: &Pod, job: &str, port_name: &str) -> Option<Value> {
+    // The operator's `filterRunning` is on by default.
+    if matches!(pod.status.as_ref()?.phase.as_deref(), Some("Failed" | "Succeeded")) {
+        return None;
+    }
+
     let (container, port) = pod.spec.as_ref()?.containers.iter().find_map(|container| {
         let port = container.ports.iter().flatten().find(|port| port.name.as_deref() == Some(port_name))?;
         Some((&container.name, port.container_port))
