@@ -128,7 +128,8 @@ pods:
   # -- Policy for spreading a component's replicas across zones: `ScheduleAnyway` (preferred),
   # `DoNotSchedule` (required) or `None`.
   spreadOverZones: ScheduleAnyway
-  # -- Runtime class of the Pods.
+  # -- Runtime class of the Pods. With a class, no Pod mounts a `subPath`, and etcd's members find
+  # each other through DNS alone. Set it also if Kata Containers is the default runtime.
   runtimeClassName: ""
   # -- Additional volumes, in the format of a Pod spec.
   volumes: []
@@ -227,7 +228,8 @@ etcd:
     # -- Time that all members must be healthy before the next member is defragmented. At least 6s.
     settleTime: 30s
   # -- Time that a new member must stay healthy before a rolling update evicts the next Pod. A crash
-  # within this time stops the update. At least 8s.
+  # within this time stops the update. At least 8s. With a runtime class, a shorter time than 15s
+  # counts as 15s, to outlast DNS caches.
   updateSettleTime: 8s
   # -- Update a single member only after a Job has started an empty etcd with the new settings. The Job
   # needs room for a second etcd Pod for some seconds.

@@ -64,6 +64,24 @@ fn every_pod_is_restricted() -> Result<()> {
     Ok(())
 }
 
+/// Kata Containers does not support `subPath`. The examples have no value for a runtime class.
+#[test]
+fn no_pod_needs_a_sub_path_under_a_runtime_class() -> Result<()> {
+    let class = r#"pods.runtimeClassName="kata""#;
+    for rendered in [
+        Rendered::of(CHART, &[EVERYTHING], &[NAMED, class])?,
+        Rendered::of(CHART, &["tests/scenarios/restore.yaml"], &["etcd.replicas=1", class])?,
+        Rendered::of(EXAMPLE, &[], &[])?,
+        Rendered::of("charts/examples/standalone-etcd", &[], &[])?,
+    ] {
+        for object in rendered.objects() {
+            let text = object.to_string();
+            assert!(!text.contains(r#""subPath"#), "{} {}", object["kind"], object["metadata"]["name"]);
+        }
+    }
+    Ok(())
+}
+
 /// Checks the Secret volumes and tokens of all containers, including those of Jobs.
 #[test]
 fn a_container_mounts_only_the_secrets_that_it_uses() -> Result<()> {

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use base_names::Component;
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube::api::{Api, DeleteParams, PostParams};
+use k8s_openapi::api::node::v1::RuntimeClass;
+use kube::api::{Api, DeleteParams, ListParams, PostParams};
 use serde_json::json;
-use test_harness::hosted::{HostedPlane, Tenant, TestNodes, with_release_on};
-use test_harness::{Load, assert_leader_transfers, eventually, without_warnings};
+use test_harness::hosted::{HostedPlane, Release, Tenant, TestNodes, with_release_on};
+use test_harness::{Load, assert_leader_transfers, client, eventually, without_warnings};
 
 const PODS: usize = 14;
 const TIMEOUT: Duration = Duration::from_secs(240);
@@ -27,6 +29,31 @@ async fn every_pod_is_replaced_behind_a_dns_cache_of_an_hour() {
         plane.force_delete(Component::Etcd).await;
         plane.release.wait().await.unwrap();
         plane.hosted.kubectl(1, &["create", "namespace", "after"]).await.unwrap();
+    })
+    .await;
+}
+
+/// With a runtime class, the members have no hosts file, and the test nodes cache DNS for 30 s.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcd_is_replaced_with_dns_alone_under_a_runtime_class() {
+    let nodes = TestNodes::own("class", |_| ()).await;
+    let classes: Api<RuntimeClass> = Api::all(client(&nodes.cluster.kubeconfig()).await);
+    let class = json!({"metadata": {"name": "sandbox"}, "handler": "runc"});
+    classes.create(&PostParams::default(), &serde_json::from_value(class).unwrap()).await.unwrap();
+
+    let small = Release::values_file("values-small.yaml");
+    let values = [&small, "--set=pods.runtimeClassName=sandbox,etcd.replicas=3,konnectivity.enabled=false"];
+    with_release_on(nodes, &values, 8, async |plane, tenant| {
+        let pods = tenant.objects::<Pod>().list(&ListParams::default()).await.unwrap();
+        assert!(!json!(pods.items).to_string().contains("subPath"), "a Pod mounts a subPath");
+
+        let load = Load::start(plane.cluster, 1, plane.hosted).await;
+        let rollout = async {
+            plane.roll(Component::Etcd, TIMEOUT).await;
+            plane.release.wait().await.unwrap();
+        };
+        without_warnings(plane, rollout).await;
+        assert_leader_transfers(&load.finish("etcd replaced with DNS alone").await, 1);
     })
     .await;
 }

@@ -26,7 +26,8 @@ etcd:
   args:
     - --set=peers.etcd.statefulSet={{ $name }}-etcd
     - --set=peers.kube-apiserver.service={{ $name }}-kube-apiserver-peers.{{ $domain }}
-    - --set=instance.hostsFile=/etc/hosts
+    # Members find each other through DNS. A rollout outlasts a DNS cache of twice this time.
+    - --set=etcd.updateSettleTime=15s
     - --set=state.clusterRecord.object={{ $name }}-etcd-record
     - --set=etcd.quota={{ .Values.etcd.quota }}
     - --

@@ -109,8 +109,6 @@ spec:
             - {name: management, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             {{- if .storage }}
             - {name: data, mountPath: /var/lib/etcd}
-            # A writable copy from the init container. The supervisor adds the addresses of new members.
-            - {name: supervisor, mountPath: /etc/hosts, subPath: hosts}
             {{- end }}
       automountServiceAccountToken: false
       volumes:

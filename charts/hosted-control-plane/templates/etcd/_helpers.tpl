@@ -9,6 +9,14 @@
   {{- end }}
 {{- end }}
 
+{{/* "true" if etcd gets address hints through its hosts file, or nothing. The file is mounted with `subPath`, which
+     Kata Containers does not support. The name of a runtime class does not tell the runtime, so every class
+     turns the file off (docs/design/management-cluster.md#address-hints). Argument: context. */}}
+{{- define "pilothouse.etcdHasHostsFile" }}
+  {{- $pod := include "pilothouse.podValues" (dict "root" . "values" .Values.etcd) | fromYaml }}
+  {{- if not $pod.runtimeClassName }}true{{ end }}
+{{- end }}
+
 {{/* The end of the preflight Job's name, or nothing if the release has no such Job. A Job's template is
      immutable, so the name has its hash. Argument: context. */}}
 {{- define "pilothouse.preflightSuffix" }}

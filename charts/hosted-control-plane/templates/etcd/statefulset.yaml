@@ -56,7 +56,9 @@
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
             - {name: data, mountPath: /var/lib/etcd}
+            {{- if include "pilothouse.etcdHasHostsFile" . }}
             - {name: supervisor, mountPath: /etc/hosts, subPath: hosts}
+            {{- end }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
         {{- if $restore.url }}
@@ -154,8 +156,14 @@ etcd:
            minus the shutdown timeout, minus 10 s to confirm the shutdown with a peer and exit.
            The schema requires a grace period that leaves at least 10 s. */}}
     maxShutdownDelay: {{ sub (int .Values.etcd.terminationGracePeriodSeconds) (add $shutdownTimeout 10) }}s
+{{- if include "pilothouse.etcdHasHostsFile" . }}
 instance:
   hostsFile: /etc/hosts
+{{- else }}
+  {{- /* The members find each other through DNS, which many clusters cache for 30 s. The settle time passes
+         twice before the quorum needs a connection between two new Pods. */}}
+  updateSettleTime: {{ max 15 (include "pilothouse.seconds" .Values.etcd.updateSettleTime) }}s
+{{- end }}
 peers:
   kube-apiserver:
     service: {{ $release }}-kube-apiserver-addresses.{{ .Release.Namespace }}.svc
