@@ -1,9 +1,9 @@
 //! Decides when the leader's supervisor promotes a learner or removes a stalled one. No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::{DesiredMember, ListedMember, MemberId};
+use crate::{ListedMember, MemberId};
 
 /// A learner that makes no progress for this long is removed, because etcd allows only one learner
 /// at a time. k3s and Talos use the same timeout.
@@ -18,21 +18,14 @@ pub struct ClusterView {
     pub leader: Option<MemberId>,
     /// All members.
     pub members: Vec<ListedMember>,
-    /// The members that should exist. The supervisor queries no others.
-    pub desired: Vec<DesiredMember>,
+    /// The learners that respond although they are not desired, such as a replica that an operator has
+    /// added. They are neither promoted nor removed.
+    pub foreign_learners: BTreeSet<MemberId>,
     /// The applied raft index of each member that responds.
     pub applied: BTreeMap<MemberId, u64>,
     /// Bytes of the initial snapshot that each learner has received. A learner's etcd does not
     /// respond until the snapshot is complete.
     pub received_bytes: BTreeMap<MemberId, u64>,
-}
-
-impl ClusterView {
-    /// Whether `member` runs without being desired, such as a replica that an operator has added. Its
-    /// progress is unknown, so nothing shows that it has stalled.
-    fn is_foreign(&self, member: &ListedMember) -> bool {
-        member.started && !self.desired.iter().any(|desired| member.matches(desired))
-    }
 }
 
 /// An action on a learner.
@@ -66,8 +59,9 @@ impl LearnerMonitor {
             self.learners.clear();
             return Vec::new();
         }
-        let learners: Vec<&ListedMember> =
-            view.members.iter().filter(|member| member.learner && !view.is_foreign(member)).collect();
+        let is_managed =
+            |member: &&ListedMember| member.learner && !view.foreign_learners.contains(&member.id);
+        let learners: Vec<&ListedMember> = view.members.iter().filter(is_managed).collect();
         self.learners.retain(|known, _| learners.iter().any(|learner| learner.id == *known));
         let mut actions = Vec::new();
         for learner in learners {
@@ -102,14 +96,11 @@ impl LearnerMonitor {
 mod tests {
     use super::*;
 
-    const PEER_URL: &str = "https://etcd-2:2380";
-
     fn learner(id: u64, started: bool) -> ListedMember {
-        let peer_urls = vec![PEER_URL.to_owned()];
         ListedMember {
             id: MemberId(id),
             name: String::new(),
-            peer_urls,
+            peer_urls: Vec::new(),
             client_urls: Vec::new(),
             started,
             learner: true,
@@ -119,12 +110,14 @@ mod tests {
     fn view(leader: u64, members: Vec<ListedMember>, applied: &[(u64, u64)]) -> ClusterView {
         let applied = applied.iter().map(|(id, index)| (MemberId(*id), *index)).collect();
         let leader = Some(MemberId(leader));
-        let desired = vec![DesiredMember {
-            name: "etcd-2".into(),
-            peer_url: PEER_URL.into(),
-            client_url: String::new(),
-        }];
-        ClusterView { me: MemberId(1), leader, members, desired, applied, received_bytes: BTreeMap::new() }
+        ClusterView {
+            me: MemberId(1),
+            leader,
+            members,
+            foreign_learners: BTreeSet::new(),
+            applied,
+            received_bytes: BTreeMap::new(),
+        }
     }
 
     #[test]
@@ -177,19 +170,18 @@ mod tests {
     }
 
     #[test]
-    fn a_running_learner_that_an_operator_has_added_is_kept() {
-        let after_the_timeout = |learner| {
-            let mut monitor = LearnerMonitor::default();
-            let view = view(1, vec![learner], &[]);
-            monitor.plan(&view, Duration::ZERO);
-            monitor.plan(&view, LEARNER_STALL_TIMEOUT)
-        };
-        let foreign =
-            |started| ListedMember { peer_urls: vec!["https://copy:2380".into()], ..learner(9, started) };
-        assert_eq!(after_the_timeout(foreign(true)), []);
+    fn a_learner_that_an_operator_has_added_is_kept_while_it_responds() {
+        let mut monitor = LearnerMonitor::default();
+        let dead = view(1, vec![learner(9, true)], &[]);
+        let running = ClusterView { foreign_learners: [MemberId(9)].into(), ..dead.clone() };
 
-        let removal = [LearnerAction::RemoveStalled(MemberId(9))];
-        assert_eq!(after_the_timeout(foreign(false)), removal, "it has never started");
-        assert_eq!(after_the_timeout(learner(9, true)), removal, "it is desired, and does not respond");
+        assert_eq!(monitor.plan(&running, Duration::ZERO), []);
+        assert_eq!(monitor.plan(&running, LEARNER_STALL_TIMEOUT), []);
+
+        assert_eq!(monitor.plan(&dead, LEARNER_STALL_TIMEOUT), []);
+        assert_eq!(
+            monitor.plan(&dead, 2 * LEARNER_STALL_TIMEOUT),
+            [LearnerAction::RemoveStalled(MemberId(9))]
+        );
     }
 }

@@ -16,6 +16,7 @@ const MAX_UNRESPONSIVE: Duration = Duration::from_secs(10);
 
 /// A member that etcd still lists but that is beyond the desired replica count.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the member")]
 pub struct SurplusMember {
     /// The member ID.
     pub id: MemberId,
@@ -27,6 +28,8 @@ pub struct SurplusMember {
     pub terminating: bool,
     /// Whether the member's etcd is running, or its supervisor is restarting it after a crash.
     pub runs: bool,
+    /// Whether the member responds although it has no Pod, as one of the same name in another namespace does.
+    pub runs_elsewhere: bool,
 }
 
 /// The cluster state from which the leader's supervisor plans a removal.
@@ -59,10 +62,18 @@ pub enum Removal {
 
 /// Returns the next scale-down action of the leader's supervisor.
 pub fn plan_removal(view: &SurplusView) -> Removal {
+    let Some(first) = view.surplus.first() else { return Removal::Done };
+
+    // A missing Pod says nothing about a member that runs elsewhere.
+    let own = || view.surplus.iter().filter(|surplus| !surplus.runs_elsewhere);
+
     // Removing a stopped voter first gives the rest a larger margin for the next removal.
-    let stopped = view.surplus.iter().find(|surplus| surplus.terminating && !surplus.runs);
-    let Some(next) = stopped.or_else(|| view.surplus.first()) else { return Removal::Done };
-    let SurplusMember { id, name, learner, terminating, runs } = next;
+    let stopped = own().find(|surplus| surplus.terminating && !surplus.runs);
+    let Some(next) = stopped.or_else(|| own().next()) else {
+        return Removal::Wait(format!("{} to stop, which runs outside the StatefulSet", first.name));
+    };
+
+    let SurplusMember { id, name, learner, terminating, runs, .. } = next;
     let others_serving = view.serving.iter().filter(|serving| *serving != id).count();
     if !terminating {
         return Removal::Wait(format!("Pod {name} to be deleted"));

@@ -73,20 +73,6 @@ impl KnownMember {
     pub(crate) fn is(&self, listed: &ListedMember) -> bool {
         listed.matches(&self.desired())
     }
-
-    /// Whether a peer URL of `listed` leads to this member. The name alone does not show that, because a
-    /// Pod in another namespace can have it too. Either host name may be the shorter form of the other.
-    pub(crate) fn has_address_of(&self, listed: &ListedMember) -> bool {
-        let is_same_host =
-            |url: &String| host_labels(url).zip(host_labels(&self.peer_url)).all(|(a, b)| a == b);
-        listed.peer_urls.iter().any(is_same_host)
-    }
-}
-
-/// The labels of the host name in `url`.
-fn host_labels(url: &str) -> impl Iterator<Item = &str> {
-    let authority = url.split_once("://").map_or(url, |(_scheme, rest)| rest);
-    authority.split_once(':').map_or(authority, |(host, _port)| host).split('.')
 }
 
 /// The name of a listed member, or its ID if it has never started.
@@ -465,35 +451,6 @@ mod tests {
         assert_eq!(ordinal_of_listed("demo-etcd", &listed("guest", "https://guest:2380")), None);
         assert_eq!(ordinal_of_listed("demo", &listed("demo-etcd-4", url)), None, "belongs to another set");
         assert_eq!(ordinal_of_listed("demo-etcd", &listed("demo-etcd-04", "https://10.0.0.1:2380")), None);
-    }
-
-    #[test]
-    fn a_member_of_the_same_name_at_another_address_is_no_surplus_pod() {
-        let pod = KnownMember {
-            name: "etcd-3".into(),
-            peer_url: "https://etcd-3.peers.old.svc:2380".into(),
-            client_url: String::new(),
-            health_url: None,
-        };
-        for (url, is_the_pod) in [
-            ("https://etcd-3.peers.old.svc:2380", true),
-            ("https://etcd-3.peers.old.svc.cluster.local:2380", true),
-            ("https://etcd-3.peers:2380", true),
-            ("https://etcd-3.peers.new.svc:2380", false),
-            ("https://etcd-3.example.com:2380", false),
-            ("https://10.0.0.3:2380", false),
-        ] {
-            let peer_urls = vec![url.to_owned()];
-            let listed = ListedMember {
-                id: MemberId(3),
-                name: pod.name.clone(),
-                peer_urls,
-                client_urls: Vec::new(),
-                started: true,
-                learner: false,
-            };
-            assert_eq!(pod.has_address_of(&listed), is_the_pod, "{url}");
-        }
     }
 
     /// Runs `test` against a fake API that responds with `codes` in order and then repeats the

@@ -57,7 +57,11 @@ impl Peers {
     /// member as etcd lists it, and `own` is this supervisor's status.
     pub(crate) async fn name_owner(&self, entry: Option<&ListedMember>, own: &StatusDocument) -> NameOwner {
         let me = self.peer(self.desired.me().clone());
-        let (etcd_answers, supervisor) = tokio::join!(self.entry_answers(entry), me.document());
+        let etcd_answers = async {
+            let Some(entry) = entry else { return false };
+            self.entry_answers(entry).await
+        };
+        let (etcd_answers, supervisor) = tokio::join!(etcd_answers, me.document());
         if etcd_answers {
             return NameOwner::AnotherProcess;
         }
@@ -72,10 +76,9 @@ impl Peers {
         if supervisor.since == own.since { NameOwner::ThisSupervisor } else { NameOwner::Unknown }
     }
 
-    /// Whether an etcd with the entry's member ID responds at one of the entry's client URLs.
-    async fn entry_answers(&self, entry: Option<&ListedMember>) -> bool {
-        let Some(entry) = entry else { return false };
-
+    /// Whether an etcd with the entry's member ID responds at one of the entry's client URLs. Those need
+    /// not be the URLs of the Pod that has the entry's name.
+    pub(crate) async fn entry_answers(&self, entry: &ListedMember) -> bool {
         let me = self.desired.me();
         let at_url = |url: &String| KnownMember { client_url: url.clone(), ..me.clone() };
         let query = async |peer: Peer| peer.connect().await?.status(REQUEST_TIMEOUT).await.ok();

@@ -2,7 +2,7 @@
 //! and in the cluster record. On the leader, it also promotes learners and removes stalled ones.
 //! Anything that fails is retried in the next round.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::downgrade;
 use super::version::cluster_version;
 use crate::child::Child;
-use crate::cluster::{KnownMember, REQUEST_TIMEOUT, display_name};
+use crate::cluster::{REQUEST_TIMEOUT, display_name};
 use crate::error::StepError;
 use crate::member::Member;
 use crate::record::{ClusterRecord, MemberEntry};
@@ -127,7 +127,7 @@ impl Reconciler<'_> {
             me: status.member,
             leader: status.leader,
             members: Vec::new(),
-            desired: Vec::new(),
+            foreign_learners: BTreeSet::new(),
             applied: BTreeMap::new(),
             received_bytes: BTreeMap::new(),
         };
@@ -314,7 +314,11 @@ impl Reconciler<'_> {
             };
             view.received_bytes = view.members.iter().filter_map(received).collect();
         }
-        view.desired = desired.known().iter().map(KnownMember::desired).collect();
+        for listed in &view.members {
+            if listed.learner && !desired.contains(listed) && Box::pin(peers.entry_answers(listed)).await {
+                view.foreign_learners.insert(listed.id);
+            }
+        }
         for action in self.learners.plan(&view, now) {
             match action {
                 LearnerAction::Promote(learner) => match etcd.promote(learner).await {

@@ -28,8 +28,6 @@ pub(crate) async fn remove_surplus(
         .iter()
         .filter(|listed| !member.desired.contains(listed))
         .filter_map(|listed| set.resolve(listed).map(|(ordinal, known)| (ordinal, known, listed)))
-        // The missing Pod is the proof of a scale-down, and says nothing about a member that runs elsewhere.
-        .filter(|(_, known, listed)| known.has_address_of(listed))
         .collect();
     if candidates.is_empty() {
         status.clear();
@@ -38,18 +36,22 @@ pub(crate) async fn remove_surplus(
     candidates.sort_by_key(|(ordinal, ..)| Reverse(*ordinal));
     let mut surplus = Vec::new();
     for (_, known, listed) in candidates {
-        let terminating = match find::<Pod>(&set.api, &known.name).await {
-            Ok(pod) => pod.is_none_or(|pod| pod.metadata.deletion_timestamp.is_some()),
+        let pod = match find::<Pod>(&set.api, &known.name).await {
+            Ok(pod) => pod,
             Err(error) => {
                 status.set(&format!("paused: {}", error.summary()));
                 return Ok(());
             }
         };
+
+        let runs = listed.id == me || member.peers.is_running(&known).await;
+        let runs_elsewhere = pod.is_none() && !runs && Box::pin(member.peers.entry_answers(listed)).await;
         surplus.push(SurplusMember {
             id: listed.id,
             learner: listed.learner,
-            terminating,
-            runs: listed.id == me || member.peers.is_running(&known).await,
+            terminating: pod.is_none_or(|pod| pod.metadata.deletion_timestamp.is_some()),
+            runs,
+            runs_elsewhere,
             name: known.name,
         });
     }

@@ -13,12 +13,25 @@ fn member(ordinal: u64, terminating: bool, runs: bool) -> SurplusMember {
         learner: false,
         terminating,
         runs,
+        runs_elsewhere: false,
     }
 }
 
 fn view(surplus: Vec<SurplusMember>, voters: usize, serving: &[u64]) -> SurplusView {
     let serving = serving.iter().copied().map(MemberId).collect();
     SurplusView { surplus, me: MemberId(0), voters, serving, successor: Some(MemberId(0)) }
+}
+
+#[test]
+fn a_member_that_runs_outside_the_stateful_set_stays() {
+    let all = [0, 1, 2, 3, 4];
+    let elsewhere = SurplusMember { runs_elsewhere: true, ..member(4, true, false) };
+
+    let with_a_deleted_pod = view(vec![elsewhere.clone(), member(3, true, false)], 5, &all);
+    assert_eq!(plan_removal(&with_a_deleted_pod), Removal::Remove(MemberId(3)));
+
+    let reason = "etcd-4 to stop, which runs outside the StatefulSet";
+    assert_eq!(plan_removal(&view(vec![elsewhere], 4, &all)), Removal::Wait(reason.into()));
 }
 
 #[test]

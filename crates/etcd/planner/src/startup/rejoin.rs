@@ -22,7 +22,8 @@ pub(super) fn rejoin(view: &Observation) -> Step {
         quorum.members.iter().find(|member| member.learner && mine.is_none_or(|mine| mine.id != member.id));
     if let Some(learner) = another_learner {
         let name = if learner.name.is_empty() { "not started yet" } else { &learner.name };
-        let detail = "members join one at a time. A learner that makes no progress for 5 minutes is removed";
+        let detail = "members join one at a time. A learner that makes no progress for 5 minutes is removed. If \
+                      you have added it and it still runs, promote or remove it with etcdctl";
         return release_or(view, wait(format!("learner {} ({name}) to be promoted", learner.id), detail));
     }
     if mine.is_none() && !may_add(view, live, quorum) {

@@ -174,6 +174,7 @@ impl World {
                 name: name(slot),
                 learner: member.learner,
                 terminating: true,
+                runs_elsewhere: false,
                 runs: slot == leader || (self.etcds.reach(leader, slot) && self.etcds.runs(slot)),
             });
         }

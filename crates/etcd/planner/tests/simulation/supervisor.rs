@@ -473,10 +473,14 @@ impl World {
         let Some(me) = self.etcds.data[slot].as_ref().map(|data| MemberId(data.id)) else { return };
         let members = if leads { answer(cluster, &applied).members } else { Vec::new() };
         let (leader, received_bytes) = (leads.then_some(me), BTreeMap::new());
-        let desired = (0..self.desired)
-            .map(|slot| DesiredMember { name: name(slot), peer_url: url(slot), client_url: String::new() })
-            .collect();
-        let view = ClusterView { me, leader, members, desired, applied: progress, received_bytes };
+        let view = ClusterView {
+            me,
+            leader,
+            members,
+            foreign_learners: [].into(),
+            applied: progress,
+            received_bytes,
+        };
         let now = self.now;
         let Some(supervisor) = self.supervisors[slot].as_mut() else { return };
         for action in supervisor.monitor.plan(&view, now) {
