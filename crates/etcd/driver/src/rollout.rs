@@ -31,7 +31,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::child::Child;
-use crate::cluster::objects::{is_ephemeral, last_container_exit, template_quota, template_version};
+use crate::cluster::objects::{is_ephemeral, last_container_crash, template_quota, template_version};
 use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
 use crate::member::{Member, unix_time};
 use crate::membership::remove_surplus;
@@ -319,7 +319,7 @@ impl Rollout<'_> {
         let mut crashed = BTreeSet::new();
         for (name, pod) in pods {
             let etcd_crash = supervisors.get(name).and_then(|status| status.last_crash);
-            if is_recent(etcd_crash, unix_time()) || is_recent(last_container_exit(pod), unix_time()) {
+            if is_recent(etcd_crash, unix_time()) || is_recent(last_container_crash(pod), unix_time()) {
                 crashed.insert(name.clone());
             }
         }
@@ -426,8 +426,8 @@ fn paused_by_crash(pod: &str) -> Problem {
         Reason::InstanceNotReady,
         format!("the rollout of etcd is paused, because the updated member {pod} has crashed"),
         format!(
-            "if it keeps crashing, undo the change; `pilothouse logs {pod}` has the error; the rollout \
-             continues after {}s without a crash",
+            "read the error with `pilothouse logs {pod}`; if the member keeps crashing, undo the change; the \
+             rollout continues after {}s without a crash",
             CRASH_PAUSE.as_secs()
         ),
     )
@@ -617,11 +617,29 @@ mod tests {
         }))
         .unwrap();
 
-        let crash = last_container_exit(&pod);
+        let crash = last_container_crash(&pod);
         assert_eq!(
             [0, 3599, 3719, 3720, 7200].map(|now| is_recent(crash, now)),
             [false, true, true, false, false]
         );
+    }
+
+    #[test]
+    fn a_backoff_does_not_age_a_crash_and_a_reboot_is_none() {
+        let crash_with = |reason: &str| {
+            let pod = json!({
+                "spec": {"containers": [{"name": "etcd", "ports": [{"containerPort": 8686}]}]},
+                "status": {"containerStatuses": [{
+                    "name": "etcd", "image": "", "imageID": "", "ready": true, "restartCount": 7,
+                    "lastState": {"terminated": {"exitCode": 137, "reason": reason, "finishedAt": "1970-01-01T00:00:00Z"}},
+                    "state": {"running": {"startedAt": "1970-01-01T00:05:00Z"}},
+                }]},
+            });
+            last_container_crash(&serde_json::from_value(pod).unwrap())
+        };
+
+        assert!(is_recent(crash_with("OOMKilled"), 310));
+        assert_eq!(crash_with("Unknown"), None);
     }
 
     #[test]

@@ -47,15 +47,23 @@ pub(crate) fn is_ephemeral(pod: &Pod, directory: &Path) -> bool {
         .is_none_or(|volume| volume.empty_dir.is_some() || volume.ephemeral.is_some())
 }
 
-/// Returns when the supervisor's container last exited, in seconds since the Unix epoch. On cgroup v2, the
+/// Returns when the supervisor's container was last down after a crash, in seconds since the Unix epoch. On cgroup v2, the
 /// kernel kills the supervisor together with an etcd that runs out of memory.
-pub(crate) fn last_container_exit(pod: &Pod) -> Option<i64> {
+pub(crate) fn last_container_crash(pod: &Pod) -> Option<i64> {
     let container = pod.spec.as_ref()?.containers.iter().find(|it| has_health_port(it))?;
     let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
     let status = statuses.iter().find(|it| it.name == container.name)?;
 
     let exit = status.last_state.as_ref()?.terminated.as_ref()?;
-    Some(exit.finished_at.as_ref()?.0.as_second())
+    // The kubelet gives this reason after its node has rebooted.
+    if exit.reason.as_deref() == Some("Unknown") {
+        return None;
+    }
+
+    // The kubelet waits for up to 5 minutes before a restart, and that time proves nothing.
+    let running = status.state.as_ref().and_then(|state| state.running.as_ref());
+    let restarted_at = running.and_then(|running| running.started_at.as_ref());
+    Some(restarted_at.or(exit.finished_at.as_ref())?.0.as_second())
 }
 
 fn has_health_port(container: &Container) -> bool {
