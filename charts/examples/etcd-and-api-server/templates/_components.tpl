@@ -26,8 +26,6 @@ etcd:
   args:
     - --set=peers.etcd.statefulSet={{ $name }}-etcd
     - --set=peers.kube-apiserver.service={{ $name }}-kube-apiserver-peers.{{ $domain }}
-    # Members find each other through DNS. A rollout outlasts a DNS cache of twice this time.
-    - --set=etcd.updateSettleTime=15s
     - --set=state.clusterRecord.object={{ $name }}-etcd-record
     - --set=etcd.quota={{ .Values.etcd.quota }}
     - --

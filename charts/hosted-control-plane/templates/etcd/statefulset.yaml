@@ -159,10 +159,6 @@ etcd:
 {{- if include "pilothouse.etcdHasHostsFile" . }}
 instance:
   hostsFile: /etc/hosts
-{{- else }}
-  {{- /* The members find each other through DNS, which many clusters cache for 30 s. The settle time passes
-         twice before the quorum needs a connection between two new Pods. */}}
-  updateSettleTime: {{ max 15 (include "pilothouse.seconds" .Values.etcd.updateSettleTime) }}s
 {{- end }}
 peers:
   kube-apiserver:

@@ -31,7 +31,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::child::Child;
-use crate::cluster::objects::{is_ephemeral, last_container_crash, template_quota, template_version};
+use crate::cluster::objects::{
+    is_ephemeral, last_container_crash, template_lacks_hosts_file, template_quota, template_version,
+};
 use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
 use crate::member::{Member, unix_time};
 use crate::membership::remove_surplus;
@@ -287,6 +289,7 @@ impl Rollout<'_> {
             members: known.iter().map(rollout_member).collect(),
             voters: count_voters(listed),
             membership_change,
+            relies_on_dns: member.config.instance.hosts_file.is_none() || template_lacks_hosts_file(object),
         };
         let plan = self.planner.plan(&view, self.started.elapsed());
         // A blocked update has no status, so it neither polls nor delays a defragmentation.
@@ -640,6 +643,19 @@ mod tests {
 
         assert!(is_recent(crash_with("OOMKilled"), 310));
         assert_eq!(crash_with("Unknown"), None);
+    }
+
+    #[test]
+    fn the_template_shows_whether_new_members_have_a_hosts_file() {
+        let lacks = |argument: &str| {
+            let container = json!({"args": ["run", argument, "--", "etcd"]});
+            let set = json!({"spec": {"template": {"spec": {"containers": [container]}}}});
+            template_lacks_hosts_file(&serde_json::from_value(set).unwrap())
+        };
+
+        assert!(lacks(r#"--set-json=etcd={"quota":"2Gi"}"#));
+        assert!(!lacks(r#"--set-json=instance={"hostsFile":"/etc/hosts"}"#));
+        assert!(!lacks("--set=instance.hostsFile=/etc/hosts"), "the arguments of a custom chart");
     }
 
     #[test]

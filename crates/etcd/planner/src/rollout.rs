@@ -22,6 +22,8 @@ pub struct RolloutView {
     pub voters: usize,
     /// A membership change that is in progress. The text completes "waiting for ...".
     pub membership_change: Option<String>,
+    /// Whether the old or the new Pods have no address hints, and find each other through DNS alone.
+    pub relies_on_dns: bool,
 }
 
 /// A desired member and its Pod.
@@ -81,6 +83,10 @@ pub struct RolloutPlan {
 /// How long a crash of an updated member pauses the rollout. A member that crashes more often than this
 /// stops it. This is longer than a rollout takes, so it outlasts the time that the member ran before its crash.
 pub const CRASH_PAUSE: Duration = Duration::from_secs(120);
+
+/// The shortest time between two evictions without address hints. Many clusters cache DNS for 30 s, and this
+/// time passes twice before the quorum needs a connection between two new Pods.
+const DNS_WAIT: Duration = Duration::from_secs(15);
 
 /// How long an API server may take to reach a new member. Without address hints, it waits for a DNS cache.
 const REACH_TIMEOUT: Duration = Duration::from_secs(120);
@@ -191,13 +197,15 @@ impl RolloutPlanner {
             return RolloutPlan { unreached, ..plan };
         }
 
+        let wait = if view.relies_on_dns { self.settle.max(DNS_WAIT) } else { self.settle };
+
         // Each crash of an outdated member changes the choice. That must not hold up a revert.
         let is_crashing = view.members.iter().any(|it| it.name == target.name && it.crashed_recently);
         let is_settled = target.reason == EvictionReason::OnlyMember
-            || chosen_for >= self.settle
-            || (is_crashing && self.has_been_stable(now));
+            || chosen_for >= wait
+            || (is_crashing && self.stable_for(now).is_some_and(|stable| stable >= wait));
 
-        let status = format!("{}; next: {}", progress(view, revision), target.describe(self.settle));
+        let status = format!("{}; next: {}", progress(view, revision), target.describe(wait));
         RolloutPlan { status: Some(status), evict: is_settled.then_some(target), ..RolloutPlan::default() }
     }
 
@@ -211,8 +219,8 @@ impl RolloutPlanner {
         }
     }
 
-    fn has_been_stable(&self, now: Duration) -> bool {
-        self.stable.as_ref().is_some_and(|(_, since)| now.saturating_sub(*since) >= self.settle)
+    fn stable_for(&self, now: Duration) -> Option<Duration> {
+        self.stable.as_ref().map(|(_, since)| now.saturating_sub(*since))
     }
 }
 

@@ -22,6 +22,12 @@ pub(crate) fn template_quota(set: &StatefulSet) -> Option<Bytes> {
     arguments.values.get("etcd.quota")?.as_str()?.to_owned().try_into().ok()
 }
 
+/// Returns whether the template has no `instance.hostsFile`, if the Pilothouse chart has rendered the arguments.
+pub(crate) fn template_lacks_hosts_file(set: &StatefulSet) -> bool {
+    supervisor_container(set)
+        .is_some_and(|(_, arguments)| arguments.values.get("instance.hostsFile").is_none())
+}
+
 /// Returns the version in the image's tag, if that is a supported version of etcd.
 fn image_version(set: &StatefulSet) -> Option<Release> {
     let (container, _) = supervisor_container(set)?;

@@ -31,6 +31,7 @@ fn view(me: &str, members: &[RolloutMember]) -> RolloutView {
         members: members.to_vec(),
         voters: members.len(),
         membership_change: None,
+        relies_on_dns: false,
     }
 }
 
@@ -178,6 +179,19 @@ fn a_recent_crash_pauses_the_rollout_only_if_it_is_of_an_updated_member_and_the_
 }
 
 #[test]
+fn members_without_address_hints_also_wait_for_dns_caches() {
+    let members = [healthy("e-0", "old"), healthy("e-1", "old"), healthy("e-2", "new")];
+    let view = RolloutView { relies_on_dns: true, ..view("e-0", &members) };
+
+    for (settle, expected) in [(SETTLE, DNS_WAIT), (2 * DNS_WAIT, 2 * DNS_WAIT)] {
+        let mut planner = RolloutPlanner::new(settle);
+        let evicted_at =
+            (0..100).map(Duration::from_secs).find(|now| planner.plan(&view, *now).evict.is_some());
+        assert_eq!(evicted_at, Some(expected));
+    }
+}
+
+#[test]
 fn settle_time_restarts_when_the_choice_changes() {
     let members = [healthy("e-0", "old"), healthy("e-1", "old"), healthy("e-2", "old")];
     let now = view("e-0", &members);
@@ -306,6 +320,7 @@ impl World {
             members: self.members.iter().enumerate().map(member).collect(),
             voters: self.members.len(),
             membership_change: None,
+            relies_on_dns: false,
         }
     }
 
