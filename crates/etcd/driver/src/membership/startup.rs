@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base_telemetry::error_chain;
 use base_wait::{Backoff, Pace, Progress, WaitLog};
-use etcd_api::{LockAttempt, MemberClient, RejoinLock};
+use etcd_api::{LockAttempt, MemberClient, MemberStatus, RejoinLock};
 use etcd_planner::{
     Data, Identity, Observation, PeerVolume, QuarantineReason, Record, RecordEntry, Step, needs_disk_space,
     next_step,
@@ -88,7 +88,7 @@ pub(crate) async fn plan_start(
 ///
 /// 1. Read the desired members, and continue any recovery, which may replace the data.
 /// 2. Plan from the volume and the record. Query the peers only if the planner asks for them.
-/// 3. Override the step if the quota is too low for taken-over data, a restore is due, a downgrade blocks
+/// 3. Override the step if the quota is too low for the data, a restore is due, a downgrade blocks
 ///    a join, or disk space is short.
 /// 4. Return the start to the caller, or execute any other step.
 async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepError> {
@@ -110,10 +110,11 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     }
     let mut observation = observe(member).await?;
     let mut step = next_step(&observation);
-    if observation.volume.is_taken_over()
-        && let Some(rejected) = check_quota(member).await?
-    {
-        return Ok(rejected);
+    if observation.volume.is_taken_over() {
+        let database = member.volume.blocking(VolumeFiles::database_bytes).await?;
+        if let Some(rejected) = check_quota(member, database) {
+            return Ok(rejected);
+        }
     }
     if step == Step::RewriteRecord {
         let error = match Box::pin(execute(member, step, &observation)).await {
@@ -146,12 +147,11 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     let peers = if needs_copy { member.peers.etcd_statuses().await } else { Vec::new() };
     let copy_bytes = peers.iter().map(|status| status.database_bytes).max().unwrap_or_default();
     if joins {
-        if let Some(problem) = downgrade::blocks_join(&member.name, &peers) {
+        if let Some(blocked) = check_join(member, &peers, copy_bytes) {
             if observation.rejoin_lock.is_some() {
                 Box::pin(release_rejoin_lock(member)).await?;
             }
-            let (waiting_for, detail) = ("the end of the downgrade".to_owned(), problem.message.clone());
-            return Ok(Outcome::Blocked { waiting_for, detail, problem });
+            return Ok(blocked);
         }
         // The copy that this member is about to receive must fit next to the quarantined data.
         member.volume.blocking(move |volume| volume.reclaim_space(copy_bytes)).await?;
@@ -184,27 +184,41 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     Box::pin(execute(member, step, &observation)).await
 }
 
-/// Rejects a quota below the size of the database. The member's first write would raise an alarm, which
-/// stops the writes of all members.
-async fn check_quota(member: &Member) -> Result<Option<Outcome>, StepError> {
-    let quota = member.quota.get();
-    let database = member.volume.blocking(VolumeFiles::database_bytes).await?;
-    if quota > database {
-        return Ok(None);
+/// Returns what keeps this member from joining `peers`, whose database has `database` bytes.
+fn check_join(member: &Member, peers: &[MemberStatus], database: u64) -> Option<Outcome> {
+    if let Some(problem) = downgrade::blocks_join(&member.name, peers) {
+        let waiting_for = "the end of the downgrade".to_owned();
+        return Some(Outcome::Blocked { waiting_for, detail: problem.message.clone(), problem });
     }
 
+    // With the peers' own quota, this member is no fuller than they are. They may need it to free space.
+    let quota = member.quota.get();
+    let has_lower_quota = peers.iter().all(|peer| peer.quota_bytes.is_none_or(|theirs| quota < theirs));
+    if has_lower_quota { check_quota(member, database) } else { None }
+}
+
+/// Rejects a quota below the `database`, which is in bytes. The member's first write would raise an alarm,
+/// which stops the writes of all members.
+fn check_quota(member: &Member, database: u64) -> Option<Outcome> {
+    let quota = member.quota.get();
+    if quota > database {
+        return None;
+    }
+
+    let quota = quota / MIB;
+    let database = database.div_ceil(MIB);
     let message = format!(
-        "etcd.quota is {}Mi, but the existing database has {}Mi, so this member would stop all writes",
-        quota / MIB,
-        database.div_ceil(MIB)
+        "etcd.quota is {quota}Mi, but the existing database has {database}Mi, so this member would stop all writes"
     );
-    let remedy = "set etcd.quota to the other members' --quota-backend-bytes, which is 2Gi by default, or \
-                  higher if they are full; then replace this Pod";
-    Ok(Some(Outcome::Blocked {
+    let remedy = format!(
+        "set etcd.quota above {database}Mi, and to at least the other members' quota, which is 2Gi by etcd's \
+         default; then delete this Pod"
+    );
+    Some(Outcome::Blocked {
         waiting_for: "a higher etcd.quota".to_owned(),
         detail: message.clone(),
         problem: Problem::new(Reason::ChangeRejected, message, remedy),
-    }))
+    })
 }
 
 /// Reads the desired members, and returns an outcome if the member must wait for them. A member
