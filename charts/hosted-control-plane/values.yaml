@@ -228,15 +228,16 @@ etcd:
     # -- Time that all members must be healthy before the next member is defragmented. At least 6s.
     settleTime: 30s
   # -- Time that a new member must stay healthy before a rolling update evicts the next Pod. A crash
-  # within this time stops the update. At least 8s. With a runtime class, a shorter time than 15s
-  # counts as 15s, to outlast DNS caches.
+  # within this time stops the update. At least 8s. With a runtime class, the update also waits
+  # for DNS caches of up to 30s. For a longer cache, set this to half its time.
   updateSettleTime: 8s
   # -- Update a single member only after a Job has started an empty etcd with the new settings. The Job
   # needs room for a second etcd Pod for some seconds.
   preflight: true
   # -- Time that a member's Pod waits for its volume after the volume's Node was deleted. If the other
   # members have a quorum, the leader then deletes the claim, and the member joins again with a new
-  # volume. `0s` never deletes a claim.
+  # volume. `0s` never deletes a claim: use it for a cloud's zonal volumes. `spreadOverZones: DoNotSchedule`
+  # also keeps the claim.
   lostVolumeTimeout: 5m
   # Override when the supervisor restarts its child or exits. The defaults depend on the component.
   supervision:

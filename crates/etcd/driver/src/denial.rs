@@ -10,8 +10,8 @@ pub(crate) fn permission_denied() -> Problem {
         Reason::EtcdAccessDenied,
         "etcd denies the supervisor's requests (permission denied), so members cannot rejoin or be \
          defragmented",
-        "as etcd's user root, run `etcdctl user add NAME --no-password && etcdctl user grant-role NAME root`; \
-         NAME is the common name of the certificate etcd-member-client",
+        "run `etcdctl --user root user add NAME --no-password` and `etcdctl --user root user grant-role NAME \
+         root`; NAME is the common name of the supervisor's certificate (credentials.files.etcd-member-client)",
     )
 }
 
@@ -19,7 +19,7 @@ pub(crate) fn permission_denied() -> Problem {
 pub(crate) fn certificate_rejected(error: &EtcdError) -> Problem {
     Problem::new(
         Reason::EtcdAccessDenied,
-        format!("a certificate is rejected between the supervisor and etcd: {error}"),
+        format!("the supervisor's TLS handshake with etcd fails because of a certificate: {error}"),
         "check that the certificates etcd-member-client and etcd-server are valid, and that etcd's flags \
          allow them, such as --client-cert-allowed-hostname and --client-crl-file",
     )

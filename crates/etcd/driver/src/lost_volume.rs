@@ -164,8 +164,8 @@ impl Absent {
             VolumeVerdict::AwaitOperator => Some(Report {
                 message: format!("{name} waits for a node that can reach its volume, and keeps its claim"),
                 remedy: format!(
-                    "add a node in the zone of the volume; or give {name} a new volume, which may be in the \
-                     zone of another member, with `{command}`"
+                    "if the volume is zonal, add a node in its zone; or give {name} a new volume, which may be \
+                     in the zone of another member, with `{command}`"
                 ),
             }),
             VolumeVerdict::Wait => Some(Report {

@@ -169,7 +169,7 @@ impl EtcdSupervisor {
         }
 
         Err(PrepareError {
-            what: format!("the data directory {} is on no volume of this Pod", volume.root.display()),
+            what: format!("the data directory {} is not on a mounted volume", volume.root.display()),
             remedy: "set instance.dataDirectory to the mountPath of etcd's volume".to_owned(),
             source: None,
         })

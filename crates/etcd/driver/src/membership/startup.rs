@@ -302,12 +302,12 @@ async fn has_duplicate(member: &Member, observation: &Observation) -> bool {
 }
 
 fn wait_for_duplicate(member: &Member) -> Outcome {
-    let message =
-        format!("another process runs as the member {}, so this Pod does not replace it", member.name);
-    let remedy = "if this Pod is a copy, give the members in peers.etcd their own addresses; if it replaces \
-                  that process, stop the process, and then restart this Pod";
+    let name = &member.name;
+    let message = format!("another process runs as the member {name}, so this Pod does not join");
+    let remedy = "if this Pod is a copy of another release, change the addresses in peers.etcd to the copy's \
+                  own; if the other process is an old Pod of this member, stop it, and then delete this Pod";
     Outcome::Blocked {
-        waiting_for: format!("the other {} to stop", member.name),
+        waiting_for: format!("an address that no other {name} uses"),
         detail: message.clone(),
         problem: Problem::new(Reason::EtcdJoinBlocked, message, remedy),
     }

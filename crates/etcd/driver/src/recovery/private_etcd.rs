@@ -47,7 +47,8 @@ pub(super) enum PrivateEtcdError {
     Exited(ChildExit),
     #[error(
         "the data has etcd's authentication turned on, and denies the supervisor's requests; give the \
-         certificate etcd-member-client the common name of a user with the role root, such as `root`"
+         supervisor's certificate (credentials.files.etcd-member-client) the common name of a user with the \
+         role root, such as `root`"
     )]
     Denied,
     #[error("etcd did not serve within {STARTUP_TIMEOUT:?} on the restored data")]

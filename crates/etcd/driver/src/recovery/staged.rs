@@ -37,8 +37,8 @@ pub(crate) async fn restore_staged(
     if !volume.blocking(|volume| Ok(volume.staging().snapshot().exists())).await? {
         let lost: Vec<String> = others.iter().map(|name| format!(" --lost {name}")).collect();
         return Ok(Some(format!(
-            "this control plane is set to be restored, so it does not start empty. The first member restores a \
-             backup automatically. To restore a snapshot file, run `etcd-supervisor recover --snapshot FILE{}`",
+            "this control plane is set to be restored, so it does not start empty. If a backup is configured, \
+             the first member restores it. To restore a snapshot file, run `etcd-supervisor recover --snapshot FILE{}`",
             lost.concat()
         )));
     }
