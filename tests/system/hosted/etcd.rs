@@ -1,5 +1,6 @@
 //! Updates and scales etcd through Helm values while clients run.
 
+mod crashing_update;
 mod external;
 mod full;
 mod grow;
@@ -10,6 +11,7 @@ mod placement;
 mod pod_tracker;
 mod rollback;
 mod special_updates;
+mod zones;
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
 //! Supervisors with certificates from files, and with no certificate authority or management API.
 
+mod false_triggers;
 mod machine;
 
 use base_process::{ChildExit, Signal};

@@ -54,6 +54,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("local::lifecycle::stop::a_stop_at_any_point", Alone),
     // These saturate the CPUs or the disk.
     ("local::backup::large_objects::", Alone),
+    ("local::etcd::kine::large_creates", Alone),
     ("local::etcd::real_size::", Alone),
     ("local::etcd::space::slow_defragmentation", Alone),
     ("local::health::list_burst::", Alone),
@@ -87,6 +88,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("hosted::workers::upstream_tests", SharedCluster(1)),
     ("hosted::backup::recovery::", SharedCluster(3)),
     ("hosted::etcd::a_rollout_stops", SharedCluster(3)),
+    ("hosted::etcd::crashing_update::", SharedCluster(3)),
     ("hosted::etcd::etcd_scales_down", SharedCluster(3)),
     ("hosted::etcd::grow::", SharedCluster(3)),
     ("hosted::etcd::placement::", SharedCluster(3)),

@@ -1,6 +1,6 @@
 //! Runs supervisors in a private network, in which the names of the examples resolve.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base_process::Spawn;
@@ -68,22 +68,41 @@ impl Machine {
 
     /// Like [`Self::etcd`], with more arguments for the supervisors.
     pub(super) fn etcd_with(&self, size: u16, arguments: &str) -> Vec<Process> {
-        let replica = |index: u16| {
-            let at = |port: u16| format!("db-{index}.db.shop.svc:{}", port + 10 * index);
-            let url = |port| format!("https://{}", at(port));
-            json!({"name": format!("db-{index}"), "url": url(2379), "peerURL": url(2380), "health": at(8686)})
-        };
-        let (replicas, root) = (json!((0..size).map(replica).collect::<Vec<_>>()), self.0.path().display());
-        let start = |index: u16| {
-            let command = format!(
-                "etcd-supervisor run {arguments} --set=credentials.files.etcd-server=/tls/server \
-                 --set=credentials.files.etcd-member-client=/tls/server --set=credentials.files.etcd-peer=/tls/peer \
-                 --set=state.clusterRecord.path={root}/record --set-json=peers.etcd.replicas={replicas} \
-                 --set=instance.dataDirectory={root}/data-{index},instance.ports.etcdHTTP={} -- /usr/local/bin/etcd",
-                free_port()
-            );
-            self.start_at(&format!("db-{index}"), 8686 + 10 * index, &command)
-        };
-        (0..size).map(start).collect()
+        (0..size).map(|index| self.etcd_member(index, size, arguments, "")).collect()
     }
+
+    /// Starts one of `size` members, with more arguments for the supervisor and for etcd.
+    pub(super) fn etcd_member(&self, index: u16, size: u16, arguments: &str, for_etcd: &str) -> Process {
+        let command = etcd_command(self.0.path(), index, size, arguments);
+        self.start_at(&format!("db-{index}"), 8686 + 10 * index, &format!("{command} {for_etcd}"))
+    }
+
+    /// Starts a member of `original` again, as in another namespace: with the same addresses and cluster
+    /// record, and an empty volume.
+    pub(super) fn copy_of_member(original: &Self, index: u16, size: u16) -> (Self, Process) {
+        let copy = Self(tempfile::tempdir().unwrap());
+        std::os::unix::fs::symlink(original.path("tls"), copy.path("tls")).unwrap();
+        std::fs::copy(original.path("record"), copy.path("record")).unwrap();
+
+        let process = copy.start(&format!("db-{index}"), &etcd_command(copy.0.path(), index, size, ""));
+        (copy, process)
+    }
+}
+
+fn etcd_command(root: &Path, index: u16, size: u16, arguments: &str) -> String {
+    let replica = |index: u16| {
+        let at = |port: u16| format!("db-{index}.db.shop.svc:{}", port + 10 * index);
+        let url = |port| format!("https://{}", at(port));
+        json!({"name": format!("db-{index}"), "url": url(2379), "peerURL": url(2380), "health": at(8686)})
+    };
+    let replicas = json!((0..size).map(replica).collect::<Vec<_>>());
+
+    let root = root.display();
+    format!(
+        "etcd-supervisor run {arguments} --set=credentials.files.etcd-server=/tls/server \
+         --set=credentials.files.etcd-member-client=/tls/server --set=credentials.files.etcd-peer=/tls/peer \
+         --set=state.clusterRecord.path={root}/record --set-json=peers.etcd.replicas={replicas} \
+         --set=instance.dataDirectory={root}/data-{index},instance.ports.etcdHTTP={} -- /usr/local/bin/etcd",
+        free_port()
+    )
 }
