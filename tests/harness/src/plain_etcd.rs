@@ -16,6 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 pub struct PlainEtcd {
     /// A client of the member.
     pub client: Client,
+    /// The member's client URL, without TLS.
+    pub url: String,
     _process: Child,
     _directory: TempDir,
 }
@@ -49,6 +51,6 @@ impl PlainEtcd {
             client.get("health", None).await.map(|_| client)
         })
         .await;
-        Self { client, _process: process, _directory: directory }
+        Self { client, url, _process: process, _directory: directory }
     }
 }

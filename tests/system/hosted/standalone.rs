@@ -2,6 +2,7 @@
 
 mod cert_manager;
 mod existing_etcd;
+mod snapshot;
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -99,13 +100,7 @@ async fn etcd_alone_keeps_every_write_when_it_loses_a_volume() {
         release.until_ready(3, TIMEOUT).await;
         let status = test_harness::Status::of(&release, tenant.kubeconfig()).await;
         assert_eq!(status.rows.iter().filter(|row| row.ready).count(), 3, "{}", status.output);
-        let etcdctl = async |pod: &str, command: &str| {
-            let line = format!(
-                "exec {pod} --container=etcd -- /usr/local/bin/etcdctl --endpoints=https://127.0.0.1:2379 \
-                 --cacert=/tls/server/ca.crt --cert=/tls/server/tls.crt --key=/tls/server/tls.key {command}"
-            );
-            tenant.kubectl(&line.split(' ').collect::<Vec<_>>()).await
-        };
+        let etcdctl = async |pod: &str, command: &str| etcdctl(tenant, pod, command).await;
         etcdctl("db-0", "put key/0 value").await.unwrap();
         let mut written = 1;
         let old = lose_volume(tenant, "db-0").await;
@@ -145,6 +140,15 @@ pub(crate) async fn with_tenant(name: &str, test: impl AsyncFnOnce(&ManagementCl
         std::panic::resume_unwind(panic);
     }
     nodes.cluster.down().await.unwrap();
+}
+
+/// Runs etcdctl in a Pod of the etcd example, with the supervisor's certificate.
+async fn etcdctl(tenant: &Tenant, pod: &str, command: &str) -> Result<String, String> {
+    let line = format!(
+        "exec {pod} --container=etcd -- /usr/local/bin/etcdctl --endpoints=https://127.0.0.1:2379 \
+         --cacert=/tls/server/ca.crt --cert=/tls/server/tls.crt --key=/tls/server/tls.key {command}"
+    );
+    tenant.kubectl(&line.split(' ').collect::<Vec<_>>()).await
 }
 
 async fn pods(tenant: &Tenant, labels: &str) -> Vec<PodView> {

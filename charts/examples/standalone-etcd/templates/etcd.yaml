@@ -82,6 +82,10 @@ spec:
             - '--set-json=peers.etcd.replicas={{ toJson $members }}'
             - --
             - /usr/local/bin/etcd
+            # etcd keeps every old value until it is compacted, which otherwise only a kube-apiserver does.
+            # The history of this period must fit into the quota.
+            - --auto-compaction-mode=periodic
+            - --auto-compaction-retention=5m
           ports:
             - {name: health, containerPort: 8686}
           resources: {{ toJson .Values.resources }}
