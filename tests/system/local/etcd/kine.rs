@@ -124,8 +124,8 @@ async fn large_creates_next_to_other_writes_are_stored_if_they_are_acknowledged(
             is_done.set(true);
             names
         };
-        let small_writers = join_all((0..SMALL_WRITERS).map(|_| create_config_maps(&api, &is_done)));
-        let (acknowledged, small_writes) = tokio::join!(large_writer, small_writers);
+        let background = join_all((0..SMALL_WRITERS).map(|_| create_config_maps(&api, &is_done)));
+        let (acknowledged, small_writes) = tokio::join!(large_writer, background);
 
         let mut lost = Vec::new();
         for name in &acknowledged {

@@ -1,5 +1,5 @@
 //! Tells an etcd that denies the API server's credentials from one that does not work
-//! (`docs/design/supervisors.md#denials`). No I/O.
+//! (`docs/design/supervisors.md#denials`).
 
 use etcd_api::{describe_error, is_certificate_rejection, is_denial};
 use net::health::{Problem, Reason};
