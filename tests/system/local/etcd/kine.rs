@@ -1,12 +1,10 @@
 //! A control plane on PostgreSQL, with kine as its external etcd.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use etcd_client::{Client, Compare, CompareOp, Txn, TxnOp};
-use futures_util::future::join_all;
 use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ObjectMeta, PostParams};
 use net::health::Reason;
 use pki_certificates::RotationTarget::Encryption;
@@ -15,6 +13,7 @@ use rand_xorshift::XorShiftRng;
 use test_harness::{
     Health, LocalPlane, Plane, client, create_secret, eventually, has_secret, with_slow_polling,
 };
+use tokio_util::sync::CancellationToken;
 
 use super::external::{until_blocked, until_rotation_waits_for, until_unavailable};
 use crate::scenarios::postgresql::Datastore;
@@ -22,9 +21,19 @@ use crate::scenarios::postgresql::Datastore;
 const TIMEOUT: Duration = Duration::from_secs(300);
 const OLD_VALUE: &str = "k8s:enc:secretbox:v1:key1:";
 const FIRST_START: &str = "/registry/pilothouse/first-start";
-const LARGE_SECRETS: usize = 30;
+const LARGE_SECRETS: usize = 20;
 const LARGE_BYTES: usize = 600_000;
-const SMALL_WRITERS: usize = 2;
+const SMALL_WRITE_INTERVAL: Duration = Duration::from_millis(20);
+/// Delays every second large insert after it has reserved its revision, as a busy database does. Without
+/// the delay, another write overtakes it only by chance.
+const DELAY_LARGE_INSERTS: &str = "
+    CREATE SEQUENCE large_inserts;
+    CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+        IF nextval('large_inserts') % 2 = 1 THEN PERFORM pg_sleep(0.3); END IF;
+        RETURN NEW;
+    END $$;
+    CREATE TRIGGER delay BEFORE INSERT ON kine FOR EACH ROW WHEN (length(NEW.value) > 500000)
+        EXECUTE FUNCTION delay();";
 
 async fn delete(etcd: &mut Client, key: &str) {
     let revision = etcd.get(key, None).await.unwrap().kvs()[0].mod_revision();
@@ -110,22 +119,20 @@ async fn large_creates_next_to_other_writes_are_stored_if_they_are_acknowledged(
         let (store, mut plane) = (Datastore::start().await, LocalPlane::planned(&[]));
         store.up(&mut plane, "null");
         plane.until_ready(TIMEOUT).await;
-        let api = client(&plane.kubeconfig()).await;
-        let secrets: Api<Secret> = Api::default_namespaced(api.clone());
+        let secrets: Api<Secret> = Api::default_namespaced(client(&plane.kubeconfig()).await);
+        store.query(DELAY_LARGE_INSERTS).await.unwrap();
 
         // PostgreSQL compresses values, so only random bytes make a large row.
         let mut value = ByteString(vec![0; LARGE_BYTES]);
         XorShiftRng::seed_from_u64(1).fill_bytes(&mut value.0);
         let template = Secret { data: Some([("value".to_owned(), value)].into()), ..Secret::default() };
 
-        let is_done = Cell::new(false);
-        let large_writer = async {
-            let names = create_large_secrets(&secrets, &template).await;
-            is_done.set(true);
-            names
-        };
-        let background = join_all((0..SMALL_WRITERS).map(|_| create_config_maps(&api, &is_done)));
-        let (acknowledged, small_writes) = tokio::join!(large_writer, background);
+        // The small writer has its own task, so that it keeps writing while a Secret is serialized.
+        let stop = CancellationToken::new();
+        let small_writer = tokio::spawn(write_small_keys(store.client().await, stop.clone()));
+        let acknowledged = create_large_secrets(&secrets, &template).await;
+        stop.cancel();
+        let small_writes = small_writer.await.unwrap();
 
         let mut lost = Vec::new();
         for name in &acknowledged {
@@ -136,7 +143,6 @@ async fn large_creates_next_to_other_writes_are_stored_if_they_are_acknowledged(
         }
         assert!(lost.is_empty(), "{} of {LARGE_SECRETS} acknowledged Secrets are lost: {lost:?}", lost.len());
 
-        let small_writes: usize = small_writes.iter().sum();
         println!("{LARGE_SECRETS} large Secrets were stored next to {small_writes} other writes");
         assert!(small_writes >= LARGE_SECRETS, "only {small_writes} other writes competed");
 
@@ -148,7 +154,9 @@ async fn large_creates_next_to_other_writes_are_stored_if_they_are_acknowledged(
 
 /// Creates copies of `template` until [`LARGE_SECRETS`] are acknowledged, and returns their names.
 async fn create_large_secrets(secrets: &Api<Secret>, template: &Secret) -> Vec<String> {
-    let secret = Secret { metadata: generated_name("large-"), ..template.clone() };
+    let metadata = ObjectMeta { generate_name: Some("large-".to_owned()), ..ObjectMeta::default() };
+    let secret = Secret { metadata, ..template.clone() };
+
     let mut names = Vec::new();
     for _ in 0..LARGE_SECRETS {
         // A large write may fail under load. The guide states that limit.
@@ -159,23 +167,18 @@ async fn create_large_secrets(secrets: &Api<Secret>, template: &Secret) -> Vec<S
     names
 }
 
-/// Creates empty ConfigMaps until `is_done`, and returns how many were acknowledged.
-async fn create_config_maps(api: &kube::Client, is_done: &Cell<bool>) -> usize {
-    let config_maps: Api<ConfigMap> = Api::default_namespaced(api.clone());
-    let config_map = ConfigMap { metadata: generated_name("small-"), ..ConfigMap::default() };
-    let mut pace = tokio::time::interval(Duration::from_millis(50));
+/// Creates small keys until `stop`, and returns how many were acknowledged. It writes to kine directly,
+/// because the API server is too slow for this rate on a busy machine.
+async fn write_small_keys(mut etcd: Client, stop: CancellationToken) -> usize {
+    let mut pace = tokio::time::interval(SMALL_WRITE_INTERVAL);
     pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
 
     let mut acknowledged = 0;
-    while !is_done.get() {
+    while !stop.is_cancelled() {
         pace.tick().await;
-        if config_maps.create(&PostParams::default(), &config_map).await.is_ok() {
+        if etcd.put(format!("/registry/~small/{acknowledged}"), "small", None).await.is_ok() {
             acknowledged += 1;
         }
     }
     acknowledged
-}
-
-fn generated_name(prefix: &str) -> ObjectMeta {
-    ObjectMeta { generate_name: Some(prefix.to_owned()), ..ObjectMeta::default() }
 }
