@@ -5,7 +5,7 @@ mod placement;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use base_names::labels;
+use base_names::{Component, ReleaseObjects, labels};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;
 use net::health::{Problem, Reason};
@@ -57,7 +57,7 @@ async fn shared_node(
     let Some(release) = object.labels().get(labels::INSTANCE).filter(|_| members.len() > 1) else {
         return Ok(None);
     };
-    let pods = list(&set.api, &format!("{}={release}", labels::INSTANCE)).await?;
+    let pods = list(&set.api, &labels::selector(&ReleaseObjects::of(release), &[Component::Etcd])).await?;
     Ok(placement::check(&members, &member.name, &pods))
 }
 

@@ -343,13 +343,13 @@ impl Rollout<'_> {
     /// Returns why the only member must keep its Pod, if the StatefulSet names a preflight Job.
     async fn check_replacement(&mut self, object: &StatefulSet, version: Option<Release>) -> Option<String> {
         let (api, name) = (&self.set.api, object.annotations().get(labels::PREFLIGHT_JOB)?.as_str());
-        let release = format!("{}={}", labels::INSTANCE, object.labels().get(labels::INSTANCE)?);
+        let selector = replacement::selector(object.labels().get(labels::INSTANCE)?);
         self.held_since.take_if(|(job, _)| job != name);
         let waited = self.held_since.get_or_insert_with(|| (name.to_owned(), Instant::now())).1.elapsed();
         // Most Jobs finish within seconds, so the interval grows with the wait.
         self.next_read = Some(Instant::now() + (waited / 10).min(REJECTION_RETRY_INTERVAL));
         // The Pods are read second, so that the Pod of a finished Job has its result.
-        let (job, pods) = match (find::<Job>(api, name).await, list::<Pod>(api, &release).await) {
+        let (job, pods) = match (find::<Job>(api, name).await, list::<Pod>(api, &selector).await) {
             (Ok(job), Ok(pods)) => (job, pods),
             (Err(error), _) | (_, Err(error)) => return Some(format!("paused: {}", error.summary())),
         };

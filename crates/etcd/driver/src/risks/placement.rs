@@ -8,7 +8,7 @@ use net::management_api::PodExt as _;
 
 use crate::remedy::replace_volume;
 
-/// `pods` are all Pods of the release. Reports nothing unless all `members` are ready, because only
+/// `pods` are the release's etcd Pods. Reports nothing unless all `members` are ready, because only
 /// then is the remedy safe.
 pub(super) fn check(members: &[String], leader: &str, pods: &[Pod]) -> Option<Problem> {
     let serving = pods.iter().filter(|pod| pod.is_in_service());

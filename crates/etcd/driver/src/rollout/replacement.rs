@@ -14,6 +14,8 @@ use supervisor_flags::skew::{self, SkewCheck};
 /// Time after which a wait is reported as a problem. It allows for an image pull.
 const NORMAL_WAIT: Duration = Duration::from_mins(1);
 const JOB_LABEL: &str = "batch.kubernetes.io/job-name";
+/// The component label of the preflight Job's Pod.
+const PREFLIGHT: &str = "etcd-preflight";
 
 /// Why the only member keeps its Pod.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -58,7 +60,13 @@ impl Obstacle {
     }
 }
 
-/// Checks the preflight Job and the certificate authority. `pods` are all Pods of the release, and
+/// Returns the label selector for the Pods that [`check`] needs.
+pub(super) fn selector(release: &str) -> String {
+    let authority = Component::CertificateAuthority;
+    format!("{}={release},{} in ({authority},{PREFLIGHT})", labels::INSTANCE, labels::COMPONENT)
+}
+
+/// Checks the preflight Job and the certificate authority. `pods` are those of [`selector`], and
 /// `cluster` is the version of etcd's data.
 pub(super) fn check(job: Option<&Job>, pods: &[Pod], cluster: Option<Release>) -> Result<(), Obstacle> {
     let job = job.ok_or(Obstacle::NoJob)?;
