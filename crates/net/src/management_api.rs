@@ -16,7 +16,7 @@ mod service;
 
 pub use access::{ManagementAccess, ManagementApi};
 pub use delete::{delete_claim, delete_pod, is_claim_terminating};
-pub use error::{ManagementError, RecentFailure};
+pub use error::ManagementError;
 pub use event::{PodReference, create_warning_event};
 pub use evict::{Evicted, evict};
 pub use follow::{Followed, follow, follow_all};

@@ -5,7 +5,6 @@
 
 mod projection;
 
-use std::fmt;
 use std::io::{self, BufReader, Cursor, Read};
 use std::pin::pin;
 
@@ -15,6 +14,7 @@ use http::Method;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use kube::api::{ListParams, WatchParams};
 use kube::{Client, Error, Result};
+use net::failure::Failure;
 use net::tls::{Streamed, kube_cause};
 use serde::de::DeserializeSeed as _;
 use serde_json::Value;
@@ -185,26 +185,28 @@ pub(crate) fn one_line(text: &str) -> String {
 
 /// A request to the hosted cluster has failed.
 ///
-/// The message includes all causes, as [`one_line`]. They are not exposed as a source, because a
-/// tenant's webhook can choose their text, and `error_chain` would print it in full.
+/// The message includes all causes, as [`one_line`]. The error itself is not kept, because a tenant's
+/// webhook can choose its text, and `error_chain` would print it in full.
 #[derive(Debug, thiserror::Error)]
+#[error("{failure}")]
 pub(crate) struct RequestError {
-    action: String,
     /// The result of [`is_denial`].
     pub(crate) is_denial: bool,
-    cause: Box<dyn std::error::Error + Send + Sync>,
-}
-
-impl fmt::Display for RequestError {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let message = format!("cannot {}: {}", self.action, error_chain(self.cause.as_ref()));
-        formatter.write_str(&one_line(&message))
-    }
+    #[source]
+    failure: Failure,
 }
 
 /// Returns the error of a failed request. `action` completes the phrase "cannot".
 pub(crate) fn failed(action: &str, error: Error) -> RequestError {
-    RequestError { action: action.to_owned(), is_denial: is_denial(&error), cause: kube_cause(error) }
+    let is_denial = is_denial(&error);
+    let cause = kube_cause(error);
+    let message = format!("cannot {action}: {}", error_chain(cause.as_ref()));
+    RequestError { is_denial, failure: Failure::caused_by(cause.as_ref(), one_line(&message)) }
+}
+
+/// Returns the failure of an error whose text a tenant may have chosen, as [`one_line`].
+pub(crate) fn short_failure(error: &(dyn std::error::Error + 'static)) -> Failure {
+    Failure::caused_by(error, one_line(&error_chain(error)))
 }
 
 /// Returns whether admission has rejected a write, as opposed to the validation of the object. Webhooks

@@ -1,5 +1,6 @@
 //! The checks of cluster-bootstrap, and the problem that each one reports.
 
+use net::failure::Failure;
 use net::health::{Effect, Problem, Reason, StatusRegistry};
 
 /// Something that a loop checks. A check has at most one problem at a time.
@@ -113,9 +114,15 @@ impl Check {
         Self { name, reason, remedy, is_retried: true }
     }
 
-    /// Sets the problem, or clears it if `message` is empty.
+    /// Sets the problem to what the check has found, or clears it if `message` is empty. For an error,
+    /// use [`Self::report_failure`].
     pub(crate) fn report(self, registry: &StatusRegistry, message: &str) {
-        let problem = (!message.is_empty()).then(|| Problem::new(self.reason, message, self.remedy));
+        self.report_failure(registry, (!message.is_empty()).then(|| Failure::new(message)));
+    }
+
+    /// Sets the problem, or clears it if there is no failure.
+    pub(crate) fn report_failure(self, registry: &StatusRegistry, failure: Option<Failure>) {
+        let problem = failure.map(|it| it.problem(self.reason, self.remedy));
         if self.is_retried {
             registry.failure(self.name, problem);
         } else {
@@ -153,7 +160,7 @@ mod tests {
 
     const CLOSED_PORT: &str = "https://127.0.0.1:1";
 
-    async fn connection_error(server_name: Option<&str>) -> String {
+    async fn connection_error(server_name: Option<&str>) -> Failure {
         let directory = tempfile::tempdir().unwrap();
         let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let (certificate, key) = (directory.path().join("tls.crt"), directory.path().join("tls.key"));
@@ -161,7 +168,7 @@ mod tests {
         base_fs::write_private(&key, own.signing_key.serialize_pem().as_bytes()).unwrap();
         let identity = TlsFiles { authority: certificate.clone(), certificate, key };
         let client = kubernetes_client(CLOSED_PORT, server_name, &identity).unwrap();
-        failed("read the version", client.apiserver_version().await.unwrap_err()).to_string()
+        Failure::of(&failed("read the version", client.apiserver_version().await.unwrap_err()))
     }
 
     #[tokio::test]
@@ -169,7 +176,7 @@ mod tests {
         let registry = StatusRegistry::new("bootstrap", Component::ClusterBootstrap, "0");
         let error = connection_error(None).await;
         for check in [MANIFESTS, NODE_OBJECTS, NODE_MONITOR, OUTAGE_GUARD, BINDINGS] {
-            check.report(&registry, &format!("{}: {error}", check.name));
+            check.report_failure(&registry, Some(error.context(check.name)));
         }
         tokio::time::pause();
         tokio::time::advance(Duration::from_mins(1)).await;
@@ -184,15 +191,16 @@ mod tests {
     async fn a_failed_connection_hides_no_other_problem() {
         let registry = StatusRegistry::new("bootstrap", Component::ClusterBootstrap, "0");
         let error = connection_error(None).await;
-        NODE_MONITOR.report(&registry, &error);
-        for (check, message) in [
-            (MANIFESTS, "line 1: invalid YAML".to_owned()),
-            (OBJECTS, format!("a webhook responded {}", base_telemetry::quoted(&error))),
+        assert_eq!(error.message().matches("refused").count(), 1, "{error}");
+        NODE_MONITOR.report_failure(&registry, Some(error.clone()));
+        for (check, failure) in [
+            (MANIFESTS, Failure::new("line 1: invalid YAML")),
+            (OBJECTS, Failure::new(format!("a webhook responded {error}"))),
             (NODE_OBJECTS, connection_error(Some("join.example")).await),
             (REVOCATIONS, error),
         ] {
-            check.report(&registry, &message);
-            assert!(registry.document().problems.iter().any(|it| it.reason == check.reason), "{message}");
+            check.report_failure(&registry, Some(failure.clone()));
+            assert!(registry.document().problems.iter().any(|it| it.reason == check.reason), "{failure}");
         }
     }
 }

@@ -7,13 +7,13 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use base_names::ReleaseObjects;
-use base_telemetry::error_chain;
 use base_wait::Backoff;
 use futures_util::future::join_all;
 use http::Method;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
 use kube::api::{ListParams, WatchParams};
+use net::failure::Failure;
 use net::management_api::{Followed, ManagementApi, follow};
 use net::tls::TlsError;
 use tokio::sync::Notify;
@@ -106,7 +106,7 @@ impl<'a> ClientBindings<'a> {
             // The main loop reports API servers that are starting or down.
             let api_is_up = self.support.registry.summary().is_responsive();
             if round.is_ok() || api_is_up {
-                self.report(&round.as_ref().err().map(|error| error_chain(error)).unwrap_or_default());
+                self.report(round.as_ref().err().map(|error| Failure::of(error)));
             }
             let Ok((client, versions)) = round else {
                 // An install waits for the bindings, and the backoff grows to 16 s while the API starts.
@@ -130,14 +130,22 @@ impl<'a> ClientBindings<'a> {
         }
     }
 
-    /// Reports the result of a round. `failure` is empty after a success.
-    fn report(&self, failure: &str) {
+    /// Reports the result of a round.
+    fn report(&self, failure: Option<Failure>) {
         let NodeSupport { registry, settings, .. } = self.support;
         let all_are_read = self.secrets.borrow().len() == settings.kubeconfigs.len();
-        BINDINGS.report(registry, if self.is_pending() { "" } else { failure });
-        if self.is_pending() && !failure.is_empty() {
-            REVOCATIONS.report(registry, &format!("a revoked kubeconfig may still work: {failure}"));
-        } else if !self.is_pending() && all_are_read {
+
+        if self.is_pending() {
+            BINDINGS.report(registry, "");
+            if let Some(failure) = failure {
+                let failure = failure.context("a revoked kubeconfig may still work");
+                REVOCATIONS.report_failure(registry, Some(failure));
+            }
+            return;
+        }
+
+        BINDINGS.report_failure(registry, failure);
+        if all_are_read {
             REVOCATIONS.report(registry, "");
         }
     }

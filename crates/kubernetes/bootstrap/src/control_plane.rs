@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use base_fs::FileChanges;
 use base_names::files;
-use base_telemetry::error_chain;
 use base_wait::Backoff;
+use net::failure::Failure;
 use net::health::{ProbeOutcome, SLOW_INTERVAL, State, StatusRegistry};
 use pki_certificates::{PublishedGenerations, RuntimeDirectory};
 use supervisor_runtime::Context;
 use tokio::time::{Instant, sleep};
 
 use self::objects::HostedObjects;
-use crate::bounded::one_line;
+use crate::bounded::short_failure;
 use crate::checks;
 use crate::endpoints::source::{EndpointSource, missing_record};
 use crate::rbac::components;
@@ -96,7 +96,7 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
             let lacks_number = admin_kubeconfig.is_none() && authority.is_some();
             let has_inputs = addresses.is_ok() && !lacks_number;
             let (failure, responded) = match (outcomes, addresses) {
-                (Ok(_), _) if bound < admin_kubeconfig => (NOT_BOUND.to_owned(), true),
+                (Ok(_), _) if bound < admin_kubeconfig => (Failure::new(NOT_BOUND), true),
                 // The authority can issue certificates before it publishes the number. Without the
                 // number, the binding is neither created nor repaired, so administrators may get 403.
                 (Ok(_), _) if lacks_number => {
@@ -105,7 +105,7 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
                          certificate authority",
                         generations_file.display()
                     );
-                    (failure, true)
+                    (Failure::new(failure), true)
                 }
                 (Ok(outcomes), Ok(_)) => {
                     succeeded(&last, registry, &outcomes);
@@ -125,23 +125,24 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
                     }
                     continue;
                 }
-                (Ok(_), Err(lacking)) => (error_chain(&lacking), true),
-                (Err(error), _) => (one_line(&error_chain(&error)), error.is_rejection()),
+                (Ok(_), Err(lacking)) => (Failure::of(&lacking), true),
+                (Err(error), _) => (short_failure(&error), error.is_rejection()),
             };
             let probed = Instant::now();
             // A webhook can respond with any status or with none, so the error does not show its origin.
             let is_denied = has_inputs && reconciler.has_read() && reconciler.is_server_ready().await;
             let is_reported = is_denied && probed.elapsed() < SLOW_AFTER;
-            checks::OBJECTS.report(registry, if is_reported { &failure } else { "" });
+            checks::OBJECTS.report_failure(registry, is_reported.then(|| failure.clone()));
+
             if last.borrow_mut().tolerate(is_denied) {
-                registry.enter(State::Running, &failure);
+                registry.enter(State::Running, failure.message());
             }
-            let changed = last.borrow().error != failure;
+            let changed = last.borrow().error != failure.message();
             if changed {
-                tracing::info!(error = failure, "reconciliation failed; retrying");
-                registry.observed(&failure);
+                tracing::info!(error = failure.message(), "reconciliation failed; retrying");
+                registry.observed(failure.message());
             }
-            last.borrow_mut().error = failure;
+            last.borrow_mut().error = failure.to_string();
             sleep(pauses.next(responded)).await;
         }
     };

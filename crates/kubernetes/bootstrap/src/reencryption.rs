@@ -11,18 +11,20 @@ use std::time::Duration;
 
 use base_fs::FileChanges;
 use base_names::ResourceName;
-use base_telemetry::error_chain;
 use base_wait::Backoff;
 use http::Method;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ApiResource, ListParams};
+use net::failure::Failure;
 use net::health::StatusRegistry;
 use net::tls::{TlsFiles, kube_cause, kubernetes_client};
 use pki_certificates::{PublishedGenerations, RuntimeDirectory};
 
 use self::quota::Batch;
 pub(crate) use self::quota::Quota;
-use crate::bounded::{self, MERGE, Projected, Projection, Query, api_path, object_path, one_line, request};
+use crate::bounded::{
+    self, MERGE, Projected, Projection, Query, api_path, object_path, request, short_failure,
+};
 use crate::checks;
 use crate::reconcile::ReconcileError;
 
@@ -112,25 +114,25 @@ impl Reencryptor {
                         tracing::info!(generation, count, "re-encrypted all Secrets");
                         self.registry.key_generation(PublishedGenerations::REWRITTEN, generation);
                         self.registry.detail(DETAIL, "");
-                        self.report_failure("");
+                        self.report_failure(None);
                         let _repeat = tokio::time::timeout(REPEAT_AFTER, self.until_outdated(pass)).await;
                         in_progress = None;
                         backoff.reset();
                     }
                     Err(error) => {
-                        let why = one_line(&error_chain(&error));
-                        self.report_failure(&why);
+                        let failure = short_failure(&error);
+                        self.report_failure(Some(&failure));
                         if pass.written > written_before {
                             backoff.reset();
                         }
-                        pass.last_failure = Some(why);
+                        pass.last_failure = Some(failure.to_string());
                         self.registry.detail(DETAIL, &pass.summary());
                         tokio::time::sleep(backoff.next_delay()).await;
                     }
                 }
             } else {
                 self.registry.detail(DETAIL, "");
-                self.report_failure("");
+                self.report_failure(None);
                 if recorded {
                     files.changed().await;
                 }
@@ -139,10 +141,11 @@ impl Reencryptor {
         }
     }
 
-    /// An empty text clears the failure. The certificate authority quotes the detail in its rotation.
-    fn report_failure(&self, why: &str) {
+    /// Sets or clears the failure. The certificate authority quotes the detail in its rotation.
+    fn report_failure(&self, failure: Option<&Failure>) {
+        let why = failure.map_or("", Failure::message);
         self.registry.detail(PublishedGenerations::REWRITE_FAILURE_DETAIL, why);
-        checks::REENCRYPTION.report(&self.registry, why);
+        checks::REENCRYPTION.report_failure(&self.registry, failure.cloned());
     }
 
     /// Resolves when the request has changed, or a resource is served that `pass` did not cover.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use http::Method;
 use kube::Client;
+use net::failure::Failure;
 use net::tls::{TlsFiles, kubernetes_client};
 use pki_certificates::{PublishedGenerations, RuntimeDirectory};
 use serde_json::json;
@@ -47,16 +48,18 @@ pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, 
             && let Ok(Ok(live)) = timeout(STEP_TIMEOUT, removal.read(&client)).await
         {
             let result = timeout(STEP_TIMEOUT, removal.step(&client, live.as_ref())).await;
-            let problem = match result.unwrap_or_else(|elapsed| Err(service_error(elapsed))) {
-                Err(error) => failed(&format!("replace ConfigMap kube-system/{NAME}"), error).to_string(),
-                Ok(false) => format!("ConfigMap kube-system/{NAME} is not replaced yet"),
+            let failure = match result.unwrap_or_else(|elapsed| Err(service_error(elapsed))) {
+                Err(error) => {
+                    Some(Failure::of(&failed(&format!("replace ConfigMap kube-system/{NAME}"), error)))
+                }
+                Ok(false) => Some(Failure::new(format!("ConfigMap kube-system/{NAME} is not replaced yet"))),
                 Ok(true) => {
                     registry.key_generation(PublishedGenerations::RETIRED_AUTHORITY, removal.number);
                     (removal.deleted, due) = (None, Some(Instant::now() + RESYNC_INTERVAL));
-                    String::new()
+                    None
                 }
             };
-            checks::RETIRED_AUTHORITY.report(registry, &problem);
+            checks::RETIRED_AUTHORITY.report_failure(registry, failure);
         }
         registry.next_check(INTERVAL).await;
     }

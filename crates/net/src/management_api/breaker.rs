@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use base_wait::Backoff;
 
+use crate::failure::Failure;
+
 /// Fewer failures in a row are normal, for example while one of several API servers restarts.
 const TOLERATED_FAILURES: u32 = 2;
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
@@ -24,7 +26,7 @@ pub(crate) struct Breaker {
     last_failure: Duration,
     backoff: Backoff,
     /// The end of the current pause, and the failure that caused it.
-    pause: Option<(Duration, String)>,
+    pause: Option<(Duration, Failure)>,
 }
 
 impl Default for Breaker {
@@ -36,8 +38,8 @@ impl Default for Breaker {
 
 impl Breaker {
     /// Returns the last failure if no request may be sent `now`.
-    pub(crate) fn blocks(&self, now: Duration) -> Option<&str> {
-        self.pause.as_ref().filter(|(until, _)| now < *until).map(|(_, cause)| cause.as_str())
+    pub(crate) fn blocks(&self, now: Duration) -> Option<&Failure> {
+        self.pause.as_ref().filter(|(until, _)| now < *until).map(|(_, cause)| cause)
     }
 
     /// Records a response that shows a working API server, which includes 403 and 404.
@@ -46,7 +48,7 @@ impl Breaker {
     }
 
     /// Records the failure of a request that was `sent` earlier. Concurrent requests count once.
-    pub(crate) fn failed(&mut self, sent: Duration, now: Duration, cause: String) {
+    pub(crate) fn failed(&mut self, sent: Duration, now: Duration, cause: Failure) {
         if sent < self.last_failure {
             return;
         }
@@ -70,7 +72,7 @@ mod tests {
             let mut sent = Vec::new();
             for now in (0..1_200_000 / retry_millis).map(|round| Duration::from_millis(round * retry_millis)) {
                 if breaker.blocks(now).is_none() {
-                    breaker.failed(now, now, "refused".to_owned());
+                    breaker.failed(now, now, Failure::new("refused"));
                     sent.push(now);
                 }
             }
@@ -85,12 +87,12 @@ mod tests {
     fn concurrent_failures_count_once_and_a_success_ends_the_pause() {
         let (mut breaker, at) = (Breaker::default(), Duration::from_secs);
         for _request in 0..10 {
-            breaker.failed(at(0), at(1), "refused".to_owned());
+            breaker.failed(at(0), at(1), Failure::new("refused"));
         }
-        breaker.failed(at(1), at(2), "refused".to_owned());
+        breaker.failed(at(1), at(2), Failure::new("refused"));
         assert_eq!(breaker.blocks(at(2)), None);
-        breaker.failed(at(2), at(3), "503".to_owned());
-        assert_eq!(breaker.blocks(at(3)), Some("503"));
+        breaker.failed(at(2), at(3), Failure::new("503"));
+        assert_eq!(breaker.blocks(at(3)), Some(&Failure::new("503")));
         breaker.succeeded();
         assert_eq!(breaker.blocks(at(3)), None);
     }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use crate::failure::Failure;
 use crate::tls::TlsError;
 
 /// The action of an eviction.
@@ -55,14 +56,9 @@ pub enum ManagementError {
         object: String,
         /// The last failure.
         #[source]
-        source: RecentFailure,
+        source: Box<Failure>,
     },
 }
-
-/// The summary of a failed request.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct RecentFailure(pub(crate) String);
 
 impl ManagementError {
     /// Returns whether an RBAC permission is missing (403).
@@ -109,6 +105,11 @@ impl ManagementError {
             Self::BackingOff { source, .. } => source.to_string(),
             other => base_telemetry::error_chain(other),
         }
+    }
+
+    /// Returns the failure whose message is the [summary](Self::summary).
+    pub fn failure(&self) -> Failure {
+        Failure::caused_by(self, self.summary())
     }
 
     /// Returns whether the API server is unreachable or overloaded.

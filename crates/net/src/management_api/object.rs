@@ -13,7 +13,8 @@ use kube::core::NamespaceResourceScope;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::management_api::{ManagementApi, ManagementError, RecentFailure};
+use crate::failure::Failure;
+use crate::management_api::{ManagementApi, ManagementError};
 
 /// Timeout of a request. A healthy API server answers a request for one object in milliseconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -111,9 +112,9 @@ pub(crate) async fn with_timeout<K: Object, T>(
     call: impl Future<Output = kube::Result<T>>,
 ) -> Result<T, ManagementError> {
     let object = || format!("{} {}/{name} of {}", K::kind(&()), api.namespace(), api.server());
-    let blocked = api.breaker().blocks(api.now()).map(str::to_owned);
+    let blocked = api.breaker().blocks(api.now()).cloned();
     if let Some(cause) = blocked {
-        return Err(ManagementError::BackingOff { action, object: object(), source: RecentFailure(cause) });
+        return Err(ManagementError::BackingOff { action, object: object(), source: Box::new(cause) });
     }
     let mut request = InFlight { api, sent: api.now(), answered: false };
     let Ok(answer) = tokio::time::timeout(REQUEST_TIMEOUT, call).await else {
@@ -136,7 +137,7 @@ impl InFlight<'_> {
     fn record(&mut self, error: Option<&ManagementError>) {
         self.answered = true;
         match error.filter(|error| error.is_outage()) {
-            Some(error) => self.api.breaker().failed(self.sent, self.api.now(), error.summary()),
+            Some(error) => self.api.breaker().failed(self.sent, self.api.now(), error.failure()),
             None => self.api.breaker().succeeded(),
         }
     }
@@ -146,7 +147,8 @@ impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         let now = self.api.now();
         if !self.answered && now >= self.sent + SLOW_REQUEST {
-            self.api.breaker().failed(self.sent, now, format!("no answer from {}", self.api.server()));
+            let cause = Failure::new(format!("no answer from {}", self.api.server()));
+            self.api.breaker().failed(self.sent, now, cause);
         }
     }
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use base_telemetry::error_chain;
 use etcd_api::{EtcdError, MemberClient, MemberStatus};
 use etcd_planner::{ClusterView, Identity, LearnerAction, LearnerMonitor, ListedMember};
-use net::health::{Problem, Reason};
+use net::failure::Failure;
+use net::health::Reason;
 use supervisor_flags::Release;
 use tokio::time::{Instant, timeout};
 
@@ -81,7 +82,7 @@ struct Reconciler<'a> {
     stored_version: Option<Release>,
     downgrade_problem: ProblemGuard,
     record_checked: Option<Instant>,
-    record_error: Option<String>,
+    record_error: Option<Failure>,
     quarantine_cleared: bool,
     /// When the cluster was last seen to change or to be incomplete.
     last_change: Instant,
@@ -207,13 +208,16 @@ impl Reconciler<'_> {
         }
         self.record_checked = Some(Instant::now());
         let error = match timeout(RECORD_UPDATE_TIMEOUT, self.update_record(status)).await {
-            Ok(result) => result.err().map(|error| error_chain(&error)),
+            Ok(Ok(())) => None,
+            Ok(Err(StepError::Record(error))) => Some(error.failure()),
+            Ok(Err(error)) => Some(Failure::of(&error)),
             Err(_elapsed) => {
-                Some(format!("cannot update {} within {RECORD_UPDATE_TIMEOUT:?}", record.origin()))
+                let origin = record.origin();
+                Some(Failure::new(format!("cannot update {origin} within {RECORD_UPDATE_TIMEOUT:?}")))
             }
         };
         let remedy = "check that the supervisor can write the cluster record";
-        let problem = error.as_ref().map(|error| Problem::new(Reason::StateNotStored, error, remedy));
+        let problem = error.as_ref().map(|error| error.problem(Reason::StateNotStored, remedy));
         self.member.status.failure("record", problem);
         self.record_error = error;
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use base_wait::Backoff;
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::ObjectMeta;
+use net::failure::Failure;
 use net::management_api::{Followed, ManagementApi, ManagementError, follow, merge_patch};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -64,8 +65,9 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
         return;
     };
     let name = objects.release();
-    // An error is a status message, which is empty until the first response.
-    let (plane, cluster) = (RefCell::new(Err(String::new())), RefCell::new(Err(String::new())));
+    // The message of the failure is empty until the first response.
+    let plane = RefCell::new(Err(Failure::default()));
+    let cluster = RefCell::new(Err(Failure::default()));
     // The object is never created here, because Cluster API deletes it with the Cluster.
     let no_plane =
         format!("{KIND} {name} was deleted; run `helm upgrade` to create it, or uninstall the release");
@@ -87,21 +89,21 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
                 && let Err(error) =
                     publish(api, name, live, contract::endpoint(&address), contract::status(version)).await
             {
-                CLUSTER_API.report(&support.registry, &describe(&error));
+                CLUSTER_API.report_failure(&support.registry, Some(describe(&error)));
                 sleep(backoff.next_delay()).await;
                 continue;
             }
             backoff.reset();
             let spec = live.and_then(|_| cluster.borrow().clone());
             let checked = spec.and_then(|spec| {
-                contract::check_cluster(name, &spec, &address).map_err(|mistake| mistake.to_string())
+                contract::check_cluster(name, &spec, &address).map_err(|mistake| Failure::of(&mistake))
             });
-            match checked.err().unwrap_or_default() {
+            match checked.err().filter(|it| !it.message().is_empty()) {
                 // The Cluster is created after the install.
-                why if why == no_cluster && !support.has_nodes() => {
-                    CLUSTER_API.notice(&support.registry, &why);
+                Some(why) if why.message() == no_cluster && !support.has_nodes() => {
+                    CLUSTER_API.notice(&support.registry, why.message());
                 }
-                why => CLUSTER_API.report(&support.registry, &why),
+                why => CLUSTER_API.report_failure(&support.registry, why),
             }
         }
     };
@@ -131,20 +133,20 @@ async fn publish(
     Ok(())
 }
 
-fn found<K>(seen: Followed<K>, if_absent: &str) -> Result<Box<K>, String> {
+fn found<K>(seen: Followed<K>, if_absent: &str) -> Result<Box<K>, Failure> {
     match seen {
         Followed::Present(object) => Ok(object),
-        Followed::Absent => Err(if_absent.to_owned()),
+        Followed::Absent => Err(Failure::new(if_absent)),
         Followed::Unavailable(error) => Err(describe(&error)),
     }
 }
 
-fn describe(error: &ManagementError) -> String {
+fn describe(error: &ManagementError) -> Failure {
     // A missing object is not an error, so the kind is missing.
     let cause = if error.is_not_found() {
         "install Cluster API and the chart's cluster-api-crd.yaml".to_owned()
     } else {
         error.summary()
     };
-    format!("{error}: {cause}")
+    Failure::caused_by(error, format!("{error}: {cause}"))
 }

@@ -10,12 +10,12 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use base_telemetry::error_chain;
 use base_wait::Backoff;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use kube::Client;
+use net::failure::Failure;
 use net::tls::TlsError;
 use serde_json::json;
 use supervisor_runtime::config::HostPort;
@@ -136,13 +136,9 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
         let others = managed.iter().map(Desired::path).filter(|it| is_complete && !defined.contains(it));
         shared.without_manifest.replace(others.collect());
         last_read.catalog.replace(catalog);
-        let (problems, denials) = result.unwrap_or_else(|error| (vec![error_chain(&error)], 0));
-        let message = match problems.split_at_checked(MAX_REPORTED) {
-            Some((first, others)) => first_of(&[first.join(" | ")], others.len() + 1),
-            None => problems.join(" | "),
-        };
+        let (problems, denials) = result.unwrap_or_else(|error| (vec![Failure::of(&error)], 0));
         let check = if denials == problems.len() { checks::DENIED_MANIFESTS } else { checks::MANIFESTS };
-        check.report(&support.registry, &message);
+        check.report_failure(&support.registry, summarize(&problems));
         let until = Instant::now() + if problems.is_empty() { RESYNC_INTERVAL } else { backoff.next_delay() };
         while Instant::now() < until && inputs() == current {
             if shared.object_rounds.get() != object_rounds
@@ -161,6 +157,15 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
     }
 }
 
+/// Joins the first problems into one, and counts the others.
+fn summarize(problems: &[Failure]) -> Option<Failure> {
+    let (shown, others) = problems.split_at(problems.len().min(MAX_REPORTED));
+    let cause = shown.iter().find(|it| it.is_connection()).or(shown.first())?;
+
+    let messages: Vec<_> = shown.iter().map(Failure::message).collect();
+    Some(Failure::caused_by(cause, first_of(&[messages.join(" | ")], others.len() + 1)))
+}
+
 /// Returns the problems, and how many of them are denials by admission. `unrecorded` holds a record
 /// that could not be written.
 async fn round(
@@ -169,7 +174,7 @@ async fn round(
     managed: &[Desired],
     catalog: &mut Catalog,
     unrecorded: &mut Option<Record>,
-) -> Result<(Vec<String>, usize), RoundError> {
+) -> Result<(Vec<Failure>, usize), RoundError> {
     let client = &support.watching_client()?;
     let stored =
         read_record(client).await.map_err(|error| failed("read the record of applied manifests", error))?;
@@ -184,7 +189,8 @@ async fn round(
         *catalog = load.await.map_err(RoundError::Load)?;
     }
 
-    let (mut problems, mut denials) = (catalog.problems.clone(), 0);
+    let mut problems: Vec<_> = catalog.problems.iter().map(Failure::new).collect();
+    let mut denials = 0;
     let (first, others): (Vec<_>, Vec<_>) =
         due(catalog, &record, managed).into_iter().partition(|it| it.is_prerequisite());
     let mut applier = Applier { client, catalog, managed, record: &mut record, visited: BTreeSet::new() };
@@ -194,7 +200,8 @@ async fn round(
         if let Err(why) = applier.apply(definition).await {
             lacks_prerequisite |= why.is_denial() && definition.is_prerequisite();
             denials += usize::from(why.is_denial() || lacks_prerequisite);
-            problems.push(format!("manifest {}, line {}: {why}", definition.origin.file, definition.line));
+            let message = format!("manifest {}, line {}: {why}", definition.origin.file, definition.line);
+            problems.push(Failure::caused_by(&why, message));
         }
     }
     // An object whose source is briefly unavailable must not be applied again when it returns.
@@ -213,7 +220,7 @@ async fn round(
         });
         if let Err(error) = send(client, &record_path(), secret.to_string()).await {
             denials += usize::from(is_denial(&error));
-            problems.push(failed("write the record of applied manifests", error).to_string());
+            problems.push(Failure::of(&failed("write the record of applied manifests", error)));
             *unrecorded = Some(record);
         }
     }

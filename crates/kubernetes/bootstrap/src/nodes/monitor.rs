@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base_names::labels::NODE_AUTHORITY;
-use base_telemetry::{error_chain, quoted};
+use base_telemetry::quoted;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::Client;
 use kube::api::{ListParams, WatchParams};
+use net::failure::Failure;
 use net::health::{NodeCount, NodesOnOldAuthority};
 use net::tls::TlsError;
 use pki_certificates::identities::NODE_USER_PREFIX;
@@ -95,8 +96,8 @@ impl<'a> NodeMonitor<'a> {
                 }
             };
             let registry = &self.support.registry;
-            let failure = passed.as_ref().err().map(|error| error_chain(error));
-            checks::NODE_MONITOR.report(registry, &failure.unwrap_or_default());
+            let failure = passed.as_ref().err().map(|error| Failure::of(error));
+            checks::NODE_MONITOR.report_failure(registry, failure);
             if passed.is_err() {
                 // An outdated report could let a CA rotation continue, or show dead nodes as ready.
                 registry.signal(|it| (it.nodes_on_old_authority, it.nodes) = (None, None));
@@ -143,10 +144,11 @@ impl<'a> NodeMonitor<'a> {
             let name = quoted(&format!("{:.63}", object.text("/metadata/name")));
             let request = request.as_ref().map_err(|invalid| NotApproved::Invalid(*invalid));
             match request.and_then(|it| self.check(it, &nodes)) {
-                Ok(()) => problems.extend(approve(&client, object).await.err().map(|it| it.to_string())),
+                Ok(()) => problems.extend(approve(&client, object).await.err().map(|it| Failure::of(&it))),
                 Err(reason) => {
                     let reason = one_line(&reason.to_string());
-                    problems.push(format!("CertificateSigningRequest {name} is not approved: {reason}"));
+                    let message = format!("CertificateSigningRequest {name} is not approved: {reason}");
+                    problems.push(Failure::new(message));
                     events.push(not_approved(object, &reason));
                 }
             }
@@ -163,7 +165,7 @@ impl<'a> NodeMonitor<'a> {
             list(&client, CLIENT_SIGNER, fields, &mut add).await?;
             for node in rejoined {
                 if let Err(problem) = mark(&client, node, ca).await {
-                    problems.push(problem.to_string());
+                    problems.push(Failure::of(&problem));
                     on_old_ca.push(node);
                 }
             }
@@ -176,8 +178,9 @@ impl<'a> NodeMonitor<'a> {
             names: list_names(on_old_ca.iter().map(|node| &node.name).chain(&missing).map(String::as_str)),
         });
         registry.signal(|it| it.nodes_on_old_authority = report);
-        let summary = first_of(&problems, problems.len() + all_pending - pending.len());
-        checks::KUBELET_CERTIFICATES.report(registry, &summary);
+        let count = problems.len() + all_pending - pending.len();
+        let summary = problems.first().map(|it| Failure::caused_by(it, first_of(&[it.to_string()], count)));
+        checks::KUBELET_CERTIFICATES.report_failure(registry, summary);
         self.create_events(&client, events).await;
         Ok((client, version))
     }

@@ -10,13 +10,13 @@ mod taint;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use base_telemetry::error_chain;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use kube::api::ListParams;
+use net::failure::Failure;
 use net::tls::TlsError;
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -100,10 +100,8 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
         // Until the first response, the reconcile loop reports the API server.
         let failure =
             result.as_ref().err().filter(|_| guard.observed > observed || observed.elapsed() > IDLE_INTERVAL);
-        checks::OUTAGE_GUARD.report(
-            &support.registry,
-            &failure.map(|it| format!("the outage guard fails: {}", error_chain(it))).unwrap_or_default(),
-        );
+        let failure = failure.map(|error| Failure::of(error).context("the outage guard fails"));
+        checks::OUTAGE_GUARD.report_failure(&support.registry, failure);
         if result.is_err() {
             support.registry.signal(|it| it.node_outage.iter_mut().for_each(|outage| outage.guarded = 0));
         }

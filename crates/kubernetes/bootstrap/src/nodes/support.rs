@@ -12,6 +12,7 @@ use base_wait::Backoff;
 use futures_util::FutureExt as _;
 use futures_util::future::Fuse;
 use k8s_openapi::apimachinery::pkg::version::Info;
+use net::failure::Failure;
 use net::health::StatusRegistry;
 use net::management_api::ManagementApi;
 use net::tls::{TlsError, TlsFiles, kubernetes_client, watching_client};
@@ -29,13 +30,13 @@ use super::dns_budget;
 use super::feature_gates::{self, GateError};
 use super::kubeadm::CLUSTER_INFO;
 use super::tunnel_webhooks;
-use crate::bounded::{self, Projection, RequestError, failed, one_line};
+use crate::bounded::{self, Projection, RequestError, failed, short_failure};
 use crate::checks;
 use crate::endpoints::advertised::{Advertised, NoAddress};
 use crate::node_inputs::{Network, NodeObjects};
+use crate::reconcile::Reconciler;
 use crate::reconcile::desired::{Desired, short_hash};
 use crate::reconcile::drift::Drift;
-use crate::reconcile::{ReconcileError, Reconciler};
 
 /// How often the inputs are compared. They are files and watched objects, so this sends no request.
 const INPUT_INTERVAL: Duration = Duration::from_secs(5);
@@ -87,8 +88,8 @@ enum RoundError {
     #[error("the Service subnet has no tenth address for DNS, which kubeadm needs")]
     NoDnsAddress,
     /// The causes are shortened and part of the message, because a tenant's webhook can choose them.
-    #[error("{}", one_line(&error_chain(.0)))]
-    Apply(ReconcileError),
+    #[error(transparent)]
+    Apply(Failure),
 }
 
 /// Lets nodes join, runs their add-ons, and approves their serving certificates.
@@ -248,7 +249,7 @@ impl NodeSupport {
                     INPUT_INTERVAL
                 }
                 Err(failure) => {
-                    checks::NODE_OBJECTS.report(&self.registry, &error_chain(&failure));
+                    checks::NODE_OBJECTS.report_failure(&self.registry, Some(Failure::of(&failure)));
                     backoff.next_delay()
                 }
             };
@@ -300,7 +301,7 @@ impl NodeSupport {
                 checks::DNS.report(&self.registry, &dns);
                 checks::ADDONS.report(&self.registry, &others.join("; "));
             }
-            Err(failure) => checks::ADDONS.report(&self.registry, &error_chain(&failure)),
+            Err(failure) => checks::ADDONS.report_failure(&self.registry, Some(Failure::of(&failure))),
         }
     }
 
@@ -512,7 +513,7 @@ async fn apply_objects(
         shared.published_bundle.replace(state.bundle.clone());
     }
     let others_result = reconciler.round(&others).await;
-    cluster_info_result.and(others_result).map_err(RoundError::Apply)?;
+    cluster_info_result.and(others_result).map_err(|error| RoundError::Apply(short_failure(&error)))?;
     state.is_applied = true;
     Ok(())
 }

@@ -3,7 +3,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use net::health::{ProbeOutcome, Problem, Reason, StatusRegistry};
+use net::failure::Failure;
+use net::health::{ProbeOutcome, Reason, StatusRegistry};
 
 use super::reconcile::TaskError;
 
@@ -17,7 +18,7 @@ pub(super) struct Reports {
 #[derive(Debug)]
 struct Report {
     required: bool,
-    error: Option<String>,
+    error: Option<Failure>,
 }
 
 impl Reports {
@@ -38,11 +39,11 @@ impl Reports {
     }
 
     fn record(&self, task: &str, required: bool, outcome: Result<(), TaskError>) {
-        let error = outcome.err().map(|error| error.to_string());
+        let error = outcome.err().map(|error| error.failure());
         self.last.borrow_mut().insert(task.to_owned(), Report { required, error: error.clone() });
+
         let remedy = "check the management cluster's API, and the permissions and quotas in the namespace";
-        let problem =
-            error.map(|error| Problem::new(Reason::StateNotStored, format!("{task}: {error}"), remedy));
+        let problem = error.map(|error| error.context(task).problem(Reason::StateNotStored, remedy));
         self.registry.failure(task, problem);
     }
 

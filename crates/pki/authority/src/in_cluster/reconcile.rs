@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use base_wait::{Backoff, jitter};
+use net::failure::Failure;
 use net::management_api::{Followed, ManagementApi, ManagementError, Object, follow};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -61,6 +62,19 @@ pub(super) enum TaskError {
     /// An object cannot be watched.
     #[error("{}", .0.summary())]
     Watch(ManagementError),
+}
+
+impl TaskError {
+    /// Returns this error for the status.
+    pub(super) fn failure(&self) -> Failure {
+        let message = self.to_string();
+        match self {
+            Self::Reconcile(error) => Failure::caused_by(error, message),
+            Self::Authentication(Unavailable::Keys(error)) => Failure::caused_by(error.failure(), message),
+            Self::Authentication(error) => Failure::caused_by(error, message),
+            Self::Watch(error) => Failure::caused_by(error, message),
+        }
+    }
 }
 
 /// What starts a pass, besides a change of the object.

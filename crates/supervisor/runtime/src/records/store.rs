@@ -12,6 +12,7 @@ use base_names::labels::recommended;
 use base_names::{Component, ReleaseObjects};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::ObjectMeta;
+use net::failure::Failure;
 use net::management_api::{
     Creation, Followed, ManagementApi, ManagementError, create_only, find, follow, replace,
 };
@@ -80,6 +81,16 @@ pub enum StoreError {
     /// Other writers hold the lock or keep changing the record.
     #[error("cannot write the record {origin} because of concurrent writers: {detail}")]
     Contended { origin: String, detail: String },
+}
+
+impl StoreError {
+    /// Returns this error and its causes, for the status.
+    pub fn failure(&self) -> Failure {
+        match self {
+            Self::ManagementApi { error, .. } => Failure::caused_by(error, self.to_string()),
+            other => Failure::of(other),
+        }
+    }
 }
 
 /// The result of [`Store::try_update`].

@@ -7,6 +7,7 @@ use std::time::Duration;
 use base_wait::Backoff;
 use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::JwkSet;
+use net::failure::Failure;
 use net::management_api::ManagementApi;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -46,7 +47,7 @@ pub(super) struct PublishedKeys {
 struct Cache {
     published: Option<Published>,
     /// When the next fetch is allowed, and why the last one failed.
-    failure: Option<(Instant, String)>,
+    failure: Option<(Instant, Failure)>,
     backoff: Option<Backoff>,
 }
 
@@ -76,11 +77,19 @@ pub enum PublishedKeysError {
         path: &'static str,
         /// The API's URL.
         server: String,
-        cause: String,
+        cause: Failure,
     },
     /// A fetch failed a moment ago with this message, and was not repeated.
     #[error("{0}")]
-    RecentFailure(String),
+    RecentFailure(Failure),
+}
+
+impl PublishedKeysError {
+    /// Returns the failure of the last request.
+    pub(crate) fn failure(&self) -> &Failure {
+        let (Self::Unreadable { cause, .. } | Self::RecentFailure(cause)) = self;
+        cause
+    }
 }
 
 #[derive(Deserialize)]
@@ -125,7 +134,7 @@ impl PublishedKeys {
                     let backoff =
                         known.backoff.get_or_insert_with(|| Backoff::new(FAILURE_TTL, MAX_FAILURE_TTL));
                     let until = Instant::now() + backoff.next_delay();
-                    known.failure = Some((until, error.to_string()));
+                    known.failure = Some((until, Failure::caused_by(error.failure(), error.to_string())));
                     return Err(error);
                 }
             }
@@ -148,17 +157,19 @@ impl PublishedKeys {
         path: &'static str,
         until: Instant,
     ) -> Result<T, PublishedKeysError> {
-        let failed = |cause: String| PublishedKeysError::Unreadable {
+        let failed = |cause: Failure| PublishedKeysError::Unreadable {
             path,
             server: self.api.server().to_owned(),
             cause,
         };
-        let request = http::Request::get(path).body(Vec::new()).map_err(|error| failed(error.to_string()))?;
+        let request = http::Request::get(path)
+            .body(Vec::new())
+            .map_err(|error| failed(Failure::new(error.to_string())))?;
         let answer = tokio::time::timeout_at(until, self.api.client().request_text(request))
             .await
-            .map_err(|_elapsed| failed(format!("no response within {FETCH_TIMEOUT:?}")))?
-            .map_err(|error| failed(base_telemetry::error_chain(&error)))?;
-        serde_json::from_str(&answer).map_err(|error| failed(error.to_string()))
+            .map_err(|_elapsed| failed(Failure::new(format!("no response within {FETCH_TIMEOUT:?}"))))?
+            .map_err(|error| failed(Failure::of(&error)))?;
+        serde_json::from_str(&answer).map_err(|error| failed(Failure::new(error.to_string())))
     }
 }
 

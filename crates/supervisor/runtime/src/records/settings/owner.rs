@@ -181,8 +181,11 @@ impl SettingsOwner {
             return Ok(());
         }
         let Some((api, objects)) = &self.release else { return Ok(()) };
-        let found = list::<Pod>(api, &selector(objects, &SOURCES)).await.map_err(|error| error.summary());
-        let found = found.inspect_err(|cause| self.record.report_problem(cause))?;
+        let found = list::<Pod>(api, &selector(objects, &SOURCES)).await;
+        if let Err(error) = &found {
+            self.record.report_problem(&error.failure());
+        }
+        let found = found.map_err(|error| error.summary())?;
         let RecordedSettings { protections, admin_kubeconfig, .. } = self.last_read.borrow().clone();
         let mut running = RecordedSettings { protections, admin_kubeconfig, ..running_settings(found) };
         if running.api_server.is_some() {

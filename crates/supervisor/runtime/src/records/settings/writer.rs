@@ -6,7 +6,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use base_telemetry::error_chain;
-use net::health::{Problem, Reason, StatusRegistry};
+use net::failure::Failure;
+use net::health::{Reason, StatusRegistry};
 
 use crate::records::{RecordedSettings, SettingsRecord, StoreError, Update};
 
@@ -65,7 +66,7 @@ impl SettingsWriter {
                 let cached = self.cached.borrow().clone();
                 let needs_write = next(cached).is_some();
                 if needs_write || !is_temporary(error) {
-                    self.report_problem(&error_chain(error));
+                    self.report_problem(&error.failure());
                 } else {
                     tracing::debug!(error = error_chain(error), "cannot check the settings record");
                     self.clear_problem();
@@ -75,9 +76,9 @@ impl SettingsWriter {
         result
     }
 
-    pub(crate) fn report_problem(&self, cause: &str) {
-        let message = format!("the settings are not recorded: {cause}");
-        self.registry.failure(CHECK, Some(Problem::new(Reason::StateNotStored, message, REMEDY)));
+    pub(crate) fn report_problem(&self, cause: &Failure) {
+        let failure = cause.context("the settings are not recorded");
+        self.registry.failure(CHECK, Some(failure.problem(Reason::StateNotStored, REMEDY)));
     }
 
     pub(crate) fn clear_problem(&self) {
