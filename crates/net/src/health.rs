@@ -20,8 +20,8 @@ pub use client::{HealthClient, HealthClientError};
 pub use document::{
     ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, HIBERNATION_DETAIL, KeySet,
     LAST_CRASH_DETAIL, LAST_RESTART_DETAIL, NodeCount, NodeOutage, NodesOnOldAuthority, OutOfMemory,
-    RESTART_DETAIL, ReloadBehavior, RotationPhase, RotationStatus, Signals, State, StatusDocument,
-    describe_restart,
+    RESTART_DETAIL, ReloadBehavior, RenewalDependency, RotationPhase, RotationStatus, Signals, State,
+    StatusDocument, describe_restart,
 };
 pub use outcome::ProbeOutcome;
 pub use problem::{Effect, OnWait, Problem, Reason};

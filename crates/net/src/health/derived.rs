@@ -2,15 +2,31 @@
 //!
 //! The reader of the document derives them, so an instance reports each fact only once.
 
-use std::collections::BTreeMap;
-
 use time::OffsetDateTime;
 
-use crate::health::document::{ALARM_DETAIL, NodeCount, NodeOutage, RESTART_DETAIL, State, StatusDocument};
+use crate::health::document::{
+    ALARM_DETAIL, NodeCount, NodeOutage, RESTART_DETAIL, RenewalDependency, State, StatusDocument,
+};
 use crate::health::problem::{Problem, Reason};
 
 const CHECK_ADDRESS: &str = "check that the nodes run, and the load balancer, DNS name and network through \
                              which they reach the API; on a node, run `journalctl -u kubelet`";
+
+/// The certificates whose renewals fail for one cause.
+struct FailedRenewals<'a> {
+    /// The error of the first certificate.
+    error: &'a str,
+    dependency: Option<RenewalDependency>,
+    profiles: Vec<&'a str>,
+}
+
+impl FailedRenewals<'_> {
+    /// Returns whether another failure has the same cause. The errors of one dependency differ, because
+    /// each names the URL or the file of its own certificate.
+    fn explains(&self, error: &str, dependency: Option<RenewalDependency>) -> bool {
+        self.error == error || (dependency.is_some() && self.dependency == dependency)
+    }
+}
 
 impl StatusDocument {
     /// Returns `problems`, and those that the other fields imply. The metrics and all commands use this.
@@ -49,20 +65,31 @@ impl StatusDocument {
                 "replace the file; a valid earlier copy stays in use, if there is one",
             )
         });
-        // An unreachable certificate authority fails all renewals with errors that differ only in the
-        // profile, which is part of the URL.
-        let mut profiles_by_error = BTreeMap::<String, (&str, Vec<&str>)>::new();
-        for certificate in self.certificates.iter().filter(|it| it.renew_at <= now) {
-            if let Some(why) = &certificate.last_failure {
-                let error = why.replace(&format!("/{}", certificate.profile), "");
-                profiles_by_error.entry(error).or_insert((why, Vec::new())).1.push(&certificate.profile);
-            }
-        }
-        files.chain(profiles_by_error.into_values().map(|(why, profiles)| {
-            let message = format!("cannot renew certificate {}: {why}", profiles.join(", "));
+        files.chain(self.failed_renewals(now).into_iter().map(|renewals| {
+            let FailedRenewals { error, profiles, .. } = renewals;
+            let message = format!("cannot renew certificate {}: {error}", profiles.join(", "));
             let remedy = "correct the cause in the message before the certificate expires";
             Problem::new(Reason::CertificateNotRenewed, message, remedy)
         }))
+    }
+
+    /// Groups the certificates that are due and not renewed by their cause.
+    fn failed_renewals(&self, now: OffsetDateTime) -> Vec<FailedRenewals<'_>> {
+        let mut groups: Vec<FailedRenewals<'_>> = Vec::new();
+        for certificate in self.certificates.iter().filter(|it| it.renew_at <= now) {
+            let Some(error) = &certificate.last_failure else { continue };
+            let dependency = certificate.failed_dependency;
+
+            match groups.iter_mut().find(|group| group.explains(error, dependency)) {
+                Some(group) => group.profiles.push(&certificate.profile),
+                None => {
+                    groups.push(FailedRenewals { error, dependency, profiles: vec![&certificate.profile] });
+                }
+            }
+        }
+
+        groups.sort_by_key(|group| group.error);
+        groups
     }
 
     fn backup_problems(&self) -> Vec<Problem> {

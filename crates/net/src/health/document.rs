@@ -97,6 +97,21 @@ pub struct CertificateStatus {
     /// The error of the last renewal. Omitted if that renewal succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
+    /// What has caused `lastFailure`, if all renewals depend on it. Omitted otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_dependency: Option<RenewalDependency>,
+}
+
+/// Something that the renewals of all certificates of an instance need.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RenewalDependency {
+    /// The certificate authority. It does not respond, or another server responds at its URL.
+    CertificateAuthority,
+    /// The directory in which the instance stores its certificates.
+    RuntimeDirectory,
+    /// A dependency of a newer version of Pilothouse.
+    #[serde(other)]
+    Unknown,
 }
 
 /// The certificates of one CA that an instance uses, identified by their fingerprints.

@@ -39,6 +39,7 @@ fn metrics_page_is_up_to_date() {
         renew_at: time,
         reload: ReloadBehavior::Reloads,
         last_failure: None,
+        failed_dependency: None,
     });
     let mut page = format!(
         "# Metrics\n\nEvery supervisor and service serves these metrics at `/metrics` on its health port ({} in a\n\

@@ -148,6 +148,7 @@ fn fresh(
         renew_at: renew_at(&info),
         reload: PROFILE.row().reload,
         last_failure: None,
+        failed_dependency: None,
     };
     Ok(Issued { configuration: Arc::new(configuration), status, signer })
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use base_fs::{FileChanges, FileError};
 use base_wait::{Backoff, CheckResult, Condition, Pace, Progress, wait_for};
-use net::health::{ReloadBehavior, StatusRegistry};
+use net::health::{ReloadBehavior, RenewalDependency, StatusRegistry};
 use time::OffsetDateTime;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -82,6 +82,19 @@ enum AttemptError {
     Unusable(RenewalReason),
     #[error("a certificate-authority replica still signs with the previous CA")]
     StaleSigner,
+}
+
+impl AttemptError {
+    /// Returns what has failed, if the attempts for all certificates need it.
+    fn dependency(&self) -> Option<RenewalDependency> {
+        match self {
+            Self::Request(RequestError::Unreachable { .. } | RequestError::UnexpectedResponse { .. }) => {
+                Some(RenewalDependency::CertificateAuthority)
+            }
+            Self::File(_) => Some(RenewalDependency::RuntimeDirectory),
+            Self::Request(_) | Self::Malformed(_) | Self::Unusable(_) | Self::StaleSigner => None,
+        }
+    }
 }
 
 /// Obtains and renews the trust bundles, certificates and shared keys of one instance.
@@ -377,7 +390,7 @@ impl CertificateRenewer {
                 changes.put(Changed::Certificate(profile), reload);
             }
             Err(error) => {
-                if cert.failed(error.to_string()) {
+                if cert.failed(error.to_string(), error.dependency()) {
                     tracing::warn!(%profile, %reason, %error, "cannot renew certificate; retrying");
                 }
                 self.report(cert);

@@ -44,6 +44,7 @@ fn leading_etcd() -> StatusDocument {
             renew_at: OffsetDateTime::UNIX_EPOCH + time::Duration::hours(36),
             reload: ReloadBehavior::Reloads,
             last_failure: None,
+            failed_dependency: None,
         }],
         key_generations: BTreeMap::new(),
         authorities: BTreeMap::new(),

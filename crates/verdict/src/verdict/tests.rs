@@ -76,6 +76,7 @@ fn unrenewed(renew_at: OffsetDateTime) -> CertificateStatus {
         renew_at,
         reload: ReloadBehavior::Reloads,
         last_failure: Some("no response".into()),
+        failed_dependency: None,
     }
 }
 
@@ -297,6 +298,7 @@ fn one_failed_connection_is_one_problem() {
     let due = ["etcd-server", "etcd-peer"].map(|profile| CertificateStatus {
         profile: profile.into(),
         last_failure: Some(format!("no response from /certificates/{profile}")),
+        failed_dependency: Some(net::health::RenewalDependency::CertificateAuthority),
         ..unrenewed(NOW)
     });
     let without_authority = with_fault(false, Etcd, |it| it.certificates = due.to_vec());

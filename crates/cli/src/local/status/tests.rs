@@ -49,6 +49,7 @@ fn leading_etcd() -> StatusRegistry {
         renew_at: OffsetDateTime::UNIX_EPOCH + time::Duration::hours(36),
         reload: ReloadBehavior::Reloads,
         last_failure: None,
+        failed_dependency: None,
     });
     registry
 }

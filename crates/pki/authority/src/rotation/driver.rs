@@ -461,6 +461,7 @@ impl<P: RotationBackend> Rotations<P> {
                 renew_at,
                 reload: ReloadBehavior::NeedsRestart,
                 last_failure: (now >= renew_at).then(|| ROTATION_NEEDED.to_owned()),
+                failed_dependency: None,
             });
         }
     }

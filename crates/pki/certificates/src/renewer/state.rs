@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base_wait::Backoff;
-use net::health::{CertificateStatus, ReloadBehavior};
+use net::health::{CertificateStatus, ReloadBehavior, RenewalDependency};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
@@ -29,6 +29,8 @@ pub(super) struct CertificateState {
     /// An issued certificate that is not valid yet by the local clock. Cleared with `last_failure`.
     pub(super) early: Option<NewCertificate>,
     pub(super) last_failure: Option<String>,
+    /// What has caused `last_failure`. Cleared with it.
+    failed_dependency: Option<RenewalDependency>,
     backoff: Backoff,
     not_before: Instant,
 }
@@ -45,6 +47,7 @@ impl CertificateState {
             organization: profile.organization(1),
             early: None,
             last_failure: None,
+            failed_dependency: None,
             backoff,
             not_before: Instant::now(),
         }
@@ -65,10 +68,11 @@ impl CertificateState {
     }
 
     /// Records a failure. Returns whether it differs from the previous failure.
-    pub(super) fn failed(&mut self, message: String) -> bool {
+    pub(super) fn failed(&mut self, message: String, dependency: Option<RenewalDependency>) -> bool {
         self.not_before = Instant::now() + self.backoff.next_delay();
         let new = self.last_failure.as_ref() != Some(&message);
         self.last_failure = Some(message);
+        self.failed_dependency = dependency;
         new
     }
 
@@ -78,7 +82,9 @@ impl CertificateState {
         if self.last_failure.is_none() || self.fault(instance, now).is_some() {
             return false;
         }
-        (self.last_failure, self.early) = (None, None);
+        self.last_failure = None;
+        self.failed_dependency = None;
+        self.early = None;
         self.backoff.reset();
         true
     }
@@ -91,9 +97,10 @@ impl CertificateState {
             // far behind the local clock, or its replicas do not agree yet.
             let clock =
                 if reason == RenewalReason::HalfLifePassed { "; check this machine's clock" } else { "" };
-            self.failed(format!("the new certificate is already due for renewal: {reason}{clock}"));
+            self.failed(format!("the new certificate is already due for renewal: {reason}{clock}"), None);
         } else {
             self.last_failure = None;
+            self.failed_dependency = None;
             self.backoff = backoff(&self.observed);
         }
     }
@@ -108,6 +115,7 @@ impl CertificateState {
             renew_at: renew_at(info),
             reload: self.reload,
             last_failure: self.last_failure.clone(),
+            failed_dependency: self.failed_dependency,
         })
     }
 }
@@ -196,10 +204,11 @@ mod tests {
         );
         let ahead = NOW + 40 * HOUR;
         assert_eq!(cert.due("etcd-0", ahead), Some(RenewalReason::HalfLifePassed));
-        cert.failed("no answer".to_owned());
+        cert.failed("no answer".to_owned(), Some(RenewalDependency::CertificateAuthority));
         assert!(!cert.recovered("etcd-0", ahead), "renewal is still due during backoff");
         assert!(cert.status().unwrap().last_failure.is_some());
         assert!(cert.recovered("etcd-0", NOW) && !cert.recovered("etcd-0", NOW));
         assert_eq!(cert.status().unwrap().last_failure, None);
+        assert_eq!(cert.status().unwrap().failed_dependency, None);
     }
 }

@@ -290,6 +290,7 @@ impl FileSource {
                 renew_at,
                 reload,
                 last_failure,
+                failed_dependency: None,
             });
         }
     }
