@@ -1,5 +1,5 @@
-# Alerts for one control plane. The chart replaces the variables for the job, etcd's replicas and
-# backups, and links each alert to docs/runbooks.md. tests/system/chart/alerts.yaml tests each alert.
+# Alerts for one control plane. The chart replaces the variables in templates/monitoring/_monitoring.tpl,
+# and links each alert to docs/runbooks.md. tests/system/chart/alerts.yaml tests each alert.
 #
 # Rules count the members that are ready instead of those that are down, because a Pod that cannot
 # be scheduled is no scrape target at all.
@@ -47,6 +47,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No replica of {{ $labels.container }} holds the leader Lease.
+      # An unready Pod counts as running, because an outage of the API makes other components unready too.
+      - alert: PilothouseComponentNotRunning
+        expr: >-
+          ($absentComponents)
+          and on () max(up{job="$job"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.container }} has no running Pod.'
       - alert: PilothouseInstanceNotReady
         expr: >-
           pilothouse_supervisor_ready{job="$job"} == 0

@@ -2,8 +2,9 @@
 The list of all components, including optional ones. To add a component, add an entry here, a
 folder of templates, and a section in values.yaml.
 
-The certificate-authority's Role and NetworkPolicy and the API servers' NetworkPolicy are derived
-from this list.
+The certificate-authority's Role and NetworkPolicy, the API servers' NetworkPolicy and the alert for a
+component without Pods are derived from this list. Omit a disabled component in
+"pilothouse.absentComponents".
 
   name             The component name, as in crates/base/names.
   apiServerClient  True if the component connects to the API servers.

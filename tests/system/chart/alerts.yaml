@@ -11,6 +11,7 @@ tests:
     promql_expr_test:
       - {eval_time: 14m, expr: 'count(ALERTS{alertname="PilothouseMetricsMissing", alertstate="firing"})', exp_samples: []}
       - {eval_time: 16m, expr: 'count(ALERTS{alertname="PilothouseMetricsMissing", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 16m, expr: 'count(ALERTS{alertname="PilothouseComponentNotRunning"})', exp_samples: []}
   - name: One API server fails at minute 5, and the other Pod disappears at minute 10
     interval: 1m
     input_series:
@@ -82,6 +83,26 @@ tests:
     promql_expr_test:
       - {eval_time: 14m, expr: 'count(ALERTS{alertname="PilothouseControllerHasNoLeader", alertstate="firing"})', exp_samples: []}
       - {eval_time: 16m, expr: 'count(ALERTS{alertname="PilothouseControllerHasNoLeader", alertstate="firing"})', exp_samples: [{value: 1}]}
+  - name: The last scheduler Pod disappears at minute 10, and konnectivity is only unready
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tenants/demo", endpoint="health", pod="a"}', values: '1x30'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="kube-scheduler", pod="a"}', values: '1x2 stale'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="kube-scheduler", pod="b"}', values: '1x9 stale'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="kube-controller-manager", pod="a"}', values: '1x30'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="konnectivity", pod="a"}', values: '0x30'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="cluster-bootstrap", pod="a"}', values: '1x30'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="certificate-authority", pod="a"}', values: '1x30'}
+    promql_expr_test:
+      - {eval_time: 14m, expr: 'count(ALERTS{alertname="PilothouseComponentNotRunning", alertstate="firing"})', exp_samples: []}
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: PilothouseComponentNotRunning
+        exp_alerts:
+          - exp_labels: {severity: critical, job: tenants/demo, container: kube-scheduler, namespace: tenants, control_plane: demo}
+            exp_annotations:
+              summary: kube-scheduler has no running Pod.
+              runbook_url: docs/runbooks.md#pilothousecomponentnotrunning
   - name: A Pod becomes unready at minute 10
     interval: 1m
     input_series:
@@ -270,6 +291,10 @@ tests:
       - {series: 'up{job="tenants/demo", endpoint="metrics", pod="konnectivity"}', values: '1x9 0x50'}
       - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="kube-apiserver", pod="api"}', values: '1x60'}
       - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="kube-scheduler", pod="scheduler"}', values: '1x60'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="kube-controller-manager", pod="manager"}', values: '1x60'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="konnectivity", pod="konnectivity"}', values: '1x60'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="cluster-bootstrap", pod="bootstrap"}', values: '1x60'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="certificate-authority", pod="authority"}', values: '1x60'}
       - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="etcd", pod="a"}', values: '1x60'}
       - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="etcd", pod="b"}', values: '1x60'}
       - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="etcd", pod="c"}', values: '1x60'}

@@ -33,6 +33,7 @@ const PODS: usize = 15;
 /// konnectivity.
 const UPSTREAM_TARGETS: usize = 3 + 2 + 4 + 2;
 const STALLED: &str = "PilothouseCertificateRenewalStalled";
+const NOT_RUNNING: &str = "PilothouseComponentNotRunning";
 const MEMBER_DOWN: &str = "PilothouseEtcdMemberDown";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -99,6 +100,8 @@ async fn faults_fire_their_alerts(plane: &HostedPlane<'_>, tenant: &Tenant, prom
     until("no alert fires for a healthy control plane", &<[String]>::is_empty).await;
 
     tenant.kubectl(&["scale", "deployment/demo-certificate-authority", "--replicas=0"]).await.unwrap();
+    until("the missing certificate authority fires its alert", &|firing| fires(firing, NOT_RUNNING)).await;
+
     // Without the `for` delay, a renewal that is a few seconds late fires the alert too.
     let overdue = "pilothouse_supervisor_certificate_renewal_timestamp_seconds < time() - 30";
     eventually("a renewal is overdue", TIMEOUT * 2, async || {

@@ -2,7 +2,27 @@
      names a PodMonitor's job NAMESPACE/NAME. Argument: context. */}}
 {{- define "pilothouse.alerts" }}
   {{- .Files.Get "monitoring/alerts.yaml"
+        | replace "$absentComponents" (include "pilothouse.absentComponents" .)
         | replace "$job" (printf "%s/%s" .Release.Namespace (include "pilothouse.release" .))
         | replace "$backupEnabled" (ternary "1" "0" (ne .Values.backup.url ""))
         | replace "$etcdReplicas" (toString (int .Values.etcd.replicas)) }}
+{{- end }}
+
+{{/* A PromQL expression with one series for each enabled component that has no running Pod. etcd, the
+     API servers and the backup have their own alerts. Argument: context. */}}
+{{- define "pilothouse.absentComponents" }}
+  {{- $components := without (include "pilothouse.componentNames" "" | fromYamlArray)
+        "etcd" "kube-apiserver" "etcd-backup" }}
+  {{- if not .Values.konnectivity.enabled }}
+    {{- $components = without $components "konnectivity" }}
+  {{- end }}
+  {{- if not .Values.cloudControllerManager.enabled }}
+    {{- $components = without $components "cloud-controller-manager" }}
+  {{- end }}
+
+  {{- $terms := list }}
+  {{- range $components }}
+    {{- $terms = append $terms (printf `absent(pilothouse_supervisor_ready{job="$job", container=%q})` .) }}
+  {{- end }}
+  {{- join " or " $terms }}
 {{- end }}
