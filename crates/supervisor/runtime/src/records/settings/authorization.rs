@@ -44,7 +44,7 @@ mod tests {
     proptest! {
         #[test]
         fn flags_and_files_need_the_node_authorizer(
-            modes in prop::sample::subsequence(vec!["Webhook", "Node", "RBAC"], 1..=3),
+            modes in prop::sample::subsequence(vec!["Webhook", "Node", "RBAC"], 1..=3).prop_shuffle(),
         ) {
             let flag = |mode: &str| format!("--authorization-mode={mode}");
             let entries: Vec<_> = modes.iter().map(|it| json!({"type": it, "name": "node"})).collect();
