@@ -263,12 +263,13 @@ fn reserved_flags_are_rejected_with_a_value_that_exists() -> Result<()> {
         let error =
             with(&[format!("{key}.extraArgs={}", json!(given))]).err().context("a rejection")?.to_string();
         for (flag, reservation) in reserved {
-            let (flag, text) = (flag.replace('*', "x"), reservation.to_string());
+            let (flag, text) =
+                (flag.replace('*', "x"), reservation.explain(supervisor_flags::Launcher::Chart));
             assert!(
                 error.contains(&format!("{key}.extraArgs: --{flag} is not allowed: {text}.")),
                 "{flag}: {error}"
             );
-            if let Some(value) = reservation.alternative() {
+            if let Some(value) = reservation.alternative(supervisor_flags::Launcher::Chart) {
                 let pointer = format!("/{}", value.replace('.', "/"));
                 assert!(defaults.pointer(&pointer).is_some(), "--{flag} names {value}, which does not exist");
             }

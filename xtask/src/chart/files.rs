@@ -53,7 +53,7 @@ fn reserved_flags() -> Result<String> {
         for (flag, reservation) in supervisor_flags::reserved_flags(component) {
             let section =
                 sections.entry(component.descriptor().values_key).or_insert(serde_json::Value::Null);
-            section[flag] = reservation.to_string().into();
+            section[flag] = reservation.explain(supervisor_flags::Launcher::Chart).into();
         }
     }
     Ok(serde_json::to_string_pretty(&sections)? + "\n")

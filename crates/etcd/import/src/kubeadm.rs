@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use base_names::Component;
 use serde_json::{Value, json};
-use supervisor_flags::{ArgumentError, check_extra_arguments};
+use supervisor_flags::{ArgumentError, Launcher, check_extra_arguments};
 
 use crate::ConfigMaps;
 use crate::setting::{Setting, items, text};
@@ -180,10 +180,10 @@ fn is_implied(component: Component, flag: &str, value: &str, cluster: &Value) ->
 
 fn obstacle(component: Component, flag: &str, value: &str) -> Option<String> {
     let needs_file = |it| NEED_A_FILE.contains(&(flag, it));
-    match check_extra_arguments(component, &[format!("--{flag}={value}")]) {
+    match check_extra_arguments(component, &[format!("--{flag}={value}")], Launcher::Chart) {
         // Its addresses and ports are those of the old machines.
         _ if flag == "listen-metrics-urls" => Some("set etcd.metricsPort instead".to_owned()),
-        Err(ArgumentError::Reserved { reservation, .. }) => Some(reservation.to_string()),
+        Err(ArgumentError::Reserved { reservation, .. }) => Some(reservation.explain(Launcher::Chart)),
         Err(error) => Some(error.to_string()),
         Ok(()) if component == Component::Etcd && flag.starts_with("experimental-") => Some(
             "etcd 3.7 has no experimental flags; set the flag or feature gate that replaces it".to_owned(),

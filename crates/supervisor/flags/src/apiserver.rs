@@ -11,7 +11,7 @@ use crate::argument::{ArgumentError, Arguments, Rules, entries, flag_value};
 use crate::authentication::JWKS_PATH;
 use crate::etcd::TlsServerFiles;
 use crate::leader_elected::{ALLOWED_FRONT_PROXY_NAME, RequestHeader, TLS_CIPHER_SUITES};
-use crate::reserved::{EMULATION, FILE, Reservation, Reserved};
+use crate::reserved::{Alternatives, EMULATION, FILE, Launcher, Reservation, Reserved};
 use crate::watch_cache::low_power_gate;
 
 /// Returns the value of `--etcd-prefix` in the user's arguments, or its default. It starts with a slash.
@@ -98,8 +98,11 @@ const ADDRESS: &str = "probes and other replicas must reach the API server there
 const RESERVED_ISSUER: Reservation = Reservation::because("the supervisor derives other flags from it")
     .value("apiServer.serviceAccountIssuers");
 const RESERVED_JWT: Reservation =
-    Reservation::because("the supervisor generates the AuthenticationConfiguration")
-        .value("apiServer.jwtAuthenticators");
+    Reservation::because("the supervisor generates the AuthenticationConfiguration").values(Alternatives {
+        chart: Some("apiServer.jwtAuthenticators"),
+        custom_chart: Some("apiServer.jwtAuthenticatorsFile"),
+        up: Some("apiServer.jwtAuthenticators"),
+    });
 const RESERVED_ENCRYPTION: Reservation =
     Reservation::because("the supervisor generates the EncryptionConfiguration")
         .value("apiServer.encryption");
@@ -116,9 +119,30 @@ const RESERVED: Reserved = &[
     ("etcd-cafile", FILE),
     ("etcd-certfile", FILE),
     ("etcd-keyfile", FILE),
-    ("bind-address", Reservation::because(ADDRESS).value("listenAddress")),
-    ("secure-port", Reservation::because(ADDRESS).value("apiServer.service.port")),
-    ("advertise-address", Reservation::because(ADDRESS).value("apiServer.externalAddresses")),
+    (
+        "bind-address",
+        Reservation::because(ADDRESS).values(Alternatives {
+            chart: Some("listenAddress"),
+            custom_chart: Some("listenAddress"),
+            up: Some("advertise.endpoints.addresses"),
+        }),
+    ),
+    (
+        "secure-port",
+        Reservation::because(ADDRESS).values(Alternatives {
+            chart: Some("apiServer.service.port"),
+            custom_chart: Some("instance.ports.secure"),
+            up: Some("apiServer.service.port"),
+        }),
+    ),
+    (
+        "advertise-address",
+        Reservation::because(ADDRESS).values(Alternatives {
+            chart: Some("apiServer.externalAddresses"),
+            custom_chart: Some("instance.addresses"),
+            up: Some("advertise.endpoints.addresses"),
+        }),
+    ),
     (
         "endpoint-reconciler-type",
         Reservation::because("cluster-bootstrap manages the endpoints of the `kubernetes` Service"),
@@ -212,6 +236,7 @@ pub fn kube_apiserver(
             return Err(ArgumentError::Reserved {
                 flag: EGRESS_FLAG.to_owned(),
                 reservation: RESERVED_EGRESS,
+                launcher: Launcher::CustomChart,
             });
         }
         arguments.file(EGRESS_FLAG, file);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::reserved::{self, Reservation, Reserved};
+use crate::reserved::{self, Launcher, Reservation, Reserved};
 use crate::version::KubernetesVersion;
 
 /// A rejected extra argument.
@@ -16,15 +16,17 @@ pub enum ArgumentError {
         argument: String,
     },
     /// A flag that only the supervisor may set.
-    #[error("--{flag} is not allowed as an extra argument: {reservation}")]
+    #[error("--{flag} is not allowed as an extra argument: {}", reservation.explain(*launcher))]
     Reserved {
         /// The flag's name without dashes.
         flag: String,
         /// The reason, and the alternative if there is one.
         reservation: Reservation,
+        /// Selects the alternative.
+        launcher: Launcher,
     },
     /// An environment variable that stands for a reserved flag.
-    #[error("the environment variable {name} is not allowed: {reservation}")]
+    #[error("the environment variable {name} is not allowed: {}", reservation.explain(Launcher::CustomChart))]
     ReservedVariable {
         name: String,
         /// The reason, and the alternative if there is one.
@@ -86,7 +88,11 @@ impl Arguments {
         for (flag, _value) in &given {
             let mut tables = rules.reserved.iter().chain([&reserved::GENERAL]);
             if let Some(reservation) = tables.find_map(|table| reserved::find(table, flag)) {
-                return Err(ArgumentError::Reserved { flag: flag.clone(), reservation });
+                return Err(ArgumentError::Reserved {
+                    flag: flag.clone(),
+                    reservation,
+                    launcher: Launcher::CustomChart,
+                });
             }
         }
         let mut added: BTreeMap<&str, Vec<&str>> = BTreeMap::new();

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::argument::{ArgumentError, Arguments, Rules};
-use crate::reserved::{FILE, Reservation, Reserved};
+use crate::reserved::{Alternatives, FILE, Reservation, Reserved};
 
 /// The inputs of etcd's command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,7 +69,11 @@ pub(crate) const RESERVED: Reserved = &[
     ("name", Reservation::because("the member has the name of its instance")),
     (
         "data-dir",
-        Reservation::because("the supervisor inspects the data before each start").value("etcd.storage"),
+        Reservation::because("the supervisor inspects the data before each start").values(Alternatives {
+            chart: Some("etcd.storage"),
+            custom_chart: Some("instance.dataDirectory"),
+            up: None,
+        }),
     ),
     (
         "wal-dir",

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base_names::Component;
 
 use crate::argument::{ArgumentError, parse};
-use crate::reserved::{GENERAL, Reservation, Reserved, find};
+use crate::reserved::{GENERAL, Launcher, Reservation, Reserved, find};
 use crate::{apiserver, controller_manager, etcd, konnectivity, leader_elected, scheduler};
 
 /// Returns the reserved flags of a component, by name or by prefix and `*`.
@@ -23,10 +23,14 @@ pub fn reserved_flags(component: Component) -> BTreeMap<&'static str, Reservatio
 }
 
 /// Checks a component's extra arguments without rendering its command line.
-pub fn check_extra_arguments(component: Component, user: &[String]) -> Result<(), ArgumentError> {
+pub fn check_extra_arguments(
+    component: Component,
+    user: &[String],
+    launcher: Launcher,
+) -> Result<(), ArgumentError> {
     let reserved: Vec<_> = reserved_flags(component).into_iter().collect();
     parse(user)?.into_iter().try_for_each(|(flag, _value)| match find(&reserved, &flag) {
-        Some(reservation) => Err(ArgumentError::Reserved { flag, reservation }),
+        Some(reservation) => Err(ArgumentError::Reserved { flag, reservation, launcher }),
         None => Ok(()),
     })
 }

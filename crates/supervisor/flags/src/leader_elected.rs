@@ -7,7 +7,7 @@ use base_names::timings::LeaseTimings;
 
 use crate::argument::Arguments;
 use crate::etcd::TlsServerFiles;
-use crate::reserved::{FILE, Reservation, Reserved};
+use crate::reserved::{Alternatives, FILE, Reservation, Reserved};
 
 /// The TLS 1.2 cipher suites with forward secrecy and authenticated encryption (CIS 1.2.29). Go's
 /// defaults add CBC suites. TLS 1.3 is not configurable.
@@ -62,7 +62,14 @@ pub(crate) const RESERVED: Reserved = &[
     ("master", RESERVED_API_SERVER),
     ("authentication-kubeconfig", RESERVED_API_SERVER),
     ("authorization-kubeconfig", RESERVED_API_SERVER),
-    ("bind-address", RESERVED_LISTEN.value("listenAddress")),
+    (
+        "bind-address",
+        RESERVED_LISTEN.values(Alternatives {
+            chart: Some("listenAddress"),
+            custom_chart: Some("listenAddress"),
+            up: None,
+        }),
+    ),
     ("secure-port", RESERVED_LISTEN),
     ("tls-cert-file", FILE),
     ("tls-private-key-file", FILE),

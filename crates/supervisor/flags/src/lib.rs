@@ -37,6 +37,6 @@ pub use etcd_environment::{EtcdCommand, with_etcd_environment};
 pub use extra_arguments::{check_extra_arguments, reserved_flags};
 pub use konnectivity::{KonnectivityFlags, konnectivity_server};
 pub use leader_elected::{LeaderElectedFlags, RequestHeader};
-pub use reserved::Reservation;
+pub use reserved::{Launcher, Reservation};
 pub use scheduler::{SchedulerFlags, kube_scheduler};
 pub use version::{EtcdVersion, KubernetesVersion, Release, Stage, VersionError};

@@ -4,35 +4,67 @@
 /// Reserved flags by name. A name that ends in `*` is a prefix.
 pub(crate) type Reserved = &'static [(&'static str, Reservation)];
 
+/// What starts a supervisor. Each launcher rejects some keys that the others accept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Launcher {
+    /// The Pilothouse chart.
+    Chart,
+    /// A chart that passes the user's keys directly to the supervisor. A supervisor assumes this launcher,
+    /// because the others reject a reserved flag before it starts.
+    CustomChart,
+    /// `pilothouse up`.
+    Up,
+}
+
 /// Why a flag is reserved, and what to set instead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reservation {
     reason: &'static str,
-    value: Option<&'static str>,
+    alternatives: Alternatives,
+}
+
+/// The key to set instead of a flag, for each [`Launcher`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Alternatives {
+    pub(crate) chart: Option<&'static str>,
+    pub(crate) custom_chart: Option<&'static str>,
+    pub(crate) up: Option<&'static str>,
 }
 
 impl Reservation {
     pub(crate) const fn because(reason: &'static str) -> Self {
-        Self { reason, value: None }
+        Self { reason, alternatives: Alternatives { chart: None, custom_chart: None, up: None } }
     }
 
-    /// Names the key to set instead.
-    pub(crate) const fn value(self, value: &'static str) -> Self {
-        Self { value: Some(value), ..self }
+    /// Names the key to set instead. Every launcher must accept it.
+    pub(crate) const fn value(self, key: &'static str) -> Self {
+        self.values(Alternatives { chart: Some(key), custom_chart: Some(key), up: Some(key) })
     }
 
-    /// Returns the key to set instead, if there is one.
-    pub const fn alternative(self) -> Option<&'static str> {
-        self.value
+    /// Names the key to set instead, if that depends on the launcher.
+    pub(crate) const fn values(self, alternatives: Alternatives) -> Self {
+        Self { alternatives, ..self }
     }
-}
 
-impl std::fmt::Display for Reservation {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.value {
-            Some(key) => write!(formatter, "{}; set {key} instead", self.reason),
-            None => write!(formatter, "{}; remove it", self.reason),
+    /// Returns the key to set instead, if `launcher` has one.
+    pub const fn alternative(self, launcher: Launcher) -> Option<&'static str> {
+        match launcher {
+            Launcher::Chart => self.alternatives.chart,
+            Launcher::CustomChart => self.alternatives.custom_chart,
+            Launcher::Up => self.alternatives.up,
         }
+    }
+
+    /// Returns the reason and the remedy for a user of `launcher`.
+    pub fn explain(self, launcher: Launcher) -> String {
+        let reason = self.reason;
+        let Some(key) = self.alternative(launcher) else { return format!("{reason}; remove it") };
+
+        // Only the supervisor checks etcd's environment, so a user of `pilothouse up` can read this too.
+        if launcher == Launcher::CustomChart && self.alternatives.up.is_none() {
+            return format!("{reason}; remove it, and in a custom chart set {key} instead");
+        }
+        format!("{reason}; set {key} instead")
     }
 }
 

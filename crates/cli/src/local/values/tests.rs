@@ -1,6 +1,9 @@
 //! Tests the rules that hold only on one machine. `supervisor-runtime` tests the shared ones.
 
 use proptest::prelude::*;
+use supervisor_flags::Launcher;
+use supervisor_runtime::config::ValueArguments;
+use supervisor_runtime::load_config;
 
 use super::*;
 
@@ -87,4 +90,62 @@ proptest! {
         prop_assert!(first.check_change(&stored, "").is_ok());
         prop_assert_eq!(first, stored);
     }
+}
+
+/// Valid values for each key that replaces a reserved flag.
+const ALTERNATIVES: &[&str] = &[
+    "advertise: {endpoints: {addresses: [192.0.2.1]}}",
+    "apiServer: {anonymousIssuerDiscovery: true}",
+    "apiServer: {encryption: {resources: [secrets, configmaps]}}",
+    "apiServer: {jwtAuthenticators: [{issuer: {url: 'https://a.example', audiences: [a]}}]}",
+    "apiServer: {jwtAuthenticatorsFile: /jwt.json}",
+    "apiServer: {service: {port: 7443}}",
+    "apiServer: {serviceAccountIssuers: ['https://a.example']}",
+    "apiServer: {shutdown: {delay: 7s, watchGracePeriod: 7s}}",
+    "emulatedVersion: 1.36.3",
+    "etcd: {extraArgs: [--snapshot-count=100]}",
+    "etcd: {quota: 1Gi}",
+    "instance: {addresses: [192.0.2.1]}",
+    "instance: {dataDirectory: /data}",
+    "instance: {ports: {secure: 7443}}",
+    "listenAddress: '::'",
+    "network: {podSubnets: [10.32.0.0/16]}",
+    "network: {serviceSubnets: [10.33.0.0/16]}",
+    "{etcd: {external: {endpoints: ['https://a.example:2379']}}, credentials: {files: {apiserver-etcd-client: /a}}}",
+];
+
+/// Follows the error of each reserved flag. `tests/system/chart` does the same for the chart.
+#[test]
+fn the_key_that_replaces_a_reserved_flag_is_accepted() {
+    let sample = |key: &str| {
+        let found = ALTERNATIVES.iter().copied().map(document).find(|it| it.get(key).is_some());
+        found.unwrap_or_else(|| panic!("add a value for {key}"))
+    };
+
+    for component in Component::ALL {
+        for (flag, reservation) in supervisor_flags::reserved_flags(component) {
+            if let Some(key) = reservation.alternative(Launcher::Up) {
+                let given = sample(key);
+                let values =
+                    Values::checked(given.clone()).unwrap_or_else(|error| panic!("--{flag}: {error}"));
+                assert_eq!(values.without_effect(&given).unwrap(), [""; 0], "--{flag}");
+            }
+
+            if let Some(key) = reservation.alternative(Launcher::CustomChart) {
+                let set_json = sample(key).0.iter().map(|(name, value)| format!("{name}={value}")).collect();
+                let arguments = ValueArguments { set_json, ..ValueArguments::default() };
+                load_config(component, &arguments, &[]).unwrap_or_else(|error| panic!("--{flag}: {error}"));
+            }
+        }
+    }
+}
+
+#[test]
+fn up_and_a_supervisor_each_name_their_own_alternative() {
+    let from_up = Values::checked(document("etcd: {extraArgs: [--data-dir=/data]}")).unwrap_err();
+    assert!(from_up.problem.ends_with("; remove it"), "{from_up}");
+
+    let arguments = ["--data-dir=/data".to_owned()];
+    let from_supervisor = values("{}").config.validate_arguments(Component::Etcd, &arguments).unwrap_err();
+    assert!(from_supervisor.problem.ends_with("set instance.dataDirectory instead"), "{from_supervisor}");
 }

@@ -66,7 +66,7 @@ impl Hibernator {
             .map_err(|error| {
                 RuntimeError::setting(
                     format!("cannot listen on {address}: {error}"),
-                    "set instance.ports.wake to a free port",
+                    "free the port, or in a custom chart change instance.ports.wake",
                 )
             })?;
         registry.signal(|it| it.wake_port = Some(address.port()));

@@ -37,7 +37,7 @@ pub(crate) fn start(server: SocketAddr, context: &Context) -> Result<Option<Drop
         .and_then(|listener| spawn(listener.into_std()?, files, local_address(server.ip(), target)))
         .map(Some)
         .map_err(|error| {
-            let remedy = "set instance.ports.nodeProxy to a free port";
+            let remedy = "free the port, or in a custom chart change instance.ports.nodeProxy";
             RuntimeError::setting(format!("cannot listen on {address}: {error}"), remedy)
         })
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use base_names::objects::MAX_RELEASE_NAME_LENGTH;
 use base_names::{Component, is_dns_label, timings};
-use supervisor_flags::{check_extra_arguments, flag_value};
+use supervisor_flags::{Launcher, check_extra_arguments, flag_value};
 
 use crate::config::error::{ConfigError, ensure};
 use crate::config::process::Peer;
@@ -24,13 +24,13 @@ const MIN_QUOTA: u64 = 100 * 1024 * 1024;
 type Checked = Result<(), ConfigError>;
 
 impl Config {
-    /// Checks the description of a whole control plane.
+    /// Checks the description of a whole control plane, with the remedies for `pilothouse up`.
     pub fn validate(&self) -> Checked {
         sections(self)?;
         subnets::pod_subnets(&self.network, &self.controller_manager.extra_args)?;
         for component in Component::ALL {
             let arguments = self.child_arguments(component);
-            self.validate_arguments(component, &arguments)?;
+            self.reject_reserved_flags(component, &arguments, Launcher::Up)?;
             self.validate_listeners(component, &arguments)?;
         }
         let has_policy = flag_value(&self.api_server.extra_args, "audit-policy-file").is_some();
@@ -50,8 +50,17 @@ impl Config {
 
     /// Rejects extra arguments that the component's supervisor must set itself.
     pub fn validate_arguments(&self, component: Component, arguments: &[String]) -> Checked {
+        self.reject_reserved_flags(component, arguments, Launcher::CustomChart)
+    }
+
+    fn reject_reserved_flags(
+        &self,
+        component: Component,
+        arguments: &[String],
+        launcher: Launcher,
+    ) -> Checked {
         let Some((section, ..)) = self.section(component) else { return Ok(()) };
-        let checked = check_extra_arguments(component, arguments);
+        let checked = check_extra_arguments(component, arguments, launcher);
         checked.map_err(|error| ConfigError::new(format!("{section}.extraArgs"), error))
     }
 

@@ -66,7 +66,7 @@ fn is_permanent(error: &io::Error) -> bool {
 fn bind_error(address: SocketAddr, error: io::Error) -> PrepareError {
     PrepareError {
         what: format!("cannot listen on {address}"),
-        remedy: "choose another address or port with listenAddress and instance.ports.secure".to_owned(),
+        remedy: "correct listenAddress, or in a custom chart instance.ports.secure".to_owned(),
         source: Some(Box::new(error)),
     }
 }
