@@ -11,6 +11,7 @@ mod gate;
 mod loopback;
 mod monitor;
 mod pool;
+mod probe_log;
 mod routing;
 mod usage;
 mod watch_handle;

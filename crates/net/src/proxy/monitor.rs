@@ -18,6 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::address_hints::{self, AddressHints};
 use crate::proxy::addresses::{LookupError, Resolved};
 use crate::proxy::pool::Pool;
+use crate::proxy::probe_log::ProbeLog;
 use crate::proxy::routing::{BackendState, DisconnectAfter, Routing};
 use crate::proxy::usage::Usage;
 use crate::proxy::watch_handle::ProxyWatch;
@@ -121,8 +122,7 @@ struct Target<B: Backends> {
     backend: Rc<B::Backend>,
     connection: Option<B::Connection>,
     probe: Option<AbortHandle>,
-    /// Whether the backend served at its last probe.
-    serves: bool,
+    log: ProbeLog,
 }
 
 impl<B: Backends> Driver<B> {
@@ -217,7 +217,7 @@ impl<B: Backends> Driver<B> {
                         backend: Rc::clone(&backend),
                         connection: None,
                         probe: None,
-                        serves: false,
+                        log: ProbeLog::default(),
                     };
                     let target = self.targets.entry(address).or_insert_with(new);
                     if target.backend != backend {
@@ -240,10 +240,13 @@ impl<B: Backends> Driver<B> {
     fn record_probe(&mut self, address: SocketAddr, state: &BackendState, connection: Option<B::Connection>) {
         let Some(target) = self.targets.get_mut(&address) else { return };
         target.connection = connection;
-        if std::mem::replace(&mut target.serves, state.serves()) != target.serves {
+
+        let now = self.began.elapsed();
+        if target.log.observe(state, now) {
+            // Backends fail during every install and rollout. If that harms the child, it loses its readiness.
             tracing::info!("{} {address} {state}", self.kind);
         }
-        self.pool.record_probe(address, state.clone(), self.began.elapsed());
+        self.pool.record_probe(address, state.clone(), now);
     }
 
     fn publish(&self, now: Duration, report: impl Fn(&str)) {
