@@ -2,5 +2,6 @@
 
 pub(crate) mod command_line;
 pub(crate) mod component;
+mod fatal;
 pub(crate) mod identity;
 pub(crate) mod run;

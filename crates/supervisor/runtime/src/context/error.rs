@@ -1,7 +1,7 @@
-//! Fatal startup errors. Temporary failures are retried and never appear here.
+//! Fatal errors. Temporary failures are retried and never appear here.
 
-/// An error that terminates the process with exit code 78 (`EX_CONFIG`): a restart would fail
-/// again.
+/// An error that terminates the process. Except for [`Self::Supervision`], the exit code is 78
+/// (`EX_CONFIG`): a restart would fail again.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RuntimeError {
@@ -41,6 +41,13 @@ pub enum RuntimeError {
     /// The async runtime cannot start, or the hostname cannot be read.
     #[error("cannot set up the process")]
     Process(#[source] std::io::Error),
+    /// The child cannot be started or kept running.
+    #[error("{reason}")]
+    Supervision {
+        /// The supervisor's exit code, which is not 0.
+        code: u8,
+        reason: String,
+    },
 }
 
 impl RuntimeError {

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use base_names::Component;
 use base_process::{InstalledSignals, Signals};
-use base_telemetry::error_chain;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use tokio::task::LocalSet;
 
 use crate::config::{Config, ConfigError, Scope, ValueArguments};
 use crate::context::ChildBinary;
 use crate::context::error::RuntimeError;
-use crate::lifecycle::{EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED};
+use crate::lifecycle::EXIT_CODE_INTERRUPTED;
 use crate::process::component::{Service, SupervisedComponent};
+use crate::process::fatal;
 use crate::process::identity::Settings;
 use crate::process::run::{run_service, run_supervisor};
 
@@ -29,7 +29,7 @@ pub trait ExtraCommand: Subcommand {
     fn execute(self) -> impl Future<Output = Result<u8, FatalError>>;
 }
 
-/// An error that terminates the process with exit code 78.
+/// An error that terminates the process, usually with exit code 78.
 pub type FatalError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The [`ExtraCommand`] of a binary that has none.
@@ -148,7 +148,7 @@ pub fn load_config(
 }
 
 /// Runs a binary. `check` turns its arguments into settings, and is told whether `run` will follow.
-/// `run` returns the exit code.
+/// `run` returns the exit code after a requested stop. Any other exit must be an error, which is logged here.
 pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<FatalError>>(
     component: Component,
     about: &'static str,
@@ -158,7 +158,7 @@ pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<Fa
     // First, because PID 1 has no default handlers and would lose a signal during flag parsing.
     let signals = match InstalledSignals::install() {
         Ok(signals) => signals,
-        Err(error) => return report_fatal(component, &error),
+        Err(error) => return fatal::report(component, &error),
     };
     let command = CommandLine::<R, C>::command().name(component.supervisor()).about(about);
     let matches = command.try_get_matches();
@@ -181,7 +181,7 @@ pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<Fa
         }
         Action::Extra(command) => block_on(signals, async |signals| execute(command, signals).await),
     };
-    result.map_or_else(|error| report_fatal(component, error.as_ref()), ExitCode::from)
+    result.map_or_else(|error| fatal::report(component, error.as_ref()), ExitCode::from)
 }
 
 /// For etcd, also copies the kubelet's hosts file, which only root can write. The Pod mounts the copy in its place.
@@ -218,15 +218,4 @@ where
     // A thread that is blocked on a disk or on DNS must not delay the exit.
     runtime.shutdown_timeout(THREAD_SHUTDOWN_TIMEOUT);
     result
-}
-
-/// Reports a fatal error to the log, or to stderr if logging is not set up.
-fn report_fatal(component: Component, error: &dyn std::error::Error) -> ExitCode {
-    let chain = error_chain(error);
-    if tracing::enabled!(tracing::Level::ERROR) {
-        tracing::error!(error = chain, "fatal error");
-    } else {
-        base_telemetry::print_stderr(&format!("{}: {chain}", component.supervisor()));
-    }
-    ExitCode::from(EXIT_CODE_CONFIG)
 }

@@ -32,8 +32,9 @@ use crate::credentials::files::{FileSource, POLL_INTERVAL};
 use crate::credentials::loaded::Loaded;
 use crate::credentials::trust_mirror::TrustMirror;
 use crate::lifecycle::child::ManagedChild;
-use crate::lifecycle::{Configuration, RestartReason};
+use crate::lifecycle::{Configuration, EXIT_CODE_CONFIG, RestartReason};
 use crate::process::component::{Service, SupervisedComponent};
+use crate::process::fatal;
 use crate::process::identity::{Settings, lifecycle};
 use crate::replicas::restart::Restarter;
 use crate::replicas::restart::claim::ClaimLock;
@@ -202,20 +203,25 @@ pub(crate) async fn run_supervisor<A: SupervisedComponent>(
         return Ok(0);
     }
     let code = supervise(component, &mut process, name, configuration, &signals).await;
-    let stays = process.context.events.is_enabled()
-        && matches!(code, Ok(crate::lifecycle::EXIT_CODE_CONFIG) | Err(_));
-    let stop_requested = stays && linger_with_error(&process.context, code.as_ref().err(), &signals).await;
+
+    let stop_requested = match &code {
+        Err(error) if process.context.events.is_enabled() && fatal::exit_code(error) == EXIT_CODE_CONFIG => {
+            linger_with_error(&process.context, error, &signals).await
+        }
+        _ => false,
+    };
     process.shut_down().await;
     if stop_requested { Ok(0) } else { code }
 }
 
 /// Reports a configuration error as an Event and keeps serving it on /statusz, where operators
 /// check a stuck rollout. Returns `true` if a shutdown signal ended the wait.
-async fn linger_with_error(context: &Context, error: Option<&RuntimeError>, signals: &Signals) -> bool {
-    if let Some(error) = error {
-        context.registry.enter(State::Stopped, &base_telemetry::error_chain(error));
-    }
-    let why = context.registry.document().reason;
+async fn linger_with_error(context: &Context, error: &RuntimeError, signals: &Signals) -> bool {
+    let why = base_telemetry::error_chain(error);
+    context.registry.enter(State::Stopped, &why);
+    // The exit is minutes away, and a rollback replaces it with a clean stop.
+    fatal::log(error);
+
     context.events.report_rejection(&why);
     context.registry.problem("configuration", Some(Problem::rejected(&why)));
     tokio::time::timeout(ERROR_LINGER, signals.stop_requested()).await.is_ok()
@@ -254,12 +260,20 @@ async fn supervise<A: SupervisedComponent>(
         health: HealthClient::new(Duration::from_secs(1))?,
     };
     let run = crate::lifecycle::run(&supervised, configuration, &process.context.registry, signals, restarts);
-    tokio::select! {
-        report = run => Ok(report.code),
+    let task_ended =
+        |task| RuntimeError::Supervision { code: 1, reason: format!("the task that {task} has ended") };
+    let report = tokio::select! {
+        report = run => report,
         never = renew(process.renewer.as_ref(), &mut process.files, changes) => match never {},
-        () = restarter.follow(receiver, restart) => Ok(1),
-        () = in_use.follow() => Ok(1),
+        () = restarter.follow(receiver, restart) => return Err(task_ended("restarts the child")),
+        () = in_use.follow() => return Err(task_ended("reads the credentials")),
+    };
+
+    // A requested stop is not a fatal error, even if the child did not stop cleanly.
+    if report.code == 0 || signals.stop().is_some() {
+        return Ok(report.code);
     }
+    Err(RuntimeError::Supervision { code: report.code, reason: report.reason })
 }
 
 /// Watches the files that other processes write. With a trust mirror, those are only the operator's.
