@@ -14,6 +14,7 @@ mod reference_docs;
 mod registry;
 mod routes;
 mod server;
+mod tracker;
 mod validity;
 
 pub use client::{HealthClient, HealthClientError};

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use base_names::Component;
 use base_telemetry::seconds;
-use base_wait::LONG_WAIT;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -16,9 +15,9 @@ use crate::health::document::{
     AuthorityInUse, BackupStatus, CertificateStatus, RotationStatus, Signals, State, StatusDocument,
 };
 use crate::health::outcome::ProbeOutcome;
-use crate::health::problem::{Effect, OnWait, Problem, Reason};
+use crate::health::problem::Problem;
+use crate::health::tracker::{Event, Grace, ProblemTracker, ReadinessTracker};
 use crate::health::validity::ValidityError;
-use crate::tls::ConnectionError;
 
 /// A readiness result that is older than this counts as not ready. For an API server or with low power,
 /// add [`SLOW_INTERVAL`].
@@ -35,13 +34,6 @@ const SLOW_AFTER: Duration = Duration::from_secs(30);
 /// connections that wait for the wake, which takes a few seconds.
 const MAX_WAKE_TIME: Duration = Duration::from_secs(30);
 
-/// How long a failure that is retried counts as progress. It covers the restart of an API server.
-const RETRY_GRACE: Duration = Duration::from_secs(20);
-
-/// How long a running instance is unready before that is a warning. The kubelet acts after 2 s, and an etcd
-/// member needs as long to find out that it is being defragmented.
-const UNREADY_GRACE: Duration = Duration::from_secs(3);
-
 /// The reason of a running instance that has nothing else to say.
 pub const READY: &str = "ready";
 
@@ -54,8 +46,10 @@ pub struct StatusRegistry {
 #[derive(Debug)]
 struct Inner {
     document: StatusDocument,
-    /// The current problems, by the check that found them.
-    problems: BTreeMap<String, Reported>,
+    /// The origin of the trackers' times.
+    created: Instant,
+    problems: ProblemTracker,
+    unready: ReadinessTracker,
     /// When the last readiness result was recorded, and how long it is valid.
     readiness: (Instant, Duration),
     healthy_since: Option<Instant>,
@@ -65,55 +59,13 @@ struct Inner {
     is_asleep: watch::Sender<bool>,
     /// When the instance left `Asleep`, until the wake has succeeded or failed.
     woken_at: Option<Instant>,
-    /// When a running instance stopped being ready.
-    unready_at: Option<Instant>,
-    /// When a fault began that was logged as a warning, until the instance is ready again.
-    failed_at: Option<Instant>,
-}
-
-#[derive(Debug)]
-struct Reported {
-    problem: Problem,
-    /// When the check began to fail, if it is retried.
-    failing_since: Option<Instant>,
-    has_warned: bool,
-}
-
-impl Reported {
-    /// Returns whether the problem deserves a warning by now. A server that cannot be reached logs its own,
-    /// and is also unreachable during an install or a restore.
-    fn is_alarming(&self) -> bool {
-        let grace = if self.problem.reason == Reason::ConnectionFailed { LONG_WAIT } else { RETRY_GRACE };
-        self.problem.effect.is_fault() && self.failing_since.is_none_or(|at| at.elapsed() >= grace)
-    }
-
-    fn is_in_grace(&self) -> bool {
-        self.failing_since.is_some_and(|at| at.elapsed() < RETRY_GRACE)
-    }
-
-    fn current(&self) -> Problem {
-        let problem = self.problem.clone();
-        if self.is_in_grace() {
-            Problem { effect: Effect::Progressing, on_wait: OnWait::Wait, remedy: String::new(), ..problem }
-        } else {
-            problem
-        }
-    }
-}
-
-/// Gives all checks that fail for one connection the same reason and message, so that the verdict lists
-/// them once (`docs/design/supervisors.md#failed-connections`).
-fn attribute_to_connection(problem: Problem) -> Problem {
-    let Some((message, cause)) = ConnectionError::find_in(&problem.message) else { return problem };
-    let remedy = format!("check that server, and the DNS and network between it and the instance ({cause})");
-    match problem.reason {
-        // The operator must still learn that a revoked kubeconfig may work.
-        Reason::RevocationBlocked => Problem::new(problem.reason, &problem.message, remedy),
-        _ => Problem::new(Reason::ConnectionFailed, message, remedy),
-    }
 }
 
 impl Inner {
+    fn now(&self) -> Duration {
+        self.created.elapsed()
+    }
+
     /// Decides whether periodic checks slow down, and returns that decision.
     fn update_pace(&mut self, is_healthy: bool) -> bool {
         self.healthy_since = is_healthy.then(|| self.healthy_since.unwrap_or_else(Instant::now));
@@ -154,7 +106,9 @@ impl StatusRegistry {
         };
         let inner = Inner {
             document,
-            problems: BTreeMap::new(),
+            created: Instant::now(),
+            problems: ProblemTracker::default(),
+            unready: ReadinessTracker::default(),
             readiness: (Instant::now(), MAX_READINESS_AGE),
             healthy_since: None,
             low_power: false,
@@ -162,8 +116,6 @@ impl StatusRegistry {
             alive: ProbeOutcome::Passed,
             is_asleep: watch::Sender::new(false),
             woken_at: None,
-            unready_at: None,
-            failed_at: None,
         };
         Self { inner: Arc::new(Mutex::new(inner)) }
     }
@@ -193,10 +145,12 @@ impl StatusRegistry {
         if inner.document.state == state && inner.document.reason == reason {
             return;
         }
+
         let from = inner.document.state;
+        let now = inner.now();
         if from != state {
             inner.document.since = OffsetDateTime::now_utc();
-            inner.document.signals.unready_since = None;
+            inner.unready.leave_state();
             inner.is_asleep.send_replace(state == State::Asleep);
             inner.woken_at = match (from, state) {
                 (State::Asleep, State::Waiting | State::Starting) => Some(Instant::now()),
@@ -206,8 +160,9 @@ impl StatusRegistry {
         }
         if state == State::Asleep {
             // Requests fail while the API servers fall asleep, and nothing retries them during sleep.
-            inner.problems.retain(|_, reported| !reported.is_in_grace());
+            inner.problems.forget_recent_failures(now);
         }
+
         inner.document.state = state;
         reason.clone_into(&mut inner.document.reason);
         if !matches!(state, State::Running) {
@@ -216,9 +171,10 @@ impl StatusRegistry {
             reason.clone_into(&mut inner.document.not_ready_reason);
         }
         if is_fault {
-            inner.failed_at.get_or_insert_with(Instant::now);
+            inner.unready.fail(now);
         }
         drop(inner);
+
         // `/statusz` shows each step of a wait, and a long wait logs itself. Readiness has its own line.
         let is_step = from == state && matches!(state, State::Bootstrapping | State::Waiting);
         if is_fault {
@@ -246,35 +202,31 @@ impl StatusRegistry {
         let may_be_late = *component == Component::KubeApiserver;
         let delay = if inner.update_pace(is_healthy) || may_be_late { SLOW_INTERVAL } else { Duration::ZERO };
         inner.readiness = (Instant::now(), MAX_READINESS_AGE + delay);
+
         // Clear the observation only if it was the reason for not being ready. Others still apply,
         // such as what a delayed restart is waiting for.
         if ready && inner.document.last_observation.as_ref() == Some(&inner.document.not_ready_reason) {
             inner.document.last_observation = None;
         }
+
+        let has_changed = inner.document.ready != ready;
         let reason = result.into_failure().unwrap_or_default();
-        let changed = inner.document.ready != ready;
         inner.document.ready = ready;
         inner.document.not_ready_reason.clone_from(&reason);
-        let (name, is_running) = (inner.document.component, inner.document.state == State::Running);
-        if changed {
-            let is_lost = !ready && is_running;
-            inner.document.signals.unready_since = is_lost.then(OffsetDateTime::now_utc);
-            let unready_at = std::mem::replace(&mut inner.unready_at, is_lost.then(Instant::now));
-            let ended = inner.failed_at.take_if(|_| ready).or(unready_at);
-            drop(inner);
-            match ended {
-                _ if !ready => tracing::info!(ready, "{name} is no longer ready: {reason}"),
-                Some(at) => tracing::info!(ready, "{name} is ready again after {}", seconds(at.elapsed())),
-                None => tracing::info!(ready, "{name} is ready"),
-            }
-        } else if let Some(at) = inner.unready_at.filter(|at| at.elapsed() >= UNREADY_GRACE)
-            && is_running
-            && !inner.document.signals.defragmenting
-            && inner.failed_at.replace(at).is_none()
-        {
-            drop(inner);
-            tracing::warn!("{name} has not been ready for {}: {reason}", seconds(at.elapsed()));
-        }
+
+        let now = inner.now();
+        let is_running = inner.document.state == State::Running;
+        let event = if has_changed {
+            Some(inner.unready.change(ready, is_running, now))
+        } else if is_running && !inner.document.signals.defragmenting {
+            inner.unready.stay_unready(now)
+        } else {
+            None
+        };
+
+        let component = inner.document.component;
+        drop(inner);
+        log(event, component, &reason);
     }
 
     /// Records whether the supervisor can still manage its child. `/livez` reports the result.
@@ -328,49 +280,29 @@ impl StatusRegistry {
     /// Sets or clears the problem that one check has found, and logs its start and end. `check` is any
     /// name that is unique in this process. The state and readiness do not change.
     pub fn problem(&self, check: &str, problem: Option<Problem>) {
-        self.report(check, problem, false);
+        self.report(check, problem, Grace::None);
     }
 
     /// Like [`Self::problem`], for a check that is retried and often succeeds later. The problem counts
-    /// as `Progressing` until the check has failed for 20 s. If the check could not connect to a Kubernetes
-    /// API, the problem becomes [`Reason::ConnectionFailed`].
+    /// as `Progressing` until the check has failed for 20 s.
     pub fn failure(&self, check: &str, problem: Option<Problem>) {
-        self.report(check, problem.map(attribute_to_connection), true);
+        self.report(check, problem, Grace::Retry);
     }
 
-    fn report(&self, check: &str, problem: Option<Problem>, is_retried: bool) {
+    /// Like [`Self::failure`], but warns only after 2 minutes, because the server that fails logs its own
+    /// outage.
+    pub fn failure_elsewhere(&self, check: &str, problem: Option<Problem>) {
+        self.report(check, problem, Grace::OtherServer);
+    }
+
+    fn report(&self, check: &str, problem: Option<Problem>, grace: Grace) {
         let mut inner = self.lock();
-        let previous = inner.problems.remove(check);
-        let failed_before = previous.as_ref().and_then(|it| it.failing_since);
-        let is_new =
-            |it: &&Problem| previous.as_ref().is_none_or(|previous| previous.problem.reason != it.reason);
-        let noticed = problem.as_ref().filter(is_new).filter(|it| it.effect != Effect::Progressing).cloned();
-        let warned = previous.filter(|it| it.has_warned).map(|it| it.problem);
-        let mut current = problem.map(|problem| Reported {
-            has_warned: warned.as_ref().is_some_and(|it| it.reason == problem.reason),
-            failing_since: is_retried.then(|| failed_before.unwrap_or_else(Instant::now)),
-            problem,
-        });
-        let ended = warned.filter(|_| current.as_ref().is_none_or(|it| !it.has_warned));
-        let begun = current.as_mut().filter(|it| !it.has_warned && it.is_alarming()).map(|it| {
-            it.has_warned = true;
-            it.problem.clone()
-        });
-        // Several checks can report one failed connection.
-        let is_only = |problem: &Problem| {
-            !inner.problems.values().any(|it| it.has_warned && it.problem.message == problem.message)
-        };
-        let (ended, begun) = (ended.filter(is_only), begun.filter(is_only));
-        inner.problems.extend(current.map(|it| (check.to_owned(), it)));
+        let now = inner.now();
+        let events = inner.problems.report(check, problem, grace, now);
+
+        let component = inner.document.component;
         drop(inner);
-        if let Some(Problem { reason, message, .. }) = ended {
-            tracing::info!(%reason, "a problem has ended: {message}");
-        }
-        if let Some(Problem { reason, message, remedy, .. }) = begun {
-            tracing::warn!(%reason, remedy, "{message}");
-        } else if let Some(Problem { reason, message, .. }) = noticed {
-            tracing::info!(%reason, "{message}");
-        }
+        log(events, component, "");
     }
 
     /// Changes the facts on which other processes act. `change` must not use the registry.
@@ -451,7 +383,10 @@ impl StatusRegistry {
     }
 
     fn complete(inner: &Inner, mut document: StatusDocument) -> StatusDocument {
-        document.problems = inner.problems.values().map(Reported::current).collect();
+        document.problems = inner.problems.current(inner.now());
+        let unready_for = inner.unready.unready_for(inner.now());
+        document.signals.unready_since = unready_for.map(|it| OffsetDateTime::now_utc() - it);
+
         let (probed_at, max_age) = inner.readiness;
         if document.ready && probed_at.elapsed() > max_age {
             document.ready = false;
@@ -509,9 +444,34 @@ impl StatusRegistry {
     }
 }
 
+/// Logs the events of an instance of `component`. `unready` is why it is not ready.
+fn log(events: impl IntoIterator<Item = Event>, component: Component, unready: &str) {
+    for event in events {
+        match event {
+            Event::Noticed(Problem { reason, message, .. }) => tracing::info!(%reason, "{message}"),
+            Event::Warning(Problem { reason, message, remedy, .. }) => {
+                tracing::warn!(%reason, remedy, "{message}");
+            }
+            Event::Ended(Problem { reason, message, .. }) => {
+                tracing::info!(%reason, "a problem has ended: {message}");
+            }
+            Event::Ready(None) => tracing::info!(ready = true, "{component} is ready"),
+            Event::Ready(Some(after)) => {
+                tracing::info!(ready = true, "{component} is ready again after {}", seconds(after));
+            }
+            Event::NotReady => tracing::info!(ready = false, "{component} is no longer ready: {unready}"),
+            Event::StillNotReady(time) => {
+                tracing::warn!("{component} has not been ready for {}: {unready}", seconds(time));
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::health::problem::{Effect, OnWait, Reason};
+    use crate::health::tracker::RETRY_GRACE;
 
     fn seen(registry: &StatusRegistry) -> Option<String> {
         registry.document().last_observation

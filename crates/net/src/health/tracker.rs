@@ -1,0 +1,226 @@
+//! Decides when a failed check or a loss of readiness is a fault, and what to log about it
+//! (`docs/design/supervisors.md#logs`). No I/O.
+//!
+//! All times are on one monotonic clock.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base_wait::LONG_WAIT;
+
+use crate::health::problem::{Effect, OnWait, Problem, Reason};
+
+/// How long a failure that is retried counts as progress. It covers the restart of an API server.
+pub(super) const RETRY_GRACE: Duration = Duration::from_secs(20);
+
+/// How long a running instance is unready before that is a warning. The kubelet acts after 2 s, and an etcd
+/// member needs as long to find out that it is being defragmented.
+const UNREADY_GRACE: Duration = Duration::from_secs(3);
+
+/// How soon a check's problem counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Grace {
+    /// At once.
+    None,
+    /// After [`RETRY_GRACE`], because a retry often succeeds.
+    Retry,
+    /// Like `Retry`, but the warning waits for [`LONG_WAIT`]. The server that fails logs its own outage, and
+    /// is also unreachable during an install or a restore.
+    OtherServer,
+}
+
+/// A line for the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Event {
+    /// A check has a new problem that needs no warning yet.
+    Noticed(Problem),
+    /// A problem needs attention.
+    Warning(Problem),
+    /// A problem that had a warning is gone.
+    Ended(Problem),
+    /// The instance has become ready. After a fault or an unplanned loss, holds how long that has lasted.
+    Ready(Option<Duration>),
+    /// The instance is no longer ready.
+    NotReady,
+    /// A running instance has not been ready for this long, which needs attention.
+    StillNotReady(Duration),
+}
+
+/// The current problems, by the check that found them.
+#[derive(Debug, Default)]
+pub(super) struct ProblemTracker {
+    checks: BTreeMap<String, Reported>,
+}
+
+#[derive(Debug)]
+struct Reported {
+    problem: Problem,
+    grace: Grace,
+    /// When the check began to fail.
+    since: Duration,
+    /// The problem as it was last reported, if it has had its warning.
+    warned: Option<Problem>,
+}
+
+impl ProblemTracker {
+    /// Sets or clears the problem of `check`.
+    pub(super) fn report(
+        &mut self,
+        check: &str,
+        problem: Option<Problem>,
+        grace: Grace,
+        now: Duration,
+    ) -> Vec<Event> {
+        let previous = self.checks.remove(check);
+        let Some(problem) = problem else {
+            return self.end(previous.and_then(|it| it.warned)).into_iter().collect();
+        };
+
+        // A retried check keeps failing when its error changes.
+        let mut current = Reported { problem, grace, since: now, warned: None };
+        let mut is_new = true;
+        let mut events = Vec::new();
+        if let Some(previous) = previous {
+            if (previous.grace == Grace::None) == (grace == Grace::None) {
+                current.since = previous.since;
+            }
+            is_new = previous.problem.reason != current.problem.reason;
+            if is_new {
+                events.extend(self.end(previous.warned));
+            } else if previous.warned.is_some() {
+                current.warned = Some(current.problem.clone());
+            }
+        }
+
+        if let Some(warning) = self.warn_if_due(&mut current, now) {
+            events.push(warning);
+        } else if is_new && current.problem.effect != Effect::Progressing {
+            events.push(Event::Noticed(current.problem.clone()));
+        }
+        self.checks.insert(check.to_owned(), current);
+        events
+    }
+
+    /// Returns the problems as the status shows them.
+    pub(super) fn current(&self, now: Duration) -> Vec<Problem> {
+        self.checks.values().map(|reported| reported.current(now)).collect()
+    }
+
+    /// Drops the failures that are still in their grace period.
+    pub(super) fn forget_recent_failures(&mut self, now: Duration) {
+        self.checks.retain(|_, reported| !reported.is_in_grace(now));
+    }
+
+    /// `reported` must not be among the checks.
+    fn warn_if_due(&self, reported: &mut Reported, now: Duration) -> Option<Event> {
+        if reported.warned.is_some() || !reported.needs_warning(now) {
+            return None;
+        }
+
+        let problem = reported.current(now);
+        reported.warned = Some(problem.clone());
+        (!self.has_warned_about(&problem)).then_some(Event::Warning(problem))
+    }
+
+    fn end(&self, warned: Option<Problem>) -> Option<Event> {
+        let problem = warned?;
+        (!self.has_warned_about(&problem)).then_some(Event::Ended(problem))
+    }
+
+    /// Several checks can report one failed connection, which is logged once.
+    fn has_warned_about(&self, problem: &Problem) -> bool {
+        let mut warnings = self.checks.values().filter_map(|reported| reported.warned.as_ref());
+        warnings.any(|warned| warned.message == problem.message)
+    }
+}
+
+impl Reported {
+    fn age(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.since)
+    }
+
+    fn is_in_grace(&self, now: Duration) -> bool {
+        self.grace != Grace::None && self.age(now) < RETRY_GRACE
+    }
+
+    fn needs_warning(&self, now: Duration) -> bool {
+        let warn_after = match self.grace {
+            Grace::None => Duration::ZERO,
+            Grace::Retry if self.problem.reason != Reason::ConnectionFailed => RETRY_GRACE,
+            Grace::Retry | Grace::OtherServer => LONG_WAIT,
+        };
+        self.problem.effect.is_fault() && self.age(now) >= warn_after
+    }
+
+    fn current(&self, now: Duration) -> Problem {
+        let problem = self.problem.clone();
+        if self.is_in_grace(now) {
+            return Problem {
+                effect: Effect::Progressing,
+                on_wait: OnWait::Wait,
+                remedy: String::new(),
+                ..problem
+            };
+        }
+        problem
+    }
+}
+
+/// Tracks for how long an instance has not been ready.
+#[derive(Debug, Default)]
+pub(super) struct ReadinessTracker {
+    /// When a running instance stopped being ready.
+    lost_at: Option<Duration>,
+    /// Whether the state has changed since then.
+    has_left_state: bool,
+    /// When a fault began that was logged as a warning, until the instance is ready again.
+    failed_at: Option<Duration>,
+}
+
+impl ReadinessTracker {
+    /// Records a change of readiness.
+    pub(super) fn change(&mut self, is_ready: bool, is_running: bool, now: Duration) -> Event {
+        let lost_at = self.lost_at.take();
+        self.has_left_state = false;
+        if !is_ready {
+            self.lost_at = is_running.then_some(now);
+            return Event::NotReady;
+        }
+
+        let began = self.failed_at.take().or(lost_at);
+        Event::Ready(began.map(|at| now.saturating_sub(at)))
+    }
+
+    /// Records that a running instance is still not ready, and that no planned work explains it.
+    pub(super) fn stay_unready(&mut self, now: Duration) -> Option<Event> {
+        let lost_at = self.lost_at?;
+        let lost_for = now.saturating_sub(lost_at);
+        if lost_for < UNREADY_GRACE {
+            return None;
+        }
+
+        let has_warned = self.failed_at.replace(lost_at).is_some();
+        (!has_warned).then_some(Event::StillNotReady(lost_for))
+    }
+
+    /// Records a crash or a kill, which has its own warning.
+    pub(super) fn fail(&mut self, now: Duration) {
+        self.failed_at.get_or_insert(now);
+    }
+
+    /// Records a change of the state.
+    pub(super) fn leave_state(&mut self) {
+        self.has_left_state = true;
+    }
+
+    /// Returns for how long the instance has not been ready, if it was ready in its current state.
+    pub(super) fn unready_for(&self, now: Duration) -> Option<Duration> {
+        if self.has_left_state {
+            return None;
+        }
+        self.lost_at.map(|at| now.saturating_sub(at))
+    }
+}
+
+#[cfg(test)]
+mod tests;
