@@ -46,6 +46,8 @@ pub enum Cause {
     Missing,
     /// The management cluster rejects the creation of a Pod.
     PodRejected,
+    /// A resource quota has no room for the Pod.
+    QuotaExceeded,
     /// No node can take the Pod.
     Unschedulable,
     /// A claim of the Pod gets no volume.
@@ -77,7 +79,7 @@ impl Installation {
             Cause::Missing => {
                 format!("look for a quota or admission error with `{kubectl} events --types=Warning`")
             }
-            Cause::PodRejected => format!(
+            Cause::PodRejected | Cause::QuotaExceeded => format!(
                 "change the quota or admission policy in the message, or give the Pod what it requires, for \
                  example in {resources}"
             ),
@@ -110,6 +112,18 @@ impl Installation {
                 format!("read the instance's log with `pilothouse logs {name}`")
             }
         }
+    }
+
+    /// Returns the remedy for a child that may have crashed because of its extra arguments.
+    pub(crate) fn correct_arguments(&self, name: &str, component: Component) -> String {
+        let arguments = match self {
+            Self::Release { is_custom: true, .. } => "the container's arguments after --".to_owned(),
+            _ => format!("{}.extraArgs", component.descriptor().values_key),
+        };
+        format!(
+            "if the error is about a flag or its value, correct {arguments}; otherwise {}",
+            self.remedy(Cause::Exited, name, component)
+        )
     }
 
     /// Returns the remedy for a supervisor that does not respond. Its own log has stopped too.
@@ -181,11 +195,14 @@ impl Installation {
         )
     }
 
-    /// Makes sure that the remedy of a fault of `instance` has a command or a value. Adds how to undo a
+    /// Points to the log of `instance` if the cause of its fault is open. Adds how to undo a
     /// rejected change, and points `pilothouse` commands at this control plane.
     pub(crate) fn adapt(&self, problem: &mut Problem, instance: Option<&str>) {
-        let lacks_step = problem.effect.is_fault() && !names_command_or_value(&problem.remedy);
-        if let Some(name) = instance.filter(|_| lacks_step && problem.reason != Reason::ChangeRejected) {
+        let lacks_step =
+            problem.effect.is_fault() && (problem.remedy.is_empty() || problem.reason.has_open_cause());
+        if let Some(name) = instance
+            && lacks_step
+        {
             let separator = if problem.remedy.is_empty() { "" } else { "; " };
             problem.remedy = format!("{}{separator}`pilothouse logs {name}` has the details", problem.remedy);
         }
@@ -224,13 +241,4 @@ impl Installation {
             Self::Release { namespace, .. } => format!("kubectl -n {namespace}"),
         }
     }
-}
-
-/// Commands are in backticks. The name of a value has a dot or a capital letter in it, as in `etcd.quota`.
-fn names_command_or_value(remedy: &str) -> bool {
-    let is_in_name = |it: &[u8]| {
-        it[0].is_ascii_lowercase()
-            && (it[1].is_ascii_uppercase() || (it[1] == b'.' && it[2].is_ascii_lowercase()))
-    };
-    remedy.contains('`') || remedy.as_bytes().windows(3).any(is_in_name)
 }

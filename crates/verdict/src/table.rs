@@ -135,15 +135,15 @@ fn advice(text: &str, width: usize) -> String {
 fn headline(verdict: &Verdict) -> String {
     let line = match (verdict.cause(), verdict.health) {
         (Some(cause), Health::Paused) => format!("Paused: {cause}"),
-        (Some(cause @ Finding { problem, instances }), health) => {
+        (Some(cause @ Finding { problem, .. }), health) => {
             // cluster-bootstrap reports problems of the hosted cluster, so its name would mislead.
-            let needs_name = match problem.reason {
-                Reason::InstanceNotReady | Reason::RollingOut | Reason::EtcdDataDeleted => true,
-                Reason::EtcdDiskSlow | Reason::APIServerOverloaded => {
-                    !instances.iter().any(|name| problem.message.contains(name))
-                }
-                _ => false,
-            };
+            let needs_name = matches!(
+                problem.reason,
+                Reason::InstanceNotReady
+                    | Reason::RollingOut
+                    | Reason::EtcdDataDeleted
+                    | Reason::APIServerOverloaded
+            );
             let text = if needs_name { cause.to_string() } else { problem.message.clone() };
             format!("{health} ({}): {text}", problem.reason)
         }

@@ -11,8 +11,8 @@ use net::health::{Effect, OnWait, Problem, Reason};
 use serde::Serialize;
 use time::OffsetDateTime;
 
-use self::causes::{Causes, Located};
-use self::problems::severity;
+use self::causes::Causes;
+use self::problems::{Located, severity};
 use crate::row::{ControlPlaneStatus, InstanceStatus};
 
 /// The health of a control plane. Every command that judges health uses this.
@@ -191,10 +191,15 @@ fn all_problems(status: &ControlPlaneStatus, now: OffsetDateTime) -> Vec<Located
     if status.is_stopped() || status.is_paused() {
         return all;
     }
-    all.extend(outage::find(status, now).map(|it| (it, None)));
+
+    let mut of_instances = Vec::new();
     for instance in &status.instances {
-        all.extend(problems::of_instance(instance, status, now).into_iter().map(|it| (it, Some(instance))));
+        let problems = problems::of_instance(instance, status, now);
+        of_instances.extend(problems.into_iter().map(|it| (it, Some(instance))));
     }
+
+    all.extend(outage::find(status, &of_instances).map(|it| (it, None)));
+    all.extend(of_instances);
     all
 }
 

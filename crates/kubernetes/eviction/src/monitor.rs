@@ -141,10 +141,14 @@ impl Monitor {
         }
     }
 
-    /// Evicts the Pods with the `failed` addresses. Returns why some of them remain, or an empty text.
-    async fn investigate(&self, failed: &[IpAddr], planner: &mut Planner) -> Result<String, ManagementError> {
+    /// Evicts the Pods with the `failed` addresses. Returns those that remain.
+    async fn investigate(
+        &self,
+        failed: &[IpAddr],
+        planner: &mut Planner,
+    ) -> Result<Vec<Remaining>, ManagementError> {
         if failed.is_empty() {
-            return Ok(String::new());
+            return Ok(Vec::new());
         }
         let selector = labels::selector(&self.objects, &Component::ALL);
         let mut all: Vec<_> =
@@ -155,7 +159,7 @@ impl Monitor {
             .retain(|it| !failed.contains(it) || all.iter().any(|pod| serves(pod, it)));
         let has_any = |pod: &Replica, addresses: &[IpAddr]| addresses.iter().any(|it| serves(pod, it));
         if !all.iter().any(|pod| has_any(pod, failed)) {
-            return Ok(String::new());
+            return Ok(Vec::new());
         }
         // A connection can break because of one lost packet, and a dead node can have further Pods.
         let ((), failed) = join(probe(&mut all), self.unresponsive()).await;
@@ -191,24 +195,35 @@ impl Monitor {
                     }
                 },
             };
-            remaining.push(format!("{} does not respond, but is not evicted: {obstacle}", pod.name));
+            remaining.push(Remaining { pod: pod.name.clone(), obstacle });
         }
-        Ok(remaining.join("; "))
+        Ok(remaining)
     }
 }
 
+/// A Pod that does not respond, and is not evicted.
+struct Remaining {
+    pod: String,
+    obstacle: String,
+}
+
 /// Returns the problem for a result of [`Monitor::investigate`], unless nothing remains to evict.
-fn blocked(result: Result<String, ManagementError>) -> Option<Problem> {
+fn blocked(result: Result<Vec<Remaining>, ManagementError>) -> Option<Problem> {
     const ACTION: &str = "evict unreachable Pods";
-    let message = match result {
+    const REMEDY: &str = "check the Pod's node; if it is dead, delete the Node object";
+
+    let remaining = match result {
         Ok(remaining) if remaining.is_empty() => return None,
         Ok(remaining) => remaining,
-        Err(error) => match denial(ACTION, &error) {
-            Some(problem) => return Some(problem),
-            None => format!("cannot {ACTION}: {}", error.summary()),
-        },
+        Err(error) => {
+            let message = format!("cannot {ACTION}: {}", error.summary());
+            return denial(ACTION, &error).or(Some(Problem::new(Reason::EvictionBlocked, message, REMEDY)));
+        }
     };
 
-    let remedy = "check the Pod's node; if it is dead, delete the Node object";
-    Some(Problem::new(Reason::EvictionBlocked, message, remedy))
+    let describe =
+        |it: &Remaining| format!("{} does not respond, but is not evicted: {}", it.pod, it.obstacle);
+    let message = remaining.iter().map(describe).collect::<Vec<_>>().join("; ");
+    let pods = remaining.into_iter().map(|it| it.pod).collect();
+    Some(Problem::new(Reason::EvictionBlocked, message, REMEDY).about(pods))
 }

@@ -28,6 +28,19 @@ impl FailedRenewals<'_> {
     }
 }
 
+impl Problem {
+    /// Creates a [`Reason::BackupFailing`] with a general remedy. `awaits_etcd` tells whether etcd is the cause.
+    pub fn backup_failing(why: &str, awaits_etcd: bool) -> Self {
+        let remedy = if awaits_etcd {
+            "check etcd, and that etcd-backup can reach its port 2379"
+        } else {
+            "if the message names the store, correct backup.url or its credentials, or repair the store; \
+             `pilothouse logs etcd-backup` has the details"
+        };
+        Self::new(Reason::BackupFailing, why, remedy)
+    }
+}
+
 impl StatusDocument {
     /// Returns `problems`, and those that the other fields imply. The metrics and all commands use this.
     pub fn all_problems(&self, now: OffsetDateTime) -> Vec<Problem> {
@@ -98,14 +111,14 @@ impl StatusDocument {
             let remedy = "run `pilothouse backup verify`, and find out what changes objects in the store";
             Problem::new(Reason::BackupDamaged, format!("verification failed: {damage}"), remedy)
         });
-        let remedy = if self.signals.awaits_etcd {
-            "check etcd, and that etcd-backup can reach its port 2379"
-        } else {
-            "if the message names the store, correct backup.url or its credentials, or repair the store; \
-             `pilothouse logs etcd-backup` has the details"
-        };
-        let failing = backup.failure.iter().map(|why| Problem::new(Reason::BackupFailing, why, remedy));
-        damaged.chain(failing).collect()
+        let mut problems: Vec<Problem> = damaged.collect();
+
+        // An etcd-backup of an older release reports its failure only in this field.
+        let is_reported = self.problems.iter().any(|it| it.reason == Reason::BackupFailing);
+        if !is_reported && let Some(why) = &backup.failure {
+            problems.push(Problem::backup_failing(why, self.signals.awaits_etcd));
+        }
+        problems
     }
 
     fn alarm(&self) -> Option<Problem> {

@@ -302,6 +302,15 @@ pub struct Signals {
     pub binary_version: Option<String>,
     /// Whether the child has crashed or hung, and no later child has been ready.
     pub crashed: bool,
+    /// Whether the child has arguments besides those of the supervisor. Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_extra_arguments: bool,
+    /// Whether that crash was the exit of a controller that had lost its leader Lease. Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lost_lease: bool,
+    /// Whether the child's live heap is near the memory limit of its container. Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub near_memory_limit: bool,
     /// The last time that the kernel killed a child of this supervisor for lack of memory.
     pub out_of_memory: Option<OutOfMemory>,
     /// Whether the supervisor will restart the child to load new certificates, keys or a memory

@@ -21,6 +21,9 @@ pub struct Problem {
     pub effect: Effect,
     /// What `pilothouse wait` does while the problem exists.
     pub on_wait: OnWait,
+    /// The other instances that the problem is about. Omitted if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub about: Vec<String>,
 }
 
 /// What a problem means for the control plane.
@@ -209,6 +212,22 @@ pub enum Reason {
 }
 
 impl Reason {
+    /// Returns whether problems of this kind have so many causes that their remedy can only be general. The
+    /// instance's log then has more.
+    pub fn has_open_cause(self) -> bool {
+        matches!(
+            self,
+            Self::APIServerStorageFailing
+                | Self::CertificateNotRenewed
+                | Self::ClusterAPIFailed
+                | Self::ConnectionFailed
+                | Self::CredentialsRejected
+                | Self::NodesNotMonitored
+                | Self::ReencryptionFailed
+                | Self::StateNotStored
+        )
+    }
+
     /// `wait` only reports what a tenant can cause without touching the operator's change.
     fn consequences(self) -> (Effect, OnWait) {
         match self {
@@ -308,9 +327,6 @@ impl fmt::Display for Effect {
 }
 
 impl Problem {
-    /// A remedy that the verdict replaces with the value to raise.
-    pub const RAISE_MEMORY_LIMIT: &str = "raise its memory limit";
-
     /// Creates a problem with the consequences of its reason. Write both texts like error messages:
     /// in lower case, and without a final period. Each is cut to one line of 1,000 characters.
     pub fn new(reason: Reason, message: impl AsRef<str>, remedy: impl AsRef<str>) -> Self {
@@ -321,7 +337,14 @@ impl Problem {
             remedy: one_line(remedy.as_ref()),
             effect,
             on_wait,
+            about: Vec::new(),
         }
+    }
+
+    /// Names the other instances that the problem is about.
+    #[must_use]
+    pub fn about(self, instances: Vec<String>) -> Self {
+        Self { about: instances, ..self }
     }
 
     /// Creates a [`Reason::ChangeRejected`] from an error message that has no separate remedy.

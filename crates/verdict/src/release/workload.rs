@@ -1,7 +1,7 @@
 //! Builds the rows for the missing Pods and the unfinished rollout of a Deployment or StatefulSet.
 
 use base_names::{Component, labels};
-use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::apps::v1::{Deployment, DeploymentCondition, StatefulSet};
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use time::OffsetDateTime;
@@ -32,8 +32,8 @@ pub(super) struct Workload {
     observed: bool,
     /// The reason why the rollout is blocked or paused.
     blocked_by: Option<String>,
-    /// Whether the controller reports that it cannot create a Pod. A StatefulSet has only Events for that.
-    is_rejected: bool,
+    /// Why the controller cannot create a Pod. A StatefulSet has only Events for that.
+    rejection: Option<Cause>,
     changed: Option<OffsetDateTime>,
 }
 
@@ -67,7 +67,7 @@ impl Workload {
             pods: status.replicas.unwrap_or(0),
             updated: status.updated_replicas.unwrap_or(0),
             observed: is_observed(&deployment.metadata, status.observed_generation),
-            is_rejected: failed.is_some(),
+            rejection: failed.as_ref().map(rejection),
             changed: last_change(&deployment.metadata),
             blocked_by: failed.and_then(|condition| condition.message).or(paused),
         })
@@ -89,7 +89,7 @@ impl Workload {
             pods: status.replicas,
             updated: status.updated_replicas.unwrap_or(0),
             observed: is_observed(&set.metadata, status.observed_generation),
-            is_rejected: false,
+            rejection: None,
             changed: last_change(&set.metadata),
             blocked_by: None,
         })
@@ -169,7 +169,7 @@ impl Workload {
     }
 
     fn row(&self, name: &str, cause: Cause, state: RowState, reason: &str) -> InstanceStatus {
-        let cause = if self.is_rejected && self.observed { Cause::PodRejected } else { cause };
+        let cause = if self.observed { self.rejection.unwrap_or(cause) } else { cause };
         InstanceStatus {
             cause,
             since: self.changed,
@@ -180,6 +180,12 @@ impl Workload {
     fn explained(&self, reason: &str) -> String {
         self.blocked_by.as_ref().map_or_else(|| reason.to_owned(), |why| format!("{reason}; {why}"))
     }
+}
+
+/// Classifies a `ReplicaFailure` by the wording of the quota admission plugin.
+fn rejection(failure: &DeploymentCondition) -> Cause {
+    let is_quota = failure.message.as_ref().is_some_and(|message| message.contains("exceeded quota"));
+    if is_quota { Cause::QuotaExceeded } else { Cause::PodRejected }
 }
 
 /// Returns when the spec or the status was last written. The status changes with every Pod.

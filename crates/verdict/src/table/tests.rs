@@ -128,10 +128,10 @@ fn what_prevents_sleep_is_shown_only_while_the_api_server_runs() {
 
 #[test]
 fn the_first_line_names_a_root_cause_in_full() {
-    let (mut rows, message) = (rows(), "slow ".repeat(30));
+    let (mut rows, message) = (rows(), "the disk of etcd-0 is".to_owned() + &" slow".repeat(30));
     rows[0].problems.push(net::health::Problem::new(Reason::EtcdDiskSlow, &message, ""));
     let text = table(&rows, now());
-    assert!(text.starts_with(&format!("Unavailable (EtcdDiskSlow): etcd-0: {message}\n")), "{text}");
+    assert!(text.starts_with(&format!("Unavailable (EtcdDiskSlow): {message}\n")), "{text}");
 }
 
 proptest::proptest! {

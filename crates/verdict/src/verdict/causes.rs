@@ -3,11 +3,12 @@
 //! A failure spreads in one direction: from etcd to the API servers, and from there to their clients.
 
 use base_names::Component::{self, CertificateAuthority, Etcd, EtcdBackup, KubeApiserver};
-use net::health::{Effect, LAST_CRASH_DETAIL, Problem, Reason, State};
+use base_wait::LONG_WAIT;
+use net::health::{Effect, Problem, Reason, State};
 use time::OffsetDateTime;
 
 use super::outage::awaits_quorum;
-use super::progress::START_PATIENCE;
+use super::problems::Located;
 use crate::remedy::Cause;
 use crate::row::{ControlPlaneStatus, InstanceStatus};
 
@@ -28,9 +29,6 @@ const NEED_THE_API: [Reason; 10] = [
     Reason::KubeconfigNotBound,
     Reason::ApplyingObjects,
 ];
-
-/// A problem, and its instance unless it concerns the whole control plane.
-pub(super) type Located<'a> = (Problem, Option<&'a InstanceStatus>);
 
 /// The causes of one control plane's problems.
 pub(super) struct Causes<'a> {
@@ -82,12 +80,11 @@ impl<'a> Causes<'a> {
             }
             // The other components report only their connection to the management cluster.
             Reason::ConnectionFailed if instance?.component == Component::ClusterBootstrap => self.api,
-            Reason::EvictionBlocked => self
-                .status
-                .instances
-                .iter()
-                .filter(|it| problem.message.contains(&it.name))
-                .find_map(failed_node),
+            Reason::EvictionBlocked => {
+                let mut unevicted =
+                    self.status.instances.iter().filter(|it| problem.about.contains(&it.name));
+                unevicted.find_map(failed_node)
+            }
             reason if NEED_THE_API.contains(&reason) => self.api,
             _ => None,
         }
@@ -124,7 +121,7 @@ impl<'a> Causes<'a> {
     /// Returns the failed node whose Pod this one replaces. An etcd Pod has no such successor.
     fn of_replacement(&self, instance: &InstanceStatus) -> Option<&'a Problem> {
         let is_starting = matches!(instance.cause, Cause::Missing | Cause::Preparing | Cause::Waiting)
-            && instance.since.is_none_or(|since| self.now - since < START_PATIENCE);
+            && instance.since.is_none_or(|since| self.now - since < LONG_WAIT);
         if instance.ready
             || instance.component == Etcd
             || !(is_starting || instance.cause == Cause::Unschedulable)
@@ -172,9 +169,7 @@ fn failed_node(instance: &InstanceStatus) -> Option<&Problem> {
 /// a reason of its own.
 fn only_waits(instance: &InstanceStatus) -> bool {
     if instance.signals.crashed {
-        // Only upstream's last log line tells a lost Lease from another exit with code 1.
-        let crash = instance.details.get(LAST_CRASH_DETAIL);
-        return crash.is_some_and(|it| it.to_lowercase().contains("leaderelection lost"));
+        return instance.signals.lost_lease;
     }
     instance.cause == Cause::Waiting
         && [State::Waiting, State::Starting, State::Running].into_iter().any(|it| instance.is_in(it))

@@ -2,21 +2,20 @@
 
 use base_names::Component::{self, Etcd, KubeApiserver};
 use net::health::{Problem, Reason, State};
-use time::OffsetDateTime;
 
-use super::problems::{of_instance, severity};
+use super::problems::{Located, severity};
 use crate::remedy::Cause;
 use crate::row::{ControlPlaneStatus, InstanceStatus, RowState};
 
 /// Returns the problem of a control plane in which no etcd member or no API server works.
-pub(super) fn find(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Problem> {
+pub(super) fn find(status: &ControlPlaneStatus, problems: &[Located<'_>]) -> Option<Problem> {
     // A member is ready only with a quorum. API servers stay ready for a while without one, or sleep.
     if status.has(Etcd) && status.ready(Etcd) == 0 {
         // The row of a member with an alarm is not ready, and has its own problem.
         let has_alarm = status.of(Etcd).any(|it| it.signals.rejects_writes);
         let failed = if status.desired(Etcd) > 1 { "etcd has no quorum" } else { "etcd is down" };
         let texts = [failed, "etcd is not ready yet"];
-        return (!has_alarm).then(|| describe(status, Etcd, Reason::EtcdUnavailable, texts, now));
+        return (!has_alarm).then(|| describe(status, Etcd, Reason::EtcdUnavailable, texts, problems));
     }
     // A custom chart can consist of etcd alone.
     let needs_server = status.has(KubeApiserver) || !status.has(Etcd);
@@ -24,7 +23,7 @@ pub(super) fn find(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<P
         if status.ready(KubeApiserver) == 0 { "no API server is ready" } else { "no API server responds" };
     let texts = [failed, "no API server is ready yet"];
     (needs_server && !status.of(KubeApiserver).any(InstanceStatus::responds))
-        .then(|| describe(status, KubeApiserver, Reason::APIServerUnavailable, texts, now))
+        .then(|| describe(status, KubeApiserver, Reason::APIServerUnavailable, texts, problems))
 }
 
 /// Returns whether an etcd member would serve if enough others did. A starting etcd answers nothing without a
@@ -40,18 +39,17 @@ fn describe(
     component: Component,
     reason: Reason,
     [failed, starting]: [&str; 2],
-    now: OffsetDateTime,
+    problems: &[Located<'_>],
 ) -> Problem {
     if status.has(component) && status.desired(component) == 0 {
         let message = format!("{component} has no replicas");
         return Problem::new(reason, message, status.installation.scale_up(component));
     }
-    let main_problem = |instance| {
-        let all = of_instance(instance, status, now);
-        Some((instance, all.into_iter().min_by_key(|it| (severity(it.effect), it.reason))?))
-    };
-    let mut rows: Vec<_> =
-        status.of(component).filter(|it| it.cause != Cause::Rollout).filter_map(main_problem).collect();
+
+    let mut rows = Vec::new();
+    for instance in status.of(component).filter(|it| it.cause != Cause::Rollout) {
+        rows.extend(main_problem(instance, problems).map(|problem| (instance, problem)));
+    }
     let is_failure = rows.iter().any(|(_, problem)| problem.effect.is_fault());
     if rows.iter().any(|(it, _)| !awaits_quorum(it)) {
         rows.retain(|(it, _)| !awaits_quorum(it));
@@ -83,4 +81,10 @@ fn describe(
         (false, _) => starting,
     };
     Problem::new(reason, format!("{summary}: {cause}"), &problem.remedy)
+}
+
+/// Returns the most severe of the instance's problems.
+fn main_problem<'a>(instance: &InstanceStatus, problems: &'a [Located<'_>]) -> Option<&'a Problem> {
+    let own = problems.iter().filter(|(_, of)| of.is_some_and(|it| std::ptr::eq(it, instance)));
+    own.map(|(problem, _)| problem).min_by_key(|it| (severity(it.effect), it.reason))
 }

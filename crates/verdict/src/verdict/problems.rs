@@ -12,6 +12,9 @@ use crate::row::{ControlPlaneStatus, InstanceStatus, RowState};
 /// How long after a start a leader or an agent may be missing. A Lease expires after 15 s.
 const SETTLE_TIME: Duration = Duration::seconds(30);
 
+/// A problem, and its instance unless it concerns the whole control plane.
+pub(super) type Located<'a> = (Problem, Option<&'a InstanceStatus>);
+
 /// Returns what an instance reports, and why it is not ready.
 pub(super) fn of_instance(
     instance: &InstanceStatus,
@@ -19,71 +22,140 @@ pub(super) fn of_instance(
     now: OffsetDateTime,
 ) -> Vec<Problem> {
     let mut problems = instance.problems.clone();
-    // After a rollback, the Pod with the rejected values is about to go. In contrast, etcd's leader
-    // judges the new template before it replaces a Pod, so its own Pod is always outdated.
-    let drives_rollout = instance.component == Component::Etcd && instance.ready;
-    if instance.superseded && !drives_rollout {
-        for problem in problems.iter_mut().filter(|it| it.on_wait == OnWait::Fail) {
-            problem.on_wait = OnWait::Wait;
-        }
+    for problem in &mut problems {
+        outlast_a_rollback(problem, instance);
+        limit_outage_to_one_server(problem, instance, status);
+        excuse_a_stale_connection(problem, instance, status, now);
+        name_the_memory_value(problem, instance, status, now);
     }
-    // One API server can lose its way to an external etcd while the others serve.
-    if instance.component == Component::KubeApiserver && has_working_api_server(status) {
-        for problem in problems.iter_mut().filter(|it| it.effect == Effect::Unavailable) {
-            problem.effect = Effect::Degraded;
-        }
-    }
-    // cluster-bootstrap backs off while the API is down, so its last failure outlasts the outage.
-    let api_is_new =
-        !status.of(Component::KubeApiserver).any(|it| has_settled(it, now) || it.is_in(State::Asleep));
-    if instance.component == Component::ClusterBootstrap && api_is_new && has_working_api_server(status) {
-        for problem in problems.iter_mut().filter(|it| it.reason == Reason::ConnectionFailed) {
-            (problem.effect, problem.remedy) = (Effect::Progressing, String::new());
-        }
-    }
-    if let Some(problem) = problems.iter_mut().find(|it| it.remedy == Problem::RAISE_MEMORY_LIMIT) {
-        problem.remedy = status.installation.more_memory(instance.component, true);
-    }
-    let mut more_memory = None;
-    if let Some(problem) = problems.iter_mut().find(|it| it.reason == Reason::OutOfMemory) {
-        if let Some(kill) = instance.signals.out_of_memory.filter(|it| it.is_recent(now)) {
-            problem.remedy = status.installation.more_memory(instance.component, kill.limit_bytes.is_some());
-        }
-        // A killed process logs nothing.
-        more_memory = (instance.cause == Cause::Exited).then(|| problem.remedy.clone());
-    }
-    let is_explained = problems.iter().any(|it| {
-        matches!(
-            it.reason,
-            Reason::ChangeRejected | Reason::EtcdRejectsWrites | Reason::ManagementNodeNotReady
-        )
-    });
+
     if instance.ready {
         problems.extend(unconfirmed_keys(instance, status));
-    } else if is_explained {
-        // A second problem would only repeat the first.
-    } else if progress::is_expected(instance, status, now) {
-        problems.push(Problem::new(Reason::RollingOut, instance.explanation(), ""));
-    } else {
-        let mut remedy = more_memory.unwrap_or_else(|| {
-            if instance.state == RowState::Unresponsive {
-                status.installation.await_restart(&instance.name)
-            } else {
-                status.installation.remedy(instance.cause, &instance.name, instance.component)
-            }
-        });
-        // This command would interrupt an API that works.
-        if may_exceed_quota(instance) && status.ready(Component::KubeApiserver) == 0 {
-            remedy.extend(status.installation.free_quota());
-        }
-        problems.push(Problem::new(Reason::InstanceNotReady, instance.explanation(), remedy));
+    } else if !problems.iter().any(explains_unreadiness) {
+        problems.push(unreadiness(instance, &problems, status, now));
     }
     problems
 }
 
+/// After a rollback, the Pod with the rejected values is about to go, so its rejection fails no wait.
+fn outlast_a_rollback(problem: &mut Problem, instance: &InstanceStatus) {
+    // etcd's leader judges the new template before it replaces a Pod, so its own Pod is always outdated.
+    let drives_rollout = instance.component == Component::Etcd && instance.ready;
+    if problem.on_wait == OnWait::Fail && instance.superseded && !drives_rollout {
+        problem.on_wait = OnWait::Wait;
+    }
+}
+
+/// One API server can lose its way to an external etcd while the others serve.
+fn limit_outage_to_one_server(problem: &mut Problem, instance: &InstanceStatus, status: &ControlPlaneStatus) {
+    let is_outage = problem.effect == Effect::Unavailable && instance.component == Component::KubeApiserver;
+    if is_outage && has_working_api_server(status) {
+        problem.effect = Effect::Degraded;
+    }
+}
+
+/// cluster-bootstrap backs off while the API is down, so its last failure outlasts the outage.
+fn excuse_a_stale_connection(
+    problem: &mut Problem,
+    instance: &InstanceStatus,
+    status: &ControlPlaneStatus,
+    now: OffsetDateTime,
+) {
+    if problem.reason != Reason::ConnectionFailed || instance.component != Component::ClusterBootstrap {
+        return;
+    }
+
+    let mut servers = status.of(Component::KubeApiserver);
+    let api_is_new = !servers.any(|it| has_settled(it, now) || it.is_in(State::Asleep));
+    if api_is_new && has_working_api_server(status) {
+        problem.effect = Effect::Progressing;
+        problem.remedy.clear();
+    }
+}
+
+/// A supervisor does not know which setting gives it more memory.
+fn name_the_memory_value(
+    problem: &mut Problem,
+    instance: &InstanceStatus,
+    status: &ControlPlaneStatus,
+    now: OffsetDateTime,
+) {
+    let recent_kill = instance.signals.out_of_memory.filter(|kill| kill.is_recent(now));
+    let has_limit = match (problem.reason, recent_kill) {
+        (Reason::MemoryNearLimit, _) if instance.signals.near_memory_limit => true,
+        (Reason::OutOfMemory, Some(kill)) => kill.limit_bytes.is_some(),
+        _ => return,
+    };
+    problem.remedy = status.installation.more_memory(instance.component, has_limit);
+}
+
+/// Returns whether a second problem for the unready instance would only repeat this one.
+fn explains_unreadiness(problem: &Problem) -> bool {
+    matches!(
+        problem.reason,
+        Reason::ChangeRejected | Reason::EtcdRejectsWrites | Reason::ManagementNodeNotReady
+    )
+}
+
+/// Returns the progress or the fault of an instance that is not ready, and has these `problems`.
+fn unreadiness(
+    instance: &InstanceStatus,
+    problems: &[Problem],
+    status: &ControlPlaneStatus,
+    now: OffsetDateTime,
+) -> Problem {
+    if progress::is_expected(instance, status, now) {
+        return Problem::new(Reason::RollingOut, instance.explanation(), "");
+    }
+
+    let mut remedy = remedy_for_unreadiness(instance, problems, status);
+
+    // This command would interrupt an API that works.
+    if may_exceed_quota(instance) && status.ready(Component::KubeApiserver) == 0 {
+        remedy.extend(status.installation.free_quota());
+    }
+    Problem::new(Reason::InstanceNotReady, instance.explanation(), remedy)
+}
+
+fn remedy_for_unreadiness(
+    instance: &InstanceStatus,
+    problems: &[Problem],
+    status: &ControlPlaneStatus,
+) -> String {
+    // A killed process logs nothing.
+    if instance.cause == Cause::Exited
+        && let Some(kill) = problems.iter().find(|it| it.reason == Reason::OutOfMemory)
+    {
+        return kill.remedy.clone();
+    }
+    if instance.state == RowState::Unresponsive {
+        return status.installation.await_restart(&instance.name);
+    }
+    if may_reject_its_arguments(instance) {
+        return status.installation.correct_arguments(&instance.name, instance.component);
+    }
+    status.installation.remedy(instance.cause, &instance.name, instance.component)
+}
+
+/// Returns whether the user's extra arguments can be the reason for a crash. The supervisor's own check
+/// finds unknown flags, but a child checks most values only when it starts.
+fn may_reject_its_arguments(instance: &InstanceStatus) -> bool {
+    if instance.cause != Cause::Exited || !instance.component.has_child() {
+        return false;
+    }
+
+    let signals = &instance.signals;
+    if matches!(instance.state, RowState::Reported(_)) {
+        return signals.crashed && signals.has_extra_arguments && !signals.lost_lease;
+    }
+
+    // Such crashes end the supervisor within seconds, and then nothing reports whether it has arguments.
+    instance.supervisor_restarts > 0
+}
+
 fn may_exceed_quota(instance: &InstanceStatus) -> bool {
     match instance.cause {
-        Cause::PodRejected => instance.reason.contains("exceeded quota"),
+        Cause::QuotaExceeded => true,
         // A StatefulSet does not report why a Pod is missing.
         Cause::Missing => instance.component == Component::Etcd,
         _ => false,

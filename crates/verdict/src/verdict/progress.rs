@@ -1,18 +1,19 @@
 //! Tells an instance that is starting or stopping as expected from one that has a problem
 //! (`docs/design/supervisors.md#expected-progress`). No I/O.
 
+use std::time::Duration;
+
+use base_wait::LONG_WAIT;
 use net::health::State;
-use time::{Duration, OffsetDateTime};
+use time::OffsetDateTime;
 
 use crate::remedy::{Cause, Installation};
 use crate::row::{ControlPlaneStatus, InstanceStatus, RowState};
 
 /// How long a step may take that normally takes a few seconds, such as the creation of a Pod or a volume.
-const SHORT_PATIENCE: Duration = Duration::seconds(30);
-/// How long the instances of a starting control plane normally stay in one state, including image pulls.
-pub(super) const START_PATIENCE: Duration = Duration::minutes(2);
+const SHORT_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a Pod may stay in one state while it stops, or while all desired replicas serve.
-const ROLLOUT_PATIENCE: Duration = Duration::minutes(5);
+const ROLLOUT_PATIENCE: Duration = Duration::from_mins(5);
 
 /// Returns whether an unready instance is in a normal step that has not taken too long.
 pub(super) fn is_expected(
@@ -20,15 +21,13 @@ pub(super) fn is_expected(
     status: &ControlPlaneStatus,
     now: OffsetDateTime,
 ) -> bool {
-    let is_within = |patience| instance.since.is_none_or(|since| now - since < patience);
+    let is_within = |patience: Duration| instance.since.is_none_or(|since| now - since < patience);
     let is_surplus = status.ready(instance.component) >= status.desired(instance.component);
     let patience = patience(instance, &status.installation);
     // The kubelet's grace period limits a termination. After that, the row has another cause.
     matches!(instance.cause, Cause::Rollout | Cause::Terminating)
         || patience.is_some_and(is_within)
-        || (is_surplus
-            && (instance.superseded || patience == Some(START_PATIENCE))
-            && is_within(ROLLOUT_PATIENCE))
+        || (is_surplus && (instance.superseded || patience == Some(LONG_WAIT)) && is_within(ROLLOUT_PATIENCE))
 }
 
 /// Returns how long the instance's current step may take, or `None` if it is not a normal step.
@@ -43,14 +42,14 @@ fn patience(instance: &InstanceStatus, installation: &Installation) -> Option<Du
         _ if instance.signals.crashed => None,
         _ if instance.signals.defragmenting => Some(ROLLOUT_PATIENCE),
         (_, RowState::Reported(State::Draining)) => Some(ROLLOUT_PATIENCE),
-        (_, RowState::Reported(State::Restarting)) => Some(START_PATIENCE),
+        (_, RowState::Reported(State::Restarting)) => Some(LONG_WAIT),
         (_, RowState::Reported(State::Stopped)) => Some(SHORT_PATIENCE),
         _ if follows_crash || instance.signals.unready_since.is_some() => None,
         (Cause::Missing | Cause::NoVolume, _)
         | (Cause::Waiting, RowState::Unresponsive | RowState::Reported(State::Running)) => {
             instance.since.map(|_| SHORT_PATIENCE)
         }
-        (Cause::Preparing | Cause::Waiting, _) => Some(START_PATIENCE),
+        (Cause::Preparing | Cause::Waiting, _) => Some(LONG_WAIT),
         _ => None,
     }
 }

@@ -320,8 +320,8 @@ fn a_missing_dns_record_explains_an_unready_cluster_bootstrap() {
     }
 }
 
-/// Returns a control plane whose API does not respond, and whose scheduler has exited with `crash`.
-fn overloaded(is_disk_slow: bool, crash: &str) -> ControlPlaneStatus {
+/// Returns a control plane whose API does not respond, and whose scheduler has exited.
+fn overloaded(is_disk_slow: bool, lost_lease: bool) -> ControlPlaneStatus {
     plane(false, |it| {
         it.ready = !SLEEPERS.contains(&it.component);
         match it.component {
@@ -330,7 +330,7 @@ fn overloaded(is_disk_slow: bool, crash: &str) -> ControlPlaneStatus {
             ClusterBootstrap => it.problems.push(Problem::new(Reason::KubeconfigNotBound, "a", "b")),
             KubeScheduler => {
                 it.signals.crashed = true;
-                it.details.insert(net::health::LAST_CRASH_DETAIL.to_owned(), crash.to_owned());
+                it.signals.lost_lease = lost_lease;
             }
             _ => {}
         }
@@ -340,10 +340,10 @@ fn overloaded(is_disk_slow: bool, crash: &str) -> ControlPlaneStatus {
 #[test]
 fn the_load_or_the_disk_is_the_only_problem() {
     for (is_disk_slow, cause) in [(false, Reason::APIServerOverloaded), (true, Reason::EtcdDiskSlow)] {
-        let status = overloaded(is_disk_slow, "exit code 1: Leaderelection lost");
+        let status = overloaded(is_disk_slow, true);
         assert_eq!(reasons(&status), [cause]);
         assert_eq!(summary(&status), format!("Unavailable {cause}, waits"));
-        assert_eq!(reasons(&overloaded(is_disk_slow, "panic")), [cause, Reason::InstanceNotReady]);
+        assert_eq!(reasons(&overloaded(is_disk_slow, false)), [cause, Reason::InstanceNotReady]);
     }
 }
 
@@ -360,7 +360,7 @@ fn a_slow_disk_hides_nothing_while_the_api_works() {
 #[test]
 fn the_disk_of_one_follower_explains_no_overload() {
     for leads in [false, true] {
-        let mut status = overloaded(true, "");
+        let mut status = overloaded(true, false);
         status.replicas.push((Etcd, 2));
         status.instances.iter_mut().find(|it| it.component == Etcd).unwrap().leader = Some(leads);
         assert_eq!(reasons(&status).contains(&Reason::APIServerOverloaded), !leads);

@@ -66,6 +66,8 @@ async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
         1,
         "started once, never again: {log}"
     );
+    assert!(has_fatal_error(&log, "--no-such-flag"), "{log}");
+
     // The values of a first start are saved, because etcd may have data. Later rejected ones are not.
     let saved = plane.command(&["up", "--dry-run"]).await;
     plane.set_arguments(&with("--set=etcd.extraArgs={--no-such-flag},apiServer.extraArgs=null"));
@@ -104,6 +106,31 @@ async fn a_crashing_childs_own_error_is_shown() {
     let timeout = Duration::from_secs(60);
     eventually("`status` shows the error", timeout, async || has_error(plane.status_text().await.1)).await;
     eventually("`up` shows the error", timeout, async || has_error(plane.output())).await;
+}
+
+/// kube-apiserver checks its admission plugins only when it starts, so the supervisor sees crashes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unknown_admission_plugin_is_a_fatal_error_of_the_extra_arguments() {
+    let unknown = "--set=apiServer.extraArgs={--enable-admission-plugins=NoSuchPlugin}";
+    let plane = LocalPlane::starting(&[&SMALLEST[..], &[unknown]].concat());
+    let timeout = Duration::from_secs(60);
+
+    eventually("the remedy names the value", timeout, async || {
+        let (_, text) = plane.status_text().await;
+        if text.contains("NoSuchPlugin") && text.contains("apiServer.extraArgs") { Ok(()) } else { Err(text) }
+    })
+    .await;
+
+    eventually("the supervisor gives up with an ERROR", timeout, async || {
+        let (_, log, _) = plane.command(&["logs", "kube-apiserver-0"]).await;
+        if has_fatal_error(&log, "NoSuchPlugin") { Ok(()) } else { Err(log) }
+    })
+    .await;
+}
+
+/// Returns whether a supervisor has logged a fatal error that contains `cause`.
+fn has_fatal_error(log: &str, cause: &str) -> bool {
+    log.lines().any(|line| line.contains("Z ERROR ") && line.contains("fatal error") && line.contains(cause))
 }
 
 /// The URL at which the instances reach the certificate authority.

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::context::RestartReason;
 use crate::lifecycle::exit::{EXIT_CODE_CANNOT_EXECUTE, EXIT_CODE_NOT_FOUND, describe};
-use crate::lifecycle::last_error::LastError;
+use crate::lifecycle::last_error::{LastError, is_lost_lease};
 use crate::lifecycle::machine::{Action, Machine, Observation, SpawnFailure};
 use crate::lifecycle::memory_limit::{container_memory_limit, out_of_memory_kills};
 use crate::lifecycle::{ChildCommand, CleanExits, Health, PrepareError, Supervised, Timings};
@@ -122,13 +122,7 @@ impl Reporter<'_> {
         self.state.set(state);
         if state == State::Running {
             self.registry.detail(LAST_CRASH_DETAIL, "");
-            self.registry.signal(|it| it.crashed = false);
-        }
-        // The reason is complete only after the exit. Until then, a restart can also be postponed.
-        if state == State::Restarting && self.registry.document().pid.is_none() {
-            let why = reason.rsplit_once("; restarting in ").map_or(reason, |(why, _backoff)| why);
-            self.registry
-                .detail(LAST_RESTART_DETAIL, &describe_restart(time::OffsetDateTime::now_utc(), why));
+            self.registry.signal(|it| (it.crashed, it.lost_lease) = (false, false));
         }
         if is_fault {
             self.registry.enter_after_fault(state, reason);
@@ -137,9 +131,13 @@ impl Reporter<'_> {
         }
     }
 
-    fn crashed(&self, description: &str) {
+    fn restarts(&self, why: &str) {
+        self.registry.detail(LAST_RESTART_DETAIL, &describe_restart(time::OffsetDateTime::now_utc(), why));
+    }
+
+    fn crashed(&self, description: &str, lost_lease: bool) {
         self.registry.detail(LAST_CRASH_DETAIL, description);
-        self.registry.signal(|it| it.crashed = true);
+        self.registry.signal(|it| (it.crashed, it.lost_lease) = (true, lost_lease));
     }
 }
 
@@ -267,7 +265,11 @@ impl<'a, S: Supervised> Driver<'a, S> {
     }
 
     fn observe(&mut self, observation: Observation) -> Vec<Action> {
-        self.machine.observe(self.began.elapsed(), observation)
+        let actions = self.machine.observe(self.began.elapsed(), observation);
+        if let Some(why) = self.machine.take_restart_cause() {
+            self.reporter.restarts(&why);
+        }
+        actions
     }
 
     /// Waits for the next event. If several are ready, a stop request wins, and a child's exit
@@ -354,7 +356,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                     self.survived_kills = None;
                     self.send(Signal::SIGKILL);
                     if let Some(why) = self.machine.hang() {
-                        self.reporter.crashed(&format!("it hung, and was killed: {why}"));
+                        self.reporter.crashed(&format!("it hung, and was killed: {why}"), false);
                     }
                 }
                 Action::Freeze => self.send(Signal::SIGSTOP),
@@ -448,7 +450,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             self.supervised.record_exit(&format!("stopped by the supervisor, {description}"));
         } else {
             self.supervised.record_exit(&description);
-            self.reporter.crashed(&description);
+            self.reporter.crashed(&description, error.as_deref().is_some_and(is_lost_lease));
             self.is_fault = true;
         }
         self.machine.explain_exit(error);

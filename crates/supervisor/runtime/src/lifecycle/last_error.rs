@@ -62,6 +62,12 @@ impl LastError {
     }
 }
 
+/// Returns whether a child's `error` says that it has lost its leader Lease. Only upstream's last line tells
+/// that from another exit with code 1.
+pub(crate) fn is_lost_lease(error: &str) -> bool {
+    error.to_lowercase().contains("leaderelection lost")
+}
+
 /// Returns `None` for a line that is not an error.
 fn severity(line: &str) -> Option<Severity> {
     const FATAL: [&str; 8] = [

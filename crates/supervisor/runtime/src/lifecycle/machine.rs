@@ -218,6 +218,8 @@ pub(crate) struct Machine {
     discarded: bool,
     /// The error that the child logged before the exit that is observed next.
     child_error: Option<String>,
+    /// Why the last child is being replaced, until the driver has taken it.
+    restart_cause: Option<String>,
     crashes: Crashes,
     actions: Vec<Action>,
 }
@@ -234,6 +236,7 @@ impl Machine {
             replacement: None,
             discarded: false,
             child_error: None,
+            restart_cause: None,
             crashes: Crashes::new(jitter_seed),
             actions: Vec::new(),
         }
@@ -283,6 +286,11 @@ impl Machine {
             Observation::TimePassed => self.time_passed(now),
         }
         std::mem::take(&mut self.actions)
+    }
+
+    /// Returns why the child that has just exited is replaced, once.
+    pub(crate) fn take_restart_cause(&mut self) -> Option<String> {
+        self.restart_cause.take()
     }
 
     /// Adds the child's own error to the description of the exit that is observed next.
@@ -668,7 +676,9 @@ impl Machine {
             match self.replacement.take() {
                 // An exit before SIGTERM is a crash, even if a restart was pending.
                 Some(Replacement::Requested(why)) if terminate_sent => {
-                    self.enter(State::Restarting, format!("the child exited ({how}) for a restart: {why}"));
+                    let cause = format!("the child exited ({how}) for a restart: {why}");
+                    self.enter(State::Restarting, cause.clone());
+                    self.restart_cause = Some(cause);
                     Then::Start { not_before: now }
                 }
                 Some(Replacement::Hung(why)) => {
@@ -701,6 +711,7 @@ impl Machine {
     fn after_crash(&mut self, now: Duration, spawned: Duration, exit: ChildExit, what: &str) -> Then {
         if let Some(pause) = self.crashes.count(now, Some(now.saturating_sub(spawned)), &self.timings) {
             self.enter(State::Restarting, format!("{what}; restarting in {}", seconds(pause)));
+            self.restart_cause = Some(what.to_owned());
             Then::Start { not_before: now + pause }
         } else {
             let reason = self.crashes.describe(what, &self.timings);

@@ -52,6 +52,7 @@ pub async fn monitor(
             pressure.observe(heap, limit);
         }
         let share = pressure.warning(limit);
+        registry.signal(|it| it.near_memory_limit = share.is_some() && node.is_none());
         let report = |largest: Option<&str>| {
             registry.problem(CHECK, share.map(|it| problem(it, limit, node.is_some(), largest)));
         };
@@ -70,7 +71,7 @@ fn problem(percent: u64, limit: u64, is_node_smaller: bool, largest: Option<&str
     let (bound, remedy) = if is_node_smaller {
         ("its node's memory", "move it to a node with more memory")
     } else {
-        ("its memory limit", Problem::RAISE_MEMORY_LIMIT)
+        ("its memory limit", "raise its memory limit")
     };
     let largest = largest.map(|it| format!("; {it}")).unwrap_or_default();
     let message = format!("its live heap takes about {percent}% of {bound} of {}Mi{largest}", limit >> 20);

@@ -79,6 +79,7 @@ impl Process {
         let registry = StatusRegistry::new(&instance, component, base_telemetry::VERSION);
         // etcd's supervisor decides this from the member list.
         registry.set_low_power(config.low_power && component != Component::Etcd);
+        registry.signal(|it| it.has_extra_arguments = !child.extra_arguments.is_empty());
         tracing::info!(%component, instance, version = base_telemetry::VERSION, "started");
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();

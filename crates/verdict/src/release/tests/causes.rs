@@ -50,6 +50,33 @@ fn only_a_container_that_has_run_has_a_log_to_read() {
 }
 
 #[test]
+fn a_crash_names_the_extra_arguments_only_if_there_are_some() {
+    for has_extra_arguments in [true, false] {
+        let mut cluster = Cluster::healthy();
+        let document = cluster.answers.get_mut(API_SERVER).unwrap().as_mut().unwrap();
+        document.state = State::Restarting;
+        document.ready = false;
+        document.signals.crashed = true;
+        document.signals.has_extra_arguments = has_extra_arguments;
+
+        let remedy = find(&cluster.status(), Reason::InstanceNotReady).unwrap().remedy;
+        assert_eq!(remedy.contains("apiServer.extraArgs"), has_extra_arguments, "{remedy}");
+    }
+}
+
+#[test]
+fn a_crash_loop_of_the_container_names_the_extra_arguments() {
+    let mut looping = container("kube-apiserver", &json!({"waiting": {"reason": "CrashLoopBackOff"}}));
+    looping["restartCount"] = json!(3);
+    looping["lastState"] = json!({"terminated": {"exitCode": 1}});
+    let mut cluster = Cluster::healthy();
+    cluster.silence(API_SERVER, json!({"containerStatuses": [looping]}));
+
+    assert_remedy(&cluster.status(), Reason::InstanceNotReady, "correct apiServer.extraArgs");
+    assert_remedy(&in_custom_chart(cluster), Reason::InstanceNotReady, "the container's arguments");
+}
+
+#[test]
 fn a_quota_is_the_cause_of_a_stuck_rollout_or_install() {
     let mut cluster = Cluster::healthy();
     cluster.deployments[0]["status"]["updatedReplicas"] = json!(0);

@@ -161,6 +161,7 @@ fn no_quorum() {
     }
     let lost = r#"exit code 1: "Leaderelection lost""#;
     cluster.crash(SCHEDULERS[0], State::Waiting, "waiting for the API server to be ready", lost);
+    cluster.document(SCHEDULERS[0]).signals.lost_lease = true;
     cluster.fail_backup("cannot read from etcd: tcp connect error").signals.awaits_etcd = true;
     insta::assert_snapshot!(cluster.screen());
 }
