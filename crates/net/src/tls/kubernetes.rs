@@ -125,21 +125,10 @@ fn client(
 
 /// The DNS lookup, the TCP connection or the TLS handshake has failed, so no request was sent.
 #[derive(Debug, thiserror::Error)]
-#[error("{}{server}", Self::PREFIX)]
+#[error("cannot connect to the API server at {server}")]
 pub(crate) struct ConnectionError {
     server: String,
     source: tower::BoxError,
-}
-
-impl ConnectionError {
-    const PREFIX: &str = "cannot connect to the API server at ";
-
-    /// Finds this error in the text of an error chain, and returns its message and its cause. Ignores
-    /// the quoted text of a [`Rejection`].
-    pub(crate) fn find_in(chain: &str) -> Option<(&str, &str)> {
-        let start = chain.split('"').next()?.find(Self::PREFIX)?;
-        chain[start..].split_once(": ")
-    }
 }
 
 fn name_connection_errors(client: kube::Client, server: String) -> kube::Client {
