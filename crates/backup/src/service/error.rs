@@ -66,6 +66,22 @@ pub(crate) enum Error {
     Clocks(i64),
 }
 
+impl Error {
+    /// Returns whether a request to etcd has failed, or etcd cannot serve it yet.
+    pub(crate) fn is_from_etcd(&self) -> bool {
+        matches!(
+            self,
+            Self::DefragmentationFirst
+                | Self::Connect(_)
+                | Self::Response(_)
+                | Self::Etcd { .. }
+                | Self::EtcdDenies { .. }
+                | Self::EtcdCertificate { .. }
+                | Self::Unresponsive { .. }
+        )
+    }
+}
+
 /// Words a failed request like the service's other errors, which the backup guide lists.
 impl From<EtcdError> for Error {
     fn from(error: EtcdError) -> Self {

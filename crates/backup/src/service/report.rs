@@ -33,8 +33,10 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
         };
         status.rpo_seconds = (status.rpo_seconds * 1000.0).round() / 1000.0;
         status.uploads = service.uploads.get();
+
+        service.report_problem();
         status.failure = service.lasting_failure();
-        registry.signal(|it| it.awaits_etcd = service.awaits_etcd());
+
         if stop.is_cancelled() {
             // The runtime has set the state.
         } else if status.latest.is_none() {

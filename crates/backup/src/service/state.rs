@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base_telemetry::error_chain;
 use base_wait::Backoff;
-use net::health::StatusRegistry;
+use net::health::{Problem, Reason, StatusRegistry};
 use time::OffsetDateTime;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -22,16 +22,14 @@ use crate::store::{DataKey, Store, StoreConfig, StoreError};
 /// The longest pause between attempts, before jitter. With jitter, the store is tried again at most
 /// 4 s after it has returned.
 const LONGEST_RETRY: Duration = Duration::from_secs(2);
-/// How long a task may fail because of etcd before that is reported. It covers the restart of a member.
-const ETCD_GRACE: Duration = Duration::from_secs(20);
+/// The name of the tasks' problem in the status registry.
+const CHECK: &str = "backupTasks";
 
 /// The latest error of a task that keeps failing.
 #[derive(Debug)]
 pub(crate) struct Failure {
     error: String,
     is_from_etcd: bool,
-    since: Instant,
-    has_warned: bool,
 }
 
 /// The settings of the service.
@@ -81,9 +79,9 @@ pub(crate) struct Service {
     pub(crate) revocation: Cell<Revocation>,
     /// Whether a flush waits for the current key bundle to be stored.
     pub(crate) bundle_requested: watch::Sender<bool>,
-    /// The current failure of each task, and when it was last logged.
     /// Whether `pilothouse restore` has connected since the timeline began.
     pub(crate) expects_restore: Cell<bool>,
+    /// The current failure of each task.
     pub(crate) failures: RefCell<BTreeMap<Task, Failure>>,
     store: RefCell<Option<Store>>,
     pub(crate) clock: RefCell<Clock>,
@@ -188,46 +186,53 @@ impl Service {
             // The next attempt reads the credentials again, which may have been replaced.
             self.store.take();
         }
-        let is_from_etcd = matches!(
-            error,
-            Error::DefragmentationFirst
-                | Error::Connect(_)
-                | Error::Response(_)
-                | Error::Etcd { .. }
-                | Error::EtcdDenies { .. }
-                | Error::EtcdCertificate { .. }
-                | Error::Unresponsive { .. }
-        );
-        let (error, mut failures) = (error_chain(error), self.failures.borrow_mut());
-        let (since, was_logged) =
-            failures.get(&task).map_or((Instant::now(), false), |it| (it.since, it.has_warned));
-        // etcd logs its own outage, and is also unreachable during an install or a restore.
-        let has_warned = was_logged || !is_from_etcd || since.elapsed() >= base_wait::LONG_WAIT;
-        if has_warned && !was_logged {
-            tracing::warn!(?task, error, "backup task failed; retrying");
-        } else if !failures.contains_key(&task) {
-            tracing::info!(?task, error, "backup task is waiting for etcd");
+
+        let failure = Failure { error: error_chain(error), is_from_etcd: error.is_from_etcd() };
+        let is_new = self.failures.borrow_mut().insert(task, failure).is_none();
+        // The registry logs only the start of the problem that all tasks share.
+        if is_new && self.failures.borrow().len() > 1 {
+            tracing::info!(?task, error = error_chain(error), "another backup task failed; retrying");
         }
-        failures.insert(task, Failure { error, is_from_etcd, since, has_warned });
+        self.report_problem();
     }
 
     pub(crate) fn succeeded(&self, task: Task) {
         if self.failures.borrow_mut().remove(&task).is_some() {
             tracing::info!(?task, "backup task recovered");
+            self.report_problem();
+        }
+    }
+
+    /// Reports the failures of all tasks as one problem, because one outage fails several of them.
+    ///
+    /// Call this regularly. Some tasks retry only after an hour, and the registry warns only during a report.
+    pub(crate) fn report_problem(&self) {
+        let awaits_etcd = self.awaits_etcd();
+        self.registry.signal(|it| it.awaits_etcd = awaits_etcd);
+
+        let problem = self.failure().map(|why| Problem::backup_failing(&why, awaits_etcd));
+        if awaits_etcd {
+            // etcd logs its own outage, and is also unreachable during an install or a restore.
+            self.registry.failure_elsewhere(CHECK, problem);
+        } else {
+            self.registry.failure(CHECK, problem);
         }
     }
 
     /// Whether etcd has caused all current failures, and there is one.
-    pub(crate) fn awaits_etcd(&self) -> bool {
+    fn awaits_etcd(&self) -> bool {
         let failures = self.failures.borrow();
         !failures.is_empty() && failures.values().all(|it| it.is_from_etcd)
     }
 
-    /// Like [`Self::failure`], but `None` during a short outage of etcd.
+    /// Like [`Self::failure`], but `None` while the registry counts an outage of etcd as progress.
     pub(crate) fn lasting_failure(&self) -> Option<String> {
-        let lasts =
-            self.failures.borrow().values().any(|it| !it.is_from_etcd || it.since.elapsed() >= ETCD_GRACE);
-        self.failure().filter(|_| lasts)
+        let is_fault = |it: &Problem| it.reason == Reason::BackupFailing && it.effect.is_fault();
+        if self.awaits_etcd() && !self.registry.summary().problems.iter().any(is_fault) {
+            return None;
+        }
+
+        self.failure()
     }
 
     /// Whether a task fails that new states depend on. Maintenance does not count.

@@ -1,6 +1,6 @@
 //! Fixed histories for what the random ones cannot show: that the service reports and cleans up.
 
-use net::health::BackupStatus;
+use net::health::{BackupStatus, Effect, Reason};
 use supervisor_runtime::config::{AcceptedChanges, Loss};
 
 use super::check::{OPERATOR, source};
@@ -39,6 +39,24 @@ fn every_missing_permission_is_reported_and_stops_only_what_needs_it() {
         let segments = timelines[0].chain(11).len();
         assert_eq!((1..6).contains(&segments), merges, "{fault:?}: {segments}");
     }
+}
+
+#[test]
+fn a_failing_store_is_one_problem_that_counts_as_progress_at_first() {
+    super::simulate(0, &[Work(10), Idle(10), Store(Some(Fault::DenyWrite))], async |world| {
+        world.write(false);
+        let effects_after = async |seconds| {
+            tokio::time::sleep(std::time::Duration::from_secs(seconds)).await;
+            let problems =
+                world.writers[0].registry.document().all_problems(time::OffsetDateTime::UNIX_EPOCH);
+            problems.iter().map(|it| (it.reason, it.effect)).collect::<Vec<_>>()
+        };
+
+        assert_eq!(effects_after(15).await, [(Reason::BackupFailing, Effect::Progressing)]);
+        assert_eq!(effects_after(20).await, [(Reason::BackupFailing, Effect::Degraded)]);
+        // By now, a base has failed too.
+        assert_eq!(effects_after(600).await, [(Reason::BackupFailing, Effect::Degraded)]);
+    });
 }
 
 #[test]
