@@ -34,7 +34,7 @@ pub use base::BaseReader;
 pub use catalog::{Base, BaseContext, BaseManifest, Catalog, Gap, Point, Range, Segment, Timeline};
 pub use connect::StoreConfig;
 pub(crate) use data_key::{DataKey, Subject};
-pub use error::StoreError;
+pub use error::{RequestFault, StoreError};
 pub use fold::Fold;
 pub(crate) use layout::{ANCESTOR_PREFIX, whole_milliseconds};
 pub use layout::{BaseName, BundleName, Checkpoint, SegmentName, TimelineInfo, rfc3339};

@@ -2,27 +2,31 @@
 
 use std::time::Duration;
 
+use base_telemetry::error_chain;
 use etcd_api::{ConnectError, EtcdError};
+
+use crate::store::{RequestFault, StoreError};
+
+const ALLOW_IN_ETCD: &str = "run `etcdctl auth disable`, or give the role root to the user in the common name \
+    of etcd-backup's client certificate";
+const CHECK_CERTIFICATES: &str =
+    "check the clocks, and that etcd and etcd-backup have valid certificates from a CA that the other trusts";
+const REACH_STORE: &str =
+    "check that the store is available, that backup.url is correct, and that backup.egress allows it";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]
-    Store(#[from] crate::store::StoreError),
+    Store(#[from] StoreError),
     #[error(transparent)]
     Connect(ConnectError),
     #[error(transparent)]
     Response(EtcdError),
     #[error("cannot {action} at {endpoint}: {reason}")]
     Etcd { action: &'static str, endpoint: String, reason: String },
-    #[error(
-        "cannot {action} at {endpoint}: {reason}; run `etcdctl auth disable`, or give the role root to the \
-         user in the common name of etcd-backup's client certificate"
-    )]
+    #[error("{}; {ALLOW_IN_ETCD}", etcd_request(action, endpoint, reason))]
     EtcdDenies { action: &'static str, endpoint: String, reason: String },
-    #[error(
-        "cannot {action} at {endpoint}: {reason}; check the clocks, and that etcd and etcd-backup have valid \
-         certificates from a CA that the other trusts"
-    )]
+    #[error("{}; {CHECK_CERTIFICATES}", etcd_request(action, endpoint, reason))]
     EtcdCertificate { action: &'static str, endpoint: String, reason: String },
     #[error("cannot {action} at {endpoint}: no response within {timeout:?}")]
     Unresponsive { action: &'static str, endpoint: String, timeout: Duration },
@@ -66,7 +70,28 @@ pub(crate) enum Error {
     Clocks(i64),
 }
 
+fn etcd_request(action: &str, endpoint: &str, reason: &str) -> String {
+    format!("cannot {action} at {endpoint}: {reason}")
+}
+
 impl Error {
+    /// Returns the message for the status, and the remedy if the error has a separate one.
+    pub(crate) fn message_and_remedy(&self) -> (String, Option<&'static str>) {
+        match self {
+            Self::Store(StoreError::Request { action, object, fault, reason }) => {
+                let remedy = if *fault == RequestFault::Unreachable { REACH_STORE } else { fault.remedy() };
+                (fault.describe(reason, action, object), Some(remedy))
+            }
+            Self::EtcdDenies { action, endpoint, reason } => {
+                (etcd_request(action, endpoint, reason), Some(ALLOW_IN_ETCD))
+            }
+            Self::EtcdCertificate { action, endpoint, reason } => {
+                (etcd_request(action, endpoint, reason), Some(CHECK_CERTIFICATES))
+            }
+            other => (error_chain(other), None),
+        }
+    }
+
     /// Returns whether a request to etcd has failed, or etcd cannot serve it yet.
     pub(crate) fn is_from_etcd(&self) -> bool {
         matches!(

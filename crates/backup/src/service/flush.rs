@@ -33,7 +33,7 @@ pub(crate) async fn store_last_write(service: &Service, max_wait: Duration) -> R
     let stored = tokio::select! {
         stored = store => stored,
         _ = timeout(max_wait, until_failing(service)) => {
-            let failure = service.failure().filter(|_| service.is_failing_to_store());
+            let failure = service.failure_with_remedy().filter(|_| service.is_failing_to_store());
             return Err(failure.map_or(Error::CatchingUp, Error::NotStored));
         }
     };

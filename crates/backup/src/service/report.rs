@@ -51,7 +51,7 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
             let limit = signed(service.settings.max_upload_delay) + TOLERATED_LAG;
             registry.reason(&summary);
             registry.readiness(if status.rpo_seconds > limit.as_seconds_f64() {
-                ProbeOutcome::Failed(summary)
+                ProbeOutcome::Failed(why_behind(&status))
             } else {
                 ProbeOutcome::Passed
             });
@@ -94,7 +94,16 @@ fn status_of(service: &Service, session: &Session) -> BackupStatus {
     }
 }
 
-/// The reason that `pilothouse status` shows.
+/// Why the instance is not ready. The cause comes first, because the status cuts long lines.
+fn why_behind(status: &BackupStatus) -> String {
+    let lag = format!("the backup is {:.0}s behind etcd", status.rpo_seconds);
+    match &status.failure {
+        Some(failure) => format!("{failure}; {lag}"),
+        None => lag,
+    }
+}
+
+/// The reason that `pilothouse status` shows while the instance is ready.
 fn summary(status: &BackupStatus, revocation: Revocation) -> String {
     let time = |time: Option<OffsetDateTime>| {
         time.map_or_else(|| "never".to_owned(), |time| rfc3339(time.replace_nanosecond(0).unwrap_or(time)))

@@ -28,7 +28,8 @@ const CHECK: &str = "backupTasks";
 /// The latest error of a task that keeps failing.
 #[derive(Debug)]
 pub(crate) struct Failure {
-    error: String,
+    message: String,
+    remedy: Option<&'static str>,
     is_from_etcd: bool,
 }
 
@@ -148,7 +149,7 @@ impl Service {
         work: impl AsyncFnOnce(&Self, &Session) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let session = self.session.borrow().clone().filter(|it| !it.timeline.borrow().bundles.is_empty());
-        let why = || self.failure().unwrap_or_else(|| "it is starting".to_owned());
+        let why = || self.failure_with_remedy().unwrap_or_else(|| "it is starting".to_owned());
         let session = session.ok_or_else(|| Error::NotRunning(why()))?;
         session
             .ended
@@ -187,7 +188,8 @@ impl Service {
             self.store.take();
         }
 
-        let failure = Failure { error: error_chain(error), is_from_etcd: error.is_from_etcd() };
+        let (message, remedy) = error.message_and_remedy();
+        let failure = Failure { message, remedy, is_from_etcd: error.is_from_etcd() };
         let is_new = self.failures.borrow_mut().insert(task, failure).is_none();
         // The registry logs only the start of the problem that all tasks share.
         if is_new && self.failures.borrow().len() > 1 {
@@ -210,7 +212,10 @@ impl Service {
         let awaits_etcd = self.awaits_etcd();
         self.registry.signal(|it| it.awaits_etcd = awaits_etcd);
 
-        let problem = self.failure().map(|why| Problem::backup_failing(&why, awaits_etcd));
+        let problem = self.failure().map(|why| match self.remedy() {
+            Some(remedy) => Problem::new(Reason::BackupFailing, why, remedy),
+            None => Problem::backup_failing(&why, awaits_etcd),
+        });
         if awaits_etcd {
             // etcd logs its own outage, and is also unreachable during an install or a restore.
             self.registry.failure_elsewhere(CHECK, problem);
@@ -244,7 +249,21 @@ impl Service {
     pub(crate) fn failure(&self) -> Option<String> {
         let failures = self.failures.borrow();
         let shown = failures.range(..Task::Clock).take(1).chain(failures.get_key_value(&Task::Clock));
-        shown.map(|(_, it)| it.error.clone()).reduce(|first, clock| format!("{first}; {clock}"))
+        shown.map(|(_, it)| it.message.clone()).reduce(|first, clock| format!("{first}; {clock}"))
+    }
+
+    /// Like [`Self::failure`], for a reader who does not see the problem and its remedy.
+    pub(crate) fn failure_with_remedy(&self) -> Option<String> {
+        let failure = self.failure()?;
+        match self.remedy() {
+            Some(remedy) => Some(format!("{failure}; {remedy}")),
+            None => Some(failure),
+        }
+    }
+
+    /// The remedy of the most important current failure, if it has its own.
+    fn remedy(&self) -> Option<&'static str> {
+        self.failures.borrow().values().next()?.remedy
     }
 }
 

@@ -153,6 +153,25 @@ fn read_credentials(directory: &Path) -> Result<Vec<(String, String)>, OpenError
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn the_error_of_an_unreachable_store_begins_with_the_cause() {
+        net::tls::install_provider();
+        let credentials = tempfile::tempdir().unwrap();
+        for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"] {
+            base_fs::write_private(&credentials.path().join(name), b"a").unwrap();
+        }
+        let config = StoreConfig {
+            url: "s3://backups/a?endpoint=http://127.0.0.1:1".parse().unwrap(),
+            credentials: Some(credentials.path().to_owned()),
+            ca_file: None,
+        };
+
+        let error = crate::store::Store::open(&config).unwrap().catalog().await.unwrap_err().to_string();
+        let expected = "the backup store is unreachable: Connection refused (os error 111) for 127.0.0.1:1; \
+                        cannot list s3://backups/a";
+        assert!(error.starts_with(expected), "{error}");
+    }
+
     #[test]
     fn a_virtual_host_names_the_bucket_once() {
         for endpoint in ["https://s3.test:9000/", "https://backups.s3.test:9000"] {

@@ -1,5 +1,9 @@
 //! Errors from the object store and from its content.
 
+use std::error::Error as _;
+
+use base_telemetry::{error_chain, root_cause};
+
 /// A failure to use a store. `object` is the URL of an object or a folder.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the fields")]
@@ -8,8 +12,8 @@ pub enum StoreError {
     #[error("cannot open the backup store {url}: {reason}")]
     Open { url: String, reason: String },
     /// A request failed. It may succeed later.
-    #[error("cannot {action} {object}: {remedy}: {reason}")]
-    Request { action: &'static str, object: String, remedy: &'static str, reason: String },
+    #[error("{}; {}", fault.describe(reason, action, object), fault.remedy())]
+    Request { action: &'static str, object: String, fault: RequestFault, reason: String },
     /// No known data key authenticates a timeline.
     #[error(
         "the backup is not encrypted to this age identity, or all its key bundles are lost; use an identity \
@@ -36,11 +40,68 @@ pub enum StoreError {
     Encode { object: String, reason: String },
 }
 
-const DENIED: &str = "access was denied; check the credentials and their permissions";
-const INVALID_NAME: &str = "an object that is no part of the backup has an invalid name; delete it";
-const NO_CREDENTIALS: &str = "no credentials were found, and the cloud's metadata service provided none; \
-    set credentialsSecret or workload identity, or give the command --credentials or variables such as \
-    AWS_ACCESS_KEY_ID";
+/// Why a request to a store has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum RequestFault {
+    #[error("the backup store is unreachable")]
+    Unreachable,
+    #[error("the backup store's certificate is not trusted")]
+    Untrusted,
+    #[error("no credentials were found for the backup store")]
+    NoCredentials,
+    #[error("access was denied by the backup store")]
+    Denied,
+    #[error("the bucket does not exist")]
+    NoBucket,
+    #[error("the backup store rejects the request")]
+    BadRequest,
+    #[error("an object that is no part of the backup has an invalid name")]
+    InvalidName,
+    #[error("the backup store has failed")]
+    Other,
+}
+
+impl RequestFault {
+    pub(crate) fn remedy(self) -> &'static str {
+        match self {
+            Self::Unreachable | Self::Other => "check that the store is available",
+            Self::Untrusted => "provide the CA of that certificate",
+            Self::NoCredentials => {
+                "set credentialsSecret or workload identity, or give the command --credentials or \
+                 variables such as AWS_ACCESS_KEY_ID"
+            }
+            Self::Denied => "check the credentials and their permissions",
+            Self::NoBucket => "create the bucket, or correct the URL",
+            Self::BadRequest => "check the URL's options, such as region and checksum_algorithm",
+            Self::InvalidName => "delete the object with the invalid name",
+        }
+    }
+
+    /// Describes a failed request without the remedy. The object comes last, because the status cuts
+    /// its first line, and the name of an object is long.
+    pub(crate) fn describe(self, reason: &str, action: &str, object: &str) -> String {
+        format!("{self}: {reason}; cannot {action} {object}")
+    }
+}
+
+/// A request got no complete response.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", error_chain(source))]
+pub(super) struct TransportError {
+    /// The host and port of the request. Its query is left out, because it can hold an Azure SAS token.
+    pub(super) server: String,
+    pub(super) source: reqwest::Error,
+}
+
+impl TransportError {
+    /// Searches the causes of `error`.
+    fn find(error: &object_store::Error) -> Option<&Self> {
+        let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+        causes.find_map(|cause| cause.downcast_ref())
+    }
+}
+
 /// The metadata services of AWS, Google and Azure. `object_store` asks them if it has no credentials.
 const METADATA_PATHS: [&str; 4] =
     ["/latest/api/token", "/latest/meta-data/iam/", "/computeMetadata/v1/", "/metadata/identity/oauth2/"];
@@ -65,11 +126,11 @@ impl StoreError {
     }
 
     pub(crate) fn is_denied(&self) -> bool {
-        matches!(self, Self::Request { remedy: DENIED, .. })
+        matches!(self, Self::Request { fault: RequestFault::Denied, .. })
     }
 
     pub(crate) fn is_invalid_name(&self) -> bool {
-        matches!(self, Self::Request { remedy: INVALID_NAME, .. })
+        matches!(self, Self::Request { fault: RequestFault::InvalidName, .. })
     }
 
     pub(crate) fn request(action: &'static str, object: String, error: &object_store::Error) -> Self {
@@ -77,26 +138,39 @@ impl StoreError {
         let reason = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
         // object_store reports the status of a failed listing only in the text.
         let mentions = |words: &[&str]| words.iter().any(|word| reason.contains(word));
-        let remedy = if matches!(error, object_store::Error::InvalidPath { .. }) {
-            INVALID_NAME
+        let transport = TransportError::find(error);
+
+        let fault = if matches!(error, object_store::Error::InvalidPath { .. }) {
+            RequestFault::InvalidName
         } else if mentions(&METADATA_PATHS) {
-            NO_CREDENTIALS
+            RequestFault::NoCredentials
         } else if mentions(&["NoSuchBucket", "ContainerNotFound", "bucket does not exist"]) {
-            "the bucket does not exist; create it or correct the URL"
+            RequestFault::NoBucket
         } else if matches!(error, object_store::Error::NotFound { .. }) && action == "read" {
             return Self::Missing { object };
         } else if mentions(&["401 Unauthorized", "403 Forbidden", "BlobImmutable", "Permission denied"]) {
-            DENIED
+            RequestFault::Denied
         } else if mentions(&["invalid peer certificate"]) {
-            "the server's certificate is not trusted; provide its CA"
+            RequestFault::Untrusted
         } else if mentions(&["400 Bad Request", "incorrectly configured region"]) {
-            "the store rejects the request; check the URL's options, such as region and checksum_algorithm"
+            RequestFault::BadRequest
+        } else if transport.is_some() {
+            RequestFault::Unreachable
         } else {
-            "check that the store is available"
+            RequestFault::Other
         };
+
+        // The text of object_store begins with the URL and the retries, and has the cause at its end.
         let element = |name| Some(reason.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
-        let short = element("Code").zip(element("Message")).map(|(code, text)| format!("{code}: {text}"));
-        Self::Request { action, object, remedy, reason: short.unwrap_or(reason) }
+        let reason = if let Some(TransportError { server, source }) = transport {
+            format!("{} for {server}", root_cause(source))
+        } else if let Some((code, text)) = element("Code").zip(element("Message")) {
+            format!("{code}: {text}")
+        } else {
+            reason
+        };
+
+        Self::Request { action, object, fault, reason }
     }
 }
 
@@ -114,9 +188,10 @@ mod tests {
             "403 Forbidden: <?xml?>\n<Error><Code>AccessDenied</Code><Message>No.</Message></Error>";
         let error = object_store::Error::Generic { store: "S3", source: response.into() };
         let text = StoreError::request("list", "s3://a/".to_owned(), &error).to_string();
-        assert!(
-            text.starts_with("cannot list s3://a/: access was denied")
-                && text.ends_with(": AccessDenied: No.")
+        assert_eq!(
+            text,
+            "access was denied by the backup store: AccessDenied: No.; cannot list s3://a/; check the \
+             credentials and their permissions"
         );
     }
 }

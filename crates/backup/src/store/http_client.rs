@@ -15,6 +15,7 @@ use rustls::ClientConfig;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
+use crate::store::error::TransportError;
 use crate::store::open_error::OpenError;
 use crate::store::server_certificate::Verifier;
 
@@ -60,8 +61,11 @@ impl HttpConnector for Client {
 impl HttpService for Client {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (parts, body) = request.into_parts();
+        let server = server_of(&parts.uri);
+        let classify = move |error| classify(error, &server);
+
         let request = self.0.request(parts.method, parts.uri.to_string()).headers(parts.headers);
-        let response = request.body(reqwest::Body::wrap(body)).send().await.map_err(classify)?;
+        let response = request.body(reqwest::Body::wrap(body)).send().await.map_err(&classify)?;
         let response =
             http::Response::from(response).map(|body| HttpResponseBody::new(body.map_err(classify)));
         let is_listing =
@@ -90,18 +94,27 @@ async fn check_listing(response: HttpResponse) -> Result<HttpResponse, HttpError
     Err(HttpError::new_boxed(HttpErrorKind::Decode, reason.into()))
 }
 
+/// Returns the host and the port, without a user name or password.
+fn server_of(uri: &http::Uri) -> String {
+    let host = uri.host().unwrap_or_default();
+    uri.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
+}
+
 /// Converts an error and chooses its kind. The kind decides whether `object_store` repeats the request.
-fn classify(error: reqwest::Error) -> HttpError {
+fn classify(error: reqwest::Error, server: &str) -> HttpError {
+    // The query of a URL can hold an Azure SAS token.
+    let error = error.without_url();
+    if error.is_builder() {
+        return HttpError::new_boxed(HttpErrorKind::Unknown, error_chain(&error).into());
+    }
+
     let kind = if error.is_connect() {
         HttpErrorKind::Connect
     } else if error.is_timeout() {
         HttpErrorKind::Timeout
-    } else if error.is_builder() {
-        HttpErrorKind::Unknown
     } else {
         // Repeating is safe, because the content of a name never changes.
         HttpErrorKind::Request
     };
-    // The query of a URL can hold an Azure SAS token.
-    HttpError::new_boxed(kind, error_chain(&error.without_url()).into())
+    HttpError::new(kind, TransportError { server: server.to_owned(), source: error })
 }

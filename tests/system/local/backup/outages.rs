@@ -40,7 +40,7 @@ async fn survive_outage(server: &mut StoreServer, backups: &Backups, plane: &Loc
     }
     plane.until_backup("the RPO shows the outage", |it| it.rpo_seconds >= duration.as_secs_f64()).await;
     let (_, table) = plane.status_text().await;
-    assert!(table.contains("check that the store is available"), "{table}");
+    assert!(table.contains("the backup store is unreachable"), "{table}");
     // The changes now exist only in the memory of etcd-backup.
     etcd.compact(last, None).await.unwrap();
     server.restart().await;

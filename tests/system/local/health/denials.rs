@@ -186,7 +186,7 @@ async fn an_api_server_that_etcd_denies_is_neither_restarted_nor_killed() {
     let mut root = enable_authentication(&plane, Permission::read_write("/registry/").with_prefix()).await;
     until_named(&plane, Reason::EtcdAccessDenied, "the API server's credentials", "auth disable").await;
     create_secret(&api, "default", "allowed").await;
-    until_named(&plane, Reason::BackupFailing, "auth disable", "").await;
+    until_named(&plane, Reason::BackupFailing, "", "auth disable").await;
 
     root.user_revoke_role(API_SERVER_USER, API_SERVER_USER).await.unwrap();
     outlasts_its_timeouts(&plane, &server).await;

@@ -56,6 +56,13 @@ fn a_failing_store_is_one_problem_that_counts_as_progress_at_first() {
         assert_eq!(effects_after(20).await, [(Reason::BackupFailing, Effect::Degraded)]);
         // By now, a base has failed too.
         assert_eq!(effects_after(600).await, [(Reason::BackupFailing, Effect::Degraded)]);
+
+        // The cause comes first, also in the readiness, and only the remedy has advice.
+        let document = world.writers[0].registry.document();
+        for text in [&document.problems[0].message, &document.not_ready_reason] {
+            assert!(text.starts_with("access was denied") && !text.contains("check"), "{text}");
+        }
+        assert_eq!(document.problems[0].remedy, "check the credentials and their permissions");
     });
 }
 
