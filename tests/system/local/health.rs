@@ -8,6 +8,7 @@ mod full_disk;
 mod idle;
 mod keepalive;
 mod large_responses;
+mod leaders;
 mod list_burst;
 mod probes;
 mod real_size;

@@ -2,12 +2,13 @@
 //!
 //! The reader of the document derives them, so an instance reports each fact only once.
 
+use base_names::Component;
 use time::OffsetDateTime;
 
 use crate::health::document::{
     ALARM_DETAIL, NodeCount, NodeOutage, RESTART_DETAIL, RenewalDependency, State, StatusDocument,
 };
-use crate::health::problem::{Problem, Reason};
+use crate::health::problem::{OnWait, Problem, Reason};
 
 const CHECK_ADDRESS: &str = "check that the nodes run, and the load balancer, DNS name and network through \
                              which they reach the API; on a node, run `journalctl -u kubelet`";
@@ -39,6 +40,19 @@ impl Problem {
         };
         Self::new(Reason::BackupFailing, why, remedy)
     }
+
+    /// Creates the [`Reason::NoLeader`] for a Lease that nobody holds or renews.
+    pub fn no_leader(component: Component) -> Self {
+        let remedy = "in the hosted cluster, see who holds its Lease with `kubectl -n kube-system get leases`, and \
+                      check that no admission webhook or policy rejects updates of Leases";
+        let problem = Self::new(Reason::NoLeader, format!("no replica of {component} leads"), remedy);
+
+        // A provider's binary can use a Lease with another name, which the supervisor does not see.
+        if component == Component::CloudControllerManager {
+            return Self { on_wait: OnWait::Report, ..problem };
+        }
+        problem
+    }
 }
 
 impl StatusDocument {
@@ -46,7 +60,7 @@ impl StatusDocument {
     pub fn all_problems(&self, now: OffsetDateTime) -> Vec<Problem> {
         let mut problems = self.problems.clone();
         problems.extend(self.credential_problems(now));
-        problems.extend(self.backup_problems());
+        problems.extend(self.damaged_backup());
         problems.extend([self.alarm(), self.unreachable_nodes(), self.emulation()].into_iter().flatten());
         if let Some(kill) = self.signals.out_of_memory.filter(|it| it.is_recent(now)) {
             let message = format!("{} ran {kill}", self.component);
@@ -105,20 +119,10 @@ impl StatusDocument {
         groups
     }
 
-    fn backup_problems(&self) -> Vec<Problem> {
-        let Some(backup) = &self.backup else { return Vec::new() };
-        let damaged = backup.verification_failure.iter().map(|damage| {
-            let remedy = "run `pilothouse backup verify`, and find out what changes objects in the store";
-            Problem::new(Reason::BackupDamaged, format!("verification failed: {damage}"), remedy)
-        });
-        let mut problems: Vec<Problem> = damaged.collect();
-
-        // An etcd-backup of an older release reports its failure only in this field.
-        let is_reported = self.problems.iter().any(|it| it.reason == Reason::BackupFailing);
-        if !is_reported && let Some(why) = &backup.failure {
-            problems.push(Problem::backup_failing(why, self.signals.awaits_etcd));
-        }
-        problems
+    fn damaged_backup(&self) -> Option<Problem> {
+        let damage = self.backup.as_ref()?.verification_failure.as_ref()?;
+        let remedy = "run `pilothouse backup verify`, and find out what changes objects in the store";
+        Some(Problem::new(Reason::BackupDamaged, format!("verification failed: {damage}"), remedy))
     }
 
     fn alarm(&self) -> Option<Problem> {

@@ -85,7 +85,7 @@ pub enum Reason {
     EtcdClaimDeleted,
     /// An etcd member cannot reach its volume.
     EtcdVolumeLost,
-    /// All etcd members have lost their data, or an external etcd no longer has this control plane's.
+    /// A majority of the etcd members has lost its data, or an external etcd no longer has this control plane's.
     EtcdDataLost,
     /// An etcd member does not start, because its volume holds etcd data that the supervisor does not manage.
     EtcdForeignData,
@@ -117,8 +117,10 @@ pub enum Reason {
     InstanceNotReady,
     /// The hosted cluster denies requests of the control plane, for example by RBAC or an admission webhook.
     RequestsDenied,
-    /// No replica of a controller manager or the scheduler leads.
+    /// No replica of a controller manager or the scheduler leads, or a replica cannot read the leader Lease.
     NoLeader,
+    /// A step of a change has not advanced for 2 minutes.
+    Stalled,
     /// An API server still uses its previous encryption keys.
     ConfigurationNotLoaded,
     /// A Secret or record of the control plane cannot be read or written.
@@ -202,6 +204,8 @@ pub enum Reason {
     DeprecatedAPIsInUse,
     /// If all konnectivity agents stop, a fail-closed webhook will block the new ones.
     WebhookCanBlockTunnel,
+    /// In the last 24 hours, an etcd member has replaced its damaged data. Its disk may be failing.
+    EtcdDataRepaired,
     /// A supervisor cannot release its leader Lease.
     SlowFailover,
     /// The cluster uses konnectivity, and has no nodes.
@@ -250,6 +254,8 @@ impl Reason {
             | Self::PodsEvicted
             | Self::ConnectionFailed
             | Self::InstanceNotReady
+            | Self::NoLeader
+            | Self::Stalled
             | Self::ConfigurationNotLoaded
             | Self::StateNotStored
             | Self::RevocationBlocked
@@ -257,7 +263,6 @@ impl Reason {
             | Self::ManifestFailed
             | Self::Unknown => (Effect::Degraded, OnWait::Wait),
             Self::RequestsDenied
-            | Self::NoLeader
             | Self::EtcdDiskSlow
             | Self::APIServerOverloaded
             | Self::APIServerStorageFailing
@@ -301,6 +306,7 @@ impl Reason {
             | Self::EmulatingVersion
             | Self::DeprecatedAPIsInUse
             | Self::WebhookCanBlockTunnel
+            | Self::EtcdDataRepaired
             | Self::SlowFailover
             | Self::NoNodes => (Effect::Notice, OnWait::Report),
         }

@@ -295,6 +295,12 @@ impl StatusRegistry {
         self.report(check, problem, Grace::OtherServer);
     }
 
+    /// Like [`Self::problem`], for a step that waits. The problem is not shown until it has lasted for
+    /// 2 minutes. Report it at each attempt, and clear it whenever the step advances.
+    pub fn stall(&self, check: &str, problem: Option<Problem>) {
+        self.report(check, problem, Grace::Stall);
+    }
+
     fn report(&self, check: &str, problem: Option<Problem>, grace: Grace) {
         let mut inner = self.lock();
         let now = inner.now();

@@ -27,6 +27,8 @@ pub(super) enum Grace {
     /// Like `Retry`, but the warning waits for [`LONG_WAIT`]. The server that fails logs its own outage, and
     /// is also unreachable during an install or a restore.
     OtherServer,
+    /// After [`LONG_WAIT`], because the problem is a normal step until then. It is not shown before.
+    Stall,
 }
 
 /// A line for the log.
@@ -94,7 +96,7 @@ impl ProblemTracker {
 
         if let Some(warning) = self.warn_if_due(&mut current, now) {
             events.push(warning);
-        } else if is_new && current.problem.effect != Effect::Progressing {
+        } else if is_new && current.problem.effect != Effect::Progressing && grace != Grace::Stall {
             events.push(Event::Noticed(current.problem.clone()));
         }
         self.checks.insert(check.to_owned(), current);
@@ -103,7 +105,7 @@ impl ProblemTracker {
 
     /// Returns the problems as the status shows them.
     pub(super) fn current(&self, now: Duration) -> Vec<Problem> {
-        self.checks.values().map(|reported| reported.current(now)).collect()
+        self.checks.values().filter_map(|reported| reported.current(now)).collect()
     }
 
     /// Drops the failures that are still in their grace period.
@@ -117,7 +119,7 @@ impl ProblemTracker {
             return None;
         }
 
-        let problem = reported.current(now);
+        let problem = reported.current(now)?;
         reported.warned = Some(problem.clone());
         (!self.has_warned_about(&problem)).then_some(Event::Warning(problem))
     }
@@ -140,29 +142,31 @@ impl Reported {
     }
 
     fn is_in_grace(&self, now: Duration) -> bool {
-        self.grace != Grace::None && self.age(now) < RETRY_GRACE
+        match self.grace {
+            Grace::None => false,
+            Grace::Retry | Grace::OtherServer => self.age(now) < RETRY_GRACE,
+            Grace::Stall => self.age(now) < LONG_WAIT,
+        }
     }
 
     fn needs_warning(&self, now: Duration) -> bool {
         let warn_after = match self.grace {
             Grace::None => Duration::ZERO,
             Grace::Retry if self.problem.reason != Reason::ConnectionFailed => RETRY_GRACE,
-            Grace::Retry | Grace::OtherServer => LONG_WAIT,
+            Grace::Retry | Grace::OtherServer | Grace::Stall => LONG_WAIT,
         };
         self.problem.effect.is_fault() && self.age(now) >= warn_after
     }
 
-    fn current(&self, now: Duration) -> Problem {
+    fn current(&self, now: Duration) -> Option<Problem> {
         let problem = self.problem.clone();
-        if self.is_in_grace(now) {
-            return Problem {
-                effect: Effect::Progressing,
-                on_wait: OnWait::Wait,
-                remedy: String::new(),
-                ..problem
-            };
+        if !self.is_in_grace(now) {
+            return Some(problem);
         }
-        problem
+        if self.grace == Grace::Stall {
+            return None;
+        }
+        Some(Problem { effect: Effect::Progressing, on_wait: OnWait::Wait, remedy: String::new(), ..problem })
     }
 }
 

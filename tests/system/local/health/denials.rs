@@ -27,7 +27,7 @@ const API_SERVER: &str = "kube-apiserver-0";
 /// The common name of the API server's client certificate for etcd.
 const API_SERVER_USER: &str = "kube-apiserver-etcd-client";
 
-async fn kubectl(plane: &LocalPlane, arguments: &[&str]) {
+pub(super) async fn kubectl(plane: &LocalPlane, arguments: &[&str]) {
     let kubeconfig = format!("--kubeconfig={}", plane.kubeconfig().display());
     let spawn = Spawn::new(component("kubectl")).arguments([&[kubeconfig.as_str()], arguments].concat());
     let ran = capture(&spawn.allow_any_thread(), TIMEOUT).await.unwrap();
@@ -46,7 +46,7 @@ async fn bind_scheduler_role(plane: &LocalPlane, user: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tenant_degrades_the_control_plane_but_fails_no_start_or_wait() {
+async fn a_tenant_degrades_the_control_plane_and_fails_a_wait_only_if_no_replica_can_lead() {
     let manifests = tempfile::tempdir().unwrap();
     let source = format!("--set-json=manifests={}", serde_json::json!([{"directory": manifests.path()}]));
     let write_manifest = |name: &str| {
@@ -77,11 +77,14 @@ async fn a_tenant_degrades_the_control_plane_but_fails_no_start_or_wait() {
             denied.iter().all(|part| it.is_degraded_by(Reason::RequestsDenied, part))
         })
         .await;
-    let (code, output, errors) = plane.command(&["wait", "--timeout=30s"]).await;
+    let (code, output, errors) = plane.command(&["wait", "--timeout=5s"]).await;
+    assert!(code == 3 && errors.contains("kube-scheduler does not work"), "{output}{errors}");
+
+    bind_scheduler_role(&plane, "system:kube-scheduler").await;
+    let (code, output, errors) = plane.command(&["wait", "--timeout=120s"]).await;
     assert!(code == 0 && output.contains("but degraded"), "{output}{errors}");
 
     kubectl(&plane, &["delete", "-f", POLICY]).await;
-    bind_scheduler_role(&plane, "system:kube-scheduler").await;
     plane.until_verdict("the problems have ended", TIMEOUT, |it| it.health == Health::Ready).await;
 }
 

@@ -5,13 +5,16 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use base_names::timings::health::POLL_WAIT;
-use net::health::{ProbeOutcome, Problem, Reason, StatusRegistry};
+use net::health::{OnWait, ProbeOutcome, Problem, Reason, State, StatusRegistry};
 use net::tls::TlsFiles;
 use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors};
 use supervisor_runtime::probes::body;
 use tokio::time::Instant;
 
+use crate::controllers::lease::LeaseError;
+
 const CHECK: &str = "schedulerLists";
+const LEASE_CHECK: &str = "leaseAccess";
 const CANNOT_SYNC: &str = "the scheduler has not filled its caches; if it needs an API that is off, for example for a \
                            feature gate, enable that API with --runtime-config in apiServer.extraArgs";
 /// How long a scheduler may fill its caches before its permissions are checked.
@@ -43,16 +46,45 @@ const LISTS: [(&str, u32); 19] = [
 /// Returns the problem of a component that may not do `action`, such as `read its leader Lease`.
 fn denied(registry: &StatusRegistry, action: &str) -> Problem {
     let component = registry.document().component;
-    Problem::new(
+    let problem = Problem::new(
         Reason::RequestsDenied,
         format!("{component} does not work, because the hosted cluster does not let it {action}"),
         "restore its RBAC roles and bindings in the hosted cluster, and check the flow control there",
+    );
+
+    // No replica can lead.
+    Problem { on_wait: OnWait::Wait, ..problem }
+}
+
+/// Reports a failed read of the leader Lease, or clears that problem. Nothing else shows the failure,
+/// because the child passes its probes as a standby.
+pub(crate) fn report_lease_access(registry: &StatusRegistry, error: Option<&LeaseError>) {
+    let denial = error.and_then(LeaseError::code).and_then(|code| lease_denial(registry, code));
+    if denial.is_some() {
+        return registry.failure(LEASE_CHECK, denial);
+    }
+
+    // In the other states, the instance is not ready, or the API is asleep.
+    let error = error.filter(|_| registry.document().state == State::Running);
+    registry.failure_elsewhere(LEASE_CHECK, error.map(unreadable_lease));
+}
+
+/// The message is the same for all replicas and components, so that the status prints it once.
+fn unreadable_lease(error: &LeaseError) -> Problem {
+    let result = match error.code() {
+        Some(code) => format!("fail with HTTP {code}"),
+        None => "get no response".to_owned(),
+    };
+    Problem::new(
+        Reason::NoLeader,
+        format!("a controller cannot lead, because requests for its Lease {result}"),
+        "check the authorization webhook, if there is one, and the network to the API servers; \
+         `pilothouse logs kube-apiserver` has the errors",
     )
 }
 
-/// Returns the problem if the HTTP status `code` denies the read of the leader Lease. Nothing else shows
-/// that, because the child passes its probes as a standby.
-pub(crate) fn lease_denial(registry: &StatusRegistry, code: u16) -> Option<Problem> {
+/// Returns the problem if the HTTP status `code` denies the read of the leader Lease.
+fn lease_denial(registry: &StatusRegistry, code: u16) -> Option<Problem> {
     let status = registry.document();
     match code {
         401 => Some(Problem::new(

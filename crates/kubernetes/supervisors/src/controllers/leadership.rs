@@ -12,9 +12,9 @@ use k8s_openapi::api::coordination::v1::Lease;
 use net::health::{Problem, Reason, State, StatusRegistry};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::controllers::denial::lease_denial;
+use crate::controllers::denial::report_lease_access;
 use crate::controllers::lease::{
-    LeaderLease, LeaseError, ReleaseOutcome, holder_of, is_held_by_host, own_hostname, version_of,
+    LeaderLease, ReleaseOutcome, RenewalTracker, holder_of, is_held_by_host, own_hostname, version_of,
 };
 use crate::controllers::restore::RestoreDetector;
 use crate::controllers::standby::Standby;
@@ -34,6 +34,7 @@ pub(crate) struct Leadership {
     registry: StatusRegistry,
     /// The hostname that identifies the child, if it is unique to this instance.
     hostname: Option<String>,
+    renewals: Cell<RenewalTracker>,
     /// Whether etcd was restored under the current child.
     pub(crate) restore: Cell<RestoreDetector>,
 }
@@ -52,14 +53,19 @@ impl Leadership {
                 registry.problem("leaseRelease", Some(problem));
             })
             .ok();
-        Self { lease, registry, hostname, restore: Cell::default() }
+        Self { lease, registry, hostname, renewals: Cell::default(), restore: Cell::default() }
     }
 
     /// Polls the Lease until the handle is dropped. Must be called in a `LocalSet`.
     pub(crate) fn observe(self: Rc<Self>, mut standby: Option<Standby>) -> AbortOnDropHandle<()> {
         AbortOnDropHandle::new(tokio::task::spawn_local(async move {
             loop {
+                if self.registry.document().state == State::Asleep {
+                    self.forget_lease();
+                    report_lease_access(&self.registry, None);
+                }
                 self.registry.until_awake().await;
+
                 let began = tokio::time::Instant::now();
                 if let Some(lease) = self.poll().await
                     && let took = began.elapsed()
@@ -94,23 +100,49 @@ impl Leadership {
 
     async fn poll(&self) -> Option<Lease> {
         let read = self.lease.read().await;
-        let code = read.as_ref().err().and_then(LeaseError::code);
-        self.registry.failure("leaseAccess", code.and_then(|code| lease_denial(&self.registry, code)));
+        report_lease_access(&self.registry, read.as_ref().err());
+
         match read {
             Ok(lease) => {
                 if let Some(version) = lease.as_ref().and_then(version_of) {
                     self.restore.set(self.restore.get().observe(version));
                 }
-                self.publish(lease.as_ref().map(holder_of).filter(|holder| !holder.is_empty()));
+
+                let holder = lease.as_ref().and_then(|lease| self.current_holder(lease));
+                self.publish(holder);
+                self.report_vacancy(holder.is_none());
                 lease
             }
             Err(error) => {
                 tracing::debug!(error = error_chain(&error), "cannot read the leader Lease");
                 // Unknown, not false: the child may still lead.
                 self.registry.signal(|it| it.leader = None);
+                self.forget_lease();
                 None
             }
         }
+    }
+
+    /// Returns the holder of a Lease that was just read, unless it has stopped renewing it.
+    fn current_holder<'a>(&self, lease: &'a Lease) -> Option<&'a str> {
+        let now = std::time::Instant::now();
+        let renewals = self.renewals.get().observe(version_of(lease), now);
+        self.renewals.set(renewals);
+
+        let holder = holder_of(lease);
+        (!holder.is_empty() && !renewals.has_expired(lease, now)).then_some(holder)
+    }
+
+    fn report_vacancy(&self, is_vacant: bool) {
+        let document = self.registry.summary();
+        let is_problem = is_vacant && document.state == State::Running;
+        self.registry.stall("leader", is_problem.then(|| Problem::no_leader(document.component)));
+    }
+
+    /// Nobody renews the Lease while the API is down or asleep, so that time does not count.
+    fn forget_lease(&self) {
+        self.renewals.take();
+        self.report_vacancy(false);
     }
 
     fn publish(&self, holder: Option<&str>) {

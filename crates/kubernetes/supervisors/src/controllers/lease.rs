@@ -6,6 +6,7 @@
 
 mod holder;
 mod hostname;
+mod renewal;
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, PostParams};
 use net::tls::{Rejection, TlsError, TlsFiles, client_with_read_timeout, kube_cause};
+pub(crate) use renewal::RenewalTracker;
 
 use self::holder::released;
 

@@ -29,7 +29,21 @@ fn each_grace_period_ends_in_one_warning() {
     assert_eq!(warnings(&failed("a"), Grace::None), [0]);
     assert_eq!(warnings(&failed("a"), Grace::Retry), [20]);
     assert_eq!(warnings(&failed("a"), Grace::OtherServer), [120]);
+    assert_eq!(warnings(&failed("a"), Grace::Stall), [120]);
     assert_eq!(warnings(&unreachable, Grace::Retry), [120]);
+}
+
+#[test]
+fn a_slow_step_is_no_problem_until_it_stops_advancing() {
+    let mut tracker = ProblemTracker::default();
+    for second in 0..1000 {
+        let has_advanced = second % 100 == 0;
+        let problem = (!has_advanced).then(|| failed("waits"));
+        assert_eq!(tracker.report("step", problem, Grace::Stall, at(second)), []);
+        assert_eq!(tracker.current(at(second)), []);
+    }
+
+    assert_eq!(tracker.current(at(1021)), [failed("waits")]);
 }
 
 #[test]
@@ -62,9 +76,25 @@ fn only_a_lasting_loss_of_readiness_is_a_warning() {
 
 proptest! {
     #[test]
+    fn a_check_that_keeps_failing_is_a_fault_with_a_warning_within_two_minutes(
+        errors in prop::collection::vec(0..3_u8, 13),
+        grace in prop::sample::select(&[Grace::None, Grace::Retry, Grace::OtherServer, Grace::Stall][..]),
+    ) {
+        let mut tracker = ProblemTracker::default();
+        let mut events = Vec::new();
+        for (second, error) in (0..).step_by(10).zip(errors) {
+            events.extend(tracker.report("check", Some(failed(&error.to_string())), grace, at(second)));
+        }
+
+        prop_assert!(events.iter().any(|event| matches!(event, Event::Warning(_))));
+        let shown = tracker.current(at(120));
+        prop_assert!(shown[0].effect.is_fault() && !shown[0].remedy.is_empty());
+    }
+
+    #[test]
     fn warnings_and_their_ends_alternate(
         reports in prop::collection::vec((0..30_u64, prop::option::of(0..3_u8)), 0..60),
-        grace in prop::sample::select(&[Grace::None, Grace::Retry, Grace::OtherServer][..]),
+        grace in prop::sample::select(&[Grace::None, Grace::Retry, Grace::OtherServer, Grace::Stall][..]),
     ) {
         let mut tracker = ProblemTracker::default();
         let mut now = Duration::ZERO;
