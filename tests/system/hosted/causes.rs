@@ -56,6 +56,34 @@ async fn the_status_names_memory_evictions_quotas_and_an_incomplete_backup() {
     with_slow_polling(Box::pin(test)).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: waits 2 minutes for the problem"]
+async fn a_rollout_of_etcd_that_a_second_budget_blocks_is_stalled() {
+    let values = [
+        &*Release::values_file("values-small.yaml"),
+        "--set=konnectivity.enabled=false,etcd.replicas=3,etcd.pod.spreadOverNodes=None",
+    ];
+    let test = with_release_on(TestNodes::shared(1).await, &values, 8, async |plane, tenant| {
+        let release = plane.release;
+        let selector = "--selector=app.kubernetes.io/component=etcd";
+        tenant
+            .kubectl(&["create", "poddisruptionbudget", "second", selector, "--min-available=3"])
+            .await
+            .unwrap();
+
+        release.change(&[r#"--set-json=etcd.extraEnv=[{"name":"CHANGED","value":"1"}]"#]).await;
+        let stalled = until_reported(release, tenant, Reason::Stalled, "rollout of etcd").await;
+        assert!(stalled.remedy.contains("poddisruptionbudgets"), "{stalled:?}");
+        let status = Status::of(release, tenant.kubeconfig()).await;
+        assert_eq!(status.verdict.health, Health::Degraded, "{}", status.output);
+        println!("{stalled:?}");
+
+        tenant.kubectl(&["delete", "poddisruptionbudget", "second"]).await.unwrap();
+        release.wait().await.unwrap();
+    });
+    with_slow_polling(Box::pin(test)).await;
+}
+
 async fn evict_and_exhaust_memory(plane: &HostedPlane<'_>, tenant: &Tenant) {
     let release = plane.release;
     let child = plane.upstream(&plane.pods_of(KubeScheduler).await[0]).unwrap();

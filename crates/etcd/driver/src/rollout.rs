@@ -74,6 +74,8 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         rejection_problem: ProblemGuard::new(&member.status, "template"),
         held_since: None,
         replacement_problem: ProblemGuard::new(&member.status, "replacement"),
+        update_stall: ProblemGuard::new(&member.status, "updateStall"),
+        surplus_stall: ProblemGuard::new(&member.status, "surplusStall"),
     };
     loop {
         while !child.leads() {
@@ -119,6 +121,8 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
 enum Update {
     Idle,
     Running(String),
+    /// The management cluster fails or denies a request that the update needs.
+    Failing(String),
     /// The only member waits for evidence that its replacement can start. This can last until the operator
     /// acts, so it does not delay a defragmentation.
     Held(String),
@@ -145,6 +149,8 @@ struct Rollout<'a> {
     /// The preflight Job for which the only member waits, and when that wait began.
     held_since: Option<(String, Instant)>,
     replacement_problem: ProblemGuard,
+    update_stall: ProblemGuard,
+    surplus_stall: ProblemGuard,
 }
 
 impl Rollout<'_> {
@@ -156,6 +162,8 @@ impl Rollout<'_> {
         self.updating = false;
         self.update_status.clear();
         self.surplus_status.clear();
+        self.update_stall.stall(None);
+        self.surplus_stall.stall(None);
     }
 
     fn change_in_progress(&self) -> Option<&'static str> {
@@ -205,12 +213,23 @@ impl Rollout<'_> {
                 self.next_read = Some(Instant::now() + RETRY_INTERVAL);
                 if let Lookup::Unknown(reason) | Lookup::NoMembers(reason) = lookup {
                     self.update_status.set(&format!("paused: cannot read {}: {reason}", set.describe()));
+                    self.update_stall.stall(None);
                     self.updating = false;
                 }
                 return Ok(());
             }
         };
-        remove_surplus(member, set, &etcd, status.member, &listed, &mut self.surplus_status).await?;
+
+        match remove_surplus(member, set, &etcd, status.member, &listed).await {
+            Ok(wait) => self.report_scale_down(wait),
+            Err(error) => {
+                // A new leader must wait for the full settle time, and this member may no longer lead.
+                self.planner = RolloutPlanner::new(member.config.etcd.update_settle_time.0);
+                self.report_scale_down(Some(format!("etcd has not made the change: {error}")));
+                return Ok(());
+            }
+        }
+
         // The next Pod checks the version on the volume, which follows etcd's status with a delay.
         let stored = member.volume.blocking(VolumeFiles::cluster_version).await.ok().flatten();
         let version = stored.or_else(|| cluster_version(&status));
@@ -223,16 +242,30 @@ impl Rollout<'_> {
         } else {
             self.update(&etcd, &object, &listed, version).await
         };
-        self.updating = matches!(update, Update::Running(_));
+        self.updating = matches!(update, Update::Running(_) | Update::Failing(_));
         if !matches!(update, Update::Held(_)) {
             self.held_since = None;
             self.replacement_problem.set(None);
         }
+        self.update_stall.stall(match &update {
+            Update::Failing(status) => Some(stalled_update(set.api.namespace(), status)),
+            _ => None,
+        });
         match update {
             Update::Idle => self.update_status.clear(),
-            Update::Running(status) | Update::Held(status) => self.update_status.set(&status),
+            Update::Running(status) | Update::Failing(status) | Update::Held(status) => {
+                self.update_status.set(&status)
+            }
         }
         Ok(())
+    }
+
+    /// Shows why the surplus members are not removed yet. Another reason counts as progress.
+    fn report_scale_down(&mut self, wait: Option<String>) {
+        let wait = wait.unwrap_or_default();
+        let is_unchanged = self.surplus_status.is_set() && self.surplus_status.text() == wait;
+        self.surplus_stall.stall(is_unchanged.then(|| stalled_scale_down(&wait)));
+        self.surplus_status.set(&wait);
     }
 
     /// Advances the rolling update. `version` is the version of etcd's data.
@@ -259,12 +292,12 @@ impl Rollout<'_> {
         } else {
             match self.set.read_pods(&known).await {
                 Ok(pods) => pods,
-                Err(error) => return Update::Running(format!("paused: {}", error.summary())),
+                Err(error) => return Update::Failing(format!("paused: {}", error.summary())),
             }
         };
         let is_volume_deleted = match self.is_only_volume_deleted(&pods).await {
             Ok(is_deleted) => is_deleted,
-            Err(error) => return Update::Running(format!("paused: {}", error.summary())),
+            Err(error) => return Update::Failing(format!("paused: {}", error.summary())),
         };
         let others = if pods.is_empty() { Vec::new() } else { member.desired.others() };
         let api_servers = member.config.peer(Component::KubeApiserver).service_at(ports::HEALTH);
@@ -303,10 +336,13 @@ impl Rollout<'_> {
         {
             return Update::Held(status);
         }
-        Update::Running(match self.evict(etcd, &target).await {
-            Some(obstacle) => format!("{status}; {obstacle}"),
-            None => status,
-        })
+        match self.evict(etcd, &target).await {
+            Some(obstacle) if self.eviction_error.is_some() => {
+                Update::Failing(format!("{status}; {obstacle}"))
+            }
+            Some(obstacle) => Update::Running(format!("{status}; {obstacle}")),
+            None => Update::Running(status),
+        }
     }
 
     /// Returns the names of those `pods` in which etcd or its container has crashed within [`CRASH_PAUSE`].
@@ -406,6 +442,25 @@ fn unused_by(pod: &Pod, pods: &BTreeMap<String, Pod>, api_servers: &[StatusDocum
         .iter()
         .find(|it| it.is_serving() && it.signals.usable_etcd_members.as_ref().is_some_and(lacks_it));
     server.map(|it| it.name.clone())
+}
+
+fn stalled_update(namespace: &str, status: &str) -> Problem {
+    Problem::new(
+        Reason::Stalled,
+        format!("the rollout of etcd does not advance: {status}"),
+        format!(
+            "if the eviction is denied, run `kubectl -n {namespace} get poddisruptionbudgets`, and delete any \
+             second budget that selects etcd's Pods; otherwise, correct the cause in the message"
+        ),
+    )
+}
+
+fn stalled_scale_down(wait: &str) -> Problem {
+    Problem::new(
+        Reason::Stalled,
+        format!("the scale-down of etcd does not advance: {wait}"),
+        "correct the cause in the message, or set etcd.replicas to its previous value",
+    )
 }
 
 fn member_unreached((server, member): (String, String)) -> Problem {

@@ -16,6 +16,16 @@ impl ProblemGuard {
     pub(crate) fn set(&self, problem: Option<Problem>) {
         self.registry.problem(self.check, problem);
     }
+
+    /// See [`StatusRegistry::failure`].
+    pub(crate) fn failure(&self, problem: Option<Problem>) {
+        self.registry.failure(self.check, problem);
+    }
+
+    /// See [`StatusRegistry::stall`].
+    pub(crate) fn stall(&self, problem: Option<Problem>) {
+        self.registry.stall(self.check, problem);
+    }
 }
 
 impl Drop for ProblemGuard {
@@ -77,6 +87,10 @@ impl StatusLine {
 
     pub(crate) fn clear(&mut self) {
         self.set("");
+    }
+
+    pub(crate) fn text(&self) -> &str {
+        &self.text
     }
 
     pub(crate) fn is_set(&self) -> bool {

@@ -12,36 +12,30 @@ use net::management_api::find;
 
 use crate::cluster::{KnownMember, StatefulSetMembers, count_voters};
 use crate::member::Member;
-use crate::status_line::StatusLine;
 
 /// Takes at most one step toward removing the surplus members. `me` is the local member, which
-/// leads.
+/// leads. Returns the status of the scale-down, or `None` if it is complete.
 pub(crate) async fn remove_surplus(
     member: &Member,
     set: &StatefulSetMembers,
     etcd: &MemberClient,
     me: MemberId,
     listed: &[ListedMember],
-    status: &mut StatusLine,
-) -> Result<(), EtcdError> {
+) -> Result<Option<String>, EtcdError> {
     let mut candidates: Vec<(u32, KnownMember, &ListedMember)> = listed
         .iter()
         .filter(|listed| !member.desired.contains(listed))
         .filter_map(|listed| set.resolve(listed).map(|(ordinal, known)| (ordinal, known, listed)))
         .collect();
     if candidates.is_empty() {
-        status.clear();
-        return Ok(());
+        return Ok(None);
     }
     candidates.sort_by_key(|(ordinal, ..)| Reverse(*ordinal));
     let mut surplus = Vec::new();
     for (_, known, listed) in candidates {
         let pod = match find::<Pod>(&set.api, &known.name).await {
             Ok(pod) => pod,
-            Err(error) => {
-                status.set(&format!("paused: {}", error.summary()));
-                return Ok(());
-            }
+            Err(error) => return Ok(Some(format!("paused: {}", error.summary()))),
         };
 
         let runs = listed.id == me || member.peers.is_running(&known).await;
@@ -64,19 +58,20 @@ pub(crate) async fn remove_surplus(
     let remaining: Vec<_> = listed.iter().filter_map(remaining).collect();
     let successor = choose_successor(&remaining).map(|successor| successor.id);
     match plan_removal(&SurplusView { surplus, me, voters: count_voters(listed), serving, successor }) {
-        Removal::Done => {}
-        Removal::Wait(waiting_for) => status.set(&format!("waiting for {waiting_for}")),
+        Removal::Done => Ok(None),
+        Removal::Wait(waiting_for) => Ok(Some(format!("waiting for {waiting_for}"))),
         Removal::Remove(id) => {
             etcd.remove(id).await?;
             let name = listed.iter().find(|listed| listed.id == id).map_or("", |listed| &listed.name);
             tracing::info!(%id, name, "removed member from the cluster because the StatefulSet was scaled down");
+            Ok(Some(format!("removed {name}")))
         }
         Removal::TransferLeadership(successor) => {
             tracing::info!(%successor, "transferring leadership to a remaining member");
             etcd.transfer_leadership(successor).await?;
+            Ok(Some("transferring the leadership".to_owned()))
         }
     }
-    Ok(())
 }
 
 /// The voters that serve a linearizable read. The caller has just made one on `me`.
