@@ -4,6 +4,7 @@ mod command_line;
 mod downgrade;
 mod leadership;
 mod reconcile;
+mod repair;
 mod scale_down;
 pub(crate) mod shutdown;
 mod startup;

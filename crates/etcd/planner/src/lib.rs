@@ -52,4 +52,4 @@ pub use shutdown::{
     ELECTION_GRACE_PERIOD, LocalState, PeerIntent, PeerState, QuorumAtRisk, ShutdownDecision, check_restart,
     plan_shutdown,
 };
-pub use startup::{QuarantineReason, Step, next_step};
+pub use startup::{LostMajority, QuarantineReason, Step, lost_majority, next_step};

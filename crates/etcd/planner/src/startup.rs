@@ -10,6 +10,7 @@ mod tests;
 
 use std::time::Duration;
 
+pub use self::rejoin::{LostMajority, lost_majority};
 use self::step::wait;
 pub use self::step::{QuarantineReason, Step};
 use crate::ClusterId;

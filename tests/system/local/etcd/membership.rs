@@ -336,6 +336,16 @@ async fn damaged_data_is_quarantined_and_replaced_when_the_peers_have_quorum() {
     println!("three voters again after {:?}", cluster.until_healthy(seconds(120)).await);
     println!("{} writes", writer.check(&cluster).await);
     assert_quarantined_then_deleted(&cluster, 1, "corrupt").await;
+
+    cluster.kill_supervisor(1);
+    cluster.start(1);
+    cluster
+        .until("a new supervisor still shows the repair", seconds(120), |all| {
+            all.iter()
+                .flat_map(|it| &it.problems)
+                .any(|it| it.reason == net::health::Reason::EtcdDataRepaired)
+        })
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -165,7 +165,14 @@ async fn recovers_from_a_surviving_member_and_then_from_a_snapshot() {
     for member in ["etcd-0", "etcd-1"] {
         destroy(&plane.instance(member).await);
     }
-    until_status_names(&plane, "etcd-supervisor recover --lost etcd-0 --lost etcd-1` on etcd-2").await;
+    let command = "etcd-supervisor recover --lost etcd-0 --lost etcd-1` on etcd-2";
+    until_status_names(&plane, command).await;
+    plane
+        .until_verdict("the command is the first remedy", Duration::from_secs(60), |it| {
+            it.problems.first().is_some_and(|first| first.remedy.contains(command))
+        })
+        .await;
+    println!("{}", plane.status_text().await.1);
     let (code, printed) = recover(&plane, "etcd-2", &["--yes"]).await;
     assert!(code == 1 && printed.contains("add --lost etcd-0"), "{printed}");
     let before = plane.instances().await.unwrap();

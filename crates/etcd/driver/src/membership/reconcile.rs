@@ -14,12 +14,12 @@ use net::health::Reason;
 use supervisor_flags::Release;
 use tokio::time::{Instant, timeout};
 
-use super::downgrade;
 use super::version::cluster_version;
+use super::{downgrade, repair};
 use crate::child::Child;
 use crate::cluster::{REQUEST_TIMEOUT, display_name};
 use crate::error::StepError;
-use crate::member::Member;
+use crate::member::{Member, unix_time};
 use crate::record::{ClusterRecord, MemberEntry};
 use crate::status_line::ProblemGuard;
 use crate::volume::{CrashHistory, VolumeFiles};
@@ -60,7 +60,11 @@ pub(crate) async fn reconcile(member: Rc<Member>, child: Rc<Child>) {
         last_change: started,
         next_list: started,
     };
+    let last_repair = member.volume.blocking(VolumeFiles::last_repair).await.unwrap_or_default();
+    let repair_notice = ProblemGuard::new(&member.status, "repair");
+
     loop {
+        repair_notice.set(repair::notice(&member.name, last_repair, unix_time()));
         if let Err(error) = Box::pin(reconciler.round(started.elapsed())).await {
             tracing::debug!(%error, "request to the local etcd failed");
         }

@@ -7,14 +7,15 @@ use base_telemetry::error_chain;
 use base_wait::{Backoff, Pace, Progress, WaitLog};
 use etcd_api::{LockAttempt, MemberClient, MemberStatus, RejoinLock};
 use etcd_planner::{
-    Data, Identity, Observation, PeerVolume, QuarantineReason, Record, RecordEntry, Step, needs_disk_space,
-    next_step,
+    Data, Identity, LostMajority, Observation, PeerVolume, QuarantineReason, Record, RecordEntry, Step,
+    lost_majority, needs_disk_space, next_step,
 };
 use net::health::{Problem, Reason};
 use supervisor_runtime::lifecycle::PrepareError;
 
 use super::command_line::Start;
 use super::downgrade;
+use super::repair;
 use crate::cluster::{KnownMember, Lookup};
 use crate::denial;
 use crate::error::StepError;
@@ -46,6 +47,12 @@ enum Outcome {
         detail: String,
         problem: Problem,
     },
+    /// Like `Blocked`, but the problem is a fault only if it lasts.
+    Failing {
+        waiting_for: String,
+        detail: String,
+        problem: Problem,
+    },
     Fail(PrepareError),
 }
 
@@ -67,14 +74,20 @@ pub(crate) async fn plan_start(
             outcome => outcome,
         };
         member.status.signal(|it| it.awaits_restore = matches!(outcome, Ok(Outcome::AwaitRestore(_))));
-        join_problem.set(match &outcome {
-            Ok(Outcome::Blocked { problem, .. }) => Some(problem.clone()),
-            _ => None,
-        });
+        match &outcome {
+            Ok(Outcome::Blocked { problem, .. }) => join_problem.set(Some(problem.clone())),
+            Ok(Outcome::Failing { problem, .. }) => join_problem.failure(Some(problem.clone())),
+            _ => join_problem.set(None),
+        }
+
         match outcome {
             Ok(Outcome::Start(start)) => return Ok(start),
             Ok(Outcome::Progress) => waiter = Waiter::new(progress),
-            Ok(Outcome::Wait { waiting_for, detail } | Outcome::Blocked { waiting_for, detail, .. }) => {
+            Ok(
+                Outcome::Wait { waiting_for, detail }
+                | Outcome::Blocked { waiting_for, detail, .. }
+                | Outcome::Failing { waiting_for, detail, .. },
+            ) => {
                 waiter.wait(waiting_for, detail).await;
             }
             Ok(Outcome::AwaitRestore(why)) => waiter.wait("a restore".to_owned(), why).await,
@@ -330,13 +343,7 @@ fn record_view(mut record: ClusterRecord, me: &str) -> Record {
 async fn execute(member: &Member, step: Step, observation: &Observation) -> Result<Outcome, StepError> {
     let volume_id = &observation.volume.id;
     match step {
-        Step::Wait { waiting_for, detail } if has_lost_all_data(observation) => {
-            let remedy = "run `pilothouse restore --identity FILE`; without a continuous backup, follow the guide \
-                          \"Recover etcd after quorum loss\"";
-            let problem = Problem::new(Reason::EtcdDataLost, "no etcd member has data", remedy);
-            return Ok(Outcome::Blocked { waiting_for, detail, problem });
-        }
-        Step::Wait { waiting_for, detail } => return Ok(Outcome::Wait { waiting_for, detail }),
+        Step::Wait { waiting_for, detail } => return Ok(classify_wait(waiting_for, detail, observation)),
         Step::WaitForDuplicate => return Ok(wait_for_duplicate(member)),
         Step::Fail { problem, remedy } => {
             return Ok(Outcome::Fail(PrepareError { what: problem, remedy, source: None }));
@@ -374,6 +381,27 @@ async fn execute(member: &Member, step: Step, observation: &Observation) -> Resu
     Ok(Outcome::Progress)
 }
 
+/// Adds a problem to the wait if the cluster has lost too much data to repair itself.
+fn classify_wait(waiting_for: String, detail: String, observation: &Observation) -> Outcome {
+    const GUIDE: &str = "the guide \"Recover etcd after quorum loss\"";
+    if has_lost_all_data(observation) {
+        let remedy =
+            format!("run `pilothouse restore --identity FILE`; without a continuous backup, follow {GUIDE}");
+        let problem = Problem::new(Reason::EtcdDataLost, "no etcd member has data", remedy);
+        return Outcome::Blocked { waiting_for, detail, problem };
+    }
+
+    let Some(LostMajority { members, command }) = lost_majority(observation) else {
+        return Outcome::Wait { waiting_for, detail };
+    };
+    let message = format!("etcd has no quorum, because these members have no data: {}", members.join(", "));
+    let remedy = format!(
+        "bring the volumes back; if the data is permanently lost, run {command}; it changes nothing without \
+         --yes, and {GUIDE} has the steps"
+    );
+    Outcome::Failing { waiting_for, detail, problem: Problem::new(Reason::EtcdDataLost, message, remedy) }
+}
+
 fn has_lost_all_data(observation: &Observation) -> bool {
     let peers = observation.live.as_ref().map(|live| &live.peers);
     matches!(observation.record, Record::Present { cluster: Some(_), .. })
@@ -396,6 +424,10 @@ async fn quarantine(member: &Member, reason: QuarantineReason) -> Result<(), Ste
         QuarantineReason::Abandoned => ABANDONED,
     };
     let directory = member.volume.blocking(move |volume| volume.quarantine(label, unix_time())).await?;
+    if reason == QuarantineReason::Corrupt {
+        repair::record(member).await;
+    }
+
     let directory = directory.display();
     if reason == QuarantineReason::Abandoned {
         tracing::info!(%directory, "quarantined the data of the old cluster; this member will join the new one");

@@ -36,6 +36,7 @@ const DEFRAG_FILE: &str = "db.tmp";
 const MEMBERS: &str = "members.json";
 const CLUSTER_VERSION: &str = "cluster-version";
 const CRASHES: &str = "crashes.json";
+const LAST_REPAIR: &str = "last-repair.json";
 const IDENTITY: &str = "identity.json";
 const VOLUME_ID: &str = "volume-id";
 /// The format of all our files on the volume. A volume without this file has format 1.
@@ -210,6 +211,15 @@ impl VolumeFiles {
             return self.remove_file(CRASHES);
         }
         self.write_json(CRASHES, history)
+    }
+
+    /// When damaged data was last quarantined, in seconds since the Unix epoch.
+    pub(crate) fn last_repair(&self) -> Result<Option<i64>, VolumeError> {
+        self.json(LAST_REPAIR)
+    }
+
+    pub(crate) fn write_last_repair(&self, at: i64) -> Result<(), VolumeError> {
+        self.write_json(LAST_REPAIR, &at)
     }
 
     /// The desired members as of the last start on this volume.

@@ -112,8 +112,7 @@ fn initial_cluster(view: &Observation, quorum: &Quorum) -> Vec<(String, String)>
 
 /// Explains why the member cannot rejoin. If too much data is missing, suggests a recovery.
 fn describe_no_quorum(view: &Observation, live: &LiveView) -> String {
-    // Surplus members count until they are gone.
-    let total = view.desired.len().max(live.peers.len() + 1);
+    let total = member_count(view, live);
     let names = |filter: fn(&PeerView) -> bool| -> Vec<&str> {
         live.peers.iter().filter(|peer| filter(peer)).map(|peer| peer.name.as_str()).collect()
     };
@@ -147,6 +146,51 @@ fn describe_no_quorum(view: &Observation, live: &LiveView) -> String {
 /// Returns the instructions for a recovery. Recovery is manual, because only an operator can know
 /// that the volumes are permanently lost.
 fn recovery_advice(view: &Observation, live: &LiveView) -> String {
+    format!(
+        "The cluster cannot recover automatically. If the data is permanently lost, run {}. The command \
+         shows what may be lost, and changes nothing without --yes",
+        recovery_command(view, live)
+    )
+}
+
+/// A loss of data that only a recovery can repair.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LostMajority {
+    /// The members without data, sorted by name.
+    pub members: Vec<String>,
+    /// The command that recovers the cluster, and where to run it.
+    pub command: String,
+}
+
+/// Returns the loss if this member has had data, and it and too many others have none now. Members that
+/// return in a scale-up look the same while the remaining one restarts, so a loss counts only if it lasts.
+pub fn lost_majority(view: &Observation) -> Option<LostMajority> {
+    let live = view.live.as_ref().filter(|live| live.quorum.is_none())?;
+    let has_served = matches!(&view.record, Record::Present { mine: Some(mine), .. } if mine.started);
+    if !has_served || view.volume.data == Data::Present {
+        return None;
+    }
+
+    // Without a known copy, the command would discard the data of a member that may only be starting.
+    if !live.peers.iter().any(|peer| peer.report == PeerVolume::Data || peer.etcd_answers) {
+        return None;
+    }
+
+    let empty = live.peers.iter().filter(|peer| peer.report == PeerVolume::Empty);
+    let mut members: Vec<String> = empty.map(|peer| peer.name.clone()).collect();
+    members.push(view.me.clone());
+    members.sort();
+
+    let is_majority = members.len() > tolerated_losses(member_count(view, live));
+    is_majority.then(|| LostMajority { members, command: recovery_command(view, live) })
+}
+
+/// Surplus members count until they are gone.
+fn member_count(view: &Observation, live: &LiveView) -> usize {
+    view.desired.len().max(live.peers.len() + 1)
+}
+
+fn recovery_command(view: &Observation, live: &LiveView) -> String {
     let mut holders = Vec::new();
     let mut lost = vec![view.me.as_str()];
     for peer in &live.peers {
@@ -155,7 +199,7 @@ fn recovery_advice(view: &Observation, live: &LiveView) -> String {
     }
     lost.sort_unstable();
     let lost: String = lost.iter().flat_map(|name| [" --lost ", *name]).collect();
-    let command = if holders.is_empty() {
+    if holders.is_empty() {
         format!(
             "`pilothouse restore` if you have a continuous backup, or \
              `etcd-supervisor recover --snapshot FILE{lost}` on any member. Without a snapshot, first scale up to \
@@ -164,9 +208,5 @@ fn recovery_advice(view: &Observation, live: &LiveView) -> String {
         )
     } else {
         format!("`etcd-supervisor recover{lost}` on {}", holders.join(" or "))
-    };
-    format!(
-        "The cluster cannot recover automatically. If the data is permanently lost, run {command}. The command \
-         shows what may be lost, and changes nothing without --yes"
-    )
+    }
 }
