@@ -12,6 +12,7 @@ pub mod objects;
 pub mod ports;
 mod resource_name;
 pub mod restore;
+pub mod scheduler;
 mod serving;
 pub mod timings;
 

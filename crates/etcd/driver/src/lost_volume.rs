@@ -72,7 +72,8 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
                 missing.watch(&set.api);
             }
             if child.leads() {
-                reports.extend(Box::pin(missing.check(&member, &set.api)).await);
+                let report = Box::pin(missing.check(&member, &set.api)).await;
+                reports.extend(report.map(|report| (peer.name.clone(), report)));
             }
             absent.insert(peer.name, missing);
         }
@@ -80,15 +81,18 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
     }
 }
 
-fn combine(reports: &[Report]) -> Option<Problem> {
+/// Returns one problem for the reports about these members.
+fn combine(reports: &[(String, Report)]) -> Option<Problem> {
     if reports.is_empty() {
         return None;
     }
 
-    let messages: Vec<_> = reports.iter().map(|it| it.message.as_str()).collect();
-    let mut remedies: Vec<_> = reports.iter().map(|it| it.remedy.as_str()).collect();
+    let messages: Vec<_> = reports.iter().map(|(_, it)| it.message.as_str()).collect();
+    let mut remedies: Vec<_> = reports.iter().map(|(_, it)| it.remedy.as_str()).collect();
     remedies.dedup();
-    Some(Problem::new(Reason::EtcdVolumeLost, messages.join("; "), remedies.join("; ")))
+
+    let members = reports.iter().map(|(name, _)| name.clone()).collect();
+    Some(Problem::new(Reason::EtcdVolumeLost, messages.join("; "), remedies.join("; ")).about(members))
 }
 
 impl Absent {
@@ -154,7 +158,7 @@ impl Absent {
 
         let command = replace_volume(api.namespace(), name, &serving);
         Ok(match verdict {
-            VolumeVerdict::Keep => None,
+            VolumeVerdict::Keep | VolumeVerdict::Cordoned => None,
             VolumeVerdict::Unproven => Some(Report {
                 message: format!("{name} waits for the node with its volume"),
                 remedy: format!(

@@ -6,10 +6,9 @@
 
 use std::time::Duration;
 
-use crate::quorum::may_delete_copy;
+use base_names::scheduler::{VOLUME_CONFLICT, waits_for_cordoned_node};
 
-/// The scheduler's reason for a node that cannot reach a bound volume, in Kubernetes 1.35 to 1.38.
-const VOLUME_CONFLICT: &str = "node(s) didn't match PersistentVolume's node affinity";
+use crate::quorum::may_delete_copy;
 
 /// Where a member's Pod is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +28,9 @@ pub enum Placement<'a> {
 pub enum VolumeVerdict {
     /// The volume is not why the member is down.
     Keep,
-    /// The Pod cannot reach its volume, but the Node may only be cordoned, full or restarting.
+    /// A node is cordoned, and nothing suggests that the volume's node is gone.
+    Cordoned,
+    /// The Pod cannot reach its volume, but the Node may only be full or restarting.
     Unproven,
     /// No node can reach the volume, but the volume may be intact in a zone that has no node for now.
     AwaitOperator,
@@ -54,6 +55,7 @@ pub struct VolumePolicy {
 pub struct VolumeEvidence {
     node_was_deleted: bool,
     has_conflict: bool,
+    may_be_cordoned: bool,
     lost_since: Option<Duration>,
 }
 
@@ -68,6 +70,7 @@ impl VolumeEvidence {
             Placement::Unknown => {}
         }
         self.has_conflict = message.contains(VOLUME_CONFLICT);
+        self.may_be_cordoned = waits_for_cordoned_node(message);
         let is_lost = self.has_conflict && (self.node_was_deleted || all_nodes_conflict(message));
         self.lost_since = is_lost.then(|| self.lost_since.unwrap_or(now));
     }
@@ -88,7 +91,9 @@ impl VolumeEvidence {
         if !self.has_conflict {
             return VolumeVerdict::Keep;
         }
-        let Some(lost_since) = self.lost_since else { return VolumeVerdict::Unproven };
+        let Some(lost_since) = self.lost_since else {
+            return if self.may_be_cordoned { VolumeVerdict::Cordoned } else { VolumeVerdict::Unproven };
+        };
         if policy.timeout.is_zero() || policy.requires_zones {
             return VolumeVerdict::AwaitOperator;
         }
@@ -114,7 +119,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::Placement::{NodeDeleted, Scheduled, Unknown, Unschedulable};
-    use super::VolumeVerdict::{AwaitOperator, Keep, Replace, Unproven, Wait};
+    use super::VolumeVerdict::{AwaitOperator, Cordoned, Keep, Replace, Unproven, Wait};
     use super::*;
 
     const NO_NODE: Placement<'_> = Unschedulable(
@@ -158,6 +163,16 @@ mod tests {
         assert_eq!(verdict(&[NO_NODE, Unknown, NO_NODE], 2, 3), Wait);
         assert_eq!(verdict(&[TAINTED, TAINTED], 2, 3), Unproven);
         assert_eq!(verdict(&[NodeDeleted, FULL, FULL], 2, 3), Keep);
+    }
+
+    #[test]
+    fn a_cordoned_node_is_no_loss_and_hides_none() {
+        let drained = Unschedulable(
+            "0/3 nodes are available: 1 node(s) were unschedulable, 2 node(s) didn't match PersistentVolume's \
+             node affinity.",
+        );
+        assert_eq!(verdict(&[drained, drained], 2, 3), Cordoned);
+        assert_eq!(verdict(&[NodeDeleted, drained, drained], 2, 3), Replace);
     }
 
     proptest! {
