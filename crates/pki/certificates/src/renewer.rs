@@ -17,7 +17,7 @@ use time::OffsetDateTime;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::conditions::{BundlePublished, KeysReceived};
+use self::conditions::{BundlePublished, KeysReceived, report_rejection};
 use self::outbox::Outbox;
 pub use self::outbox::{Change, Changed};
 use self::state::CertificateState;
@@ -169,7 +169,9 @@ impl CertificateRenewer {
             let set = needed.set;
             let known = self.store.key_generation(set);
             if known.is_none() {
-                let keys = wait_for(&mut KeysReceived { set, client: &self.client }, PACE, progress).await;
+                let mut received =
+                    KeysReceived { set, client: &self.client, registry: &self.status_registry };
+                let keys = wait_for(&mut received, PACE, progress).await;
                 self.store.write_keys(set, &keys)?;
             } else if succeeded {
                 // Keys from a previous run may predate a rotation. Try only once, because the
@@ -488,6 +490,12 @@ impl Condition for CertificateIssued<'_> {
 
     async fn check(&mut self) -> CheckResult<(NewCertificate, CertificateInfo)> {
         let issued = self.renewer.issue(self.profile, &mut self.early).await;
+        let failed_request = match &issued {
+            Err(AttemptError::Request(error)) => Some(error),
+            _ => None,
+        };
+        report_rejection(&self.renewer.status_registry, failed_request);
+
         issued.map_or_else(|error| CheckResult::NotYet(error.to_string()), CheckResult::Met)
     }
 }

@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use base_wait::{CheckResult, Condition};
+use net::health::{Problem, Reason, StatusRegistry};
 
 use crate::store::BundleError;
-use crate::{Authority, AuthorityClient, RuntimeDirectory, SharedKeySet, SharedKeys};
+use crate::{Authority, AuthorityClient, RequestError, RuntimeDirectory, SharedKeySet, SharedKeys};
 
 /// A CA's trust bundle is published and has been copied.
 pub(super) struct BundlePublished<'a> {
@@ -41,6 +42,7 @@ impl Condition for BundlePublished<'_> {
 pub(super) struct KeysReceived<'a> {
     pub(super) set: SharedKeySet,
     pub(super) client: &'a AuthorityClient,
+    pub(super) registry: &'a StatusRegistry,
 }
 
 impl Condition for KeysReceived<'_> {
@@ -51,10 +53,30 @@ impl Condition for KeysReceived<'_> {
     }
 
     async fn check(&mut self) -> CheckResult<SharedKeys> {
-        match self.client.shared_keys(self.set, None).await {
+        let response = self.client.shared_keys(self.set, None).await;
+        report_rejection(self.registry, response.as_ref().err());
+
+        match response {
             Ok(Some(keys)) => CheckResult::Met(keys),
             Ok(None) => CheckResult::NotYet("unexpected response 304 Not Modified".to_owned()),
             Err(error) => CheckResult::NotYet(error.with_causes()),
         }
     }
+}
+
+/// Reports that the certificate-authority does not accept this instance, or clears that problem. Any other
+/// failure is a normal wait, because the certificate-authority may still be starting.
+pub(super) fn report_rejection(registry: &StatusRegistry, error: Option<&RequestError>) {
+    let problem = match error {
+        Some(RequestError::Rejected { status: status @ (401 | 403), error, remedy }) => Some(Problem::new(
+            Reason::CredentialsRejected,
+            format!("the certificate authority rejects the token (HTTP {status}): {error}"),
+            format!(
+                "if these Pods are a copy of another release, install the chart in this namespace instead; \
+                 otherwise, {remedy}"
+            ),
+        )),
+        _ => None,
+    };
+    registry.failure("authorityAccess", problem);
 }
