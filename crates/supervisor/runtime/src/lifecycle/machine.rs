@@ -676,7 +676,7 @@ impl Machine {
             match self.replacement.take() {
                 // An exit before SIGTERM is a crash, even if a restart was pending.
                 Some(Replacement::Requested(why)) if terminate_sent => {
-                    let cause = format!("the child exited ({how}) for a restart: {why}");
+                    let cause = format!("planned restart: {why}");
                     self.enter(State::Restarting, cause.clone());
                     self.restart_cause = Some(cause);
                     Then::Start { not_before: now }
