@@ -35,7 +35,8 @@ pub struct HealthServer {
 /// The health server cannot bind its address.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "cannot serve health endpoints on {address}; set instance.ports.health to a free port, or correct listenAddress"
+    "cannot serve health endpoints on {address}; free the port, correct listenAddress, or in a custom chart \
+     change instance.ports.health"
 )]
 pub struct BindError {
     /// The requested address.

@@ -39,7 +39,10 @@ pub enum ServeError {
     #[error(transparent)]
     Management(#[from] ManagementError),
     /// The address is in use or not local.
-    #[error("cannot listen on {address}; set instance.ports.secure to a free port, or correct listenAddress")]
+    #[error(
+        "cannot listen on {address}; free the port, correct listenAddress, or in a custom chart change \
+         instance.ports.secure"
+    )]
     Listen {
         address: SocketAddr,
         #[source]
