@@ -150,7 +150,7 @@ fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
         // The supervisor that drives a rollout reports its progress.
         let mut of_component = rows.iter().filter(|row| row.component == component);
         let progress = of_component.find_map(|row| row.details.get("update").cloned());
-        rows.extend(workloads.iter().flat_map(|workload| workload.rows(&pods, progress.as_deref())));
+        rows.extend(workloads.iter().flat_map(|workload| workload.rows(&pods, progress.as_deref(), now)));
     }
     rows
 }

@@ -42,6 +42,8 @@ impl Default for Installation {
 pub enum Cause {
     /// The row stands for a workload that is rolling out.
     Rollout,
+    /// The row stands for a rollout that does not advance, although all its Pods are ready.
+    StalledRollout,
     /// The Pod does not exist, and its controller gives no reason.
     Missing,
     /// The management cluster rejects the creation of a Pod.
@@ -50,10 +52,14 @@ pub enum Cause {
     QuotaExceeded,
     /// No node can take the Pod.
     Unschedulable,
+    /// Only a cordoned node may be able to reach the Pod's volume.
+    Cordoned,
     /// A claim of the Pod gets no volume.
     NoVolume,
     /// The scheduler, the kubelet or an init container is preparing the Pod.
     Preparing,
+    /// The Pod has its volumes and network, and the kubelet is pulling an image.
+    Pulling,
     /// An image cannot be pulled.
     Image,
     /// The kubelet cannot create a container, or has ended the Pod.
@@ -68,6 +74,13 @@ pub enum Cause {
     Exited,
 }
 
+impl Cause {
+    /// Returns whether the row stands for a rollout, and not for an instance.
+    pub(crate) fn is_rollout(self) -> bool {
+        matches!(self, Self::Rollout | Self::StalledRollout)
+    }
+}
+
 impl Installation {
     /// Returns the remedy for the unready instance or workload `name`.
     pub(crate) fn remedy(&self, cause: Cause, name: &str, component: Component) -> String {
@@ -76,6 +89,15 @@ impl Installation {
         let kubectl = self.kubectl();
         match cause {
             Cause::Rollout | Cause::Terminating => String::new(),
+            Cause::StalledRollout => format!(
+                "look for errors with `{kubectl} events --types=Warning`, and check that the management \
+                 cluster's kube-controller-manager runs"
+            ),
+            Cause::Cordoned => {
+                "uncordon the node after its maintenance; if it will not return, see \"A node has \
+                                failed\" in the troubleshooting guide"
+                    .to_owned()
+            }
             Cause::Missing => {
                 format!("look for a quota or admission error with `{kubectl} events --types=Warning`")
             }
@@ -102,7 +124,7 @@ impl Installation {
                     "the container's image or the Pod's pull Secrets"
                 )
             ),
-            Cause::Preparing | Cause::Kubelet => {
+            Cause::Preparing | Cause::Pulling | Cause::Kubelet => {
                 format!("read the Pod's Events with `{kubectl} describe pod {name}`")
             }
             Cause::NodeLost => format!(

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use base_names::Component;
-use net::health::{HIBERNATION_DETAIL, LAST_RESTART_DETAIL, Reason, State};
+use net::health::{Effect, HIBERNATION_DETAIL, LAST_RESTART_DETAIL, Reason, State};
 use tabwriter::TabWriter;
 use time::OffsetDateTime;
 
@@ -63,6 +63,7 @@ pub fn table_for_terminal(
     };
     let mut instances: Vec<_> = status.instances.iter().collect();
     instances.sort_by_key(|it| !is_at_fault(it));
+    let problems: Vec<_> = problems.iter().copied().filter(|it| !is_quoted_by_outage(it, verdict)).collect();
     let join =
         |parts: [String; 4]| parts.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join("\n");
     let steps: String = steps.iter().map(|it| wrapped(&format!("In progress: {it}"), "", width)).collect();
@@ -97,6 +98,14 @@ pub fn table_for_terminal(
         text = join([headline(verdict), rows(&kept, now, columns), problems, omitted]);
     }
     text
+}
+
+/// Returns whether the paragraph of the outage already has the message and the instances of `finding`.
+fn is_quoted_by_outage(finding: &Finding, verdict: &Verdict) -> bool {
+    let mut outages = verdict.problems.iter().filter(|it| it.problem.effect == Effect::Unavailable);
+    finding.problem.reason == Reason::InstanceNotReady
+        && !finding.instances.is_empty()
+        && outages.any(|outage| outage.problem.about == finding.instances)
 }
 
 /// Formats a wrapped paragraph for each problem.
@@ -144,8 +153,11 @@ fn headline(verdict: &Verdict) -> String {
                     | Reason::EtcdDataDeleted
                     | Reason::APIServerOverloaded
             );
-            let text = if needs_name { cause.to_string() } else { problem.message.clone() };
-            format!("{health} ({}): {text}", problem.reason)
+            let line = format!("{health} ({}): {}", problem.reason, problem.message);
+            match cause.subject() {
+                Some(subject) if needs_name => format!("{line} ({subject})"),
+                _ => line,
+            }
         }
         (None, Health::Asleep) => "Asleep: the next connection to the API wakes the control plane".to_owned(),
         (None, health) => format!("{health}: the control plane is available and up to date"),

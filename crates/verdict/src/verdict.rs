@@ -173,13 +173,22 @@ impl fmt::Display for Health {
     }
 }
 
+impl Finding {
+    /// Names the first instance, and counts the others.
+    pub(crate) fn subject(&self) -> Option<String> {
+        match self.instances.as_slice() {
+            [] => None,
+            [only] => Some(only.clone()),
+            [first, others @ ..] => Some(format!("{first} and {} more", others.len())),
+        }
+    }
+}
+
 /// Formats the first instance and the message.
 impl fmt::Display for Finding {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.instances.as_slice() {
-            [] => {}
-            [only] => write!(formatter, "{only}: ")?,
-            [first, others @ ..] => write!(formatter, "{first} and {} more: ", others.len())?,
+        if let Some(subject) = self.subject() {
+            write!(formatter, "{subject}: ")?;
         }
         formatter.write_str(&self.problem.message)
     }

@@ -10,7 +10,7 @@ use kube::api::ListParams;
 use net::health::Reason;
 use test_harness::hosted::node_failure::{placement, until_monitored};
 use test_harness::hosted::{HostedPlane, PodView, Tenant, TestNodes, node_of, with_release_on};
-use test_harness::{eventually, with_slow_polling};
+use test_harness::{Status, eventually, with_slow_polling};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(360);
 
@@ -73,7 +73,12 @@ async fn a_drained_node_keeps_its_volume(plane: &HostedPlane<'_>, tenant: &Tenan
     let server = pod_on(plane, KubeApiserver, 2).await;
     tenant.kubectl(&["delete", "pod", &member.name, &server.name]).await.unwrap();
     until_waits_for_own_node(tenant, KubeApiserver).await;
-    until_reports(plane, &plane.etcd_leader().await, Reason::EtcdVolumeLost, "waits for the node").await;
+    eventually("the status names the cordoned node", TIMEOUT, async || {
+        let verdict = Status::of(plane.release, tenant.kubeconfig()).await.verdict;
+        assert!(verdict.find(Reason::EtcdVolumeLost, "").is_none(), "{verdict:?}");
+        verdict.find(Reason::InstanceNotReady, "cordoned node").map(drop).ok_or(format!("{verdict:?}"))
+    })
+    .await;
     plane.uncordon(2).await;
     plane.until_healthy(TIMEOUT).await;
     assert_eq!(claims(tenant).await, before);

@@ -129,6 +129,10 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
     let waiting = state.waiting?;
     let word = waiting.reason.unwrap_or_else(|| "Pending".to_owned());
     if matches!(word.as_str(), "ContainerCreating" | "PodInitializing" | "Pending") {
+        if has_sandbox(pod) {
+            let text = format!("{} is pulling the image of {kind} {}", node(pod), container.name);
+            return Some(PodState::new(Cause::Pulling, RowState::Pending, text, since_not_ready));
+        }
         let text = format!("{} is preparing volumes, network and images", node(pod));
         return Some(PodState::new(Cause::Preparing, RowState::Pending, text, since_not_ready));
     }
@@ -146,6 +150,11 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
         _ => Cause::Kubelet,
     };
     Some(PodState::new(cause, RowState::Kubernetes(word), text, since))
+}
+
+/// Returns whether the Pod has its volumes and its network.
+fn has_sandbox(pod: &Pod) -> bool {
+    pod.condition("PodReadyToStartContainers").is_some_and(|it| it.status == "True")
 }
 
 /// Describes a container's exit.

@@ -7,6 +7,7 @@ use std::error::Error;
 use std::fmt;
 
 use base_names::Component;
+use base_names::scheduler::waits_for_cordoned_node;
 use base_telemetry::error_chain;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use net::health::{LAST_RESTART_DETAIL, StatusDocument};
@@ -149,6 +150,12 @@ fn unscheduled(pod: &Pod) -> Option<PodState> {
     let scheduled = pod.condition("PodScheduled");
     let state = scheduled.and_then(|condition| condition.reason.clone());
     let reason = scheduled.and_then(|condition| condition.message.clone());
+    if let Some(message) = reason.as_deref().filter(|it| waits_for_cordoned_node(it)) {
+        let reason = format!("waiting for a cordoned node, which may have the Pod's volume: {message}");
+        let since = scheduled.and_then(since);
+        return Some(PodState::new(Cause::Cordoned, RowState::Pending, reason, since));
+    }
+
     let cause = match (&state, &reason) {
         (None, _) => Cause::Preparing,
         (_, Some(message)) if NO_VOLUME.iter().any(|it| message.contains(it)) => Cause::NoVolume,

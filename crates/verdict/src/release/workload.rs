@@ -1,12 +1,14 @@
 //! Builds the rows for the missing Pods and the unfinished rollout of a Deployment or StatefulSet.
 
 use base_names::{Component, labels};
+use base_wait::LONG_WAIT;
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentCondition, StatefulSet};
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use time::OffsetDateTime;
+use net::management_api::PodExt as _;
+use time::{Duration, OffsetDateTime};
 
-use super::fields::{component_of, name_of, timestamp};
+use super::fields::{component_of, name_of, since, timestamp};
 use super::pod;
 use crate::remedy::Cause;
 use crate::row::{InstanceStatus, RowState};
@@ -30,6 +32,9 @@ pub(super) struct Workload {
     updated: i32,
     /// Whether the controller has observed the latest spec.
     observed: bool,
+    /// How long the controller waits after a Pod has become ready. `None` if it does not drive the rollout,
+    /// or the operator has paused it.
+    min_ready: Option<Duration>,
     /// The reason why the rollout is blocked or paused.
     blocked_by: Option<String>,
     /// Why the controller cannot create a Pod. A StatefulSet has only Events for that.
@@ -67,6 +72,9 @@ impl Workload {
             pods: status.replicas.unwrap_or(0),
             updated: status.updated_replicas.unwrap_or(0),
             observed: is_observed(&deployment.metadata, status.observed_generation),
+            min_ready: paused
+                .is_none()
+                .then(|| Duration::seconds(spec.min_ready_seconds.unwrap_or(0).into())),
             rejection: failed.as_ref().map(rejection),
             changed: last_change(&deployment.metadata),
             blocked_by: failed.and_then(|condition| condition.message).or(paused),
@@ -89,6 +97,8 @@ impl Workload {
             pods: status.replicas,
             updated: status.updated_replicas.unwrap_or(0),
             observed: is_observed(&set.metadata, status.observed_generation),
+            // etcd's leader reports why its rollout waits.
+            min_ready: None,
             rejection: None,
             changed: last_change(&set.metadata),
             blocked_by: None,
@@ -115,12 +125,17 @@ impl Workload {
 
     /// Returns the rows for missing Pods and for a rollout. `progress` comes from the supervisor that
     /// drives the rollout, if there is one.
-    pub(super) fn rows(&self, pods: &[&Pod], progress: Option<&str>) -> Vec<InstanceStatus> {
+    pub(super) fn rows(
+        &self,
+        pods: &[&Pod],
+        progress: Option<&str>,
+        now: OffsetDateTime,
+    ) -> Vec<InstanceStatus> {
         let mut rows = match self.kind {
             Kind::Deployment => self.missing_of_deployment(pods),
             Kind::StatefulSet { first } => self.missing_of_stateful_set(first, pods),
         };
-        rows.extend(self.rollout(pods, progress));
+        rows.extend(self.rollout(pods, progress, now));
         rows
     }
 
@@ -148,7 +163,7 @@ impl Workload {
     }
 
     /// Returns a row if some Pods are outdated or the controller has not observed the latest spec.
-    fn rollout(&self, pods: &[&Pod], progress: Option<&str>) -> Option<InstanceStatus> {
+    fn rollout(&self, pods: &[&Pod], progress: Option<&str>, now: OffsetDateTime) -> Option<InstanceStatus> {
         let terminating = match self.kind {
             Kind::Deployment => 0,
             // The StatefulSet controller counts terminating Pods, but never as updated.
@@ -165,7 +180,23 @@ impl Workload {
         } else {
             return None;
         };
-        Some(self.row(&self.name, Cause::Rollout, RowState::Updating, &self.explained(&reason)))
+
+        let cause = if self.is_stalled(pods, now) { Cause::StalledRollout } else { Cause::Rollout };
+        Some(self.row(&self.name, cause, RowState::Updating, &self.explained(&reason)))
+    }
+
+    /// Returns whether the controller should have taken its next step long ago. An unready or stopping Pod
+    /// has its own row and its own limit.
+    fn is_stalled(&self, pods: &[&Pod], now: OffsetDateTime) -> bool {
+        let wait = if self.observed { self.min_ready } else { Some(Duration::ZERO) };
+        let (Some(wait), Some(changed)) = (wait, self.changed) else { return false };
+
+        let all_serve = pods.iter().all(|pod| pod.is_finished() || pod.is_in_service());
+
+        // The controller updates its status a moment after a Pod has become ready.
+        let ready_times = pods.iter().filter_map(|pod| since(pod.condition("Ready")?));
+        let changed = ready_times.fold(changed, OffsetDateTime::max);
+        all_serve && now - changed >= wait + LONG_WAIT
     }
 
     fn row(&self, name: &str, cause: Cause, state: RowState, reason: &str) -> InstanceStatus {

@@ -8,7 +8,7 @@ use net::health::{Effect, Problem, Reason, State};
 use time::OffsetDateTime;
 
 use super::outage::awaits_quorum;
-use super::problems::Located;
+use super::problems::{Located, explains_unreadiness};
 use crate::remedy::Cause;
 use crate::row::{ControlPlaneStatus, InstanceStatus};
 
@@ -17,9 +17,8 @@ pub(super) const ROOT_CAUSES: [Reason; 3] =
     [Reason::ManagementNodeNotReady, Reason::EtcdDiskSlow, Reason::APIServerOverloaded];
 
 /// The checks that fail whenever the API does, with a remedy that would then mislead.
-const NEED_THE_API: [Reason; 10] = [
+const NEED_THE_API: [Reason; 9] = [
     Reason::RequestsDenied,
-    Reason::NoLeader,
     Reason::NodesUnreachable,
     Reason::NodeObjectsFailed,
     Reason::ManifestFailed,
@@ -36,6 +35,8 @@ pub(super) struct Causes<'a> {
     now: OffsetDateTime,
     /// Why no certificate authority is ready.
     authority: Option<&'a Problem>,
+    /// Why etcd has no quorum, if a member knows.
+    quorum: Option<&'a Problem>,
     /// Why etcd as a whole is down or slow.
     etcd: Option<&'a Problem>,
     /// Why the API as a whole is down or slow.
@@ -55,12 +56,14 @@ impl<'a> Causes<'a> {
         };
         let authority = all.iter().filter(of_authority).map(|(it, _)| it).min_by_key(|it| it.reason);
         let authority = authority.filter(|_| status.ready(CertificateAuthority) == 0);
+        let quorum = blocks_quorum(status, all);
         let etcd = of_quorum(status)
             .filter(|it| !(api_works && it.reason == Reason::EtcdDiskSlow))
             .or(authority.filter(|_| lacks_certificates(status)))
+            .or(quorum)
             .or_else(|| outage(Reason::EtcdUnavailable))
             .or_else(|| outage(Reason::EtcdRejectsWrites));
-        let causes = Self { status, now, authority, etcd, api: None };
+        let causes = Self { status, now, authority, quorum, etcd, api: None };
         let api =
             etcd.or_else(|| causes.of_all(KubeApiserver)).or_else(|| outage(Reason::APIServerUnavailable));
         Self { api, ..causes }
@@ -69,14 +72,17 @@ impl<'a> Causes<'a> {
     /// Returns the problem from which `problem` follows. A reason that is not named here never does.
     pub(super) fn of(&self, problem: &Problem, instance: Option<&'a InstanceStatus>) -> Option<&'a Problem> {
         match problem.reason {
-            Reason::EtcdUnavailable if lacks_certificates(self.status) => self.authority,
-            Reason::EtcdUnavailable | Reason::APIServerOverloaded => of_quorum(self.status),
+            Reason::EtcdUnavailable if lacks_certificates(self.status) => self.authority.or(self.quorum),
+            Reason::EtcdUnavailable => of_quorum(self.status).or(self.quorum),
+            Reason::APIServerOverloaded => of_quorum(self.status),
             Reason::BackupFailing if instance?.signals.awaits_etcd => self.etcd,
             Reason::APIServerUnavailable => self.of_all(KubeApiserver),
             // What an instance reports with this reason is about another Pod.
             Reason::InstanceNotReady | Reason::RollingOut => {
                 let instance = instance.filter(|it| !it.ready && !it.problems.contains(problem))?;
-                self.of_instance(instance).or_else(|| keeps_service_unready(instance))
+                self.of_instance(instance)
+                    .or_else(|| keeps_service_unready(instance))
+                    .or_else(|| self.lost_volume(instance))
             }
             // The other components report only their connection to the management cluster.
             Reason::ConnectionFailed if instance?.component == Component::ClusterBootstrap => self.api,
@@ -85,6 +91,7 @@ impl<'a> Causes<'a> {
                     self.status.instances.iter().filter(|it| problem.about.contains(&it.name));
                 unevicted.find_map(failed_node)
             }
+            Reason::NoLeader => self.api.or_else(|| denial(instance?)),
             reason if NEED_THE_API.contains(&reason) => self.api,
             _ => None,
         }
@@ -92,7 +99,7 @@ impl<'a> Causes<'a> {
 
     /// Returns a cause if every instance of the component has one.
     fn of_all(&self, component: Component) -> Option<&'a Problem> {
-        let instances = self.status.of(component).filter(|it| it.cause != Cause::Rollout);
+        let instances = self.status.of(component).filter(|it| !it.cause.is_rollout());
         let causes: Option<Vec<_>> = instances.map(|it| self.of_instance(it)).collect();
         causes?.first().copied()
     }
@@ -104,7 +111,7 @@ impl<'a> Causes<'a> {
             // A member that does not run may be asking for a recovery.
             Etcd => root_cause(instance)
                 .or_else(|| of_quorum(self.status).filter(|_| instance.is_in(State::Running)))
-                .or(self.etcd.filter(|it| it.effect == Effect::Unavailable && awaits_quorum(instance))),
+                .or(self.etcd.filter(|it| is_quorum_loss(it) && awaits_quorum(instance))),
             // During a restore, etcd can be waiting for the backup, so its outage does not explain every wait.
             EtcdBackup => of_quorum(self.status).or(self.etcd.filter(|_| instance.signals.awaits_etcd)),
             KubeApiserver => self
@@ -118,10 +125,20 @@ impl<'a> Causes<'a> {
             .or_else(|| self.of_replacement(instance))
     }
 
+    /// Returns the leader's report about a member that no node can take. It has the remedy that keeps the data.
+    fn lost_volume(&self, instance: &InstanceStatus) -> Option<&'a Problem> {
+        if !matches!(instance.cause, Cause::Unschedulable | Cause::Cordoned) {
+            return None;
+        }
+        let mut reports = self.status.of(Etcd).flat_map(|it| &it.problems);
+        reports.find(|it| it.reason == Reason::EtcdVolumeLost && it.about.contains(&instance.name))
+    }
+
     /// Returns the failed node whose Pod this one replaces. An etcd Pod has no such successor.
     fn of_replacement(&self, instance: &InstanceStatus) -> Option<&'a Problem> {
-        let is_starting = matches!(instance.cause, Cause::Missing | Cause::Preparing | Cause::Waiting)
-            && instance.since.is_none_or(|since| self.now - since < LONG_WAIT);
+        let is_starting =
+            matches!(instance.cause, Cause::Missing | Cause::Preparing | Cause::Pulling | Cause::Waiting)
+                && instance.since.is_none_or(|since| self.now - since < LONG_WAIT);
         if instance.ready
             || instance.component == Etcd
             || !(is_starting || instance.cause == Cause::Unschedulable)
@@ -142,6 +159,27 @@ fn of_quorum(status: &ControlPlaneStatus) -> Option<&Problem> {
     leaders.filter_map(root_cause).find(|it| it.reason == Reason::EtcdDiskSlow)
 }
 
+/// Returns the fault that a member reports about itself, if it explains why etcd has no quorum.
+fn blocks_quorum<'a>(status: &ControlPlaneStatus, all: &'a [Located<'a>]) -> Option<&'a Problem> {
+    if status.ready(Etcd) > 0 {
+        return None;
+    }
+
+    let is_cause = |problem: &Problem, member: &InstanceStatus| match problem.reason {
+        Reason::EtcdDataLost => true,
+        Reason::CredentialsRejected => lacks_certificates(status) && explains_unreadiness(problem, member),
+        _ => false,
+    };
+    let found = all.iter().find(|(problem, instance)| {
+        problem.effect.is_fault() && instance.is_some_and(|it| it.component == Etcd && is_cause(problem, it))
+    });
+    found.map(|(problem, _)| problem)
+}
+
+fn is_quorum_loss(problem: &Problem) -> bool {
+    problem.effect == Effect::Unavailable || problem.reason == Reason::EtcdDataLost
+}
+
 /// Returns whether all of etcd is waiting for its first certificates.
 fn lacks_certificates(status: &ControlPlaneStatus) -> bool {
     status.of(Etcd).next().is_some() && status.of(Etcd).all(|it| it.is_in(State::Bootstrapping))
@@ -155,6 +193,10 @@ fn keeps_service_unready(instance: &InstanceStatus) -> Option<&Problem> {
     let causes =
         problems.filter(|it| matches!(it.reason, Reason::ConnectionFailed | Reason::NodeObjectsFailed));
     causes.min_by_key(|it| it.reason)
+}
+
+fn denial(instance: &InstanceStatus) -> Option<&Problem> {
+    instance.problems.iter().find(|it| it.reason == Reason::RequestsDenied)
 }
 
 fn root_cause(instance: &InstanceStatus) -> Option<&Problem> {

@@ -47,7 +47,7 @@ fn describe(
     }
 
     let mut rows = Vec::new();
-    for instance in status.of(component).filter(|it| it.cause != Cause::Rollout) {
+    for instance in status.of(component).filter(|it| !it.cause.is_rollout()) {
         rows.extend(main_problem(instance, problems).map(|problem| (instance, problem)));
     }
     let is_failure = rows.iter().any(|(_, problem)| problem.effect.is_fault());
@@ -65,10 +65,10 @@ fn describe(
         Some((last, others @ [_, ..])) if none_responds => {
             format!("{} and {last} do not respond", others.join(", "))
         }
-        Some((last, others @ [_, ..])) if is_failure => {
-            format!("{} and {last} are not ready; {}: {}", others.join(", "), first.name, problem.message)
+        Some((_, [_, ..])) if is_failure => {
+            format!("{} ({}; also not ready: {})", problem.message, first.name, names[1..].join(", "))
         }
-        _ => format!("{}: {}", first.name, problem.message),
+        _ => format!("{} ({})", problem.message, first.name),
     };
     // The cause may then be the reader's own network, and a recovery would destroy a healthy cluster's data.
     let is_unknown =
@@ -80,7 +80,12 @@ fn describe(
         (true, false) => failed,
         (false, _) => starting,
     };
-    Problem::new(reason, format!("{summary}: {cause}"), &problem.remedy)
+
+    let quoted = rows
+        .iter()
+        .filter(|(_, own)| !none_responds && own == problem && own.reason == Reason::InstanceNotReady);
+    let quoted = quoted.map(|(it, _)| it.name.clone()).collect();
+    Problem::new(reason, format!("{summary}: {cause}"), &problem.remedy).about(quoted)
 }
 
 /// Returns the most severe of the instance's problems.

@@ -31,8 +31,14 @@ pub(super) fn of_instance(
 
     if instance.ready {
         problems.extend(unconfirmed_keys(instance, status));
-    } else if !problems.iter().any(explains_unreadiness) {
-        problems.push(unreadiness(instance, &problems, status, now));
+        return problems;
+    }
+
+    match problems.iter_mut().find(|it| explains_unreadiness(it, instance)) {
+        // `wait` waits for every unready instance.
+        Some(cause) if cause.on_wait == OnWait::Report => cause.on_wait = OnWait::Wait,
+        Some(_) => {}
+        None => problems.push(unreadiness(instance, &problems, status, now)),
     }
     problems
 }
@@ -90,11 +96,19 @@ fn name_the_memory_value(
 }
 
 /// Returns whether a second problem for the unready instance would only repeat this one.
-fn explains_unreadiness(problem: &Problem) -> bool {
-    matches!(
-        problem.reason,
-        Reason::ChangeRejected | Reason::EtcdRejectsWrites | Reason::ManagementNodeNotReady
-    )
+pub(super) fn explains_unreadiness(problem: &Problem, instance: &InstanceStatus) -> bool {
+    let has_not_crashed = instance.cause == Cause::Waiting;
+    match problem.reason {
+        Reason::ChangeRejected | Reason::EtcdRejectsWrites | Reason::ManagementNodeNotReady => true,
+        Reason::CredentialsRejected => has_not_crashed && instance.is_in(State::Bootstrapping),
+        Reason::BackupFailing => has_not_crashed,
+        // These keep a member from starting, whatever has ended its last child.
+        Reason::EtcdDataLost
+        | Reason::EtcdJoinBlocked
+        | Reason::EtcdForeignData
+        | Reason::EtcdAccessDenied => instance.component == Component::Etcd && instance.is_in(State::Waiting),
+        _ => false,
+    }
 }
 
 /// Returns the progress or the fault of an instance that is not ready, and has these `problems`.
@@ -114,7 +128,10 @@ fn unreadiness(
     if may_exceed_quota(instance) && status.ready(Component::KubeApiserver) == 0 {
         remedy.extend(status.installation.free_quota());
     }
-    Problem::new(Reason::InstanceNotReady, instance.explanation(), remedy)
+
+    let reason =
+        if instance.cause == Cause::StalledRollout { Reason::Stalled } else { Reason::InstanceNotReady };
+    Problem::new(reason, instance.explanation(), remedy)
 }
 
 fn remedy_for_unreadiness(
@@ -200,7 +217,7 @@ pub(super) fn of_control_plane(status: &ControlPlaneStatus, now: OffsetDateTime)
         problems.extend(no_leader(status, component, now));
         let (ready, desired) = (status.ready(component), status.desired(component));
         // A rollout also has surplus Pods.
-        if ready > desired && status.of(component).all(|it| it.cause != Cause::Rollout) {
+        if ready > desired && status.of(component).all(|it| !it.cause.is_rollout()) {
             let message = format!("{component} is scaling down from {ready} to {desired} Pods");
             problems.push(Problem::new(Reason::RollingOut, message, ""));
         }
@@ -226,20 +243,31 @@ fn no_leader(status: &ControlPlaneStatus, component: Component, now: OffsetDateT
     let is_required = matches!(component, Component::KubeControllerManager | Component::KubeScheduler);
     if is_required && status.has(component) && status.desired(component) == 0 {
         let message = format!("{component} has no replicas");
-        return Some(Problem::new(Reason::NoLeader, message, status.installation.scale_up(component)));
+        let problem = Problem::new(Reason::NoLeader, message, status.installation.scale_up(component));
+        // The operator has asked for this, as in a clone.
+        return Some(Problem { on_wait: OnWait::Report, ..problem });
     }
+
     let is_elected = is_required || component == Component::CloudControllerManager;
     let all_follow = status.of(component).all(|it| it.leader == Some(false));
     // Without writes, no replica can take the Lease, and another problem names the cause.
     let can_write =
         has_working_api_server(status) && (!status.has(Component::Etcd) || status.ready(Component::Etcd) > 0);
+    let is_awake = !status.is_asleep() && status.of(component).all(|it| !it.is_in(State::Asleep));
+    if !(is_elected && all_follow && can_write && is_awake) || status.ready(component) == 0 {
+        return None;
+    }
+
+    // That problem has the cause.
+    if status.of(component).flat_map(|it| &it.problems).any(|it| it.reason == Reason::RequestsDenied) {
+        return None;
+    }
+
     // A replica that has just restarted may have been the leader.
-    let have_settled = status.ready(component) > 0 && status.of(component).all(|it| has_settled(it, now));
-    (is_elected && all_follow && can_write && have_settled).then(|| {
-        let remedy =
-            "in the hosted cluster, see who holds its Lease with `kubectl -n kube-system get leases`";
-        Problem::new(Reason::NoLeader, format!("no replica of {component} leads"), remedy)
-    })
+    if !status.of(component).all(|it| has_settled(it, now)) {
+        return Some(Problem::new(Reason::RollingOut, format!("{component} is electing a leader"), ""));
+    }
+    Some(Problem::no_leader(component))
 }
 
 fn konnectivity(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Problem> {

@@ -50,6 +50,8 @@ fn patience(instance: &InstanceStatus, installation: &Installation) -> Option<Du
             instance.since.map(|_| SHORT_PATIENCE)
         }
         (Cause::Preparing | Cause::Waiting, _) => Some(LONG_WAIT),
+        // A kubelet does not report how far a pull is. A pull that fails has another cause.
+        (Cause::Pulling, _) => Some(ROLLOUT_PATIENCE),
         _ => None,
     }
 }

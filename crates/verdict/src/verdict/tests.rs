@@ -135,11 +135,7 @@ fn ready_instances_are_not_enough_awake_or_asleep() {
             },
             "Degraded BackupDamaged",
         ),
-        (
-            EtcdBackup,
-            |it| it.backup = Some(BackupStatus { failure: Some("a".into()), ..Default::default() }),
-            "Degraded BackupFailing",
-        ),
+        (EtcdBackup, |it| it.problems.push(Problem::backup_failing("a", false)), "Degraded BackupFailing"),
         (CertificateAuthority, |it| it.key_generations.clear(), "Progressing RollingOut, waits"),
         (
             CertificateAuthority,
@@ -205,13 +201,16 @@ fn nodes_that_send_no_heartbeats_are_not_counted() {
 #[test]
 fn a_leader_and_an_agent_may_be_missing_only_after_a_start() {
     let faults: [(Component, Fault, &str); 2] = [
-        (KubeScheduler, |it| it.signals.leader = Some(false), "Degraded NoLeader"),
+        (KubeScheduler, |it| it.signals.leader = Some(false), "Degraded NoLeader, waits"),
         (Konnectivity, |it| it.signals.agents = Some(0), "Degraded NoKonnectivityAgent"),
     ];
     for (component, fault, expected) in faults {
         let status = with_fault(false, component, fault);
         assert_eq!(summary(&status), expected);
-        assert_eq!(Verdict::of(&status, START).health, Health::Ready);
+
+        // `wait` must not succeed before a replica leads.
+        let at_first = if component == KubeScheduler { Health::Progressing } else { Health::Ready };
+        assert_eq!(Verdict::of(&status, START).health, at_first);
     }
 }
 

@@ -1,8 +1,8 @@
-//! The whole status of a release in ten situations, on a screen of 80 by 24. The inputs are built by
+//! The whole status of a release in common situations, on a screen of 80 by 24. The inputs are built by
 //! hand, and most of their texts come from runs on real nodes.
 
 use base_names::Component::{self, Etcd, EtcdBackup, KubeScheduler};
-use net::health::{ALARM_DETAIL, BackupStatus, LAST_CRASH_DETAIL, State, StatusDocument};
+use net::health::{ALARM_DETAIL, LAST_CRASH_DETAIL, Problem, Reason, State, StatusDocument};
 use serde_json::json;
 use time::Duration;
 
@@ -62,7 +62,7 @@ impl Cluster {
 
     fn fail_backup(&mut self, error: &str) -> &mut StatusDocument {
         let it = self.document(BACKUP);
-        it.backup = Some(BackupStatus { failure: Some(error.to_owned()), ..BackupStatus::default() });
+        it.problems.push(Problem::backup_failing(error, false));
         it
     }
 
@@ -73,6 +73,11 @@ impl Cluster {
         let height: usize = text.lines().map(|it| it.len().div_ceil(SCREEN.columns).max(1)).sum();
         assert!(height < SCREEN.lines && text.contains("LEADER"), "{text}");
         text
+    }
+
+    fn health_after(&self, minutes: i64) -> Health {
+        let now = NOW + Duration::minutes(minutes);
+        Verdict::of(&self.observation().status(now), now).health
     }
 
     /// Asserts that no problem has a remedy now, and that one has after `minutes` without progress.
@@ -193,8 +198,102 @@ fn a_full_etcd() {
 #[test]
 fn an_unreachable_backup_store() {
     let mut cluster = Cluster::complete();
-    cluster.fail_backup("cannot list s3://backups/demo: Connection refused (os error 111)");
+    cluster.fail_backup(
+        "the backup store is unreachable: Connection refused (os error 111) for 10.0.0.9:9000; cannot list \
+         s3://backups/demo",
+    );
     insta::assert_snapshot!(cluster.screen());
+}
+
+#[test]
+fn no_controller_can_read_its_lease() {
+    let mut cluster = Cluster::complete();
+    let message = "a controller cannot lead, because requests for its Lease get no response";
+    for name in SCHEDULERS {
+        let it = cluster.document(name);
+        it.signals.leader = None;
+        it.problems.push(Problem::new(Reason::NoLeader, message, "check the authorization webhook"));
+    }
+
+    assert_eq!(Verdict::of(&cluster.status(), NOW).outstanding(true).count(), 1);
+    insta::assert_snapshot!(cluster.screen());
+}
+
+#[test]
+fn a_rejected_token_is_printed_once() {
+    let mut cluster = Cluster::complete();
+    let message = "the certificate authority rejects the token (HTTP 401): it is from another namespace";
+    for name in ETCD.into_iter().chain(API_SERVERS).chain(SCHEDULERS).chain([BACKUP]) {
+        let it = cluster.unready(name, State::Bootstrapping, "waiting for a certificate");
+        it.problems.push(Problem::new(Reason::CredentialsRejected, message, "install the chart"));
+    }
+
+    assert_eq!(Verdict::of(&cluster.status(), NOW).problems.len(), 1);
+    insta::assert_snapshot!(cluster.screen());
+}
+
+#[test]
+fn a_lost_majority() {
+    let mut cluster = Cluster::complete();
+    let message = "etcd has no quorum, because these members have no data: demo-etcd-0, demo-etcd-1";
+    let remedy = "run `etcd-supervisor recover --lost demo-etcd-0 --lost demo-etcd-1` on demo-etcd-2";
+    for name in &ETCD[..2] {
+        let it = cluster.unready(name, State::Waiting, "waiting for a quorum of the other members");
+        it.problems.push(Problem::new(Reason::EtcdDataLost, message, remedy));
+    }
+    cluster.unready(ETCD[2], State::Running, "it needs a quorum").signals.awaits_etcd = true;
+    for name in API_SERVERS {
+        cluster.unready(name, State::Running, "it cannot read from etcd (failed check: etcd-readiness)");
+    }
+
+    assert_eq!(Verdict::of(&cluster.status(), NOW).problems.len(), 1);
+    insta::assert_snapshot!(cluster.screen());
+}
+
+#[test]
+fn a_drained_node() {
+    let mut cluster = Cluster::complete();
+    let message = "0/3 nodes are available: 1 node(s) were unschedulable, 2 node(s) didn't match \
+                   PersistentVolume's node affinity.";
+    let unscheduled =
+        json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message});
+    cluster.silence(ETCD[2], json!({"conditions": [unscheduled]}));
+    cluster.pods.get_mut(ETCD[2]).unwrap()["spec"]["nodeName"].take();
+    insta::assert_snapshot!(cluster.screen());
+
+    // The leader knows better if the Node was deleted, and its remedy is then the only one.
+    let lost = Problem::new(Reason::EtcdVolumeLost, "the node is gone", "").about(vec![ETCD[2].to_owned()]);
+    cluster.document(ETCD[0]).problems.push(lost);
+    let verdict = Verdict::of(&cluster.status(), NOW);
+    let reasons: Vec<_> = verdict.problems.iter().map(|it| it.problem.reason).collect();
+    assert_eq!(reasons, [Reason::EtcdVolumeLost]);
+}
+
+#[test]
+fn a_slow_image_pull_is_progress_for_five_minutes() {
+    let mut cluster = Cluster::complete();
+    cluster.prepare(ETCD[2], Etcd);
+    let conditions = &mut cluster.pods.get_mut(ETCD[2]).unwrap()["status"]["conditions"];
+    conditions.as_array_mut().unwrap().push(json!({"type": "PodReadyToStartContainers", "status": "True"}));
+
+    assert_eq!([4, 5].map(|minutes| cluster.health_after(minutes)), [Health::Progressing, Health::Degraded]);
+}
+
+#[test]
+fn a_rollout_that_stops_advancing_is_a_problem_unless_the_operator_has_asked_for_the_wait() {
+    let mut cluster = Cluster::complete();
+    cluster.deployments[0]["metadata"]["creationTimestamp"] = json!("2026-11-23T02:00:00Z");
+    cluster.deployments[0]["status"]["updatedReplicas"] = json!(1);
+    assert_eq!([1, 2].map(|minutes| cluster.health_after(minutes)), [Health::Progressing, Health::Degraded]);
+
+    cluster.deployments[0]["spec"]["minReadySeconds"] = json!(600);
+    assert_eq!(
+        [11, 12].map(|minutes| cluster.health_after(minutes)),
+        [Health::Progressing, Health::Degraded]
+    );
+
+    cluster.deployments[0]["spec"]["paused"] = json!(true);
+    assert_eq!(cluster.health_after(600), Health::Progressing);
 }
 
 /// No instance notices a webhook that only delays a tenant's writes (`docs/how-to/debug-a-slow-api.md`).
