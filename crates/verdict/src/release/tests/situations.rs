@@ -209,10 +209,12 @@ fn an_unreachable_backup_store() {
 fn no_controller_can_read_its_lease() {
     let mut cluster = Cluster::complete();
     let message = "a controller cannot lead, because requests for its Lease get no response";
+    let remedy = "check the authorization webhook, if there is one, and the network to the API servers; \
+                  `pilothouse logs kube-apiserver` has the errors";
     for name in SCHEDULERS {
         let it = cluster.document(name);
         it.signals.leader = None;
-        it.problems.push(Problem::new(Reason::NoLeader, message, "check the authorization webhook"));
+        it.problems.push(Problem::new(Reason::NoLeader, message, remedy));
     }
 
     assert_eq!(Verdict::of(&cluster.status(), NOW).outstanding(true).count(), 1);
@@ -222,10 +224,13 @@ fn no_controller_can_read_its_lease() {
 #[test]
 fn a_rejected_token_is_printed_once() {
     let mut cluster = Cluster::complete();
-    let message = "the certificate authority rejects the token (HTTP 401): it is from another namespace";
+    let message = "the certificate authority rejects the token (HTTP 401): the token is from namespace \
+                   \"copy\", not from the namespace of this release";
+    let remedy = "if these Pods are a copy of another release, install the chart in this namespace instead; \
+                  otherwise, send the current token that kubelet mounts into a Pod of this release";
     for name in ETCD.into_iter().chain(API_SERVERS).chain(SCHEDULERS).chain([BACKUP]) {
         let it = cluster.unready(name, State::Bootstrapping, "waiting for a certificate");
-        it.problems.push(Problem::new(Reason::CredentialsRejected, message, "install the chart"));
+        it.problems.push(Problem::new(Reason::CredentialsRejected, message, remedy));
     }
 
     assert_eq!(Verdict::of(&cluster.status(), NOW).problems.len(), 1);
@@ -236,7 +241,9 @@ fn a_rejected_token_is_printed_once() {
 fn a_lost_majority() {
     let mut cluster = Cluster::complete();
     let message = "etcd has no quorum, because these members have no data: demo-etcd-0, demo-etcd-1";
-    let remedy = "run `etcd-supervisor recover --lost demo-etcd-0 --lost demo-etcd-1` on demo-etcd-2";
+    let remedy = "bring the volumes back; if the data is permanently lost, run `etcd-supervisor recover --lost \
+                  demo-etcd-0 --lost demo-etcd-1` on demo-etcd-2; it changes nothing without --yes, and the guide \
+                  \"Recover etcd after quorum loss\" has the steps";
     for name in &ETCD[..2] {
         let it = cluster.unready(name, State::Waiting, "waiting for a quorum of the other members");
         it.problems.push(Problem::new(Reason::EtcdDataLost, message, remedy));
