@@ -28,7 +28,7 @@ const MAX_GAP_WITH_ONE_SERVER: f64 = 20.0;
 async fn restarts_do_not_disrupt_clients() {
     let nodes = TestNodes::own("changes", |_| ()).await;
     with_release_on(nodes, &[&Release::values_file("values-ha.yaml")], HA_PODS, async |plane, _| {
-        without_warnings(plane, roll_every_component(plane)).await;
+        Box::pin(without_warnings(plane, roll_every_component(plane))).await;
         Box::pin(kill_the_leaders(plane)).await;
         Box::pin(scale_etcd_to_one_and_back(plane)).await;
         Box::pin(one_api_server(plane)).await;

@@ -254,7 +254,7 @@ impl Rollout<'_> {
         match update {
             Update::Idle => self.update_status.clear(),
             Update::Running(status) | Update::Failing(status) | Update::Held(status) => {
-                self.update_status.set(&status)
+                self.update_status.set(&status);
             }
         }
         Ok(())

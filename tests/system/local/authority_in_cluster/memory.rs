@@ -11,7 +11,7 @@ use super::TIMEOUT;
 use super::authority::Authority;
 use super::tenancy::{AUDIENCE, Tenancy};
 
-/// The Services and the EndpointSlices each add up to 20 MB.
+/// The Services and the `EndpointSlices` each add up to 20 MB.
 const FOREIGN_OBJECTS: usize = 80;
 const ANNOTATION_BYTES: usize = 250_000;
 /// Less than half of either kind, and more than two starts differ by.

@@ -129,10 +129,10 @@ async fn large_creates_next_to_other_writes_are_stored_if_they_are_acknowledged(
 
         // The small writer has its own task, so that it keeps writing while a Secret is serialized.
         let stop = CancellationToken::new();
-        let small_writer = tokio::spawn(write_small_keys(store.client().await, stop.clone()));
+        let background = tokio::spawn(write_small_keys(store.client().await, stop.clone()));
         let acknowledged = create_large_secrets(&secrets, &template).await;
         stop.cancel();
-        let small_writes = small_writer.await.unwrap();
+        let small_writes = background.await.unwrap();
 
         let mut lost = Vec::new();
         for name in &acknowledged {

@@ -10,6 +10,7 @@ use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use k8s_openapi::api::coordination::v1::Lease;
 use net::health::{Problem, Reason, State, StatusRegistry};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::controllers::denial::report_lease_access;
@@ -35,6 +36,8 @@ pub(crate) struct Leadership {
     /// The hostname that identifies the child, if it is unique to this instance.
     hostname: Option<String>,
     renewals: Cell<RenewalTracker>,
+    /// The origin of the times in `renewals`.
+    created: Instant,
     /// Whether etcd was restored under the current child.
     pub(crate) restore: Cell<RestoreDetector>,
 }
@@ -53,7 +56,14 @@ impl Leadership {
                 registry.problem("leaseRelease", Some(problem));
             })
             .ok();
-        Self { lease, registry, hostname, renewals: Cell::default(), restore: Cell::default() }
+        Self {
+            lease,
+            registry,
+            hostname,
+            renewals: Cell::default(),
+            created: Instant::now(),
+            restore: Cell::default(),
+        }
     }
 
     /// Polls the Lease until the handle is dropped. Must be called in a `LocalSet`.
@@ -66,7 +76,7 @@ impl Leadership {
                 }
                 self.registry.until_awake().await;
 
-                let began = tokio::time::Instant::now();
+                let began = Instant::now();
                 if let Some(lease) = self.poll().await
                     && let took = began.elapsed()
                     && let Some(standby) = &mut standby
@@ -125,7 +135,7 @@ impl Leadership {
 
     /// Returns the holder of a Lease that was just read, unless it has stopped renewing it.
     fn current_holder<'a>(&self, lease: &'a Lease) -> Option<&'a str> {
-        let now = std::time::Instant::now();
+        let now = self.created.elapsed();
         let renewals = self.renewals.get().observe(version_of(lease), now);
         self.renewals.set(renewals);
 
@@ -216,7 +226,6 @@ mod tests {
     use base_names::Component;
     use base_wait::Silent;
     use net::tls::TlsFiles;
-    use tokio::time::Instant;
 
     use super::*;
 

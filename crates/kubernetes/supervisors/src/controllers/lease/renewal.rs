@@ -3,20 +3,20 @@
 //! Like client-go, it measures on the local clock for how long the Lease has not changed. The times in the
 //! Lease come from another node's clock.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base_names::timings::LeaseTimings;
 use k8s_openapi::api::coordination::v1::Lease;
 
-/// The last resource version of a Lease, and when it was first read.
+/// The last resource version of a Lease, and when it was first read. Times are measured from any fixed point.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RenewalTracker {
-    last_change: Option<(u64, Instant)>,
+    last_change: Option<(u64, Duration)>,
 }
 
 impl RenewalTracker {
     /// Takes the resource version that was read at `now`.
-    pub(crate) fn observe(self, version: Option<u64>, now: Instant) -> Self {
+    pub(crate) fn observe(self, version: Option<u64>, now: Duration) -> Self {
         if self.last_change.map(|(known, _)| known) == version {
             return self;
         }
@@ -24,13 +24,13 @@ impl RenewalTracker {
     }
 
     /// Returns whether `lease` has not changed for longer than its duration.
-    pub(crate) fn has_expired(self, lease: &Lease, now: Instant) -> bool {
+    pub(crate) fn has_expired(self, lease: &Lease, now: Duration) -> bool {
         let seconds = lease.spec.as_ref().and_then(|spec| spec.lease_duration_seconds);
         let duration = match seconds.map(u64::try_from) {
             Some(Ok(seconds)) => Duration::from_secs(seconds),
             _ => LeaseTimings::UPSTREAM.duration,
         };
-        self.last_change.is_some_and(|(_, at)| now.duration_since(at) > duration)
+        self.last_change.is_some_and(|(_, at)| now.saturating_sub(at) > duration)
     }
 }
 
@@ -44,11 +44,10 @@ mod tests {
     fn a_lease_expires_after_its_own_duration_without_a_change() {
         let spec = LeaseSpec { lease_duration_seconds: Some(60), ..LeaseSpec::default() };
         let lease = Lease { spec: Some(spec), ..Lease::default() };
-        let start = Instant::now();
 
         let mut tracker = RenewalTracker::default();
         let expired = [(0, 1), (60, 1), (61, 1), (62, 2), (500, 3)].map(|(second, version)| {
-            let now = start + Duration::from_secs(second);
+            let now = Duration::from_secs(second);
             tracker = tracker.observe(Some(version), now);
             tracker.has_expired(&lease, now)
         });
