@@ -76,7 +76,6 @@ async fn a_rollout_of_etcd_that_a_second_budget_blocks_is_stalled() {
         assert!(stalled.remedy.contains("poddisruptionbudgets"), "{stalled:?}");
         let status = Status::of(release, tenant.kubeconfig()).await;
         assert_eq!(status.verdict.health, Health::Degraded, "{}", status.output);
-        println!("{stalled:?}");
 
         tenant.kubectl(&["delete", "poddisruptionbudget", "second"]).await.unwrap();
         release.wait().await.unwrap();

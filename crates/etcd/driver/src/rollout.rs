@@ -338,7 +338,7 @@ impl Rollout<'_> {
         }
         match self.evict(etcd, &target).await {
             Some(obstacle) if self.eviction_error.is_some() => {
-                Update::Failing(format!("{status}; {obstacle}"))
+                Update::Failing(format!("{obstacle}; {status}"))
             }
             Some(obstacle) => Update::Running(format!("{status}; {obstacle}")),
             None => Update::Running(status),
