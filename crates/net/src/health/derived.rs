@@ -43,8 +43,9 @@ impl Problem {
 
     /// Creates the [`Reason::NoLeader`] for a Lease that nobody holds or renews.
     pub fn no_leader(component: Component) -> Self {
-        let remedy = "in the hosted cluster, see who holds its Lease with `kubectl -n kube-system get leases`, and \
-                      check that no admission webhook or policy rejects updates of Leases";
+        let remedy = "in the hosted cluster, see who holds its Lease with `kubectl -n kube-system get leases`; if \
+                      the holder no longer runs, delete the Lease; otherwise, check that no admission webhook or \
+                      policy rejects updates of Leases";
         let problem = Self::new(Reason::NoLeader, format!("no replica of {component} leads"), remedy);
 
         // A provider's binary can use a Lease with another name, which the supervisor does not see.

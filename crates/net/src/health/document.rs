@@ -97,7 +97,7 @@ pub struct CertificateStatus {
     /// The error of the last renewal. Omitted if that renewal succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
-    /// What has caused `lastFailure`, if all renewals depend on it. Omitted otherwise.
+    /// The cause of `lastFailure`. Omitted if the cause affects only this certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_dependency: Option<RenewalDependency>,
 }
@@ -305,7 +305,7 @@ pub struct Signals {
     /// Whether the child has arguments besides those of the supervisor. Omitted if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_extra_arguments: bool,
-    /// Whether that crash was the exit of a controller that had lost its leader Lease. Omitted if false.
+    /// Whether the last crash was the exit of a controller that had lost its leader Lease. Omitted if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lost_lease: bool,
     /// Whether the child's live heap is near the memory limit of its container. Omitted if false.

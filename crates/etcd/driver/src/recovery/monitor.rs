@@ -93,7 +93,7 @@ impl Monitor<'_> {
             Box::pin(handle_request(self.member, &self.recovery.etcdutl)).await?;
         }
         let reason = if self.child.abandoned.get() {
-            "a recovery abandoned its cluster"
+            "it joins the recovered cluster"
         } else if self.member.volume.blocking(VolumeFiles::recovery_checkpoint).await?.is_some() {
             self.recovery.replayed.set(true);
             "its data is being recovered into a new cluster"

@@ -75,12 +75,15 @@ fn unreadable_lease(error: &LeaseError) -> Problem {
         Some(code) => format!("fail with HTTP {code}"),
         None => "get no response".to_owned(),
     };
-    Problem::new(
-        Reason::NoLeader,
-        format!("a controller cannot lead, because requests for its Lease {result}"),
+    let remedy = if error.code() == Some(429) {
+        "in the hosted cluster, find the FlowSchema that throttles the controllers with `kubectl get flowschemas`"
+    } else {
         "check the authorization webhook, if there is one, and the network to the API servers; \
-         `pilothouse logs kube-apiserver` has the errors",
-    )
+         `pilothouse logs kube-apiserver` has the errors"
+    };
+
+    let message = format!("a controller cannot lead, because requests for its Lease {result}");
+    Problem::new(Reason::NoLeader, message, remedy)
 }
 
 /// Returns the problem if the HTTP status `code` denies the read of the leader Lease.

@@ -127,7 +127,7 @@ fn a_restore() {
     for name in SCHEDULERS {
         cluster.unready(name, State::Waiting, "waiting for the API server to be ready");
     }
-    cluster.unready(ETCD[1], State::Restarting, "restart requested: a recovery abandoned its cluster");
+    cluster.unready(ETCD[1], State::Restarting, "restart requested: it joins the recovered cluster");
     cluster.assert_is_progress_for(2);
     insta::assert_snapshot!(cluster.screen());
 }
