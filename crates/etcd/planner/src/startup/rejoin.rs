@@ -172,7 +172,7 @@ pub fn lost_majority(view: &Observation) -> Option<LostMajority> {
     }
 
     // Without a known copy, the command would discard the data of a member that may only be starting.
-    if !live.peers.iter().any(|peer| peer.report == PeerVolume::Data || peer.etcd_answers) {
+    if !live.peers.iter().any(has_data) {
         return None;
     }
 
@@ -185,6 +185,10 @@ pub fn lost_majority(view: &Observation) -> Option<LostMajority> {
     is_majority.then(|| LostMajority { members, command: recovery_command(view, live) })
 }
 
+fn has_data(peer: &PeerView) -> bool {
+    peer.report == PeerVolume::Data || peer.etcd_answers
+}
+
 /// Surplus members count until they are gone.
 fn member_count(view: &Observation, live: &LiveView) -> usize {
     view.desired.len().max(live.peers.len() + 1)
@@ -194,8 +198,7 @@ fn recovery_command(view: &Observation, live: &LiveView) -> String {
     let mut holders = Vec::new();
     let mut lost = vec![view.me.as_str()];
     for peer in &live.peers {
-        let has_data = peer.report == PeerVolume::Data || peer.etcd_answers;
-        if has_data { holders.push(peer.name.as_str()) } else { lost.push(&peer.name) }
+        if has_data(peer) { holders.push(peer.name.as_str()) } else { lost.push(&peer.name) }
     }
     lost.sort_unstable();
     let lost: String = lost.iter().flat_map(|name| [" --lost ", *name]).collect();
