@@ -34,10 +34,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Install the build tools
-        run: |
-          rustup toolchain install
-          brew install protobuf
+      - name: Install the toolchain
+        run: rustup toolchain install
       - name: Build the command
         run: cargo install --debug --locked --path bin/pilothouse
       - name: Check that it starts, and that `up` asks for Linux

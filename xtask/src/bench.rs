@@ -43,7 +43,6 @@ impl Conformance {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let line = &arguments.line;
-    requirements::ensure(&[Need::Protoc])?;
     let name = line.first().map_or("help", String::as_str);
     if ["help", "render"].contains(&name) || line.iter().any(|word| word == "--help" || word == "-h") {
         return program::run(benchmarks().args(line));

@@ -19,7 +19,7 @@ pub(crate) fn run() -> Result<()> {
 
     steps.start(steps::BUILD_ALL);
     let ((), control_plane) = steps::in_parallel(
-        || products::build_for_development(&workspace),
+        || program::run(&mut products::debug_build(&workspace)),
         components::ensure_demo_control_plane,
     )?;
     steps.start(steps::BUILD_IMAGES);

@@ -6,10 +6,9 @@ use anyhow::Result;
 
 use crate::cargo_metadata::Workspace;
 use crate::components::{DEFAULT_KUBERNETES, Release};
-use crate::requirements::{self, Need};
 use crate::scratch::{self, Scratch};
 use crate::test::{self, Fixture};
-use crate::{products, program};
+use crate::{products, program, requirements};
 
 const BINARY: &str = "explore";
 
@@ -23,7 +22,7 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let fixtures = fixtures(&arguments.words);
-    requirements::ensure(&[&[Need::Protoc][..], &test::requirements_of(&fixtures)].concat())?;
+    requirements::ensure(&test::requirements_of(&fixtures))?;
     let workspace = Workspace::read()?;
     program::run(products::debug_build(&workspace).args(["--bin", BINARY]))?;
     let mut command = program::in_current_directory(products::debug_directory(&workspace).join(BINARY));

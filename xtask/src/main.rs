@@ -4,7 +4,6 @@
 mod architecture;
 mod bench;
 mod cargo_metadata;
-mod cargo_tools;
 mod chart;
 mod checkout;
 mod components;

@@ -32,11 +32,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let tool = if let Some(tool) = newest_tool(&workspace).filter(|_| !starts) {
         tool
     } else {
-        requirements::ensure(match (starts, enforces_policies) {
-            (false, _) => &[Need::Protoc],
-            (true, false) => &[Need::Root, Need::Protoc, Need::Nodes],
-            (true, true) => &[Need::Root, Need::Protoc, Need::Nodes, Need::Policies],
-        })?;
+        if starts {
+            requirements::ensure(&[Need::Root, Need::Nodes])?;
+        }
+        if enforces_policies {
+            requirements::ensure(&[Need::Policies])?;
+        }
         program::run(products::static_build(&workspace).arg("--quiet"))?;
         products::static_directory(&workspace).join(products::MANAGEMENT_CLUSTER)
     };

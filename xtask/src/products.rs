@@ -11,7 +11,6 @@ use anyhow::{Context as _, Result};
 
 use crate::architecture::Architecture;
 use crate::cargo_metadata::{Package, Workspace};
-use crate::requirements::{self, Need};
 use crate::{checkout, program};
 
 /// The only binary that is no part of a control plane.
@@ -34,12 +33,6 @@ pub(crate) fn debug_build(workspace: &Workspace) -> Command {
     command.args(["build", "--workspace", "--examples"]);
     command.args(workspace.products().flat_map(|package| ["--bin", &package.name]));
     command
-}
-
-/// Runs [`debug_build`], after building a protobuf compiler if this machine has none.
-pub(crate) fn build_for_development(workspace: &Workspace) -> Result<()> {
-    requirements::ensure(&[Need::Protoc])?;
-    program::run(&mut debug_build(workspace))
 }
 
 pub(crate) fn debug_directory(workspace: &Workspace) -> PathBuf {

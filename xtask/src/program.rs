@@ -3,21 +3,16 @@
 use std::ffi::OsStr;
 use std::fmt::Write as _;
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail};
 
 use crate::checkout;
 
-/// The protobuf compiler for build scripts, if this machine has none of its own.
-pub(crate) static PROTOC: OnceLock<PathBuf> = OnceLock::new();
-
 /// A command that runs in the root of the checkout.
 pub(crate) fn program(name: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(name);
-    command.current_dir(checkout::root()).envs(PROTOC.get().map(|path| ("PROTOC", path)));
+    command.current_dir(checkout::root());
     command
 }
 

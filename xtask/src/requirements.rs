@@ -2,23 +2,18 @@
 //! them. Otherwise it reports all missing packages at once, before anything is built.
 
 use std::cmp::Ordering;
+use std::env;
 use std::path::{Path, PathBuf};
-use std::{env, thread};
 
 use anyhow::{Result, ensure};
 
-use crate::{cargo_tools, program};
-
-/// A protobuf compiler in Rust. The build script of etcd-client can only call a program.
-const PROTOX: &str = "0.10.0";
+use crate::program;
 
 /// Something that a command needs from this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
     /// Root, to create network namespaces and mounts.
     Root,
-    /// A protobuf compiler, to build the workspace. Without protoc, protox is built.
-    Protoc,
     /// Tools that build container images.
     Images,
     /// Tools that run test nodes.
@@ -218,24 +213,7 @@ pub(crate) fn ensure(needs: &[Need]) -> Result<()> {
         install(&missing())?;
     }
     ensure!(missing().is_empty(), describe_missing(&missing()));
-    let has_protoc = env::var_os("PROTOC").is_some() || (find("protoc").is_some() && has_protobuf_includes());
-    if needs.contains(&Need::Protoc) && !has_protoc {
-        let protox = ensure_protox()?;
-        program::PROTOC.get_or_init(|| protox);
-    }
     Ok(())
-}
-
-/// Downloads the workspace's crates meanwhile, because nothing else can be built without protox.
-fn ensure_protox() -> Result<PathBuf> {
-    let mut fetch = program::cargo();
-    fetch.args(["fetch", "--locked", "--target", "host-tuple"]);
-    thread::scope(|scope| {
-        // The build that follows repeats a failed download, and reports its error.
-        scope.spawn(move || program::output(&mut fetch));
-        let alternative = "the Debian packages protobuf-compiler and libprotobuf-dev";
-        cargo_tools::ensure("protox", PROTOX, &["--features", "bin"], alternative)
-    })
 }
 
 /// Makes sure that Go is at least version `minimum`. Debian's Go is often too old, so this never
@@ -302,15 +280,6 @@ fn describe_missing(missing: &[&Package]) -> String {
         lines.join("\n"),
         names.join(" ")
     )
-}
-
-fn has_protobuf_includes() -> bool {
-    let next_to_protoc = find("protoc").and_then(|protoc| Some(protoc.parent()?.parent()?.join("include")));
-    let configured = env::var_os("PROTOC_INCLUDE").map(PathBuf::from);
-    [configured, next_to_protoc, Some("/usr/include".into()), Some("/usr/local/include".into())]
-        .into_iter()
-        .flatten()
-        .any(|include| include.join("google/protobuf/descriptor.proto").is_file())
 }
 
 fn install(missing: &[&Package]) -> Result<()> {

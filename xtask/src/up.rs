@@ -46,7 +46,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let downloads = needs_components && !arguments.from_source;
     let mut steps = Steps::new(if downloads { 3 } else { 2 });
     let workspace = Workspace::read()?;
-    let build_pilothouse = || products::build_for_development(&workspace);
+    let build_pilothouse = || program::run(&mut products::debug_build(&workspace));
     let build_components = || components::ensure_minimal(&release);
     let pilothouse = pilothouse(&workspace);
     let mut up = program::in_current_directory(&pilothouse);

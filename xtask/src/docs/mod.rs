@@ -10,11 +10,9 @@ use anyhow::{Context, Result, ensure};
 
 use self::flags::Help;
 use crate::cargo_metadata::Workspace;
-use crate::requirements::{self, Need};
 use crate::{chart, checkout, products, program};
 
 pub(crate) fn generate() -> Result<()> {
-    requirements::ensure(&[Need::Protoc])?;
     for (path, page) in pages(&Workspace::read()?)? {
         File::create(&path)
             .and_then(|mut file| file.write_all(page.as_bytes()))

@@ -94,7 +94,7 @@ pub(crate) fn published_index(reference: &str, work: &Path) -> Result<Option<ser
 
 /// Returns the images and the directory that holds them.
 fn build_all(arguments: &Arguments) -> Result<(Vec<Image>, PathBuf)> {
-    requirements::ensure(&[Need::Protoc, Need::Images])?;
+    requirements::ensure(&[Need::Images])?;
     let architecture = arguments.architecture.map_or_else(Architecture::host, Ok)?;
     architecture.ensure_toolchain()?;
     let commit = SourceCommit::of_checkout()?;

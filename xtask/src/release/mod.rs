@@ -25,7 +25,7 @@ use crate::{images, requirements};
 /// Builds everything before it pushes anything, and pushes the chart last. A failed release
 /// therefore never leaves a chart whose images are missing.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    requirements::ensure(&[Need::Protoc, Need::Images])?;
+    requirements::ensure(&[Need::Images])?;
     let helm = chart::helm()?;
     let workspace = Workspace::read()?;
     let version = &workspace.products().next().context("the workspace has no binaries")?.version;

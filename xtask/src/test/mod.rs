@@ -67,10 +67,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         .any(|suite| suites.contains(suite));
     let context =
         Context { release, workspace, scratch: scratch.path(), selection: &selection, needs_all_suites };
-    let build_tests = || {
-        requirements::ensure(&[Need::Protoc])?;
-        suites.iter().map(|suite| context.plan(*suite)).collect::<Result<Vec<_>>>()
-    };
+    let build_tests = || suites.iter().map(|suite| context.plan(*suite)).collect::<Result<Vec<_>>>();
     // With a filter, only the built tests show whether a control plane is needed.
     let runs_smoke = suites.contains(&Suite::Smoke) && !selection.is_narrowed() && !selection.only_lists;
     let build_components = || runs_smoke.then(|| components::ensure_minimal(&context.release)).transpose();
