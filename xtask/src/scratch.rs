@@ -38,6 +38,15 @@ impl Scratch {
             eprintln!("Removing {}, which a killed run left behind", left.display());
             remove(&left)?;
         }
+        Self::create_in(parent)
+    }
+
+    /// Creates another directory, for a part of a run that has called [`Self::claim`].
+    pub(crate) fn create() -> Result<Self> {
+        Self::create_in(&std::env::temp_dir())
+    }
+
+    fn create_in(parent: &Path) -> Result<Self> {
         let directory = tempfile::Builder::new()
             .prefix(PREFIX)
             .tempdir_in(parent)

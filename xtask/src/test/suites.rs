@@ -196,9 +196,10 @@ impl Context<'_> {
                 environment: &command,
                 options,
                 scratch: self.scratch,
+                has_more_rounds: self.selection.long != Long::Excluded || env::var_os(ROUNDS).is_some(),
                 cluster_tool: products::static_directory(&self.workspace).join(products::MANAGEMENT_CLUSTER),
             };
-            let result = runner.run(names(&batch.tests));
+            let result = runner.run(&batch.tests);
             let Some(store) = &batch.store else { return result };
             return result.with_context(|| format!("with {store}"));
         }
