@@ -76,7 +76,8 @@ async fn a_kubeadm_cluster_keeps_its_credentials_and_its_secrets_get_encrypted()
         let (stored, rotations) = (stored_objects(&plane, "secrets").await.unwrap(), plane.rotations().await);
         let encrypted =
             stored.values().filter(|value| value.starts_with("k8s:enc:secretbox:v1:imported:")).count();
-        if encrypted == 2 && !rotations["encryption"].in_progress { Ok(()) } else { Err((stored, rotations)) }
+        let is_complete = rotations.get("encryption").is_some_and(|it| !it.in_progress);
+        if encrypted == 2 && is_complete { Ok(()) } else { Err((stored, rotations)) }
     })
     .await;
     assert!(has_secret(&new_admin, "shop", "password").await);

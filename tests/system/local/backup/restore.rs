@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Event, Namespace, ObjectReference};
 use kube::Client;
 use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams, VersionMatch};
 use pki_age::{Identity, KeyBundle};
+use pki_certificates::RotationTarget;
 use serde_json::Value;
 use test_harness::{
     Backups, Credentials, LocalPlane, Phase, SMALLEST, client, create_secret, create_token, eventually,
@@ -246,7 +247,12 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
         let more: Vec<&str> = target.iter().map(String::as_str).chain(["--etcd=1"]).collect();
         let mut plane = LocalPlane::planned(&[]);
         let url = start(&mut plane, &restoring(&backups, &backups, &more)).await;
-        let (admin, rotations) = (old.client(&url), plane.rotations().await);
+        let admin = old.client(&url);
+        let rotations = eventually("all rotations are reported", TIMEOUT, async || {
+            let reported = plane.rotations().await;
+            if reported.len() == RotationTarget::ALL.len() { Ok(reported) } else { Err(reported) }
+        })
+        .await;
         println!("{rotations:?}");
         assert_eq!((rotations["encryption"].key, rotations["service-account"].key), (encryption_key, 2));
         assert!(rotations["certificate-authorities"].in_progress);

@@ -35,7 +35,10 @@ async fn wait_returns_only_after_a_rotation_and_names_what_is_outstanding() {
         if code == 0 { Ok(()) } else { Err(errors) }
     })
     .await;
-    let rotation = &plane.rotations().await["service-account"];
+    let rotation = eventually("the rotation is reported", TIMEOUT, async || {
+        plane.rotations().await.remove("service-account").ok_or("none is reported")
+    })
+    .await;
     assert_eq!((rotation.key, rotation.in_progress), (2, false));
 
     succeeds(&["rotate", "encryption-key"]).await;

@@ -137,7 +137,9 @@ async fn an_intermediate_ca_keeps_its_chain_through_a_restore_until_it_is_rotate
     eventually("the rotation is complete", ROTATION_TIMEOUT, async || {
         let rotations = plane.rotations().await;
         let has_root = String::from_utf8(kubeconfig_ca(&plane)).unwrap().contains(&pki.read("root.crt"));
-        if has_root || rotations["certificate-authorities"].in_progress { Err(rotations) } else { Ok(()) }
+        // The status lists no rotations if the certificate authority responds late.
+        let is_complete = rotations.get("certificate-authorities").is_some_and(|it| !it.in_progress);
+        if is_complete && !has_root { Ok(()) } else { Err(rotations) }
     })
     .await;
     eventually("OpenSSL trusts the new CA", TIMEOUT, async || {
