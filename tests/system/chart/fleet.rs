@@ -29,6 +29,11 @@ fn a_mistake_in_a_file_fails_the_rendering() {
             "{name: new, wave: 1, values: {keepStateOnUninstall: false}}",
             "deletes no data",
         ),
+        (
+            "tenants/new.yaml",
+            "{name: new, wave: 1, values: {waitJob: {enabled: false}}}",
+            "The tenant new cannot turn off the wait Job",
+        ),
         ("values.yaml", "", "Set values.kubernetesVersion"),
     ] {
         let error = render_with(file, text, "flux").err().map(|it| it.to_string()).unwrap_or_default();

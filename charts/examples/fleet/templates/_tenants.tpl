@@ -22,10 +22,11 @@
       {{- fail (printf "%s repeats the name %s of another file." $path $name) }}
     {{- end }}
 
-    {{- /* The waves depend on the wait Job, so no file can turn it off. */}}
-    {{- $waitJob := dict "waitJob" (dict "enabled" true) }}
-    {{- $values := mergeOverwrite (deepCopy ($.Values.values | default dict)) ($file.values | default dict) $waitJob }}
-    {{- include "fleet.checkValues" (dict "path" $path "values" $values) }}
+    {{- $values := mergeOverwrite (deepCopy ($.Values.values | default dict)) ($file.values | default dict) }}
+    {{- include "fleet.checkValues" (dict "name" $name "path" $path "values" $values) }}
+
+    {{- /* The waves depend on the wait Job, which is off by default. */}}
+    {{- $values = mergeOverwrite $values (dict "waitJob" (dict "enabled" true)) }}
     {{- $_ := set $tenants $name (dict
           "name" $name "namespace" (printf "tenant-%s" $name) "wave" (int $file.wave) "values" $values) }}
   {{- end }}
@@ -37,7 +38,8 @@
   {{- toJson $sorted }}
 {{- end }}
 
-{{/* Rejects values with which a later commit could do lasting harm. Argument: dict with path and values. */}}
+{{/* Rejects values with which a later commit could do lasting harm. Argument: dict with name, path
+     and values. */}}
 {{- define "fleet.checkValues" }}
   {{- $etcd := .values.etcd | default dict }}
   {{- if not (and .values.kubernetesVersion (or $etcd.version ($etcd.external).endpoints)) }}
@@ -46,6 +48,10 @@
 
   {{- if eq (toString .values.keepStateOnUninstall) "false" }}
     {{- fail (printf "Remove keepStateOnUninstall from values.yaml and %s, so that a mistake deletes no data." .path) }}
+  {{- end }}
+
+  {{- if eq (toString (.values.waitJob).enabled) "false" }}
+    {{- fail (printf "The tenant %s cannot turn off the wait Job, because the waves depend on it. Remove waitJob.enabled from values.yaml and %s." .name .path) }}
   {{- end }}
 {{- end }}
 
