@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base_telemetry::error_chain;
 use bytes::Bytes;
-use etcd_api::in_place::Transfer;
+use etcd_api::in_place::{CHUNK_BYTES, Transfer};
 use serde::{Deserialize, Serialize};
 use supervisor_runtime::channel::{Channel, ChannelError};
 
@@ -14,10 +14,6 @@ use crate::service::error::Error;
 use crate::service::flush::store_last_write;
 use crate::service::state::Service;
 use crate::store::{StoreError, Target, Timeline};
-
-/// How much data is collected before a chunk is sent. Each chunk costs two round trips to the
-/// management cluster.
-const CHUNK_BYTES: usize = 2 << 20;
 
 /// A request to etcd-backup, which first sends an empty message.
 #[derive(Debug, Serialize, Deserialize)]

@@ -12,6 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use etcd_api::in_place::{self as member, MemberState};
 use etcd_api::staging::Change;
 use futures_util::StreamExt as _;
+use futures_util::future::try_join;
 use futures_util::stream::FuturesUnordered;
 use net::health::State;
 use pki_age::{Identity, KeyBundle};
@@ -229,15 +230,21 @@ async fn build_copy(
 /// Returns the new plan if the copy must start again.
 async fn copy(backup: &mut Connection, member: &mut Connection) -> Result<Option<Planned>> {
     for request in [member::Request::Snapshot, member::Request::Apply] {
+        let mut chunk = backup.transfer::<Chunk>(service::Request::Read, &[]).await?;
         loop {
-            let data = match backup.transfer::<Chunk>(service::Request::Read, &[]).await? {
+            let data = match chunk {
                 (Chunk::Data, data) => data,
                 (Chunk::StartAgain(planned), _) => return Ok(Some(*planned)),
             };
-            member.transfer::<()>(&request, &data).await?;
+
+            let write = member.transfer::<()>(&request, &data);
             if data.is_empty() {
+                write.await?;
                 break;
             }
+
+            // etcd-backup decrypts the next chunk while the member writes this one.
+            (_, chunk) = try_join(write, backup.transfer(service::Request::Read, &[])).await?;
         }
     }
     Ok(None)

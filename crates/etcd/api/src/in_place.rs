@@ -13,6 +13,10 @@ use crate::staging::Summary;
 /// A member does not write the cluster record later than this after [`Request::Commit`].
 pub const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// How much data an instance collects before it sends a chunk. Each chunk costs a round trip between the
+/// command and the management cluster.
+pub const CHUNK_BYTES: usize = 2 << 20;
+
 /// The state of a member that has no unfinished recovery and no data of a replaced cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 
 /// The name of the socket in the runtime directory.
 const SOCKET: &str = "control.sock";
-/// Holds a page of 4 MiB, or a few values of etcd's suggested maximum of 10 MiB.
+/// Holds a chunk of 2 MiB and one more page of 4 MiB, or one more value of etcd's suggested maximum of 10 MiB.
 const MAX_PART_BYTES: u32 = 32 << 20;
 /// How long a new connection waits for the previous session to end. The end of a client's previous
 /// connection can arrive after the start of its next one.

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_telemetry::error_chain;
-use etcd_api::in_place::{COMMIT_TIMEOUT, MemberState, Request, Transfer};
+use etcd_api::in_place::{CHUNK_BYTES, COMMIT_TIMEOUT, MemberState, Request, Transfer};
 use etcd_api::staging::Change;
 use etcd_api::{ChangeReader, EtcdError, MemberClient};
 use etcd_planner::Data;
@@ -242,31 +242,41 @@ impl Session<'_> {
         current: Option<MemberClient>,
         may_reclaim: bool,
     ) -> Result<(), SessionError> {
-        let mut current_pages = current.map(|client| client.pages(OBJECTS.0, OBJECTS.1));
-        let mut restored_pages = restored.pages(OBJECTS.0, OBJECTS.1);
+        let mut current_objects = current.as_ref().map(ObjectReader::new);
+        let mut restored_objects = ObjectReader::new(restored);
+
         loop {
-            let response = match channel.receive().await? {
+            match channel.receive().await? {
                 (Request::Apply, data) => {
-                    // The size of the changes is unknown in advance, so each chunk needs its own check.
-                    if may_reclaim {
-                        self.member.volume.blocking(|volume| volume.reclaim_space(LOG_SEGMENT_BYTES)).await?;
-                    }
-                    self.check_space(LOG_SEGMENT_BYTES).await?;
-                    let mut rest = data.as_slice();
-                    while !rest.is_empty() {
-                        restored.apply(next_batch(&mut rest).map_err(|_| ChannelError::Unexpected)?).await?;
-                    }
-                    Vec::new()
+                    self.apply(restored, &data, may_reclaim).await?;
+                    channel.send((), &[]).await?;
                 }
                 (Request::ReadCurrent, _) => {
-                    next_page(current_pages.as_mut().ok_or(SessionError::Changed)?).await?
+                    current_objects.as_mut().ok_or(SessionError::Changed)?.send_next(channel).await?;
                 }
-                (Request::ReadRestored, _) => next_page(&mut restored_pages).await?,
+                (Request::ReadRestored, _) => restored_objects.send_next(channel).await?,
                 (Request::Finish, _) => return Ok(()),
                 _ => return unexpected(),
-            };
-            channel.send((), &response).await?;
+            }
         }
+    }
+
+    async fn apply(
+        &self,
+        restored: &MemberClient,
+        mut changes: &[u8],
+        may_reclaim: bool,
+    ) -> Result<(), SessionError> {
+        // The size of the changes is unknown in advance, so each chunk needs its own check.
+        if may_reclaim {
+            self.member.volume.blocking(|volume| volume.reclaim_space(LOG_SEGMENT_BYTES)).await?;
+        }
+        self.check_space(LOG_SEGMENT_BYTES).await?;
+
+        while !changes.is_empty() {
+            restored.apply(next_batch(&mut changes).map_err(|_| ChannelError::Unexpected)?).await?;
+        }
+        Ok(())
     }
 
     async fn commit(&self, checkpoint: Checkpoint, deadline: Instant) -> Result<(), SessionError> {
@@ -304,8 +314,41 @@ fn unexpected() -> Result<(), SessionError> {
     Err(ChannelError::Unexpected.into())
 }
 
-async fn next_page(pages: &mut ChangeReader) -> Result<Vec<u8>, EtcdError> {
-    Ok(Change::encode_all(pages.next().await?.unwrap_or_default()))
+/// Sends the objects of one etcd to the command, and reads the next chunk while the command checks the last.
+///
+/// The command writes only to keys that it has received, so a chunk that was read ahead stays valid.
+struct ObjectReader {
+    pages: ChangeReader,
+    /// An error waits for the next request too, because the command reads only responses.
+    read_ahead: Option<Result<Vec<u8>, EtcdError>>,
+}
+
+impl ObjectReader {
+    fn new(client: &MemberClient) -> Self {
+        Self { pages: client.pages(OBJECTS.0, OBJECTS.1), read_ahead: None }
+    }
+
+    /// Responds to one request. An empty chunk marks the end.
+    async fn send_next(&mut self, channel: &mut Channel) -> Result<(), SessionError> {
+        let chunk = match self.read_ahead.take() {
+            Some(chunk) => chunk?,
+            None => Box::pin(self.read_chunk()).await?,
+        };
+
+        let (sent, next) = tokio::join!(channel.send((), &chunk), Box::pin(self.read_chunk()));
+        self.read_ahead = Some(next);
+        Ok(sent?)
+    }
+
+    async fn read_chunk(&mut self) -> Result<Vec<u8>, EtcdError> {
+        let mut chunk = Vec::new();
+        while chunk.len() < CHUNK_BYTES
+            && let Some(page) = self.pages.next().await?
+        {
+            chunk.extend(Change::encode_all(page));
+        }
+        Ok(chunk)
+    }
 }
 
 impl VolumeFiles {
