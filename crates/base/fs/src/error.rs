@@ -17,7 +17,10 @@ pub enum FileError {
         source: io::Error,
     },
     /// The file system is full, or the quota is exhausted.
-    #[error("cannot {action} {}: the disk is full or the quota is exceeded; free space on its file system", path.display())]
+    #[error(
+        "cannot {action} {}: the disk is full or the quota is exceeded; free space on its file system",
+        path.display()
+    )]
     DiskFull {
         /// The failed operation as a verb phrase.
         action: &'static str,
@@ -27,7 +30,12 @@ pub enum FileError {
         source: io::Error,
     },
     /// The group or other users have access to a secret.
-    #[error("{} is accessible to other users (mode {mode:04o}); if no other user has read it, run: chmod {wanted:o} {}", path.display(), path.display())]
+    #[error(
+        "{} is accessible to other users (mode {mode:04o}); if no other user has read it, run: \
+         chmod {wanted:o} {}",
+        path.display(),
+        path.display()
+    )]
     Exposed {
         path: PathBuf,
         /// The current permission bits.

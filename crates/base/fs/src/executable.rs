@@ -11,6 +11,7 @@ use crate::FileError;
 pub fn install_running_binary(directory: &Path, name: &str) -> Result<PathBuf, FileError> {
     let target = directory.join(name);
     let unfinished = directory.join(format!(".{name}.{}", std::process::id()));
+
     let copied = fs::copy("/proc/self/exe", &unfinished)
         .and_then(|_bytes| fs::set_permissions(&unfinished, fs::Permissions::from_mode(0o755)))
         .and_then(|()| fs::File::open(&unfinished)?.sync_all())

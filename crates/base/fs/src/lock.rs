@@ -32,6 +32,7 @@ impl FileLock {
             .mode(0o600)
             .open(path)
             .map_err(|error| FileError::io("open the lock", path, error))?;
+
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
@@ -39,6 +40,7 @@ impl FileLock {
             }
             Err(TryLockError::Error(error)) => return Err(FileError::io("lock", path, error)),
         }
+
         // Overwrite first and truncate afterwards. On a full disk, the block that truncating frees
         // may not be available again.
         let holder = format!("{}\n", std::process::id());

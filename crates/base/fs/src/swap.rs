@@ -17,14 +17,16 @@ use crate::{FileError, staging};
 pub fn replace_directory(path: &Path, files: &[(String, Vec<u8>)]) -> Result<(), FileError> {
     let _lock = staging::begin(path)?;
     let staged = staging::fresh_name(path);
-    // After the exchange the staged name holds the old directory, or nothing.
+
     let built = build(&staged, files).and_then(|()| exchange(&staged, path));
+    // After the exchange the staged name holds the old directory, or nothing.
     let removed = match fs::remove_dir_all(&staged) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             Err(FileError::io("remove the old directory", &staged, error))
         }
         _ => Ok(()),
     };
+
     built?;
     removed.and(commit(path))
 }
@@ -36,6 +38,7 @@ pub fn create_directory_once(path: &Path, files: &[(String, Vec<u8>)]) -> Result
     if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()) {
         return Ok(false);
     }
+
     let staged = staging::fresh_name(path);
     let created = build(&staged, files).and_then(|()| {
         fs::rename(&staged, path).map_err(|error| FileError::io("create directory", path, error))
@@ -44,6 +47,7 @@ pub fn create_directory_once(path: &Path, files: &[(String, Vec<u8>)]) -> Result
         let _gone = fs::remove_dir_all(&staged);
     }
     created?;
+
     commit(path)?;
     Ok(true)
 }
@@ -105,7 +109,9 @@ mod tests {
         replace_directory(&path, &[("tls.crt".into(), b"old".to_vec())]).unwrap();
         let staged = root.path().join("staged");
         build(&staged, &[("tls.crt".into(), b"new".to_vec())]).unwrap();
+
         replace_in_two_steps(&staged, &path).unwrap();
+
         assert_eq!(fs::read(path.join("tls.crt")).unwrap(), b"new");
         assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
     }

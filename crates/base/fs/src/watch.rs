@@ -25,11 +25,13 @@ pub(crate) fn announce_change() {
 
 /// Checks the metadata of `paths` after each `pause`, and announces changes. A process runs this once.
 pub async fn watch_files(paths: Vec<PathBuf>, pause: impl AsyncFn()) -> Infallible {
-    let (mut known, mut resync) = (Vec::new(), Instant::now());
+    let mut known = Vec::new();
+    let mut next_resync = Instant::now();
     loop {
         let current: Vec<_> = paths.iter().map(|path| FileIdentity::of(path)).collect();
-        if current != known || Instant::now() >= resync {
-            (known, resync) = (current, Instant::now() + RESYNC_INTERVAL);
+        if current != known || Instant::now() >= next_resync {
+            known = current;
+            next_resync = Instant::now() + RESYNC_INTERVAL;
             announce_change();
         }
         pause().await;

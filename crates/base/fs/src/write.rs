@@ -24,7 +24,9 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
 /// `source` may be slow, so the directory is not locked during the copy. The caller must be the
 /// only writer of `path`.
 pub fn copy_private(path: &Path, source: &mut dyn Read) -> Result<u64, FileError> {
+    // Removes what crashed writers have left, and releases the lock at once.
     drop(staging::begin(path)?);
+
     let staged = staging::fresh_name(path);
     let copied = create_file(&staged, 0o600)
         .and_then(|file| {
@@ -36,6 +38,7 @@ pub fn copy_private(path: &Path, source: &mut dyn Read) -> Result<u64, FileError
     if copied.is_err() {
         let _gone = fs::remove_file(&staged);
     }
+
     let size = copied?;
     commit(path).map(|()| size)
 }
@@ -46,7 +49,9 @@ fn copy_while_syncing(source: &mut dyn Read, file: &File) -> io::Result<u64> {
         let (request_sync, requests) = std::sync::mpsc::sync_channel(1);
         let sync = move || requests.iter().try_for_each(|()| file.sync_data());
         let syncer = std::thread::Builder::new().spawn_scoped(scope, sync)?;
-        let (mut output, mut size) = (BufWriter::with_capacity(COPY_BUFFER_BYTES, file), 0);
+
+        let mut output = BufWriter::with_capacity(COPY_BUFFER_BYTES, file);
+        let mut size = 0;
         loop {
             let copied = io::copy(&mut source.take(SYNC_BYTES), &mut output)?;
             size += copied;
@@ -55,6 +60,7 @@ fn copy_while_syncing(source: &mut dyn Read, file: &File) -> io::Result<u64> {
             }
             let _already_requested = request_sync.try_send(());
         }
+
         output.flush()?;
         drop(request_sync);
         // Linux reports a failed write to only one sync.
@@ -84,6 +90,7 @@ pub fn create_private_directory(path: &Path) -> Result<(), FileError> {
         .mode(0o700)
         .create(path)
         .map_err(|error| FileError::io("create directory", path, error))?;
+
     let metadata = path.metadata().map_err(|error| FileError::io("inspect", path, error))?;
     if metadata.permissions().mode() & 0o777 != 0o700 {
         fs::set_permissions(path, fs::Permissions::from_mode(0o700))
@@ -111,6 +118,7 @@ fn replace_file(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
     if renamed.is_err() {
         let _gone = fs::remove_file(&staged);
     }
+
     renamed?;
     commit(path)
 }
@@ -151,10 +159,13 @@ mod tests {
                 Err(io::Error::other("broken"))
             }
         }
+
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("copy");
+
         copy_private(&path, &mut b"half".chain(Breaks)).unwrap_err();
         assert!(!path.exists());
+
         assert_eq!(copy_private(&path, &mut &b"whole"[..]).unwrap(), 5);
         assert_eq!(fs::read(&path).unwrap(), b"whole");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
@@ -170,6 +181,7 @@ mod tests {
                 Ok(0)
             }
         }
+
         let root = tempfile::tempdir().unwrap();
         copy_private(&root.path().join("copy"), &mut LocksDirectory(root.path())).unwrap();
     }

@@ -34,8 +34,10 @@ fn writes_set_permissions_and_replace_the_content() {
     let root = tempfile::tempdir().unwrap();
     let (private, public) = (root.path().join("private"), root.path().join("public"));
     fs::write(&private, "an older and longer content").unwrap();
+
     write_private(&private, b"secret").unwrap();
     write_public(&public, b"open").unwrap();
+
     assert_eq!((mode(&private), mode(&public)), (0o600, 0o644));
     assert_eq!(read_private(&private, 6).unwrap(), b"secret");
     assert_eq!(names(root.path()), ["private", "public"]);
@@ -90,6 +92,7 @@ fn kubelet_mounts_skip_the_permission_check() {
     for path in [&mounted, &lone] {
         fs::set_permissions(path, fs::Permissions::from_mode(0o640)).unwrap();
     }
+
     assert_eq!(read_mounted_secret(&mounted, 6).unwrap(), b"secret");
     assert!(matches!(read_mounted_secret(&lone, 6), Err(FileError::Exposed { .. })));
 }
@@ -111,6 +114,7 @@ fn exactly_one_concurrent_caller_creates_the_directory() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("authority");
     fs::create_dir(&path).unwrap();
+
     let created: usize = std::thread::scope(|scope| {
         let tries: Vec<_> = (0..8_u8)
             .map(|number| {
@@ -128,6 +132,7 @@ fn exactly_one_concurrent_caller_creates_the_directory() {
             .collect();
         tries.into_iter().map(|one| usize::from(one.join().unwrap())).sum()
     });
+
     assert_eq!(created, 1);
     assert_eq!(fs::read(path.join("one")).unwrap(), fs::read(path.join("two")).unwrap());
     assert_eq!((mode(&path), mode(&path.join("one"))), (0o700, 0o600));
@@ -141,8 +146,10 @@ fn the_next_write_removes_crash_leftovers() {
     fs::write(root.path().join(".leaf.staged-1-0/tls.key"), "half").unwrap();
     fs::write(root.path().join(".token.staged-1-0"), "half").unwrap();
     fs::write(root.path().join(".unrelated"), "kept").unwrap();
+
     replace_directory(&root.path().join("leaf"), &[]).unwrap();
     write_private(&root.path().join("token"), b"whole").unwrap();
+
     assert_eq!(names(root.path()), [".unrelated", "leaf", "token"]);
 }
 
@@ -153,6 +160,7 @@ fn readers_never_miss_a_file_while_it_is_replaced() {
     let generation =
         |number: u8| [("tls.crt".to_owned(), vec![number]), ("tls.key".to_owned(), vec![number])];
     replace_directory(&leaf, &generation(0)).unwrap();
+
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
@@ -175,6 +183,7 @@ fn readers_never_miss_a_file_while_it_is_replaced() {
             }
             reads
         });
+
         for number in 1..=200 {
             replace_directory(&leaf, &generation(number)).unwrap();
         }
@@ -196,6 +205,7 @@ fn read_at(directory: &fs::File, name: &str) -> Option<Vec<u8>> {
 fn concurrent_writers_all_succeed_and_do_not_mix_content() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("shared");
+
     std::thread::scope(|scope| {
         for writer in 0..4_u8 {
             let path = &path;
@@ -206,6 +216,7 @@ fn concurrent_writers_all_succeed_and_do_not_mix_content() {
             });
         }
     });
+
     let content = fs::read(&path).unwrap();
     assert!(content.len() == 1000 && content.iter().all(|byte| *byte == content[0]));
     assert_eq!(names(root.path()), ["shared"]);
@@ -216,12 +227,15 @@ fn a_lock_names_its_holder_and_is_free_when_dropped() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("lock");
     assert_eq!(FileLock::holder(&path).unwrap(), None);
+
     let lock = FileLock::acquire(&path).unwrap();
     let error = FileLock::acquire(&path).unwrap_err();
     assert!(error.to_string().ends_with(&format!("is locked by process {}", std::process::id())), "{error}");
     assert_eq!(FileLock::holder(&path).unwrap(), Some(std::process::id()));
+
     drop(lock);
     assert_eq!(FileLock::holder(&path).unwrap(), None);
+
     fs::write(&path, "4294967295\n").unwrap();
     let _lock = FileLock::acquire(&path).unwrap();
     assert_eq!(
@@ -239,6 +253,7 @@ fn a_full_disk_is_reported_and_the_old_content_survives() {
     if let Some(disk) = std::env::var_os(DISK) {
         return fill(Path::new(&disk));
     }
+
     let disk = tempfile::tempdir().unwrap();
     let inside = std::process::Command::new("unshare")
         .args(["--user", "--map-root-user", "--mount", "sh", "-ec"])
@@ -248,6 +263,7 @@ fn a_full_disk_is_reported_and_the_old_content_survives() {
         .env(DISK, disk.path())
         .output()
         .unwrap();
+
     let stdout = String::from_utf8_lossy(&inside.stdout);
     let stderr = String::from_utf8_lossy(&inside.stderr);
     assert!(inside.status.success() && stdout.contains("1 passed"), "{stdout}{stderr}");
@@ -257,9 +273,11 @@ fn fill(disk: &Path) {
     let path = disk.join("token");
     write_private(&path, b"old").unwrap();
     replace_directory(&disk.join("leaf"), &[("tls.crt".into(), b"old".to_vec())]).unwrap();
+
     let large = vec![0; 1024 * 1024];
     let written = write_private(&path, &large).unwrap_err();
     let replaced = replace_directory(&disk.join("leaf"), &[("tls.crt".into(), large)]).unwrap_err();
+
     for error in [written, replaced] {
         assert!(matches!(error, FileError::DiskFull { .. }), "{error:?}");
     }

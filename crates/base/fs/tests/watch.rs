@@ -13,6 +13,7 @@ async fn readers_wake_only_for_a_change_or_a_resync() {
     let root = tempfile::tempdir().unwrap();
     let path = |name: &str| root.path().join(name);
     symlink("..data/ca.crt", path("ca.crt")).unwrap();
+
     let mut changes = FileChanges::default();
     let mut seconds_until_change = async || {
         let began = Instant::now();
@@ -20,6 +21,7 @@ async fn readers_wake_only_for_a_change_or_a_resync() {
         assert!(changes.take() && !changes.take());
         began.elapsed().as_secs()
     };
+
     let test = async {
         assert_eq!(seconds_until_change().await, 0);
         // The kubelet updates a volume in this way.
@@ -44,6 +46,7 @@ async fn readers_wake_only_for_a_change_or_a_resync() {
         write_public(&path("own"), b"").unwrap_err();
         assert_eq!(seconds_until_change().await, 60);
     };
+
     tokio::select! {
         biased;
         never = watch_files(vec![path("ca.crt")], || sleep(Duration::from_secs(1))) => match never {},

@@ -66,6 +66,7 @@ impl OwnHostname {
             }
             result => result?,
         }
+
         // SAFETY: The pointer and the length describe the same live string.
         Errno::result(unsafe { libc::sethostname(self.name.as_ptr().cast(), self.name.len()) }).map(drop)
     }
@@ -81,6 +82,7 @@ impl Plan {
         if let Some(hostname) = &self.hostname {
             self.step(Step::Hostname, hostname.set())?;
         }
+
         // This must be last: a change of credentials, such as a new user namespace, clears it.
         if let Some(signal) = self.death_signal {
             self.step(Step::DeathSignal, nix::sys::prctl::set_pdeathsig(signal))?;
@@ -105,10 +107,10 @@ impl Plan {
 /// Reads in the parent which setup step failed. Returns `None` if exec itself failed.
 pub(crate) fn read_failed_step(pipe: BorrowedFd<'_>) -> Option<Step> {
     let mut byte = [0_u8];
-    let length = nix::unistd::read(pipe, &mut byte).unwrap_or(0);
-    [Step::Session, Step::Hostname, Step::DeathSignal]
-        .into_iter()
-        .find(|step| length == 1 && *step as u8 == byte[0])
+    if nix::unistd::read(pipe, &mut byte) != Ok(1) {
+        return None;
+    }
+    [Step::Session, Step::Hostname, Step::DeathSignal].into_iter().find(|step| *step as u8 == byte[0])
 }
 
 /// Resets all dispositions and the signal mask, because ignored and blocked signals survive exec.

@@ -53,19 +53,23 @@ pub async fn capture(spawn: &Spawn, timeout: Duration) -> Result<Captured, Captu
     let (mut stdout, stdout_end) = pipe().map_err(read_error)?;
     let (mut stderr, stderr_end) = pipe().map_err(read_error)?;
     let mut child = spawn.start_with(stdout_end, stderr_end)?;
-    let mut written = (Vec::new(), Vec::new());
+
+    // Both pipes are read at once, because either one blocks the command when it is full.
+    let mut stdout_bytes = Vec::new();
+    let mut stderr_bytes = Vec::new();
     let run = async {
         tokio::try_join!(
-            read_up_to_limit(&mut stdout, &mut written.0),
-            read_up_to_limit(&mut stderr, &mut written.1)
+            read_up_to_limit(&mut stdout, &mut stdout_bytes),
+            read_up_to_limit(&mut stderr, &mut stderr_bytes)
         )
         .map_err(read_error)?;
         Ok::<_, CaptureError>(child.wait().await?)
     };
+
     let exit = tokio::time::timeout(timeout, run)
         .await
         .map_err(|_elapsed| CaptureError::Timeout { program: spawn.program().to_owned(), timeout })??;
-    Ok(Captured { exit, stdout: written.0, stderr: written.1 })
+    Ok(Captured { exit, stdout: stdout_bytes, stderr: stderr_bytes })
 }
 
 fn pipe() -> io::Result<(Receiver, Stdio)> {

@@ -53,9 +53,11 @@ impl Child {
         if let Some(exit) = self.exit {
             return Ok(exit);
         }
+
         let exited = self.exited().await;
         orphans::forget(self.pid);
         self.pidfd = None;
+
         let exit = exited.map_err(|source| WaitError { pid: self.pid(), source })?;
         self.exit = Some(exit);
         Ok(exit)

@@ -34,6 +34,7 @@ mod tests {
         // Copy in another process. Otherwise the children of concurrent tests would inherit a
         // writable descriptor of the file.
         assert!(Command::new("/bin/cp").arg("/bin/true").arg(&program).status().unwrap().success());
+
         let path = std::ffi::CString::new(program.to_str().unwrap()).unwrap();
         let value: Vec<u8> = KUBE_APISERVER_CAPABILITIES.iter().flat_map(|word| word.to_le_bytes()).collect();
         // SAFETY: All pointers are to live values, and the length is that of `value`.
@@ -42,6 +43,7 @@ mod tests {
             nix::libc::setxattr(path.as_ptr(), name, value.as_ptr().cast(), value.len(), 0)
         };
         assert_eq!(set, 0, "{}", std::io::Error::last_os_error());
+
         // The bounding set is per thread, so dropping the capability affects no other test.
         let start = move |drops: bool| {
             let program = program.clone();
@@ -56,6 +58,7 @@ mod tests {
             });
             thread.join().unwrap()
         };
+
         start(false).unwrap();
         let error = start(true).unwrap_err();
         assert!(matches!(error, SpawnError::Capabilities { .. }) && error.is_permanent(), "{error:?}");

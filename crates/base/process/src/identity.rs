@@ -146,6 +146,8 @@ fn parse_stat(content: &str) -> Option<Stat> {
     // The command name may contain spaces and parentheses, so split at the last parenthesis.
     let (_name, rest) = content.rsplit_once(") ")?;
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
+
+    // The fields begin with the state, which is number 3 in proc(5).
     Some(Stat {
         exited: matches!(*fields.first()?, "Z" | "X" | "x"),
         runnable: *fields.first()? == "R",
@@ -183,6 +185,7 @@ mod tests {
         let own = ProcessIdentity::own().unwrap();
         assert!(own.is_alive().unwrap());
         assert!(own.open().unwrap().is_some_and(|handle| !handle.has_exited().unwrap()));
+
         for other in [
             ProcessIdentity { start_time: own.start_time + 1, ..own.clone() },
             ProcessIdentity { boot: "another".into(), ..own.clone() },

@@ -63,10 +63,12 @@ pub(crate) fn abandon(pid: i32, descriptor: OwnedFd) {
 /// Reaps all exited orphans and abandoned children. Returns the number of orphans.
 pub(crate) fn sweep() -> io::Result<u32> {
     let mut own = lock();
+    // An abandoned child stays registered only while it runs.
     own.retain(|_pid, abandoned| match abandoned {
         Some(descriptor) => matches!(pidfd::reap(descriptor.as_fd()), Ok(None)),
         None => true,
     });
+
     let mut orphans = 0;
     while let Some(pid) = pidfd::peek_at_any_zombie()? {
         if own.contains_key(&pid) {
@@ -87,9 +89,10 @@ pub fn kill_orphans() -> io::Result<u32> {
     if !ADOPTING.load(Ordering::SeqCst) {
         return Ok(0);
     }
+
     let own = lock();
     let own_pid = nix::unistd::getpid().as_raw();
-    let mut exited = 0;
+    let mut killed = 0;
     for entry in std::fs::read_dir("/proc")? {
         let Some(pid) = entry?.file_name().to_str().and_then(|name| name.parse::<i32>().ok()) else {
             continue;
@@ -97,13 +100,14 @@ pub fn kill_orphans() -> io::Result<u32> {
         if own.contains_key(&pid) || !is_living_child(pid, own_pid) {
             continue;
         }
+
         let Some(descriptor) = pidfd::open(pid)? else { continue };
         // Check again while holding the pidfd, in case the PID was reused in between.
         if is_living_child(pid, own_pid) && pidfd::signal(descriptor.as_fd(), Signal::SIGKILL)? {
-            exited += 1;
+            killed += 1;
         }
     }
-    Ok(exited)
+    Ok(killed)
 }
 
 fn is_living_child(pid: i32, parent: i32) -> bool {

@@ -94,7 +94,7 @@ fn wait_without_blocking(
     id: libc::id_t,
     flags: libc::c_int,
 ) -> io::Result<Option<(i32, ChildExit)>> {
-    loop {
+    let information = loop {
         // SAFETY: siginfo_t is plain data, and all zeros is a valid value.
         let mut information: libc::siginfo_t = unsafe { std::mem::zeroed() };
         // SAFETY: `information` is writable and outlives the call.
@@ -102,21 +102,21 @@ fn wait_without_blocking(
         match Errno::result(result) {
             Err(Errno::EINTR) => {}
             Err(errno) => return Err(errno.into()),
-            Ok(_) => {
-                // SAFETY: After waitid, the SIGCHLD fields are valid, or zero if no child was
-                // found.
-                let (pid, status) = unsafe { (information.si_pid(), information.si_status()) };
-                return Ok((pid != 0).then_some((
-                    pid,
-                    if information.si_code == libc::CLD_EXITED {
-                        ChildExit::Exited(status)
-                    } else {
-                        ChildExit::Signaled(status)
-                    },
-                )));
-            }
+            Ok(_) => break information,
         }
+    };
+
+    // SAFETY: After waitid, the SIGCHLD fields are valid, or zero if no child was found.
+    let (pid, status) = unsafe { (information.si_pid(), information.si_status()) };
+    if pid == 0 {
+        return Ok(None);
     }
+
+    let exit = match information.si_code {
+        libc::CLD_EXITED => ChildExit::Exited(status),
+        _ => ChildExit::Signaled(status),
+    };
+    Ok(Some((pid, exit)))
 }
 
 /// Only Linux has pidfds.

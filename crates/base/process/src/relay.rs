@@ -29,10 +29,12 @@ impl Relay {
         let (reads, writes) = io::pipe()?;
         #[cfg(target_os = "linux")]
         let _keeps_the_default_size = fcntl(&writes, FcntlArg::F_SETPIPE_SZ(PIPE_BYTES));
+
         let (running, finished) = oneshot::channel();
         std::thread::Builder::new().name("stderr-relay".to_owned()).spawn(move || {
             let _running = running;
-            let (mut reader, mut line) = (BufReader::new(reads), Vec::new());
+            let mut reader = BufReader::new(reads);
+            let mut line = Vec::new();
             while (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
                 observe(&line);
                 // One write per line keeps the parent's own lines from landing inside it. A full

@@ -54,14 +54,17 @@ impl InstalledSignals {
         if INSTALLED.swap(true, Ordering::SeqCst) {
             return Err(SignalError::Installed);
         }
+
         let pipe_error = |source| SignalError::Setup { what: "the signal pipe".into(), source };
         let (wakes, wake_sender) = UnixStream::pair().map_err(pipe_error)?;
         wakes.set_nonblocking(true).map_err(pipe_error)?;
         wake_sender.set_nonblocking(true).map_err(pipe_error)?;
+
         OWNER.store(nix::unistd::getpid().as_raw(), Ordering::SeqCst);
         WAKE.store(wake_sender.as_raw_fd(), Ordering::SeqCst);
         // The handlers use this descriptor for the lifetime of the process.
         std::mem::forget(wake_sender);
+
         handle(Signal::SIGTERM, SigHandler::Handler(on_signal))?;
         handle(Signal::SIGINT, SigHandler::Handler(on_signal))?;
         if matches!(handle(Signal::SIGHUP, SigHandler::Handler(on_signal))?, SigHandler::SigIgn) {
@@ -75,10 +78,11 @@ impl InstalledSignals {
     /// Starts processing signals in a task on the current tokio runtime, and starts adopting
     /// orphans.
     pub fn listen(self) -> Result<Signals, SignalError> {
-        let source = |source| SignalError::Setup { what: "the signal pipe".into(), source };
-        let wakes = pidfd::awaitable(self.wakes).map_err(source)?;
+        let pipe_error = |source| SignalError::Setup { what: "the signal pipe".into(), source };
+        let wakes = pidfd::awaitable(self.wakes).map_err(pipe_error)?;
         orphans::adopt()
             .map_err(|errno| SignalError::Setup { what: "orphan reaping".into(), source: errno.into() })?;
+
         let (sender, stop) = watch::channel(None);
         tokio::spawn(process_signals(wakes, sender));
         Ok(Signals { stop })
@@ -112,6 +116,7 @@ async fn process_signals(wakes: AsyncFd<UnixStream>, stop: watch::Sender<Option<
                 request_stop(&stop, signal);
             }
         }
+
         match orphans::sweep() {
             Ok(0) => {}
             Ok(orphans) => tracing::debug!(orphans, "reaped orphans"),
@@ -119,6 +124,7 @@ async fn process_signals(wakes: AsyncFd<UnixStream>, stop: watch::Sender<Option<
                 tracing::warn!(%error, "cannot reap orphans; they remain zombies until this process exits");
             }
         }
+
         tokio::select! {
             () = orphans::OWN_CHILD_REAPED.notified() => {}
             woken = wakes.readable() => match woken {
@@ -165,12 +171,15 @@ extern "C" fn on_signal(signal: libc::c_int) {
         if libc::getpid() != OWNER.load(Ordering::SeqCst) {
             return;
         }
+
         match signal {
             libc::SIGTERM => TERMINATE.fetch_add(1, Ordering::SeqCst),
             libc::SIGINT => INTERRUPT.fetch_add(1, Ordering::SeqCst),
             libc::SIGHUP => HANG_UP.fetch_add(1, Ordering::SeqCst),
             _ => 0,
         };
+
+        // The interrupted code may be about to read errno.
         let errno = Errno::last_raw();
         let byte = 0_u8;
         libc::write(WAKE.load(Ordering::SeqCst), (&raw const byte).cast(), 1);
@@ -178,9 +187,14 @@ extern "C" fn on_signal(signal: libc::c_int) {
     }
 }
 
+/// Whether the handlers are installed.
 static INSTALLED: AtomicBool = AtomicBool::new(false);
+/// The ID of the process that installed the handlers.
 static OWNER: AtomicI32 = AtomicI32::new(-1);
+/// The descriptor on which a handler wakes the task.
 static WAKE: AtomicI32 = AtomicI32::new(-1);
+
+// How often each stop signal has arrived since the task last checked.
 static TERMINATE: AtomicU32 = AtomicU32::new(0);
 static INTERRUPT: AtomicU32 = AtomicU32::new(0);
 static HANG_UP: AtomicU32 = AtomicU32::new(0);

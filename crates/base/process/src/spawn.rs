@@ -219,8 +219,8 @@ impl Spawn {
         let Some(file) = self.open_output()? else {
             return self.start_with(Stdio::inherit(), Stdio::inherit());
         };
-        let second = file.try_clone().map_err(|error| self.set_up_error(error))?;
-        self.start_with(file.into(), second.into())
+        let duplicate = file.try_clone().map_err(|error| self.set_up_error(error))?;
+        self.start_with(file.into(), duplicate.into())
     }
 
     /// Like [`Self::start`], and calls `observe` on another thread with each line that the child
@@ -233,10 +233,11 @@ impl Spawn {
         let (stdout, destination) = match self.open_output()? {
             None => (Stdio::inherit(), io::stderr().as_fd().try_clone_to_owned().map(File::from)),
             Some(file) => {
-                let second = file.try_clone();
-                (file.into(), second)
+                let duplicate = file.try_clone();
+                (file.into(), duplicate)
             }
         };
+
         let relay = destination.and_then(|destination| Relay::start(destination, observe));
         let (relay, stderr) = relay.map_err(|error| self.set_up_error(error))?;
         Ok((self.start_with(stdout, stderr)?, relay))
@@ -252,11 +253,14 @@ impl Spawn {
         if self.death_signal.is_some() && !self.from_any_thread && !is_main_thread() {
             return Err(SpawnError::Thread { program: self.program.clone() });
         }
+        // Without a runtime, `Child::adopt` would panic after the child has started.
         tokio::runtime::Handle::try_current().map_err(|error| self.set_up_error(io::Error::other(error)))?;
+
         let (step_reader, step_writer) = nix::unistd::pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)
             .map_err(|errno| self.set_up_error(errno.into()))?;
         let mut command = self.command(step_writer);
         command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
+
         let pid = orphans::register(|| command.spawn().map(|child| child.id().cast_signed()))
             .map_err(|source| self.explain(read_failed_step(step_reader.as_fd()), source))?;
         Child::adopt(pid).map_err(|source| {
@@ -272,6 +276,7 @@ impl Spawn {
     fn command(&self, failed_step: OwnedFd) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments);
+
         for (name, _value) in std::env::vars_os() {
             let name_bytes = name.as_encoded_bytes();
             if self.removed_prefixes.iter().any(|prefix| name_bytes.starts_with(prefix.as_bytes())) {
@@ -279,12 +284,14 @@ impl Spawn {
             }
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
+
         if let Some(directory) = &self.working_directory {
             command.current_dir(directory);
         }
         if !self.own_session {
             command.process_group(0);
         }
+
         let plan = Plan {
             death_signal: self.death_signal,
             own_session: self.own_session,

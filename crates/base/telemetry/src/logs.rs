@@ -51,7 +51,10 @@ impl Logging {
     pub fn check(&self) -> Result<(), TelemetryError> {
         let mut levels = self.level.split(',').filter_map(|directive| directive.rsplit('=').next());
         let are_known = levels.all(|it| ["off", "error", "warn", "info", "debug", "trace"].contains(&it));
-        if are_known { self.filter().map(drop) } else { Err(TelemetryError::Filter) }
+        if !are_known {
+            return Err(TelemetryError::Filter);
+        }
+        self.filter().map(drop)
     }
 
     /// Installs the global subscriber, writing to standard error. Lines are dropped while the
@@ -78,6 +81,7 @@ impl Logging {
             // full disk may lose log lines, but it must not kill a supervisor.
             .log_internal_errors(false)
             .with_ansi(false);
+
         match self.format {
             LogFormat::Text => lines.finish().with(WithoutRepeats::default()).try_init(),
             LogFormat::Json => {
@@ -100,13 +104,13 @@ impl Logging {
 /// message already ends with it, as with some third-party errors.
 pub fn error_chain(error: &dyn Error) -> String {
     let mut line = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let message = error.to_string();
+    let mut next = error.source();
+    while let Some(cause) = next {
+        let message = cause.to_string();
         if !line.ends_with(&message) {
             line = format!("{line}: {message}");
         }
-        cause = error.source();
+        next = cause.source();
     }
     explain(line)
 }
@@ -129,10 +133,14 @@ pub fn root_cause(mut error: &dyn Error) -> String {
 fn explain(line: String) -> String {
     const VERSION: &str = "invalid peer certificate: Other(OtherError(UnsupportedCertVersion))";
     let Some((before, after)) = line.split_once(VERSION) else { return line };
-    let (before, which) =
-        before.strip_suffix("invalid private key: ").map_or((before, "a"), |it| (it, "the client"));
+
+    let (context, which) = match before.strip_suffix("invalid private key: ") {
+        Some(context) => (context, "the client"),
+        None => (before, "a"),
+    };
     format!(
-        "{before}{which} certificate is not X.509 v3; issue it again with an extension, such as extendedKeyUsage{after}"
+        "{context}{which} certificate is not X.509 v3; issue it again with an extension, such as \
+         extendedKeyUsage{after}"
     )
 }
 

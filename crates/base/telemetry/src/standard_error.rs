@@ -32,6 +32,7 @@ impl Write for StandardError {
                 result => break result? > 0,
             }
         };
+
         STALLED.store(!writable, Ordering::Relaxed);
         if writable { stderr.write(line) } else { Err(io::ErrorKind::WouldBlock.into()) }
     }

@@ -36,6 +36,7 @@ fn a_full_log_does_not_kill_the_process() {
         print_stderr("this line is lost too");
         return;
     }
+
     let full = File::options().write(true).open("/dev/full").unwrap();
     let status = run("a_full_log_does_not_kill_the_process", full);
     assert!(status.success(), "{status}");
@@ -57,6 +58,7 @@ fn an_unread_log_does_not_block_the_process() {
         }
         return;
     }
+
     // The pipe stays open until the process exits, and is never read.
     let status = run("an_unread_log_does_not_block_the_process", Stdio::piped());
     assert!(status.success(), "{status}");

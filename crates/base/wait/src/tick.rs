@@ -35,11 +35,13 @@ mod tests {
             next_tick(interval).await;
             [first, began.elapsed()]
         };
+
         let (first, second, slow) = tokio::join!(
             ticks(Duration::ZERO, SECOND),
             ticks(SECOND / 4, SECOND),
             ticks(SECOND / 2, SECOND * 2)
         );
+
         assert_eq!(first, [SECOND, SECOND * 2]);
         assert_eq!(second, first);
         assert_eq!(slow, [SECOND * 2, SECOND * 4]);

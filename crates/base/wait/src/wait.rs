@@ -129,6 +129,7 @@ impl WaitLog {
         if elapsed < self.next && !is_overdue {
             return;
         }
+
         self.next = elapsed * 2;
         let waited = format!("{}s", elapsed.as_secs());
         if is_overdue {
@@ -147,6 +148,7 @@ pub async fn wait_for<C: Condition>(
 ) -> C::Output {
     let awaits = condition.awaits();
     progress.waiting(&awaits, None);
+
     let mut backoff = pace.backoff();
     let mut last_seen: Option<String> = None;
     let mut log = WaitLog::begin(pace);
@@ -156,11 +158,13 @@ pub async fn wait_for<C: Condition>(
             Ok(CheckResult::NotYet(seen)) => seen,
             Err(_elapsed) => format!("no answer within {:?}", pace.probe_timeout),
         };
+
         if last_seen.as_deref() != Some(seen.as_str()) {
             progress.waiting(&awaits, Some(&seen));
         }
         log.not_yet(&awaits, &seen);
         last_seen = Some(seen);
+
         let pause = backoff.next_delay();
         let changed = async {
             // Always pause briefly, so that constant changes cannot make the loop spin. The checks

@@ -54,32 +54,48 @@ const NOT_FILES: [&str; 2] = ["authorization-always-allow-paths", "etcd-prefix"]
 /// Returns the settings, and the Kubernetes version if it is known.
 pub(crate) fn settings(maps: &ConfigMaps) -> (Vec<Setting>, Option<String>) {
     let mut found = Vec::new();
-    let mut document = |name: &str, key: &str| {
-        let yaml = maps.get(name).and_then(|data| data.get(key)).filter(|it| it.len() <= MAX_DOCUMENT_BYTES);
-        let parsed = yaml.and_then(|it| serde_saphyr::from_str::<Value>(it).ok()).filter(Value::is_object);
-        // Some network plugins replace kube-proxy.
-        if parsed.is_none() && (name != "kube-proxy" || maps.contains_key(name)) {
-            found.push(Setting::lost(
-                name,
-                Value::Null,
-                "is missing or unreadable, so compare its settings yourself",
-            ));
-        }
-        parsed.unwrap_or_default()
+    let cluster = read_document(maps, "kubeadm-config", "ClusterConfiguration", &mut found);
+    let kubelet = read_document(maps, "kubelet-config", "kubelet", &mut found);
+    // Some network plugins replace kube-proxy, so its ConfigMap may be absent.
+    let proxy = if maps.contains_key("kube-proxy") {
+        read_document(maps, "kube-proxy", "config.conf", &mut found)
+    } else {
+        Value::Null
     };
-    let cluster = document("kubeadm-config", "ClusterConfiguration");
-    let (kubelet, proxy) = (document("kubelet-config", "kubelet"), document("kube-proxy", "config.conf"));
+
     if cluster.is_object() {
         found.extend(network(&cluster));
         found.extend(addresses(&cluster));
         // kubeadm's default would give all imported clusters the same name.
         let name = cluster["clusterName"].as_str().filter(|name| *name != "kubernetes");
         found.extend(name.map(|name| Setting::field("clusterName", &[], name.into())));
-        found.extend(components(&cluster));
+        found.extend(component_flags(&cluster));
+        found.extend(unconverted_fields(&cluster));
     }
     found.extend(kubelet_settings(&kubelet, &cluster));
     found.extend(proxy_settings(&proxy, &cluster));
-    (found, text(&cluster["kubernetesVersion"]).strip_prefix('v').map(str::to_owned))
+
+    let version = text(&cluster["kubernetesVersion"]).strip_prefix('v').map(str::to_owned);
+    (found, version)
+}
+
+/// Parses the YAML mapping under `key` in the ConfigMap `name`. If there is none, adds a lost setting
+/// to `found` and returns null.
+fn read_document(maps: &ConfigMaps, name: &str, key: &str, found: &mut Vec<Setting>) -> Value {
+    if let Some(yaml) = maps.get(name).and_then(|data| data.get(key))
+        && yaml.len() <= MAX_DOCUMENT_BYTES
+        && let Ok(document) = serde_saphyr::from_str::<Value>(yaml)
+        && document.is_object()
+    {
+        return document;
+    }
+
+    found.push(Setting::lost(
+        name,
+        Value::Null,
+        "is missing or unreadable, so compare its settings yourself",
+    ));
+    Value::Null
 }
 
 fn dns_domain(cluster: &Value) -> &str {
@@ -97,34 +113,44 @@ fn network(cluster: &Value) -> [Setting; 3] {
 
 /// The names by which clients reach the API servers. Loopback is in every certificate.
 fn addresses(cluster: &Value) -> Vec<Setting> {
-    let endpoint = text(&cluster["controlPlaneEndpoint"]);
-    let with_port = endpoint.rsplit_once(':').filter(|_| endpoint.parse::<IpAddr>().is_err());
-    let (host, port) = with_port.unwrap_or((endpoint, "6443"));
-    let host = host.trim_matches(['[', ']']);
-    let is_remote = |name: &&str| !["", "localhost", "127.0.0.1", "::1"].contains(name);
+    let (host, port) = host_and_port(text(&cluster["controlPlaneEndpoint"]));
+
     let others = items(&cluster["apiServer"]["certSANs"]).iter().map(text).filter(|it| *it != host);
-    let mut found: Vec<_> =
-        others.chain([host]).filter(is_remote).map(|it| Setting::item("apiServer.certSANs", it)).collect();
-    if is_remote(&host) {
+    let names = others.chain([host]).filter(|name| is_remote(name));
+    let mut found: Vec<_> = names.map(|name| Setting::item("apiServer.certSANs", name)).collect();
+
+    if is_remote(host) {
         let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         found.push(Setting::field("nodes.joinAddress", &[], address.into()));
     }
     found
 }
 
-/// The flags of the components, and every field that has no counterpart.
-fn components(cluster: &Value) -> Vec<Setting> {
-    let (mut found, mut issuers) = (Vec::new(), Vec::new());
+/// Splits a `controlPlaneEndpoint`, whose port is optional. The host has no brackets.
+fn host_and_port(endpoint: &str) -> (&str, &str) {
+    let (host, port) = match endpoint.rsplit_once(':') {
+        // An IPv6 address has colons even without a port.
+        Some(parts) if endpoint.parse::<IpAddr>().is_err() => parts,
+        _ => (endpoint, "6443"),
+    };
+    (host.trim_matches(['[', ']']), port)
+}
+
+fn is_remote(host: &str) -> bool {
+    !["", "localhost", "127.0.0.1", "::1"].contains(&host)
+}
+
+/// The flags of the components. The issuers of ServiceAccount tokens have their own value.
+fn component_flags(cluster: &Value) -> Vec<Setting> {
+    let mut found = Vec::new();
+    let mut issuers = Vec::new();
     for (component, list, old) in [
         (Component::KubeApiserver, "apiServer.extraArgs", &cluster["apiServer"]),
         (Component::KubeControllerManager, "controllerManager.extraArgs", &cluster["controllerManager"]),
         (Component::KubeScheduler, "scheduler.extraArgs", &cluster["scheduler"]),
         (Component::Etcd, "etcd.extraArgs", &cluster["etcd"]["local"]),
     ] {
-        // v1beta4 has a list, and v1beta3 has a map.
-        let listed = items(&old["extraArgs"]).iter().map(|it| (text(&it["name"]), text(&it["value"])));
-        let mapped = old["extraArgs"].as_object().into_iter().flatten().map(|(key, it)| (&**key, text(it)));
-        for (flag, value) in listed.chain(mapped) {
+        for (flag, value) in extra_arguments(&old["extraArgs"]) {
             match flag {
                 "service-account-issuer" => issuers.push(value.to_owned()),
                 _ if is_implied(component, flag, value, cluster) => {}
@@ -132,22 +158,40 @@ fn components(cluster: &Value) -> Vec<Setting> {
             }
         }
     }
+
     if issuers.is_empty() {
         issuers.push(format!("https://kubernetes.default.svc.{}", dns_domain(cluster)));
     }
     found.extend(issuers.iter().map(|it| Setting::item("apiServer.serviceAccountIssuers", it)));
+    found
+}
+
+/// The name and the value of each flag in an `extraArgs`. v1beta4 has a list, and v1beta3 has a map.
+fn extra_arguments(arguments: &Value) -> Vec<(&str, &str)> {
+    match arguments {
+        Value::Array(list) => list.iter().map(|flag| (text(&flag["name"]), text(&flag["value"]))).collect(),
+        Value::Object(map) => map.iter().map(|(name, value)| (name.as_str(), text(value))).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Every changed field of a `ClusterConfiguration` that has no counterpart in the values.
+fn unconverted_fields(cluster: &Value) -> Vec<Setting> {
     let defaults = json!({"imageRepository": "registry.k8s.io"});
+    let mut found = Vec::new();
     for (path, old) in changed_fields(cluster, &defaults) {
         let name = path.join(".");
-        if !name.contains(".extraArgs") && !HANDLED.iter().any(|it| name.starts_with(it)) {
-            // Environment variables may hold credentials.
-            let old = if name.ends_with("extraEnvs") {
-                items(&old).iter().map(|it| text(&it["name"])).collect()
-            } else {
-                old
-            };
-            found.push(Setting::lost(&format!("kubeadm.{name}"), old, "it is not converted automatically"));
+        if name.contains(".extraArgs") || HANDLED.iter().any(|it| name.starts_with(it)) {
+            continue;
         }
+
+        // Environment variables may hold credentials, so only their names are shown.
+        let shown = if name.ends_with("extraEnvs") {
+            items(&old).iter().map(|it| text(&it["name"])).collect()
+        } else {
+            old
+        };
+        found.push(Setting::lost(&format!("kubeadm.{name}"), shown, "it is not converted automatically"));
     }
     found
 }
@@ -178,26 +222,34 @@ fn is_implied(component: Component, flag: &str, value: &str, cluster: &Value) ->
     }
 }
 
+/// Why no value is proposed for a flag, and what the operator can do.
 fn obstacle(component: Component, flag: &str, value: &str) -> Option<String> {
-    let needs_file = |it| NEED_A_FILE.contains(&(flag, it));
+    // Its addresses and ports are those of the old machines.
+    if flag == "listen-metrics-urls" {
+        return Some("set etcd.metricsPort instead".to_owned());
+    }
+
     match check_extra_arguments(component, &[format!("--{flag}={value}")], Launcher::Chart) {
-        // Its addresses and ports are those of the old machines.
-        _ if flag == "listen-metrics-urls" => Some("set etcd.metricsPort instead".to_owned()),
         Err(ArgumentError::Reserved { reservation, .. }) => Some(reservation.explain(Launcher::Chart)),
         Err(error) => Some(error.to_string()),
-        Ok(()) if component == Component::Etcd && flag.starts_with("experimental-") => Some(
-            "etcd 3.7 has no experimental flags; set the flag or feature gate that replaces it".to_owned(),
-        ),
-        Ok(()) if value.split(',').any(needs_file) => {
-            Some("provide its configuration file, and then set the flag".to_owned())
-        }
-        Ok(()) if flag == "etcd-servers-overrides" => {
-            Some("an import copies only one etcd cluster".to_owned())
-        }
-        Ok(()) if NOT_FILES.contains(&flag) => None,
-        Ok(()) => (value.starts_with('/') || flag.ends_with("-file"))
-            .then(|| "provide the file, and then set the flag".to_owned()),
+        Ok(()) => import_obstacle(component, flag, value).map(str::to_owned),
     }
+}
+
+/// Why a flag that `extraArgs` accepts would still not work after the import.
+fn import_obstacle(component: Component, flag: &str, value: &str) -> Option<&'static str> {
+    if component == Component::Etcd && flag.starts_with("experimental-") {
+        return Some("etcd 3.7 has no experimental flags; set the flag or feature gate that replaces it");
+    }
+    if value.split(',').any(|item| NEED_A_FILE.contains(&(flag, item))) {
+        return Some("provide its configuration file, and then set the flag");
+    }
+    if flag == "etcd-servers-overrides" {
+        return Some("an import copies only one etcd cluster");
+    }
+
+    let names_file = !NOT_FILES.contains(&flag) && (value.starts_with('/') || flag.ends_with("-file"));
+    names_file.then_some("provide the file, and then set the flag")
 }
 
 fn kubelet_settings(kubelet: &Value, cluster: &Value) -> Vec<Setting> {
@@ -221,6 +273,7 @@ fn kubelet_settings(kubelet: &Value, cluster: &Value) -> Vec<Setting> {
         "serverTLSBootstrap": true,
         "staticPodPath": "/etc/kubernetes/manifests",
     });
+
     let is_unset = |path: &[String], old: &Value| old == "0s" && path[0] != "evictionSoftGracePeriod";
     let fields = changed_fields(kubelet, &defaults).into_iter().filter(|(path, old)| !is_unset(path, old));
     fields.map(|(path, old)| Setting::field("nodes.kubeletConfiguration", &path, old)).collect()
@@ -234,11 +287,16 @@ fn proxy_settings(proxy: &Value, cluster: &Value) -> Vec<Setting> {
         "logging": logging_defaults(),
         "mode": "iptables",
     });
+
     let zeros = [json!(0), json!(false), json!(""), json!("0s")];
-    let fields = changed_fields(proxy, &defaults).into_iter().filter(|(path, old)| {
-        !zeros.contains(old) || PROXY_POINTERS.iter().any(|it| path.join(".").contains(it))
-    });
-    fields.map(|(path, old)| Setting::field("addons.kubeProxy.configuration", &path, old)).collect()
+    let mut found = Vec::new();
+    for (path, old) in changed_fields(proxy, &defaults) {
+        let zero_counts = PROXY_POINTERS.iter().any(|it| path.join(".").contains(it));
+        if zero_counts || !zeros.contains(&old) {
+            found.push(Setting::field("addons.kubeProxy.configuration", &path, old));
+        }
+    }
+    found
 }
 
 fn logging_defaults() -> Value {

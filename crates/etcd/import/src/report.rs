@@ -16,8 +16,8 @@ pub(crate) const SERVING_CERTIFICATES: &str =
 pub enum InputError {
     /// The input has no ConfigMaps of kubeadm.
     #[error(
-        "the input is not a list with the ConfigMap kubeadm-config; create it with `kubectl -n kube-system get \
-         configmap kubeadm-config kubelet-config kube-proxy --ignore-not-found -o yaml`"
+        "the input is not a list with the ConfigMap kubeadm-config; create it with `kubectl -n kube-system \
+         get configmap kubeadm-config kubelet-config kube-proxy --ignore-not-found -o yaml`"
     )]
     NotKubeadm,
     /// Pilothouse does not run the cluster's Kubernetes version.
@@ -28,39 +28,53 @@ pub enum InputError {
 /// Returns a values file for the chart. `list` is kubectl's YAML or JSON list of ConfigMaps.
 /// Comments name the settings that the values do not keep.
 pub fn values_file(list: &str) -> Result<String, InputError> {
-    let list: Value = serde_saphyr::from_str(list).map_err(|_| InputError::NotKubeadm)?;
-    let entry = |map: &Value| {
-        Some((text(&map["metadata"]["name"]).to_owned(), serde_json::from_value(map["data"].clone()).ok()?))
-    };
-    let maps: ConfigMaps = items(&list["items"]).iter().filter_map(entry).collect();
-    if !maps.contains_key("kubeadm-config") {
-        return Err(InputError::NotKubeadm);
-    }
+    let maps = parse_config_maps(list)?;
     let (mut settings, version) = kubeadm::settings(&maps);
     set_aside_rejected(&mut settings);
     let mut values = keeping_values(&settings);
+
     let changes: Vec<_> = settings.iter().filter_map(|it| it.change(&values)).collect();
     let mut lines = vec![format!("# {SERVING_CERTIFICATES}")];
     if !changes.is_empty() {
         lines.push("# Keep these settings yourself, or add import/NAME to acceptedChanges:".to_owned());
         lines.extend(changes.iter().map(|change| format!("# - {change}")));
     }
+
     values["import"] = json!({"secretName": "kubeadm-pki", "awaitSnapshot": true});
     for addon in ["coreDNS", "kubeProxy"] {
         values["addons"][addon]["enabled"] = false.into();
     }
-    if let Some(version) = version {
+
+    if let Some(stored) = version {
         // This drops a vendor's suffix, which no upstream image has.
-        let version = KubernetesVersion::parse(&version)?;
+        let version = KubernetesVersion::parse(&stored)?;
         values["kubernetesVersion"] = version.to_string().into();
         if !version.is_tested() {
             lines.push(format!("# Pilothouse has not been tested with Kubernetes {version}."));
             values["allowUntestedKubernetes"] = true.into();
         }
     }
+
     // JSON is valid YAML.
     lines.push(serde_saphyr::to_string(&values).unwrap_or_else(|_| values.to_string()));
     Ok(lines.join("\n"))
+}
+
+/// Reads kubectl's list. Items without data are skipped.
+fn parse_config_maps(list: &str) -> Result<ConfigMaps, InputError> {
+    let parsed: Value = serde_saphyr::from_str(list).map_err(|_| InputError::NotKubeadm)?;
+
+    let mut maps = ConfigMaps::new();
+    for item in items(&parsed["items"]) {
+        if let Ok(data) = serde_json::from_value(item["data"].clone()) {
+            maps.insert(text(&item["metadata"]["name"]).to_owned(), data);
+        }
+    }
+
+    if !maps.contains_key("kubeadm-config") {
+        return Err(InputError::NotKubeadm);
+    }
+    Ok(maps)
 }
 
 /// Gives each setting that an install would reject the rejection as its obstacle.
@@ -70,20 +84,27 @@ pub fn values_file(list: &str) -> Result<String, InputError> {
 /// rejected ones are tried again until no more are accepted.
 fn set_aside_rejected(settings: &mut [Setting]) {
     let Err(error) = validate(settings) else { return };
+
     let mut pending: Vec<_> = (0..settings.len()).filter(|it| settings[*it].obstacle.is_none()).collect();
     for &index in &pending {
         settings[index].obstacle = Some(error.to_string());
     }
+
     loop {
-        let before = pending.len();
-        pending.retain(|&index| {
+        let mut rejected = Vec::new();
+        for &index in &pending {
+            // Without an obstacle, the setting is among the values that are validated.
             settings[index].obstacle = None;
-            settings[index].obstacle = validate(settings).err().map(|error| error.problem);
-            settings[index].obstacle.is_some()
-        });
-        if pending.len() == before {
+            if let Err(rejection) = validate(settings) {
+                settings[index].obstacle = Some(rejection.problem);
+                rejected.push(index);
+            }
+        }
+
+        if rejected.len() == pending.len() {
             return;
         }
+        pending = rejected;
     }
 }
 

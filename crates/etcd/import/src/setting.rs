@@ -48,29 +48,47 @@ impl Setting {
         Self { kind: Kind::Lost, obstacle: Some(obstacle.to_owned()), ..Self::field(name, &[], old) }
     }
 
+    /// Returns what `values` have in the place of this setting, which may be null.
+    pub(crate) fn value_in<'a>(&self, values: &'a Value) -> &'a Value {
+        self.path.iter().fold(values, |value, key| &value[key])
+    }
+
     /// Describes the change that `values` make, if any.
     pub(crate) fn change(&self, values: &Value) -> Option<String> {
-        let new = self.path.iter().fold(values, |value, key| &value[key]);
-        let flag = |it: &Value| text(it).split('=').next().map(str::to_owned);
-        let is_kept = match self.kind {
-            Kind::Field => *new == self.old,
-            Kind::Item => items(new).contains(&self.old),
-            Kind::Flag => items(new).iter().any(|it| flag(it) == flag(&self.old)),
-            Kind::Lost => false,
-        };
-        // The old kube-proxy keeps running with its own configuration unless ours replaces it.
-        if is_kept || self.name.starts_with("addons.") && values["addons"]["kubeProxy"]["enabled"] != true {
+        let new = self.value_in(values);
+        if self.is_kept_by(new) {
             return None;
         }
+
+        // The old kube-proxy keeps running with its own configuration unless ours replaces it.
+        if self.name.starts_with("addons.") && values["addons"]["kubeProxy"]["enabled"] != true {
+            return None;
+        }
+
         let Self { name, old, .. } = self;
-        Some(printable(&match (&self.obstacle, self.kind) {
+        let description = match (&self.obstacle, self.kind) {
             (Some(obstacle), _) if old.is_null() => format!("{name} {obstacle}"),
             (Some(obstacle), _) => format!("{name} would lose {old} ({obstacle})"),
             (None, Kind::Field) if new.is_null() => format!("{name} would change from {old} to the default"),
             (None, Kind::Field) => format!("{name} would change from {old} to {new}"),
             (None, _) => format!("{name} would lose {old}"),
-        }))
+        };
+        Some(printable(&description))
     }
+
+    fn is_kept_by(&self, new: &Value) -> bool {
+        match self.kind {
+            Kind::Field => *new == self.old,
+            Kind::Item => items(new).contains(&self.old),
+            Kind::Flag => items(new).iter().any(|it| flag_name(it) == flag_name(&self.old)),
+            Kind::Lost => false,
+        }
+    }
+}
+
+/// Returns `--name` for the argument `--name=value`.
+fn flag_name(argument: &Value) -> &str {
+    text(argument).split('=').next().unwrap_or_default()
 }
 
 /// Returns the chart values that keep all settings without an obstacle.

@@ -34,14 +34,14 @@ pub enum Rejection {
     NoKubernetesData,
     /// Kubelets would trust another cluster's data.
     #[error(
-        "the snapshot is from a cluster with another CA: its ConfigMap kube-system/{0} lacks the imported CA; \
-         import the snapshot and the PKI directory of the same cluster"
+        "the snapshot is from a cluster with another CA: its ConfigMap kube-system/{0} lacks the imported \
+         CA; import the snapshot and the PKI directory of the same cluster"
     )]
     OtherAuthority(&'static str),
     /// The API servers could not read the ConfigMap either.
     #[error(
-        "ConfigMap kube-system/{0} in the snapshot is encrypted or damaged; decrypt the old cluster's data, and \
-         take a new snapshot"
+        "ConfigMap kube-system/{0} in the snapshot is encrypted or damaged; decrypt the old cluster's \
+         data, and take a new snapshot"
     )]
     Unreadable(String),
     /// The values do not keep all settings.
@@ -73,55 +73,93 @@ pub fn check_snapshot(
     bundle: &[u8],
     values: &Value,
 ) -> Result<Vec<String>, Rejection> {
+    let maps = decode_all(stored)?;
+    let unknown_authority = check_authority(&maps, bundle)?;
+    let (mut settings, _version) = kubeadm::settings(&maps);
+    settings.extend(unknown_authority);
+
+    let mut accepted = vec![SERVING_CERTIFICATES.to_owned()];
+    let mut unaccepted = Vec::new();
+    for setting in &settings {
+        let Some(change) = setting.change(values) else { continue };
+        if items(&values["acceptedChanges"]).contains(&format!("import/{}", setting.name).into()) {
+            accepted.push(change);
+        } else {
+            unaccepted.push(change);
+        }
+    }
+
+    if !unaccepted.is_empty() {
+        return Err(Rejection::Changes { changes: list_changes(&unaccepted), values: remedy(&settings) });
+    }
+    Ok(accepted)
+}
+
+/// Decodes the ConfigMaps. One that a KMS plugin has encrypted counts as empty, because only the API
+/// servers can ask the plugin.
+fn decode_all(stored: &BTreeMap<&str, Vec<u8>>) -> Result<ConfigMaps, Rejection> {
     let mut maps = ConfigMaps::new();
     for (&name, bytes) in stored {
-        // Only the API servers can ask the KMS plugin.
-        let data = if StoredValue::parse(bytes).needs_kms() { Some(BTreeMap::new()) } else { decode(bytes) };
-        maps.insert(name.to_owned(), data.ok_or_else(|| Rejection::Unreadable(name.to_owned()))?);
+        let data = if StoredValue::parse(bytes).needs_kms() {
+            BTreeMap::new()
+        } else {
+            decode(bytes).ok_or_else(|| Rejection::Unreadable(name.to_owned()))?
+        };
+        maps.insert(name.to_owned(), data);
     }
-    let (name, trusted) = [(ROOT_CA, "ca.crt"), (AUTHENTICATION, "client-ca-file")]
+    Ok(maps)
+}
+
+/// Checks that the snapshot trusts a key in `bundle`. If its CA cannot be read, returns a lost setting
+/// that the operator must accept.
+fn check_authority(maps: &ConfigMaps, bundle: &[u8]) -> Result<Option<Setting>, Rejection> {
+    let (name, key) = [(ROOT_CA, "ca.crt"), (AUTHENTICATION, "client-ca-file")]
         .into_iter()
-        .find_map(|(name, key)| Some((name, maps.get(name)?.get(key))))
+        .find(|(name, _)| maps.contains_key(*name))
         .ok_or(Rejection::NoKubernetesData)?;
-    let (mut settings, _version) = kubeadm::settings(&maps);
-    let keys = |pem: &[u8]| bundle_public_keys(pem).unwrap_or_default();
-    match trusted {
-        Some(pem) if keys(bundle).iter().any(|own| keys(pem.as_bytes()).contains(own)) => {}
-        Some(_) => return Err(Rejection::OtherAuthority(name)),
-        None => settings.push(Setting::lost(name, Value::Null, "is unreadable, so compare the CA yourself")),
+    let Some(pem) = maps[name].get(key) else {
+        return Ok(Some(Setting::lost(name, Value::Null, "is unreadable, so compare the CA yourself")));
+    };
+
+    // A renewed CA has another certificate, but the same key.
+    let imported = bundle_public_keys(bundle).unwrap_or_default();
+    let trusted = bundle_public_keys(pem.as_bytes()).unwrap_or_default();
+    if !imported.iter().any(|own| trusted.contains(own)) {
+        return Err(Rejection::OtherAuthority(name));
     }
-    let (mut accepted, mut others) = (vec![SERVING_CERTIFICATES.to_owned()], Vec::new());
-    for setting in &settings {
-        let is_accepted =
-            items(&values["acceptedChanges"]).contains(&format!("import/{}", setting.name).into());
-        if is_accepted { &mut accepted } else { &mut others }.extend(setting.change(values));
+    Ok(None)
+}
+
+/// Joins the changes, and truncates them at [`MAX_CHANGES_BYTES`].
+fn list_changes(changes: &[String]) -> String {
+    let list = changes.join("; ");
+    if list.len() <= MAX_CHANGES_BYTES {
+        return list;
     }
-    if others.is_empty() {
-        return Ok(accepted);
-    }
-    let keeping = keeping_values(&settings);
-    let mut changes = others.join("; ");
-    if changes.len() > MAX_CHANGES_BYTES {
-        changes = format!(
-            "{}... ({} in total)",
-            &changes[..changes.floor_char_boundary(MAX_CHANGES_BYTES)],
-            others.len()
-        );
-    }
-    let values = Some(keeping.to_string()).filter(|it| it.len() <= MAX_REMEDY_BYTES);
-    let values = values.unwrap_or_else(|| "(see `pilothouse import-values`)".to_owned());
-    Err(Rejection::Changes { changes, values })
+    format!("{}... ({} in total)", &list[..list.floor_char_boundary(MAX_CHANGES_BYTES)], changes.len())
+}
+
+/// The values that keep `settings` as JSON, or where to get them if they are too long.
+fn remedy(settings: &[Setting]) -> String {
+    let json = keeping_values(settings).to_string();
+    if json.len() <= MAX_REMEDY_BYTES { json } else { "(see `pilothouse import-values`)".to_owned() }
 }
 
 /// Describes each setting of a stored `kubeadm-config` that has another value in `values`. Settings that
 /// `values` lacks are skipped.
 pub fn changed_settings(stored: &[u8], values: &Value) -> Vec<String> {
     let maps = decode(stored).map(|data| ("kubeadm-config".to_owned(), data)).into_iter().collect();
-    let describe = |Setting { name, path, old, .. }| {
-        let new = path.iter().fold(values, |value, key| &value[key]);
-        (!new.is_null() && *new != old).then(|| printable(&format!("{name} was {old}, and is now {new}")))
-    };
-    kubeadm::settings(&maps).0.into_iter().filter_map(describe).collect()
+    let (settings, _version) = kubeadm::settings(&maps);
+
+    let mut changes = Vec::new();
+    for setting in &settings {
+        let Setting { name, old, .. } = setting;
+        let new = setting.value_in(values);
+        if !new.is_null() && new != old {
+            changes.push(printable(&format!("{name} was {old}, and is now {new}")));
+        }
+    }
+    changes
 }
 
 fn decode(stored: &[u8]) -> Option<BTreeMap<String, String>> {

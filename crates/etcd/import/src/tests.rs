@@ -75,11 +75,13 @@ controllerManager: {extraArgs: {node-cidr-mask-size: '23'}}";
  evictionHard: {memory.available: 1Gi}, kubeReserved: {cpu: '1'}}";
     let old =
         Old::new(cluster, kubelet, "{mode: nftables, portRange: '', conntrack: {maxPerCore: 0, min: null}}");
+
     let Err(Rejection::Changes { changes, .. }) =
         old.check(&json!({"addons": {"kubeProxy": {"enabled": true}}}))
     else {
         panic!("the changes were accepted");
     };
+
     insta::assert_snapshot!(format!("{}\n{}", old.file, changes.replace("; ", ";\n")));
 }
 
@@ -88,12 +90,16 @@ fn a_snapshot_needs_kubernetes_data_under_the_imported_ca() {
     let mut old = Old::new(PLAIN, "clusterDNS: [10.96.0.10]", "{}");
     let values = old.values();
     assert!(values["nodes"].is_null() && old.check(&values).is_ok());
+
     old.key = KeyPair::generate().unwrap();
     assert_eq!(old.check(&values), Err(Rejection::OtherAuthority("kube-root-ca.crt")));
+
     old.stored.insert("kube-root-ca.crt", b"k8s:enc:aescbc:v1:key:data".to_vec());
     assert!(matches!(old.check(&values), Err(Rejection::Unreadable(_))));
+
     old.stored.insert("kube-root-ca.crt", b"k8s:enc:kms:v2:vault:data".to_vec());
     assert!(old.check(&values).unwrap_err().to_string().contains("compare the CA yourself"));
+
     old.stored.clear();
     assert_eq!(old.check(&values), Err(Rejection::NoKubernetesData));
 }
@@ -113,8 +119,10 @@ networking: {serviceSubnet: 'fd00::/108', podSubnet: 'fd01::/104'}
 controllerManager: {extraArgs: {node-cidr-mask-size: '120'}}";
     let old = Old::new(cluster, "{maxPods: 250, vendorField: 1}", "{}");
     let mut values = old.values();
+
     assert_eq!(values["nodes"]["kubeletConfiguration"], json!({"maxPods": 250}));
     assert!(old.file.contains("# - nodes.kubeletConfiguration.vendorField") && old.check(&values).is_err());
+
     values["acceptedChanges"] = json!(["import/nodes.kubeletConfiguration.vendorField"]);
     old.check(&values).unwrap();
 }
@@ -123,6 +131,7 @@ controllerManager: {extraArgs: {node-cidr-mask-size: '120'}}";
 fn a_reserved_flag_is_lost_only_if_it_differs_from_the_default() {
     let defaults = supervisor_runtime::config::Document::defaults().unwrap();
     let address = defaults.get("listenAddress").unwrap().as_str().unwrap();
+
     for (section, flag, same, other) in [
         ("apiServer", "bind-address", address, "192.0.2.7"),
         ("apiServer", "request-timeout", "1m0s", "5m"),
@@ -160,6 +169,7 @@ proptest! {
         let kubelet = json!({"evictionHard": fields, "maxPods": max_pods, "failSwapOn": fail_swap_on});
         let old = Old::new(PLAIN, &kubelet.to_string(), "{}");
         prop_assert_eq!(old.check(&old.values()).map(|it| it.len()), Ok(1));
+
         let nested = fields.keys().map(|it| format!("evictionHard/{it}"));
         for field in nested.chain(["maxPods", "failSwapOn"].map(str::to_owned)) {
             let pointer = format!("/nodes/kubeletConfiguration/{field}");

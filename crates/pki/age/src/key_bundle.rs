@@ -31,8 +31,9 @@ impl KeyBundle {
     /// Decrypts the outer file with one of the operator's identities.
     pub fn open(ciphertext: &[u8], identity: &Identity) -> Result<Self, AgeError> {
         let plaintext = identity.decrypt(ciphertext)?;
-        let end = plaintext.iter().position(|byte| *byte == b'\n');
-        let end = end.ok_or_else(|| AgeError::Corrupt("it is not a key bundle".to_owned()))?;
+        let Some(end) = plaintext.iter().position(|byte| *byte == b'\n') else {
+            return Err(AgeError::Corrupt("it is not a key bundle".to_owned()));
+        };
         Ok(Self {
             data_identity: String::from_utf8_lossy(&plaintext[..end]).into_owned(),
             keys: plaintext[end + 1..].to_vec(),
@@ -63,9 +64,11 @@ mod tests {
         let operator: Identity = Identity::generate_text().parse().unwrap();
         let data = Identity::text_from_seed(&[7; 32]);
         let ciphertext = KeyBundle::encrypt(&[operator.recipient().clone()], &data, b"CA key").unwrap();
+
         let bundle = KeyBundle::open(&ciphertext, &operator).unwrap();
         assert_eq!(bundle.data_identity, data);
         assert_eq!(operator.decrypt(&bundle.keys).unwrap(), b"CA key");
+
         let data: Identity = data.parse().unwrap();
         assert!(matches!(data.decrypt(&bundle.keys), Err(AgeError::WrongIdentity)));
         assert!(matches!(KeyBundle::open(&ciphertext, &data), Err(AgeError::WrongIdentity)));

@@ -188,9 +188,11 @@ mod tests {
             let identities = [generate(), generate()];
             let recipients = identities.each_ref().map(|key| key.recipient().to_string().parse().unwrap());
             let ciphertext = encrypt(&recipients, b"secret").unwrap();
+
             for identity in &identities {
                 assert_eq!(identity.decrypt(&ciphertext).unwrap(), b"secret");
             }
+
             assert!(matches!(generate().decrypt(&ciphertext), Err(AgeError::WrongIdentity)));
             let truncated = identities[0].decrypt(&ciphertext[..ciphertext.len() - 1]);
             assert!(matches!(truncated, Err(AgeError::Corrupt(_))));

@@ -37,6 +37,7 @@ async fn a_child_gets_its_own_hostname() {
     if !namespaces_allowed().await {
         return;
     }
+
     let original = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
     let (user, group) = (nix::unistd::geteuid(), nix::unistd::getegid());
     assert_eq!(child_view("kube-apiserver-1").await, format!("kube-apiserver-1 {user} {group}"));
@@ -55,6 +56,7 @@ async fn a_child_with_a_hostname_dies_with_the_thread_that_spawned_it() {
     if !namespaces_allowed().await {
         return;
     }
+
     let spawned = std::thread::spawn(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
@@ -66,6 +68,7 @@ async fn a_child_with_a_hostname_dies_with_the_thread_that_spawned_it() {
             identity
         })
     });
+
     let identity = spawned.join().unwrap();
     if let Some(handle) = identity.open().unwrap() {
         tokio::time::timeout(DEADLINE, handle.exited()).await.unwrap().unwrap();
@@ -80,11 +83,13 @@ async fn without_privileges_a_user_namespace_gives_the_hostname() {
         tempfile::Builder::new().permissions(std::fs::Permissions::from_mode(0o755)).tempdir().unwrap();
     let program = directory.path().join("hostname-tests");
     std::fs::copy(std::env::current_exe().unwrap(), &program).unwrap();
+
     let captured = run(Spawn::new("/usr/bin/setpriv")
         .arguments(["--reuid=65534", "--regid=65534", "--clear-groups"])
         .arguments([program.as_os_str()])
         .arguments(["--nocapture", "hostname::a_child"]))
     .await;
+
     let output = String::from_utf8_lossy(&captured.stdout).into_owned();
     assert_eq!(
         captured.exit,

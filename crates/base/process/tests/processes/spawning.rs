@@ -112,8 +112,10 @@ async fn a_command_that_takes_too_long_is_killed() {
     let directory = tempfile::tempdir().unwrap();
     let pid_file = directory.path().join("pid");
     let spawn = shell(&format!("echo $$ > {}; exec sleep 1000", pid_file.display()));
+
     let error = capture(&spawn, Duration::from_secs(1)).await.unwrap_err();
     assert!(matches!(error, CaptureError::Timeout { .. }), "{error:?}");
+
     let pid: u32 = std::fs::read_to_string(&pid_file).unwrap().trim().parse().unwrap();
     if let Some(handle) = ProcessIdentity::of(pid).unwrap().and_then(|identity| identity.open().unwrap()) {
         tokio::time::timeout(DEADLINE, handle.exited()).await.unwrap().unwrap();
@@ -133,8 +135,10 @@ async fn a_process_is_opened_by_its_identity_and_signaled() {
     let identity = child.identity().unwrap();
     let handle = identity.open().unwrap().unwrap();
     assert!(!handle.has_exited().unwrap());
+
     assert!(handle.signal(Signal::SIGTERM).unwrap());
     tokio::time::timeout(DEADLINE, handle.exited()).await.unwrap().unwrap();
+
     // The child is a zombie until it is awaited, and a zombie counts as exited.
     assert!(handle.has_exited().unwrap());
     assert!(!identity.is_alive().unwrap());
