@@ -1,5 +1,6 @@
 //! The current addresses of a release's Pods, which DNS may not have yet
-//! (`docs/design/management-cluster.md#address-hints`). Like the resolver, they belong to the whole process.
+//! (`docs/design/management-cluster.md#address-hints`). Like the resolver, they belong to the whole
+//! process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -35,16 +36,17 @@ pub fn from_slices<'a>(slices: impl IntoIterator<Item = &'a EndpointSlice>) -> A
         let service = slice.metadata.labels.as_ref().and_then(|it| it.get("kubernetes.io/service-name"));
         let Some((service, namespace)) = service.zip(slice.metadata.namespace.as_ref()) else { continue };
         let domain = format!("{service}.{namespace}.svc");
+
         for endpoint in &slice.endpoints {
             if endpoint.conditions.as_ref().and_then(|it| it.ready) == Some(false) {
                 continue;
             }
-            let addresses = endpoint.addresses.iter().filter_map(|it| it.parse::<IpAddr>().ok());
-            for name in
-                endpoint.hostname.iter().map(|host| format!("{host}.{domain}")).chain([domain.clone()])
-            {
-                hints.entry(name).or_default().extend(addresses.clone());
+
+            let addresses: Vec<IpAddr> = endpoint.addresses.iter().filter_map(|it| it.parse().ok()).collect();
+            if let Some(host) = &endpoint.hostname {
+                hints.entry(format!("{host}.{domain}")).or_default().extend(&addresses);
             }
+            hints.entry(domain.clone()).or_default().extend(&addresses);
         }
     }
     hints
@@ -63,6 +65,7 @@ mod tests {
             let slice = json!({"metadata": metadata, "addressType": family, "endpoints": endpoints});
             serde_json::from_value::<EndpointSlice>(slice).unwrap()
         };
+
         let unready = json!({"addresses": ["10.0.0.3"], "hostname": "b", "conditions": {"ready": false}});
         let slices = [
             slice(
@@ -75,6 +78,7 @@ mod tests {
             ),
             slice("IPv4", json!(null)),
         ];
+
         assert_eq!(
             json!(from_slices(&slices)),
             json!({"peers.n.svc": ["10.0.0.1", "10.0.0.2", "fd00::1"], "a.peers.n.svc": ["10.0.0.1", "fd00::1"]})

@@ -17,6 +17,7 @@ pub fn listen(mut address: SocketAddr) -> io::Result<TcpListener> {
     if address.ip() == Ipv4Addr::UNSPECIFIED && TcpSocket::new_v6().is_ok() {
         address.set_ip(Ipv6Addr::UNSPECIFIED.into());
     }
+
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     if address.is_ipv6() {
         // The default depends on the sysctl net.ipv6.bindv6only.

@@ -35,12 +35,14 @@ async fn a_full_proxy_leaves_file_descriptors_free() {
     let routing = Routing { usable: vec![backend.local_addr().unwrap()], ..Routing::default() };
     let (_sender, backends) = watch::channel(routing);
     let stop = CancellationToken::new();
+
     let held = async {
         let serving = spawn_local(net::proxy::serve(proxy, backends, stop.clone()));
         // The proxy raises the limit first.
         while getrlimit(Resource::RLIMIT_NOFILE).unwrap().0 < HARD {
             yield_now().await;
         }
+
         let before = open_descriptors();
         let mut clients = Vec::new();
         for _ in 0..CLIENTS {
@@ -49,15 +51,18 @@ async fn a_full_proxy_leaves_file_descriptors_free() {
         while open_descriptors() < before + CLIENTS + PROXY_DESCRIPTORS {
             yield_now().await;
         }
+
         // All clients are connected. Give the proxy time to exceed its limit if it would.
         for _ in 0..1000 {
             yield_now().await;
         }
         assert_eq!(open_descriptors(), before + CLIENTS + PROXY_DESCRIPTORS);
         File::open("/proc/self/stat").unwrap();
+
         stop.cancel();
         serving.await.unwrap();
     };
+
     let set = LocalSet::new();
     tokio::time::timeout(Duration::from_secs(60), set.run_until(held)).await.unwrap();
 }

@@ -1,5 +1,6 @@
-//! The table of faults: three etcd members, two API servers and a controller's proxy, in simulated time
-//! (`docs/design/supervisors.md#table-of-faults`). The rows for etcd's own supervisors are in `etcd-planner`.
+//! The table of faults: three etcd members, two API servers and a controller's proxy, in simulated
+//! time (`docs/design/supervisors.md#table-of-faults`). The rows for etcd's own supervisors are in
+//! `etcd-planner`.
 //!
 //! Each row describes the situation at a time in seconds, where 0 is the start of the fault. The controller
 //! first uses API server 0, and member 0 first leads.

@@ -88,14 +88,16 @@ impl HealthClient {
 
     async fn fetch(&self, url: String) -> Result<StatusDocument, HealthClientError> {
         let unreachable = |source| HealthClientError::Unreachable { url: url.clone(), source };
-        let mut result = self.http.get(&url).send().await.map_err(unreachable)?;
+        let mut response = self.http.get(&url).send().await.map_err(unreachable)?;
+
         let mut body = Vec::new();
-        while let Some(part) = result.chunk().await.map_err(unreachable)? {
+        while let Some(part) = response.chunk().await.map_err(unreachable)? {
             if body.len() + part.len() > MAX_RESPONSE_BYTES {
                 return Err(HealthClientError::TooLong { url });
             }
             body.extend_from_slice(&part);
         }
+
         serde_json::from_slice(&body).map_err(|source| HealthClientError::InvalidResponse { url, source })
     }
 
@@ -135,7 +137,7 @@ impl HealthClient {
 
     async fn succeeds(&self, endpoint: &str, path: &str) -> bool {
         let result = self.http.get(url(endpoint, path)).send().await;
-        result.is_ok_and(|result| result.status().is_success())
+        result.is_ok_and(|response| response.status().is_success())
     }
 }
 
@@ -169,12 +171,14 @@ mod tests {
     async fn invalid_and_oversized_responses_are_rejected() {
         crate::tls::install_provider();
         let client = HealthClient::new(Duration::from_secs(10)).unwrap();
+
         let foreign = serve_once(b"<html>".to_vec()).await;
         let error = client.status(&foreign).await.unwrap_err();
         assert_eq!(
             error.to_string(),
             format!("the response from {foreign}/statusz is not a status document")
         );
+
         let endless = serve_once(vec![b' '; 4 * MAX_RESPONSE_BYTES]).await;
         let error = client.status(&endless).await.unwrap_err();
         assert!(matches!(error, HealthClientError::TooLong { .. }), "{error}");

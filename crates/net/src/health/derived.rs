@@ -30,7 +30,8 @@ impl FailedRenewals<'_> {
 }
 
 impl Problem {
-    /// Creates a [`Reason::BackupFailing`] with a general remedy. `awaits_etcd` tells whether etcd is the cause.
+    /// Creates a [`Reason::BackupFailing`] with a general remedy. `awaits_etcd` tells whether etcd
+    /// is the cause.
     pub fn backup_failing(why: &str, awaits_etcd: bool) -> Self {
         let remedy = if awaits_etcd {
             "check etcd, and that etcd-backup can reach its port 2379"
@@ -43,9 +44,9 @@ impl Problem {
 
     /// Creates the [`Reason::NoLeader`] for a Lease that nobody holds or renews.
     pub fn no_leader(component: Component) -> Self {
-        let remedy = "in the hosted cluster, see who holds its Lease with `kubectl -n kube-system get leases`; if \
-                      the holder no longer runs, delete the Lease; otherwise, check that no admission webhook or \
-                      policy rejects updates of Leases";
+        let remedy = "in the hosted cluster, see who holds its Lease with \
+                      `kubectl -n kube-system get leases`; if the holder no longer runs, delete the Lease; \
+                      otherwise, check that no admission webhook or policy rejects updates of Leases";
         let problem = Self::new(Reason::NoLeader, format!("no replica of {component} leads"), remedy);
 
         // A provider's binary can use a Lease with another name, which the supervisor does not see.
@@ -63,10 +64,12 @@ impl StatusDocument {
         problems.extend(self.credential_problems(now));
         problems.extend(self.damaged_backup());
         problems.extend([self.alarm(), self.unreachable_nodes(), self.emulation()].into_iter().flatten());
+
         if let Some(kill) = self.signals.out_of_memory.filter(|it| it.is_recent(now)) {
             let message = format!("{} ran {kill}", self.component);
             problems.push(Problem::new(Reason::OutOfMemory, message, "give it more memory"));
         }
+
         if self.signals.restart_pending {
             let detail = self.details.get(RESTART_DETAIL).map_or("", String::as_str);
             let message = format!("a restart is pending {detail}");
@@ -93,12 +96,13 @@ impl StatusDocument {
                 "replace the file; a valid earlier copy stays in use, if there is one",
             )
         });
-        files.chain(self.failed_renewals(now).into_iter().map(|renewals| {
-            let FailedRenewals { error, profiles, .. } = renewals;
-            let message = format!("cannot renew certificate {}: {error}", profiles.join(", "));
-            let remedy = "correct the cause in the message before the certificate expires";
-            Problem::new(Reason::CertificateNotRenewed, message, remedy)
-        }))
+        let renewals =
+            self.failed_renewals(now).into_iter().map(|FailedRenewals { error, profiles, .. }| {
+                let message = format!("cannot renew certificate {}: {error}", profiles.join(", "));
+                let remedy = "correct the cause in the message before the certificate expires";
+                Problem::new(Reason::CertificateNotRenewed, message, remedy)
+            });
+        files.chain(renewals)
     }
 
     /// Groups the certificates that are due and not renewed by their cause.
@@ -127,6 +131,10 @@ impl StatusDocument {
     }
 
     fn alarm(&self) -> Option<Problem> {
+        if !self.signals.rejects_writes {
+            return None;
+        }
+
         let alarm = self.details.get(ALARM_DETAIL).map_or("an alarm is raised", String::as_str);
         let remedy = if self.signals.exceeds_quota {
             "if the alarm does not clear by itself, delete objects, or increase etcd.quota and keep \
@@ -134,9 +142,7 @@ impl StatusDocument {
         } else {
             "follow the steps in the message before you restart a member"
         };
-        let problem =
-            || Problem::new(Reason::EtcdRejectsWrites, format!("etcd rejects writes: {alarm}"), remedy);
-        self.signals.rejects_writes.then(problem)
+        Some(Problem::new(Reason::EtcdRejectsWrites, format!("etcd rejects writes: {alarm}"), remedy))
     }
 
     fn unreachable_nodes(&self) -> Option<Problem> {
@@ -145,6 +151,7 @@ impl StatusDocument {
             let message = format!("{ready} nodes were ready, but none has connected to keep the API awake");
             return Some(Problem::new(Reason::NodesUnreachable, message, CHECK_ADDRESS));
         }
+
         let NodeOutage { unreachable, guarded, seconds_left } = self.signals.node_outage?;
         let guard = match (guarded, seconds_left.div_ceil(60)) {
             (0, _) => "is not keeping them ready".to_owned(),
@@ -156,7 +163,11 @@ impl StatusDocument {
 
     fn emulation(&self) -> Option<Problem> {
         // An unready instance may have a rejected version.
-        let binary = self.signals.binary_version.as_ref().filter(|_| self.ready)?;
+        if !self.ready {
+            return None;
+        }
+
+        let binary = self.signals.binary_version.as_ref()?;
         Some(Problem::new(
             Reason::EmulatingVersion,
             format!("Kubernetes {binary} emulates {}", self.signals.kubernetes_version.as_ref()?),

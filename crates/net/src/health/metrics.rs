@@ -165,6 +165,7 @@ fn problem_metrics(document: &StatusDocument) -> Registry {
         let labels = ProblemLabels { reason: problem.reason.to_string(), effect: problem.effect.to_string() };
         problems.get_or_create(&labels).inc();
     }
+
     let mut registry = Registry::with_prefix("pilothouse");
     registry.register(
         "problems",
@@ -189,9 +190,11 @@ fn node_metrics(outage: NodeOutage) -> Registry {
 
 fn backup_metrics(backup: &BackupStatus) -> Registry {
     let mut registry = Registry::with_prefix("pilothouse_backup");
+
     let rpo = Gauge::<f64, AtomicU64>::default();
     rpo.set(backup.rpo_seconds);
     registry.register("rpo_seconds", "Age of the oldest change that is not backed up, or 0", rpo);
+
     let unix = |time: Option<time::OffsetDateTime>| time.map_or(0, time::OffsetDateTime::unix_timestamp);
     for (name, help, value) in [
         (
@@ -222,6 +225,7 @@ fn backup_metrics(backup: &BackupStatus) -> Registry {
         gauge.set(value);
         registry.register(name, help, gauge);
     }
+
     registry.register(
         "uploads",
         "Number of objects uploaded since etcd-backup started",
@@ -251,6 +255,7 @@ mod tests {
         status.key_generation("encryption", 7);
         status.signal(|it| it.node_outage = Some(NodeOutage::default()));
         status.problem("values", Some(crate::health::Problem::rejected("unknown key")));
+
         let text = encode(&status.document()).unwrap();
         for line in [
             "pilothouse_supervisor_state{state=\"Bootstrapping\"} 1",

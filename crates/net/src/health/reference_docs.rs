@@ -41,6 +41,7 @@ fn metrics_page_is_up_to_date() {
         last_failure: None,
         failed_dependency: None,
     });
+
     let mut page = format!(
         "# Metrics\n\nEvery supervisor and service serves these metrics at `/metrics` on its health port ({} in a\n\
          Pod), in the OpenMetrics text format. The upstream components serve their own metrics.\n\
@@ -49,6 +50,7 @@ fn metrics_page_is_up_to_date() {
          | Name | Type | Labels | Meaning |\n|---|---|---|---|\n",
         base_names::ports::HEALTH
     );
+
     for family in metrics::encode(&registry.document()).unwrap().split("# HELP ").skip(1) {
         let mut lines = family.lines();
         let help = lines.next().unwrap().split_once(' ').unwrap().1;
@@ -59,6 +61,7 @@ fn metrics_page_is_up_to_date() {
             labels.split(',').filter_map(|label| Some(format!("`{}`", label.split_once('=')?.0))).collect();
         writeln!(page, "| `{name}` | {kind} | {} | {help} |", labels.join(", ")).unwrap();
     }
+
     assert_page("metrics.md", &page);
 }
 
@@ -68,6 +71,7 @@ fn statusz_page_is_up_to_date() {
     let serving = include_str!("../../../base/names/src/serving.rs").split("\n\n");
     let items = include_str!("document.rs").split("\n\n").chain(serving).chain(problems).filter_map(section);
     let (root, others): (Vec<_>, Vec<_>) = items.partition(|text| text.starts_with("\n## StatusDocument\n"));
+
     let page = format!(
         "# /statusz\n\nEvery supervisor and service serves a JSON `StatusDocument` at `/statusz` on its health port\n\
          ({} in a Pod). The endpoint needs no authentication and exposes no secrets.\n{}{}",
@@ -85,6 +89,7 @@ fn reasons_page_is_up_to_date() {
                     [condition](conditions.md) changes, and the third column what `pilothouse wait` does.\n\n\
                     | Reason | Effect | `wait` | Meaning |\n|---|---|---|---|\n"
             .to_owned();
+
     let source = include_str!("problem.rs").split("\n\n").find(|item| item.contains(REASONS)).unwrap();
     for row in section(source).unwrap().lines().filter_map(|line| line.strip_prefix("| `")) {
         let (name, meaning) = row.split_once("` | ").unwrap();
@@ -103,6 +108,7 @@ fn section(item: &str) -> Option<String> {
             docs.push(doc.trim());
             continue;
         }
+
         let doc = std::mem::take(&mut docs).join(" ");
         let line = line.trim_end_matches([',', '{', ' ']);
         if let Some(name) = line.strip_prefix("pub struct ") {

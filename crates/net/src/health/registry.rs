@@ -50,8 +50,10 @@ struct Inner {
     created: Instant,
     problems: ProblemTracker,
     unready: ReadinessTracker,
-    /// When the last readiness result was recorded, and how long it is valid.
-    readiness: (Instant, Duration),
+    /// When the last readiness result was recorded.
+    probed_at: Instant,
+    /// How long that result is valid.
+    max_readiness_age: Duration,
     healthy_since: Option<Instant>,
     low_power: bool,
     checks_slowly: watch::Sender<bool>,
@@ -68,7 +70,12 @@ impl Inner {
 
     /// Decides whether periodic checks slow down, and returns that decision.
     fn update_pace(&mut self, is_healthy: bool) -> bool {
-        self.healthy_since = is_healthy.then(|| self.healthy_since.unwrap_or_else(Instant::now));
+        if is_healthy {
+            self.healthy_since.get_or_insert_with(Instant::now);
+        } else {
+            self.healthy_since = None;
+        }
+
         let saves_power = self.low_power && self.healthy_since.is_some_and(|at| at.elapsed() >= SLOW_AFTER);
         let slow = saves_power || self.document.state == State::Asleep;
         self.checks_slowly.send_if_modified(|it| std::mem::replace(it, slow) != slow);
@@ -104,12 +111,14 @@ impl StatusRegistry {
             problems: Vec::new(),
             peer: None,
         };
+
         let inner = Inner {
             document,
             created: Instant::now(),
             problems: ProblemTracker::default(),
             unready: ReadinessTracker::default(),
-            readiness: (Instant::now(), MAX_READINESS_AGE),
+            probed_at: Instant::now(),
+            max_readiness_age: MAX_READINESS_AGE,
             healthy_since: None,
             low_power: false,
             checks_slowly: watch::Sender::new(false),
@@ -198,10 +207,14 @@ impl StatusRegistry {
         let ready = result.passed();
         let StatusDocument { state, signals, component, .. } = &inner.document;
         let is_healthy = ready && *state == State::Running && !signals.is_slow();
-        // Supervisors that are short of CPU report late. That must not take all API servers out of their Service.
-        let may_be_late = *component == Component::KubeApiserver;
-        let delay = if inner.update_pace(is_healthy) || may_be_late { SLOW_INTERVAL } else { Duration::ZERO };
-        inner.readiness = (Instant::now(), MAX_READINESS_AGE + delay);
+        let is_api_server = *component == Component::KubeApiserver;
+        let checks_slowly = inner.update_pace(is_healthy);
+
+        // Supervisors that are short of CPU report late. That must not take all API servers out of
+        // their Service.
+        let delay = if checks_slowly || is_api_server { SLOW_INTERVAL } else { Duration::ZERO };
+        inner.probed_at = Instant::now();
+        inner.max_readiness_age = MAX_READINESS_AGE + delay;
 
         // Clear the observation only if it was the reason for not being ready. Others still apply,
         // such as what a delayed restart is waiting for.
@@ -270,7 +283,11 @@ impl StatusRegistry {
 
     /// Sets or clears the problem of the files for the credential `name`, and logs a new one.
     pub fn rejected_file(&self, name: &str, problem: Option<&str>) {
-        let Some(problem) = problem else { return drop(self.lock().document.rejected_files.remove(name)) };
+        let Some(problem) = problem else {
+            self.lock().document.rejected_files.remove(name);
+            return;
+        };
+
         let previous = self.lock().document.rejected_files.insert(name.to_owned(), problem.to_owned());
         if previous.as_deref() != Some(problem) {
             tracing::warn!(name, error = problem, "a credential file is not used");
@@ -289,7 +306,8 @@ impl StatusRegistry {
         self.report(check, problem, Grace::Retry);
     }
 
-    /// Like [`Self::failure`], for a check of a tenant's own objects. `pilothouse wait` does not wait for it.
+    /// Like [`Self::failure`], for a check of a tenant's own objects. `pilothouse wait` does not
+    /// wait for it.
     pub fn failure_of_tenant(&self, check: &str, problem: Option<Problem>) {
         self.report(check, problem, Grace::Tenant);
     }
@@ -381,10 +399,17 @@ impl StatusRegistry {
     /// Like [`Self::document`], but without the certificates, CAs and details, which are most of its size.
     pub fn summary(&self) -> StatusDocument {
         let mut inner = self.lock();
-        let all = &mut inner.document;
-        let omitted = (take(&mut all.certificates), take(&mut all.authorities), take(&mut all.details));
-        let summary = all.clone();
-        (all.certificates, all.authorities, all.details) = omitted;
+        let stored = &mut inner.document;
+
+        // The large fields are moved aside, so that they are not cloned.
+        let certificates = take(&mut stored.certificates);
+        let authorities = take(&mut stored.authorities);
+        let details = take(&mut stored.details);
+        let summary = stored.clone();
+        stored.certificates = certificates;
+        stored.authorities = authorities;
+        stored.details = details;
+
         Self::complete(&inner, summary)
     }
 
@@ -398,12 +423,14 @@ impl StatusRegistry {
         let unready_for = inner.unready.unready_for(inner.now());
         document.signals.unready_since = unready_for.map(|it| OffsetDateTime::now_utc() - it);
 
-        let (probed_at, max_age) = inner.readiness;
-        if document.ready && probed_at.elapsed() > max_age {
+        let max_age = inner.max_readiness_age;
+        if document.ready && inner.probed_at.elapsed() > max_age {
             document.ready = false;
             document.not_ready_reason = format!("no probe result within {max_age:?}");
         }
-        if document.state == State::Asleep || inner.woken_at.is_some_and(|at| at.elapsed() < MAX_WAKE_TIME) {
+
+        let is_waking = inner.woken_at.is_some_and(|at| at.elapsed() < MAX_WAKE_TIME);
+        if document.state == State::Asleep || is_waking {
             let now = OffsetDateTime::now_utc();
             let valid = inner.document.certificates.iter().try_for_each(|leaf| leaf.check_validity(now));
             document.ready = valid.is_ok();
@@ -537,6 +564,7 @@ mod tests {
         let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
         registry.enter(State::Running, "ready");
         assert_eq!(settled_interval(&registry).await, Duration::from_secs(1));
+
         let disturbances: [fn(&StatusRegistry); 4] = [
             |it| it.readiness(ProbeOutcome::Failed("failed".to_owned())),
             |it| it.enter(State::Draining, "stop requested"),
@@ -546,6 +574,7 @@ mod tests {
                 it.readiness(ProbeOutcome::Passed);
             },
         ];
+
         for disturb in disturbances {
             registry.enter(State::Running, "ready");
             registry.set_low_power(true);
@@ -572,14 +601,17 @@ mod tests {
         let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
         registry.enter(State::Running, "ready");
         registry.readiness(ProbeOutcome::Passed);
+
         let read = |signals: Option<Value>| {
             let mut fields = json!(registry.document()).as_object().unwrap().clone();
             fields.remove("signals");
             fields.extend(signals.map(|it| ("signals".to_owned(), it)));
             serde_json::from_value::<StatusDocument>(fields.into()).unwrap()
         };
+
         let extended = read(Some(json!({"version": 1, "idle": true, "addedLater": []})));
         assert!(extended.signals.idle && extended.is_responsive());
+
         let others = [json!({"version": 2, "idle": true}), json!({"version": 1, "idle": "yes"}), json!(7)];
         for document in others.map(Some).into_iter().chain([None]).map(read) {
             assert_eq!(document.signals, Signals::default());
@@ -642,14 +674,17 @@ mod tests {
         let fail = |check, why| registry.failure(check, Some(Problem::new(Reason::AddonNotReady, why, "")));
         let consequences =
             || registry.document().problems.iter().map(|it| (it.effect, it.on_wait)).collect::<Vec<_>>();
+
         fail("old", "one error");
         assert_eq!(consequences(), [(Effect::Progressing, OnWait::Wait)]);
+
         tokio::time::advance(RETRY_GRACE).await;
         fail("old", "another error");
         fail("new", "the API server falls asleep");
         registry.enter(State::Asleep, "no clients");
         assert_eq!(consequences(), [(Effect::Degraded, OnWait::Report)]);
         assert!(registry.document().ready);
+
         registry.failure("old", None);
         assert_eq!(consequences(), []);
     }
@@ -674,6 +709,7 @@ mod tests {
             assert!(!registry.document().is_serving());
             registry.document().ready
         };
+
         assert!(ready_in(&[State::Asleep]));
         assert!(ready_in(&[State::Waiting, State::Starting]));
         assert!(!ready_in(&[State::Restarting, State::Waiting]));

@@ -15,6 +15,7 @@ pub(crate) fn route(registry: &StatusRegistry, request: &Request) -> Response {
     if !matches!(request.method, Method::GET | Method::HEAD) {
         return respond(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD are supported\n");
     }
+
     let query = request.query.as_deref().unwrap_or_default();
     match request.path.as_str() {
         // `/startupz` equals `/livez`. A startup probe that required readiness would restart a
@@ -54,6 +55,7 @@ fn readiness(document: &StatusDocument) -> ProbeOutcome {
 fn probe_response(endpoint: &str, check: &str, result: ProbeOutcome, query: &str) -> Response {
     let verbose = query.split('&').any(|pair| pair == "verbose" || pair.starts_with("verbose="));
     let excluded = query.split('&').any(|pair| pair.strip_prefix("exclude=") == Some(check));
+
     match result {
         ProbeOutcome::Failed(reason) if !excluded => {
             let body = format!("[-]{check} failed: {reason}\n{endpoint} check failed\n");

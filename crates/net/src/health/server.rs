@@ -69,8 +69,11 @@ impl HealthServer {
         // Waiting requests must leave connections for the kubelet's probes.
         let waiting = Rc::new(Semaphore::new(limits.connections / 2));
         let stopping = stop.clone();
+
         let handler = move |request: Request| {
-            let (registry, waiting, stop) = (registry.clone(), Rc::clone(&waiting), stopping.clone());
+            let registry = registry.clone();
+            let waiting = Rc::clone(&waiting);
+            let stop = stopping.clone();
             async move {
                 if let Ok(_permit) = waiting.try_acquire() {
                     let _elapsed = match request.query.as_deref() {
@@ -82,6 +85,7 @@ impl HealthServer {
                 route(&registry, &request)
             }
         };
+
         serve(self.listener, None, limits, handler, stop).await;
     }
 }
@@ -109,10 +113,12 @@ mod tests {
             );
         };
         set_link("up");
+
         let registry = StatusRegistry::new("api", base_names::Component::KubeApiserver, "0");
         let server = HealthServer::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
         let url = format!("http://{}", server.address());
         let client = HealthClient::with_keepalive(INTERVAL * 9 / 10, INTERVAL).unwrap();
+
         let test = async {
             spawn_local(server.serve(registry, CancellationToken::new()));
             let mut held = std::pin::pin!(client.hold(&url));
@@ -130,19 +136,23 @@ mod tests {
         registry.enter(State::Asleep, "no clients");
         let server = HealthServer::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
         let (url, client) = (format!("http://{}", server.address()), HealthClient::new(MAX_WAIT).unwrap());
+
         let test = async {
             spawn_local(server.serve(registry.clone(), CancellationToken::new()));
             let wait = |_| {
                 let (client, url) = (client.clone(), url.clone());
                 async move { client.wait_while_asleep(&url).await }
             };
+
             let mut requests: JoinSet<_> = (0..33).map(wait).collect();
             requests.join_next().await;
             assert!(client.is_alive(&url).await);
             assert!(requests.try_join_next().is_none());
+
             registry.enter(State::Waiting, "a client");
             requests.join_all().await;
         };
+
         timeout(MAX_WAIT / 2, LocalSet::new().run_until(test)).await.unwrap();
     }
 }

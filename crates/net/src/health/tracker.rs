@@ -26,8 +26,8 @@ pub(super) enum Grace {
     Retry,
     /// Like `Retry`, but `wait` does not wait for the retry. A tenant could repeat short faults for good.
     Tenant,
-    /// Like `Retry`, but the warning waits for [`LONG_WAIT`]. The server that fails logs its own outage, and
-    /// is also unreachable during an install or a restore.
+    /// Like `Retry`, but the warning waits for [`LONG_WAIT`]. The server that fails logs its own
+    /// outage, and is also unreachable during an install or a restore.
     OtherServer,
     /// After [`LONG_WAIT`], because the problem is a normal step until then. It is not shown before.
     Stall,

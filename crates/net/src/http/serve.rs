@@ -109,19 +109,23 @@ async fn accept_until<H, F>(
     let open =
         Rc::new(Connections { slots: RefCell::new(Slots::new(limits.connections)), changed: Notify::new() });
     let mut connections = JoinSet::new();
+
     loop {
         let (stream, peer) = tokio::select! {
             () = stop.cancelled() => break,
             Some(_ended) = connections.join_next() => continue,
             accepted = accept(&listener, limits) => accepted,
         };
+
         let evict = CancellationToken::new();
         let slot = tokio::select! {
             () = stop.cancelled() => break,
             slot = Slot::take(&open, peer.ip(), &evict) => Rc::new(slot),
         };
+
         let tls = tls.as_ref().map(|source| source());
-        let (handler, stop) = (handler.clone(), stop.clone());
+        let handler = handler.clone();
+        let stop = stop.clone();
         connections.spawn_local(async move {
             tokio::select! {
                 // An evicted connection must not start another request.
@@ -130,9 +134,11 @@ async fn accept_until<H, F>(
                 () = handle_connection(stream, peer, tls, limits, handler, stop, slot) => {}
             }
         });
+
         // Let the open connections make progress before the next one can evict them.
         tokio::task::yield_now().await;
     }
+
     drop(listener);
     let all_ended = async { while connections.join_next().await.is_some() {} };
     // Connections close after their current request. The timeout drops peers that do not read.
@@ -164,7 +170,9 @@ impl Slot {
         loop {
             let taken = open.slots.borrow_mut().take(peer, evict.clone());
             if let Some((number, evicted)) = taken {
-                evicted.iter().for_each(CancellationToken::cancel);
+                if let Some(evicted) = evicted {
+                    evicted.cancel();
+                }
                 return Self { open: Rc::clone(open), number };
             }
             open.changed.notified().await;
@@ -194,7 +202,7 @@ impl Drop for Busy<'_> {
 }
 
 async fn accept(listener: &TcpListener, limits: Limits) -> (TcpStream, SocketAddr) {
-    let mut notified = false;
+    let mut has_warned = false;
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
@@ -205,7 +213,8 @@ async fn accept(listener: &TcpListener, limits: Limits) -> (TcpStream, SocketAdd
             }
             Err(error) => {
                 // File descriptors ran out, or the peer is already gone. Keep serving and log once.
-                if !std::mem::replace(&mut notified, true) {
+                if !has_warned {
+                    has_warned = true;
                     tracing::warn!(%error, "cannot accept connections; retrying every 100ms");
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;
@@ -253,6 +262,7 @@ async fn serve_http<S, H, F>(
         service_fn(move |request| handle_request(request, peer, limits, handler.clone(), Rc::clone(&slot)));
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(limits.read).max_buf_size(16 * 1024).keep_alive(true);
+
     let connection = server.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
     let ended = tokio::select! {
@@ -262,6 +272,7 @@ async fn serve_http<S, H, F>(
             connection.await
         }
     };
+
     if let Err(error) = ended {
         tracing::debug!(%peer, %error, "connection failed");
     }
@@ -293,6 +304,7 @@ where
             return Ok(reject(StatusCode::REQUEST_TIMEOUT, "timed out reading the body", &remedy));
         }
     };
+
     let request = Request {
         method: parts.method,
         path: parts.uri.path().to_owned(),
@@ -301,6 +313,7 @@ where
         body,
         peer,
     };
+
     let _busy = Busy::of(&slot);
     Ok(handler(request).await)
 }

@@ -3,6 +3,7 @@
 //! Idle connections make way for new ones. A connection whose request is being handled is never
 //! evicted.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
@@ -21,6 +22,14 @@ struct Occupied<H> {
     /// Whether the handler is running. In every other phase the connection waits for the peer.
     busy: bool,
     handle: H,
+}
+
+/// The connection with the highest priority is evicted. The fields are compared in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct EvictionPriority {
+    slots_of_address: usize,
+    /// An older connection has a lower number.
+    number: Reverse<u64>,
 }
 
 impl<H> Slots<H> {
@@ -59,11 +68,13 @@ impl<H> Slots<H> {
         for taken in self.taken.values() {
             *held.entry(taken.peer).or_default() += 1;
         }
-        let waiting = self.taken.iter().filter(|(_, taken)| !taken.busy);
-        let evicted = waiting.max_by_key(|(number, taken)| {
-            (held.get(&taken.peer).copied().unwrap_or_default(), std::cmp::Reverse(**number))
+
+        let idle = self.taken.iter().filter(|(_, taken)| !taken.busy);
+        let priorities = idle.map(|(number, taken)| EvictionPriority {
+            slots_of_address: held.get(&taken.peer).copied().unwrap_or_default(),
+            number: Reverse(*number),
         });
-        let number = *evicted?.0;
+        let Reverse(number) = priorities.max()?.number;
         self.taken.remove(&number).map(|taken| taken.handle)
     }
 }
@@ -102,10 +113,13 @@ mod tests {
         slots.set_busy(first, true);
         let (third, evicted) = slots.take(address(1), "third").unwrap();
         assert_eq!(evicted, Some("second"));
+
         slots.set_busy(third, true);
         assert_eq!(slots.take(address(1), "fourth"), None);
+
         slots.set_busy(first, false);
         assert_eq!(slots.take(address(1), "fourth").unwrap().1, Some("first"));
+
         slots.free(third);
         assert_eq!(slots.take(address(1), "fifth").unwrap().1, None);
     }

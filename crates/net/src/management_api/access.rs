@@ -59,9 +59,11 @@ impl ManagementAccess {
             .clone()
             .or_else(|| from_environment(&std::env::var(HOST).ok()?, &std::env::var(PORT).ok()?))
             .ok_or(ManagementError::NoServer)?;
-        let file = |name: &str| self.credentials.join(name);
-        let namespace = read_namespace(&file("namespace"))?;
-        let (authority, token) = (file("ca.crt"), file("token"));
+        let namespace = read_namespace(&self.credentials.join("namespace"))?;
+        let authority = self.credentials.join("ca.crt");
+        let token = self.credentials.join("token");
+
+        // The identity is read first, so that a bundle that is replaced meanwhile is loaded again.
         let from = FileIdentity::of(&authority);
         let cached = Mutex::new(Cached { client: bearer_client(&server, &authority, &token)?, from });
         let access = Access { authority, token, cached, breaker: Mutex::default(), created: Instant::now() };
@@ -86,12 +88,16 @@ impl ManagementApi {
         let access = &self.access;
         // A panic under the lock leaves the old client in place, which is still valid.
         let mut cached = access.cached.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = FileIdentity::of(&access.authority);
-        if now.is_some() && now != cached.from {
+
+        let current = FileIdentity::of(&access.authority);
+        if current.is_some() && current != cached.from {
             match bearer_client(&self.server, &access.authority, &access.token) {
-                Ok(client) => *cached = Cached { client, from: now },
+                Ok(client) => *cached = Cached { client, from: current },
                 Err(error) => {
-                    tracing::debug!(%error, "cannot load the management cluster's new CA bundle; keeping the old one");
+                    tracing::debug!(
+                        %error,
+                        "cannot load the management cluster's new CA bundle; keeping the old one"
+                    );
                 }
             }
         }
@@ -128,16 +134,23 @@ impl std::fmt::Debug for ManagementApi {
 }
 
 fn read_namespace(path: &Path) -> Result<String, ManagementError> {
-    let read = |source| ManagementError::Namespace { path: path.to_owned(), source };
-    let namespace = std::fs::read_to_string(path).map_err(read)?.trim().to_owned();
-    if namespace.is_empty() { Err(read(std::io::ErrorKind::InvalidData.into())) } else { Ok(namespace) }
+    let unreadable = |source| ManagementError::Namespace { path: path.to_owned(), source };
+    let namespace = std::fs::read_to_string(path).map_err(unreadable)?.trim().to_owned();
+    if namespace.is_empty() {
+        return Err(unreadable(std::io::ErrorKind::InvalidData.into()));
+    }
+    Ok(namespace)
 }
 
 /// `host` is an IP address, or a DNS name with some providers (Gardener, AKS).
 fn from_environment(host: &str, port: &str) -> Option<String> {
+    if host.is_empty() {
+        return None;
+    }
+
     let port: u16 = port.parse().ok()?;
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-    (!host.is_empty()).then(|| format!("https://{host}:{port}"))
+    Some(format!("https://{host}:{port}"))
 }
 
 #[cfg(test)]
@@ -160,6 +173,7 @@ mod tests {
             url: Some("https://10.96.0.1:443".into()),
             credentials: directory.path().to_owned(),
         };
+
         let error = arguments.connect().unwrap_err().to_string();
         assert!(error.contains(directory.path().to_str().unwrap()), "{error}");
         assert!(error.contains("projected"), "{error}");

@@ -39,7 +39,8 @@ impl Default for Breaker {
 impl Breaker {
     /// Returns the last failure if no request may be sent `now`.
     pub(crate) fn blocks(&self, now: Duration) -> Option<&Failure> {
-        self.pause.as_ref().filter(|(until, _)| now < *until).map(|(_, cause)| cause)
+        let (until, cause) = self.pause.as_ref()?;
+        (now < *until).then_some(cause)
     }
 
     /// Records a response that shows a working API server, which includes 403 and 404.
@@ -52,7 +53,9 @@ impl Breaker {
         if sent < self.last_failure {
             return;
         }
-        (self.failures, self.last_failure) = (self.failures.saturating_add(1), now);
+
+        self.failures = self.failures.saturating_add(1);
+        self.last_failure = now;
         if self.failures > TOLERATED_FAILURES {
             self.pause = Some((now + self.backoff.next_delay(), cause));
         }
@@ -76,6 +79,7 @@ mod tests {
                     sent.push(now);
                 }
             }
+
             let gaps: Vec<Duration> = sent.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).collect();
             prop_assert!(gaps[15..].iter().all(|gap| *gap >= LONGEST_PAUSE), "{gaps:?}");
             let longest = 2 * LONGEST_PAUSE + Duration::from_millis(retry_millis);
@@ -91,8 +95,10 @@ mod tests {
         }
         breaker.failed(at(1), at(2), Failure::new("refused"));
         assert_eq!(breaker.blocks(at(2)), None);
+
         breaker.failed(at(2), at(3), Failure::new("503"));
         assert_eq!(breaker.blocks(at(3)), Some(&Failure::new("503")));
+
         breaker.succeeded();
         assert_eq!(breaker.blocks(at(3)), None);
     }

@@ -17,7 +17,8 @@ pub enum ManagementError {
     NoServer,
     /// The credentials directory is incomplete.
     #[error(
-        "cannot read the Pod's namespace from {}; mount a projected volume with token, ca.crt and namespace there, or set management.credentialsDirectory",
+        "cannot read the Pod's namespace from {}; mount a projected volume with token, ca.crt and \
+         namespace there, or set management.credentialsDirectory",
         path.display()
     )]
     Namespace {
@@ -91,13 +92,7 @@ impl ManagementError {
     pub fn summary(&self) -> String {
         match self {
             Self::Call { source, .. } => match source.as_ref() {
-                kube::Error::Api(status) => {
-                    let causes = status.details.iter().flat_map(|details| &details.causes);
-                    let causes = causes.filter(|cause| !status.message.contains(&cause.message));
-                    causes.fold(format!("{} {}", status.code, status.message), |text, cause| {
-                        format!("{text} {}", cause.message)
-                    })
-                }
+                kube::Error::Api(status) => describe_status(status),
                 // kube's message only repeats its cause.
                 kube::Error::Service(cause) => base_telemetry::error_chain(cause.as_ref()),
                 other => base_telemetry::error_chain(other),
@@ -122,12 +117,20 @@ impl ManagementError {
     }
 
     fn code(&self) -> Option<u16> {
-        match self {
-            Self::Call { source, .. } => match source.as_ref() {
-                kube::Error::Api(status) => Some(status.code),
-                _ => None,
-            },
-            _ => None,
+        let Self::Call { source, .. } = self else { return None };
+        let kube::Error::Api(status) = source.as_ref() else { return None };
+        Some(status.code)
+    }
+}
+
+/// Returns the code and the message, followed by the causes that the message does not include.
+fn describe_status(status: &kube::core::Status) -> String {
+    let mut text = format!("{} {}", status.code, status.message);
+    for cause in status.details.iter().flat_map(|details| &details.causes) {
+        if !status.message.contains(&cause.message) {
+            text.push(' ');
+            text.push_str(&cause.message);
         }
     }
+    text
 }

@@ -34,9 +34,10 @@ pub async fn create_warning_event(
 ) -> Result<Creation, ManagementError> {
     let event = warning(api.namespace(), pod, by, reason, message, Timestamp::now());
     let name = event.metadata.name.clone().unwrap_or_default();
+
     let objects = api.objects::<Event>();
-    match with_timeout::<Event, _>("create", api, &name, objects.create(&PostParams::default(), &event)).await
-    {
+    let parameters = PostParams::default();
+    match with_timeout::<Event, _>("create", api, &name, objects.create(&parameters, &event)).await {
         Ok(_) => Ok(Creation::Created),
         Err(error) if error.is_conflict() => Ok(Creation::AlreadyExists),
         Err(error) => Err(error),
@@ -54,6 +55,7 @@ fn warning(
     let message: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
     let mut hash = DefaultHasher::new();
     (&pod.uid, reason, &message).hash(&mut hash);
+
     Event {
         metadata: ObjectMeta {
             // Kubernetes names Events `<object>.<16 hex digits>`. A content hash deduplicates them.

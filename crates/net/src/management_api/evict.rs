@@ -33,6 +33,7 @@ pub async fn evict(api: &ManagementApi, name: &str, uid: &str) -> Result<Evicted
             ..DeleteOptions::default()
         }),
     };
+
     let parameters = PostParams::default();
     let request = pods.create_subresource::<_, Status>("eviction", name, &parameters, &eviction);
     match with_timeout::<Pod, _>(EVICT, api, name, request).await {

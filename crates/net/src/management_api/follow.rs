@@ -43,25 +43,20 @@ pub enum Followed<K> {
 pub async fn follow<K: Object>(api: &ManagementApi, name: &str, mut on_update: impl FnMut(Followed<K>)) -> ! {
     let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
     let mut warned_forbidden = false;
+
     loop {
         match find::<K>(api, name).await {
             Ok(found) => {
-                let mut exists = found.is_some();
+                let found_object = found.is_some();
                 on_update(found.map_or(Followed::Absent, |object| Followed::Present(Box::new(object))));
-                let result = loop {
-                    let began = Instant::now();
-                    let result = watch(api, name, &mut exists, &mut on_update).await;
-                    if began.elapsed() >= STABLE_AFTER {
-                        backoff.reset();
-                    }
-                    // A watch that ran its full time is renewed without another read.
-                    if result.is_err() || began.elapsed() < WATCH_TIMEOUT {
-                        break result;
-                    }
-                };
+                let result = keep_watching(api, name, found_object, &mut backoff, &mut on_update).await;
+
                 // Polling still picks up changes, so only this warning reveals the missing
                 // permission.
-                if let Some(error) = result.err().filter(|error| error.is_forbidden() && !warned_forbidden) {
+                if let Err(error) = result
+                    && error.is_forbidden()
+                    && !warned_forbidden
+                {
                     warned_forbidden = true;
                     tracing::warn!(
                         error = error.summary(),
@@ -75,6 +70,26 @@ pub async fn follow<K: Object>(api: &ManagementApi, name: &str, mut on_update: i
     }
 }
 
+/// Returns when a watch ends early. One that ran its full time is renewed without another read.
+async fn keep_watching<K: Object>(
+    api: &ManagementApi,
+    name: &str,
+    mut exists: bool,
+    backoff: &mut Backoff,
+    on_update: &mut impl FnMut(Followed<K>),
+) -> Result<(), ManagementError> {
+    loop {
+        let began = Instant::now();
+        let result = watch(api, name, &mut exists, on_update).await;
+        if began.elapsed() >= STABLE_AFTER {
+            backoff.reset();
+        }
+        if result.is_err() || began.elapsed() < WATCH_TIMEOUT {
+            return result;
+        }
+    }
+}
+
 /// Calls `on_update` with all objects that match the label selector, by name, and again after every change.
 /// After an error, the last objects may still be current. Drop the future to stop.
 pub async fn follow_all<K: Object>(
@@ -84,17 +99,20 @@ pub async fn follow_all<K: Object>(
 ) -> ! {
     let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
     let mut forbidden = Backoff::new(Duration::from_secs(1), FORBIDDEN_RETRY);
+
     loop {
         let began = Instant::now();
         let error = list_and_watch(api, labels, &mut on_update).await.err();
         if began.elapsed() >= STABLE_AFTER {
             backoff.reset();
         }
+
         let is_forbidden = error.as_ref().is_some_and(ManagementError::is_forbidden);
         if let Some(error) = error {
             on_update(Err(error));
         }
-        tokio::time::sleep(if is_forbidden { forbidden.next_delay() } else { backoff.next_delay() }).await;
+        let pause = if is_forbidden { forbidden.next_delay() } else { backoff.next_delay() };
+        tokio::time::sleep(pause).await;
     }
 }
 
@@ -104,27 +122,32 @@ async fn list_and_watch<K: Object>(
     labels: &str,
     on_update: &mut impl FnMut(Result<&BTreeMap<String, K>, ManagementError>),
 ) -> Result<(), ManagementError> {
-    let (objects, parameters) = (api.objects::<K>(), ListParams::default().labels(labels));
+    let objects = api.objects::<K>();
+    let parameters = ListParams::default().labels(labels);
     let list = with_timeout::<K, _>("list", api, labels, objects.list(&parameters)).await?;
     let mut version = list.metadata.resource_version.unwrap_or_default();
     let mut all: BTreeMap<_, _> = list.items.into_iter().map(|it| (it.name_any(), it)).collect();
     on_update(Ok(&all));
+
     loop {
-        let (began, parameters, from) =
-            (Instant::now(), WatchParams::default().labels(labels), version.clone());
-        let on_event = |event: WatchEvent<K>| {
-            let is_deleted = matches!(event, WatchEvent::Deleted(_));
-            match event {
-                WatchEvent::Added(object) | WatchEvent::Modified(object) | WatchEvent::Deleted(object) => {
-                    version = object.resource_version().unwrap_or_default();
-                    all.remove(&object.name_any());
-                    all.extend((!is_deleted).then(|| (object.name_any(), object)));
-                    on_update(Ok(&all));
-                }
-                WatchEvent::Bookmark(bookmark) => version = bookmark.metadata.resource_version,
-                WatchEvent::Error(_) => {}
+        let began = Instant::now();
+        let from = version.clone();
+        let on_event = |event: WatchEvent<K>| match event {
+            WatchEvent::Added(object) | WatchEvent::Modified(object) => {
+                version = object.resource_version().unwrap_or_default();
+                all.insert(object.name_any(), object);
+                on_update(Ok(&all));
             }
+            WatchEvent::Deleted(object) => {
+                version = object.resource_version().unwrap_or_default();
+                all.remove(&object.name_any());
+                on_update(Ok(&all));
+            }
+            WatchEvent::Bookmark(bookmark) => version = bookmark.metadata.resource_version,
+            WatchEvent::Error(_) => {}
         };
+
+        let parameters = WatchParams::default().labels(labels);
         watch_events(api, labels, parameters, from, None, on_event).await?;
         if began.elapsed() < WATCH_TIMEOUT {
             return Ok(());
@@ -141,6 +164,7 @@ async fn watch<K: Object>(
 ) -> Result<(), ManagementError> {
     let parameters = WatchParams::default().fields(&format!("metadata.name={name}"));
     let first_within = exists.then_some(FIRST_EVENT_TIMEOUT);
+
     let on_event = |event| match event {
         WatchEvent::Added(object) | WatchEvent::Modified(object) => {
             *exists = true;
@@ -155,8 +179,8 @@ async fn watch<K: Object>(
     watch_events(api, name, parameters, FROM_NOW.to_owned(), first_within, on_event).await
 }
 
-/// Runs one watch from a resource version. It ends early if no object arrives in `first_within`. The request
-/// timeout covers only the response headers, which an API server sends immediately.
+/// Runs one watch from a resource version. It ends early if no object arrives in `first_within`.
+/// The request timeout covers only the response headers, which an API server sends immediately.
 async fn watch_events<K: Object>(
     api: &ManagementApi,
     what: &str,
@@ -166,9 +190,11 @@ async fn watch_events<K: Object>(
     mut on_event: impl FnMut(WatchEvent<K>),
 ) -> Result<(), ManagementError> {
     let timeout = jitter(WATCH_TIMEOUT);
-    let (objects, parameters) = (api.objects::<K>(), parameters.timeout(timeout.as_secs() as u32));
+    let objects = api.objects::<K>();
+    let parameters = parameters.timeout(timeout.as_secs() as u32);
     let events = with_timeout::<K, _>("watch", api, what, objects.watch(&parameters, &from)).await?;
     let mut events = std::pin::pin!(events);
+
     // TCP keepalive does not notice a hung server, or a dead one behind a live proxy.
     let end = Instant::now() + timeout + GRACE_PERIOD;
     let mut deadline = first_within.map_or(end, |time| Instant::now() + time);

@@ -54,7 +54,8 @@ pub async fn find<K: Object>(api: &ManagementApi, name: &str) -> Result<Option<K
 
 /// Lists the objects that match the label selector.
 pub async fn list<K: Object>(api: &ManagementApi, labels: &str) -> Result<Vec<K>, ManagementError> {
-    let (objects, parameters) = (api.objects::<K>(), ListParams::default().labels(labels));
+    let objects = api.objects::<K>();
+    let parameters = ListParams::default().labels(labels);
     with_timeout::<K, _>("list", api, labels, objects.list(&parameters)).await.map(|list| list.items)
 }
 
@@ -72,6 +73,7 @@ pub async fn create_only<K: Object>(
     let parameters = PatchParams::apply(creator);
     let objects = api.objects::<K>();
     let patch = Patch::Apply(object);
+
     match with_timeout::<K, _>("create", api, &name, objects.patch(&name, &parameters, &patch)).await {
         Ok(_) => Ok(Creation::Created),
         Err(error) if error.is_conflict() => Ok(Creation::AlreadyExists),
@@ -94,7 +96,10 @@ pub async fn merge_patch<K: Object>(
     subresource: Option<&str>,
     patch: &(impl Serialize + Debug),
 ) -> Result<K, ManagementError> {
-    let (objects, parameters, patch) = (api.objects::<K>(), PatchParams::default(), Patch::Merge(patch));
+    let objects = api.objects::<K>();
+    let parameters = PatchParams::default();
+    let patch = Patch::Merge(patch);
+
     let call = async {
         match subresource {
             Some(subresource) => objects.patch_subresource(subresource, name, &parameters, &patch).await,
@@ -116,10 +121,12 @@ pub(crate) async fn with_timeout<K: Object, T>(
     if let Some(cause) = blocked {
         return Err(ManagementError::BackingOff { action, object: object(), source: Box::new(cause) });
     }
+
     let mut request = InFlight { api, sent: api.now(), answered: false };
     let Ok(answer) = tokio::time::timeout(REQUEST_TIMEOUT, call).await else {
         return Err(ManagementError::Timeout { action, object: object(), limit: REQUEST_TIMEOUT });
     };
+
     let result =
         answer.map_err(|source| ManagementError::Call { action, object: object(), source: Box::new(source) });
     request.record(result.as_ref().err());

@@ -5,9 +5,12 @@ use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
 /// Returns the Service's load balancer addresses. Ignores the stale status of a Service whose type
 /// is no longer `LoadBalancer`.
 pub fn load_balancer(service: &Service) -> &[LoadBalancerIngress] {
-    let is_load_balancer =
-        service.spec.as_ref().and_then(|spec| spec.type_.as_deref()) == Some("LoadBalancer");
-    let status = service.status.as_ref().filter(|_| is_load_balancer);
+    let kind = service.spec.as_ref().and_then(|spec| spec.type_.as_deref());
+    if kind != Some("LoadBalancer") {
+        return &[];
+    }
+
+    let status = service.status.as_ref();
     status.and_then(|status| status.load_balancer.as_ref()?.ingress.as_deref()).unwrap_or_default()
 }
 

@@ -30,6 +30,7 @@ where
 {
     let mut connections = JoinSet::new();
     let mut warned_at: Option<Instant> = None;
+
     loop {
         if permits.available_permits() == 0
             && warned_at.is_none_or(|at| at.elapsed() >= FULL_WARNING_INTERVAL)
@@ -37,6 +38,8 @@ where
             warned_at = Some(Instant::now());
             tracing::warn!("connection limit reached; new connections wait until others close. {remedy}");
         }
+
+        // The permit comes first, so that further clients stay in the backlog.
         let next = async {
             let permit = Arc::clone(&permits).acquire_owned().await.map_err(io::Error::other)?;
             io::Result::Ok((accept().await?, permit))
@@ -45,6 +48,7 @@ where
             Some(_ended) = connections.join_next() => continue,
             accepted = next => accepted,
         };
+
         match accepted {
             Ok((connection, permit)) => {
                 let served = serve(connection);

@@ -42,9 +42,13 @@ where
     L: Future<Output = Result<Vec<SocketAddr>, E>>,
     E: std::error::Error + Send + Sync + 'static,
 {
-    let limited = async |(backend, lookup)| (backend, timeout(LOOKUP_TIMEOUT, lookup).await);
-    let (mut replicas, mut unanswered, mut missing) = (Vec::new(), Vec::new(), None);
-    for (backend, result) in join_all(lookups.into_iter().map(limited)).await {
+    let with_timeout = async |(backend, lookup)| (backend, timeout(LOOKUP_TIMEOUT, lookup).await);
+    let results = join_all(lookups.into_iter().map(with_timeout)).await;
+
+    let mut replicas = Vec::new();
+    let mut unanswered = Vec::new();
+    let mut last_error = None;
+    for (backend, result) in results {
         let why = match result {
             Ok(Ok(addresses)) => {
                 replicas.extend(addresses.into_iter().map(|address| (address, backend.clone())));
@@ -57,9 +61,13 @@ where
             }
         };
         tracing::debug!(?backend, reason = %why, "cannot resolve backend");
-        missing = Some(why);
+        last_error = Some(why);
     }
-    missing.filter(|_| replicas.is_empty()).map_or(Ok(Resolved { replicas, unanswered }), Err)
+
+    match last_error {
+        Some(error) if replicas.is_empty() => Err(error),
+        _ => Ok(Resolved { replicas, unanswered }),
+    }
 }
 
 #[cfg(test)]

@@ -20,8 +20,13 @@ pub(crate) struct ClientHello {
 
 /// Fails if the client sends anything else.
 pub(crate) async fn read(client: impl AsyncRead + Unpin) -> io::Result<ClientHello> {
-    let (mut client, mut bytes, mut parsed) = (client.take(MAX_BYTES), Vec::new(), 0);
+    let mut client = client.take(MAX_BYTES);
+    let mut bytes = Vec::new();
+    let mut parsed = 0;
     let mut acceptor = Box::<Acceptor>::default();
+
+    // The acceptor may take only a part of the bytes, so more are read only once it has all of
+    // them.
     while parsed < bytes.len() || client.read_buf(&mut bytes).await? > 0 {
         match acceptor.read_tls(&mut &bytes[parsed..])? {
             0 => break,
@@ -42,7 +47,9 @@ pub(crate) fn encode(server_name: &'static str) -> io::Result<Vec<u8>> {
         .map_err(io::Error::other)?
         .with_root_certificates(RootCertStore::empty())
         .with_no_client_auth();
-    let (name, mut bytes) = (server_name.try_into().map_err(io::Error::other)?, Vec::new());
+    let name = server_name.try_into().map_err(io::Error::other)?;
+
+    let mut bytes = Vec::new();
     ClientConnection::new(Arc::new(configuration), name).map_err(io::Error::other)?.write_tls(&mut bytes)?;
     Ok(bytes)
 }

@@ -50,6 +50,7 @@ impl ConnectFailures {
         loop {
             // `self` owns the sender, so this wait cannot fail.
             drop(refusing.wait_for(|refusing| refusing.contains(&backend)).await);
+
             let idle_since = last_active.get();
             sleep_until(idle_since + close_after).await;
             if last_active.get() == idle_since && refusing.borrow().contains(&backend) {
@@ -86,6 +87,7 @@ mod tests {
                 tokio::time::sleep(QUIET / 2).await;
             }
         };
+
         let (at, ()) = tokio::join!(
             async {
                 failures.until_idle(backend(), &last_active).await;
@@ -103,14 +105,18 @@ mod tests {
         failures.refused(SocketAddr::from(([10, 0, 0, 1], 2)), &of_kind(io::ErrorKind::ConnectionRefused));
         let last_active = Cell::new(Instant::now());
         let day = Duration::from_secs(86_400);
+
         let closed =
             async || tokio::time::timeout(day, failures.until_idle(backend(), &last_active)).await.is_ok();
         assert!(!closed().await);
+
         failures.refused(backend(), &of_kind(io::ErrorKind::ConnectionRefused));
         failures.accepted(backend());
         assert!(!closed().await);
+
         failures.refused(backend(), &of_kind(io::ErrorKind::ConnectionRefused));
         assert!(closed().await);
+
         let never = ConnectFailures::new(Rc::default(), None);
         never.refused(backend(), &of_kind(io::ErrorKind::ConnectionRefused));
         assert!(tokio::time::timeout(day, never.until_idle(backend(), &last_active)).await.is_err());

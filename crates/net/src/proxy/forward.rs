@@ -36,16 +36,26 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The idle timeout for connections to a terminating backend that is slow. A write waits for about three
 /// flushes, and etcd replaces a leader whose flushes take a second.
 const SLOW_DRAIN_IDLE: Duration = Duration::from_secs(3);
-/// TCP keepalive for clients: idle seconds, seconds between probes, and the probe count. It frees
-/// the connections of a client whose machine died.
-const CLIENT_KEEPALIVE: (u32, u32, u32) = (30, 10, 3);
+/// TCP keepalive for clients. It frees the connections of a client whose machine died.
+const CLIENT_KEEPALIVE: TcpKeepalive = TcpKeepalive { idle_seconds: 30, interval_seconds: 10, probes: 3 };
 /// TCP keepalive for backends. A connection to a dead machine is closed within five seconds, even
 /// if it is idle and no health probe is running.
-const BACKEND_KEEPALIVE: (u32, u32, u32) =
-    (Keepalive::PROXY_BACKEND.idle_seconds, 1, Keepalive::PROXY_BACKEND.timeout_seconds);
+const BACKEND_KEEPALIVE: TcpKeepalive = TcpKeepalive {
+    idle_seconds: Keepalive::PROXY_BACKEND.idle_seconds,
+    interval_seconds: 1,
+    probes: Keepalive::PROXY_BACKEND.timeout_seconds,
+};
 /// `TCP_USER_TIMEOUT` for backends in milliseconds: how long data may stay unacknowledged or
 /// blocked by a zero window.
 const BACKEND_USER_TIMEOUT_MS: u32 = Keepalive::PROXY_BACKEND.total_seconds() * 1000;
+
+/// When the kernel probes an idle connection, and after how many unanswered probes it closes it.
+#[derive(Clone, Copy)]
+struct TcpKeepalive {
+    idle_seconds: u32,
+    interval_seconds: u32,
+    probes: u32,
+}
 
 /// Chooses round-robin among the usable backends that were not tried yet.
 fn choose(usable: &[SocketAddr], tried: &[SocketAddr], sequence: usize) -> Option<SocketAddr> {
@@ -70,17 +80,14 @@ pub(crate) async fn serve_with(
     let mut sequence = 0_usize;
     let forward = |(client, _peer)| {
         sequence = sequence.wrapping_add(1);
-        let (backends, failures) = (backends.clone(), Rc::clone(&failures));
+        let backends = backends.clone();
+        let failures = Rc::clone(&failures);
         async move { forward_connection(client, backends, sequence, &failures).await }
     };
+
     let accept = async || listener.accept().await;
-    stop.run_until_cancelled(accept_connections(
-        descriptors::permits(),
-        descriptors::REMEDY,
-        accept,
-        forward,
-    ))
-    .await;
+    let accepting = accept_connections(descriptors::permits(), descriptors::REMEDY, accept, forward);
+    stop.run_until_cancelled(accepting).await;
 }
 
 async fn forward_connection(
@@ -94,6 +101,7 @@ async fn forward_connection(
         tracing::debug!("no backend became usable in time; closed client connection");
         return Ok(());
     };
+
     let last_received = failures.usage.connected(address);
     let last_active = Cell::new(Instant::now());
     let mut client = InspectReader::new(client, |_: &[u8]| last_active.set(Instant::now()));
@@ -101,6 +109,7 @@ async fn forward_connection(
         last_active.set(Instant::now());
         last_received.set(last_active.get());
     });
+
     let drained = until_drained(backends.clone(), address, failures, &last_active);
     let lost = until_lost(&mut backends, address);
     tokio::select! {
@@ -152,6 +161,7 @@ async fn connect(
             set_user_timeout(&stream, BACKEND_USER_TIMEOUT_MS);
             return Some((backend, stream));
         }
+
         // There was no candidate, or every attempt failed. Wait for the routing to change.
         let until = retry_after.map_or(deadline, |pause| deadline.min(Instant::now() + pause));
         match tokio::time::timeout_at(until, backends.changed()).await {
@@ -174,10 +184,8 @@ pub(crate) async fn connect_to_any(
         match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(backend)).await {
             Ok(Ok(stream)) => {
                 failures.accepted(backend);
-                keep_alive(
-                    &stream,
-                    if failures.fast_keepalive { BACKEND_KEEPALIVE } else { CLIENT_KEEPALIVE },
-                );
+                let keepalive = if failures.fast_keepalive { BACKEND_KEEPALIVE } else { CLIENT_KEEPALIVE };
+                keep_alive(&stream, keepalive);
                 return Some((backend, stream));
             }
             Ok(Err(error)) => {
@@ -194,18 +202,18 @@ pub(crate) async fn connect_to_any(
 }
 
 pub(crate) async fn until_lost(backends: &mut RoutingReceiver, address: SocketAddr) {
-    if backends.wait_for(|now| now.lost.contains(&address)).await.is_err() {
+    if backends.wait_for(|routing| routing.lost.contains(&address)).await.is_err() {
         // The sender is gone, which says nothing about this backend.
         std::future::pending::<()>().await;
     }
 }
 
 /// Returns the backends to try now, and when to retry even if the routing does not change.
-fn candidates(now: &Routing, needs_leader: bool) -> (Vec<SocketAddr>, Option<Duration>) {
-    match now.preference {
+fn candidates(routing: &Routing, needs_leader: bool) -> (Vec<SocketAddr>, Option<Duration>) {
+    match routing.preference {
         Preference::Leader(leader) if needs_leader => (vec![leader], Some(LEADER_RETRY_INTERVAL)),
         Preference::NextLeader if needs_leader => (Vec::new(), Some(LEADER_RETRY_INTERVAL)),
-        _ => (now.usable.clone(), None),
+        _ => (routing.usable.clone(), None),
     }
 }
 
@@ -214,16 +222,19 @@ pub fn keep_alive_slowly(stream: &TcpStream) {
     keep_alive(stream, CLIENT_KEEPALIVE);
 }
 
-fn keep_alive(stream: &TcpStream, (idle, interval, count): (u32, u32, u32)) {
-    let set = stream
-        .set_nodelay(true)
-        .and_then(|()| Ok(setsockopt(stream, sockopt::KeepAlive, &true)?))
-        .and_then(|()| Ok(setsockopt(stream, TcpKeepIdle, &idle)?))
-        .and_then(|()| Ok(setsockopt(stream, sockopt::TcpKeepInterval, &interval)?))
-        .and_then(|()| Ok(setsockopt(stream, sockopt::TcpKeepCount, &count)?));
-    if let Err(error) = set {
+fn keep_alive(stream: &TcpStream, keepalive: TcpKeepalive) {
+    if let Err(error) = set_socket_options(stream, keepalive) {
         tracing::debug!(%error, "cannot set socket options");
     }
+}
+
+fn set_socket_options(stream: &TcpStream, keepalive: TcpKeepalive) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    setsockopt(stream, sockopt::KeepAlive, &true)?;
+    setsockopt(stream, TcpKeepIdle, &keepalive.idle_seconds)?;
+    setsockopt(stream, sockopt::TcpKeepInterval, &keepalive.interval_seconds)?;
+    setsockopt(stream, sockopt::TcpKeepCount, &keepalive.probes)?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -75,6 +75,7 @@ impl Gate {
     ) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
+
         let shared =
             Rc::new(Shared { server, is_open: watch::Sender::new(false), clients: watch::Sender::default() });
         let mut accepting = JoinSet::new();
@@ -111,7 +112,8 @@ pub async fn wake(address: SocketAddr) -> io::Result<()> {
 
 async fn accept(listener: TcpListener, shared: Rc<Shared>, on_timeout: Rc<dyn Fn()>) -> Infallible {
     let serve = |(client, peer): (TcpStream, SocketAddr)| {
-        let (shared, on_timeout) = (Rc::clone(&shared), Rc::clone(&on_timeout));
+        let shared = Rc::clone(&shared);
+        let on_timeout = Rc::clone(&on_timeout);
         async move { shared.serve(client, peer.ip().to_canonical(), &*on_timeout).await }
     };
     let remedy = "Add API server replicas, or turn hibernation off";
@@ -123,18 +125,25 @@ impl Shared {
         let Ok(hello) = timeout(SILENCE_TIMEOUT, client_hello::read(&mut client)).await? else {
             return Ok(());
         };
+
         if hello.server_name.as_deref() == Some(WAKE_NAME) {
             let _counted = Counted::new(&self.clients, peer, |it| &mut it.wake_requests);
             sleep(WAKE_LASTS).await;
             return Ok(());
         }
+
         let _counted = Counted::new(&self.clients, peer, |it| &mut it.connections);
         let mut is_open = self.is_open.subscribe();
         if timeout(HOLD_TIMEOUT, is_open.wait_for(|is_open| *is_open)).await.is_err() {
-            tracing::warn!(client = %peer, held = ?HOLD_TIMEOUT, "the server is not ready; closed a held connection");
+            tracing::warn!(
+                client = %peer,
+                held = ?HOLD_TIMEOUT,
+                "the server is not ready; closed a held connection"
+            );
             on_timeout();
             return Ok(());
         }
+
         let mut server = TcpStream::connect(self.server).await?;
         keep_alive_slowly(&client);
         server.set_nodelay(true)?;
@@ -151,9 +160,12 @@ pub async fn relay(client: impl AsyncRead + AsyncWrite, server: &mut TcpStream) 
         copy(&mut from, &mut to).await?;
         to.shutdown().await
     }
-    let ((from_client, to_client), (from_server, to_server)) = (tokio::io::split(client), server.split());
+
+    let (from_client, to_client) = tokio::io::split(client);
+    let (from_server, to_server) = server.split();
     let mut requests = pin!(send(from_client, to_server));
     let mut responses = pin!(send(from_server, to_client));
+
     tokio::select! {
         sent = &mut requests => {
             sent?;
@@ -224,11 +236,13 @@ mod tests {
             client.write_all(&hello).await.unwrap();
             gate.until_used().await;
             timeout(Duration::from_millis(100), server.accept()).await.expect_err("the gate is closed");
+
             gate.open();
             let (mut forwarded, _) = server.accept().await.unwrap();
             let mut received = vec![0; hello.len()];
             forwarded.read_exact(&mut received).await.unwrap();
             assert_eq!(received, hello);
+
             forwarded.write_all(b"response").await.unwrap();
             drop(forwarded);
             let mut response = String::new();

@@ -35,10 +35,12 @@ impl Proxy {
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
         let address = listener.local_addr()?;
+
         let monitor = Monitor::start(kind, backends, disconnect_after, report);
         let mut failures = ConnectFailures::new(Rc::clone(&monitor.usage), disconnect_after.terminating);
         failures.fast_keepalive = B::FAST_KEEPALIVE;
         let forwarding = serve_with(listener, monitor.routing.clone(), CancellationToken::new(), failures);
+
         Ok(Self {
             address,
             monitor,

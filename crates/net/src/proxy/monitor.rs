@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base_names::timings::health::{PROBE_INTERVAL, SPARE_INTERVAL};
 use base_wait::next_tick;
-use futures_util::future::{AbortHandle, OptionFuture, abortable};
+use futures_util::future::{AbortHandle, Abortable, OptionFuture, abortable};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::watch;
@@ -90,13 +90,16 @@ impl Monitor {
             began: Instant::now(),
             pool: Pool::new(disconnect_after, B::USES_ALL),
             targets: BTreeMap::new(),
+            doubted: BTreeSet::new(),
             lookup_error: None,
             usage: Rc::default(),
             routing: watch::Sender::default(),
             summary: watch::Sender::new("not resolved yet".to_owned()),
         };
-        let (routing, summary) = (driver.routing.subscribe(), driver.summary.subscribe());
+        let routing = driver.routing.subscribe();
+        let summary = driver.summary.subscribe();
         let usage = Rc::clone(&driver.usage);
+
         let task = tokio::task::spawn_local(async move { driver.run(&backends, report).await });
         Self { routing, usage, summary, _task: AbortOnDropHandle::new(task) }
     }
@@ -112,6 +115,8 @@ struct Driver<B: Backends> {
     began: Instant,
     pool: Pool,
     targets: BTreeMap<SocketAddr, Target<B>>,
+    /// The backends to which a client's connection has failed, until a probe has learned of it.
+    doubted: BTreeSet<SocketAddr>,
     lookup_error: Option<String>,
     usage: Rc<Usage>,
     routing: watch::Sender<Routing>,
@@ -125,111 +130,109 @@ struct Target<B: Backends> {
     log: ProbeLog,
 }
 
+/// The result of one probe.
+struct Probed<Connection> {
+    address: SocketAddr,
+    state: BackendState,
+    connection: Option<Connection>,
+}
+
 impl<B: Backends> Driver<B> {
     async fn run(mut self, backends: &B, report: impl Fn(&str)) {
-        let (mut probes, mut doubted) = (FuturesUnordered::new(), BTreeSet::new());
-        let (usage, routing) = (Rc::clone(&self.usage), self.routing.subscribe());
-        let tick = async || {
-            next_tick(PROBE_INTERVAL).await;
-            backends.until_needed().await;
-        };
-        // While no backend serves, a replacement may be about to appear.
-        let lookup_is_due = async || {
-            let mut routing = routing.clone();
-            tick().await;
-            tokio::select! {
-                () = next_tick(SPARE_INTERVAL) => {}
-                _ = routing.wait_for(|it| !it.serving) => {}
-            }
-        };
-        let lookup = async |mut hints: watch::Receiver<AddressHints>| {
-            tokio::select! {
-                () = lookup_is_due() => {}
-                _ = hints.changed() => {}
-            }
-            (resolve(backends).await, hints)
-        };
+        let usage = Rc::clone(&self.usage);
+        let routing = self.routing.subscribe();
+        // Hints that change during the first lookup must cause another one.
         let hints = address_hints::subscribe();
-        self.found(resolve(backends).await);
-        let (mut ticking, mut resolving) = (pin!(tick()), pin!(lookup(hints)));
+        self.record_lookup(resolve(backends).await);
+
+        let mut probes = FuturesUnordered::new();
+        let mut ticking = pin!(tick(backends));
+        let mut resolving = pin!(next_lookup(backends, &routing, hints));
         let mut has_ticked = true;
+
         loop {
             let now = self.began.elapsed();
             self.pool.last_received = usage.last_received(self.began);
-            let is_needed =
-                std::mem::take(&mut has_ticked) || backends.until_needed().now_or_never().is_some();
-            for address in if is_needed { self.pool.advance(now) } else { Vec::new() } {
-                let Some(target) = self.targets.get_mut(&address) else { continue };
-                let (backend, mut connection) = (Rc::clone(&target.backend), target.connection.take());
-                if let Some(connection) = connection.as_mut().filter(|_| doubted.remove(&address)) {
-                    backends.doubt(connection);
+
+            if has_ticked || backends.until_needed().now_or_never().is_some() {
+                for address in self.pool.advance(now) {
+                    if let Some(probe) = self.start_probe(backends, address) {
+                        probes.push(probe);
+                    }
                 }
-                let (probe, handle) =
-                    abortable(async move { (address, backends.probe(address, &backend, connection).await) });
-                target.probe = Some(handle);
-                probes.push(probe);
             }
+            has_ticked = false;
             self.publish(now, &report);
+
             let deadline = OptionFuture::from(self.pool.wakes_at(now).map(|at| sleep_until(self.began + at)));
             tokio::select! {
                 // A process that wakes late reads the responses before it finds them overdue.
                 biased;
                 Some(result) = probes.next() => {
-                    if let Ok((address, (state, connection))) = result {
-                        self.record_probe(address, &state, connection);
+                    // The probe of a backend that is gone was aborted, and has no result.
+                    if let Ok(finished) = result {
+                        self.record_probe(finished);
                     }
                 }
                 (found, hints) = &mut resolving => {
-                    self.found(found);
-                    resolving.set(lookup(hints));
+                    self.record_lookup(found);
+                    resolving.set(next_lookup(backends, &routing, hints));
                 }
                 () = &mut ticking => {
                     has_ticked = true;
-                    ticking.set(tick());
+                    ticking.set(tick(backends));
                 }
-                failed = usage.failures() => {
-                    for address in &failed {
-                        self.pool.connection_failed(*address);
-                    }
-                    doubted.extend(failed);
-                    doubted.retain(|it| self.targets.contains_key(it));
-                }
+                failed = usage.failures() => self.record_failed_connections(failed),
                 Some(()) = deadline => {}
             }
         }
     }
 
-    fn found(&mut self, found: Result<Resolved<B::Backend>, LookupError>) {
-        match found.map_err(|error| base_telemetry::error_chain(&error)) {
-            Ok(Resolved { replicas, unanswered }) => {
-                // A backend with connections is still probed, because it may die without closing them.
-                let is_gone = |address: &SocketAddr, target: &mut Target<B>| {
-                    !self.pool.last_received.contains_key(address)
-                        && !unanswered.contains(&target.backend)
-                        && replicas.iter().all(|(it, _)| it != address)
-                };
-                for probe in self.targets.extract_if(.., is_gone).filter_map(|(_, target)| target.probe) {
-                    probe.abort();
-                }
-                for (address, backend) in replicas {
-                    let backend = Rc::new(backend);
-                    let new = || Target {
-                        backend: Rc::clone(&backend),
-                        connection: None,
-                        probe: None,
-                        log: ProbeLog::default(),
-                    };
-                    let target = self.targets.entry(address).or_insert_with(new);
-                    if target.backend != backend {
-                        (target.backend, target.connection) = (backend, None);
-                    }
+    /// Returns the probe of `address`, which the caller must poll.
+    fn start_probe<'a>(
+        &mut self,
+        backends: &'a B,
+        address: SocketAddr,
+    ) -> Option<Abortable<impl Future<Output = Probed<B::Connection>> + use<'a, B>>> {
+        let target = self.targets.get_mut(&address)?;
+        let backend = Rc::clone(&target.backend);
+        let mut cached = target.connection.take();
+        if let Some(connection) = &mut cached
+            && self.doubted.remove(&address)
+        {
+            backends.doubt(connection);
+        }
+
+        let (probe, handle) = abortable(async move {
+            let (state, connection) = backends.probe(address, &backend, cached).await;
+            Probed { address, state, connection }
+        });
+        target.probe = Some(handle);
+        Some(probe)
+    }
+
+    fn record_failed_connections(&mut self, failed: BTreeSet<SocketAddr>) {
+        for address in &failed {
+            self.pool.connection_failed(*address);
+        }
+        self.doubted.extend(failed);
+        self.doubted.retain(|address| self.targets.contains_key(address));
+    }
+
+    fn record_lookup(&mut self, result: Result<Resolved<B::Backend>, LookupError>) {
+        match result.map_err(|error| base_telemetry::error_chain(&error)) {
+            Ok(resolved) => {
+                self.remove_missing_targets(&resolved);
+                for (address, backend) in resolved.replicas {
+                    self.add_target(address, Rc::new(backend));
                 }
                 self.lookup_error = None;
                 self.pool.found(self.targets.keys().copied(), self.began.elapsed());
             }
             // Keep probing the known backends. A DNS outage must not remove any.
             Err(why) if self.lookup_error.as_ref() != Some(&why) => {
-                // A Service has no address during an install. If that harms the child, it loses its readiness.
+                // A Service has no address during an install. If that harms the child, it loses its
+                // readiness.
                 tracing::info!(error = why, "cannot look up the {}s", self.kind);
                 self.lookup_error = Some(why);
             }
@@ -237,16 +240,45 @@ impl<B: Backends> Driver<B> {
         }
     }
 
-    fn record_probe(&mut self, address: SocketAddr, state: &BackendState, connection: Option<B::Connection>) {
+    fn remove_missing_targets(&mut self, resolved: &Resolved<B::Backend>) {
+        self.targets.retain(|address, target| {
+            // A backend with connections is still probed, because it may die without closing them.
+            let stays = self.pool.last_received.contains_key(address)
+                || resolved.unanswered.contains(&target.backend)
+                || resolved.replicas.iter().any(|(listed, _)| listed == address);
+            if !stays && let Some(probe) = &target.probe {
+                probe.abort();
+            }
+            stays
+        });
+    }
+
+    fn add_target(&mut self, address: SocketAddr, backend: Rc<B::Backend>) {
+        let target = self.targets.entry(address).or_insert_with(|| Target {
+            backend: Rc::clone(&backend),
+            connection: None,
+            probe: None,
+            log: ProbeLog::default(),
+        });
+
+        // The address now belongs to another backend, so the old connection is of no use.
+        if target.backend != backend {
+            target.backend = backend;
+            target.connection = None;
+        }
+    }
+
+    fn record_probe(&mut self, Probed { address, state, connection }: Probed<B::Connection>) {
         let Some(target) = self.targets.get_mut(&address) else { return };
         target.connection = connection;
 
         let now = self.began.elapsed();
-        if target.log.observe(state, now) {
-            // Backends fail during every install and rollout. If that harms the child, it loses its readiness.
+        if target.log.observe(&state, now) {
+            // Backends fail during every install and rollout. If that harms the child, it loses its
+            // readiness.
             tracing::info!("{} {address} {state}", self.kind);
         }
-        self.pool.record_probe(address, state.clone(), now);
+        self.pool.record_probe(address, state, now);
     }
 
     fn publish(&self, now: Duration, report: impl Fn(&str)) {
@@ -260,12 +292,43 @@ impl<B: Backends> Driver<B> {
             }
         }
         self.routing.send_if_modified(|it| std::mem::replace(it, routing) != *it);
-        let error = self.lookup_error.clone().filter(|_| self.targets.is_empty());
-        let line = error.unwrap_or_else(|| self.pool.summary());
+
+        let line = match &self.lookup_error {
+            Some(error) if self.targets.is_empty() => error.clone(),
+            _ => self.pool.summary(),
+        };
         if line != *self.summary.borrow() {
             report(&line);
             self.summary.send_replace(line);
         }
+    }
+}
+
+async fn tick(backends: &impl Backends) {
+    next_tick(PROBE_INTERVAL).await;
+    backends.until_needed().await;
+}
+
+/// Resolves the backends once that is due, or the `hints` change. Returns the `hints` for the next
+/// call.
+async fn next_lookup<B: Backends>(
+    backends: &B,
+    routing: &watch::Receiver<Routing>,
+    mut hints: watch::Receiver<AddressHints>,
+) -> (Result<Resolved<B::Backend>, LookupError>, watch::Receiver<AddressHints>) {
+    tokio::select! {
+        () = until_lookup_is_due(backends, routing.clone()) => {}
+        _ = hints.changed() => {}
+    }
+    (resolve(backends).await, hints)
+}
+
+async fn until_lookup_is_due(backends: &impl Backends, mut routing: watch::Receiver<Routing>) {
+    tick(backends).await;
+    tokio::select! {
+        () = next_tick(SPARE_INTERVAL) => {}
+        // While no backend serves, a replacement may be about to appear.
+        _ = routing.wait_for(|it| !it.serving) => {}
     }
 }
 

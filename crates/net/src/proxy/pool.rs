@@ -17,7 +17,8 @@ pub const PROMPT_WITHIN: Duration = Duration::from_millis(500);
 const OVERDUE_AFTER: Duration = PROMPT_WITHIN.saturating_mul(3);
 /// The same for a leader that is not slow. Its followers start an election after this time.
 const LEADER_OVERDUE_AFTER: Duration = Duration::from_secs(1);
-/// How long a slow backend may fail while it answers its clients. After that, a controller has lost its Lease.
+/// How long a slow backend may fail while it answers its clients. After that, a controller has lost
+/// its Lease.
 const SLOW_TIMEOUT: Duration = LeaseTimings::UPSTREAM.renew_deadline;
 /// A backend is slow if two probes have passed late within this time. An election delays only one.
 const SLOW_WINDOW: Duration = SLOW_TIMEOUT.saturating_mul(3);
@@ -95,14 +96,89 @@ impl Backend {
 
     /// Returns when the open probe makes this backend unresponsive.
     fn overdue_at(&self, now: Duration) -> Option<Duration> {
-        let limit = if self.is_slow(now) {
+        if !self.is_probing || self.is_unresponsive() {
+            return None;
+        }
+
+        let timeout = if self.is_slow(now) {
             2 * OVERDUE_AFTER
         } else if self.leads() {
             LEADER_OVERDUE_AFTER
         } else {
             OVERDUE_AFTER
         };
-        (self.is_probing && !self.is_unresponsive()).then_some(self.probed_at + limit)
+        Some(self.probed_at + timeout)
+    }
+
+    /// Returns whether the backend promptly responds that it does not serve, as it does while it
+    /// starts.
+    fn is_starting(&self) -> bool {
+        matches!(self.state, Some(BackendState::NotServing(_)))
+            && self.ended_at <= self.probed_at + PROMPT_WITHIN
+    }
+
+    /// Records a probe that has passed. A failure that has lasted for `timeout` was an
+    /// interruption.
+    fn record_pass(&mut self, state: &BackendState, timeout: Duration, now: Duration) {
+        let is_prompt = *state != BackendState::Slow && now <= self.probed_at + PROMPT_WITHIN;
+        if is_prompt {
+            self.prompt_since.get_or_insert(self.probed_at);
+        } else {
+            self.prompt_since = None;
+            self.late_passes = [self.late_passes[1], Some(now)];
+        }
+
+        let was_interrupted = self.failing_since.is_some_and(|since| now >= since + timeout);
+        if was_interrupted || self.state.is_none() {
+            self.working_since = now;
+        }
+
+        self.failing_since = None;
+        self.passed_at = self.probed_at;
+        self.was_leader = *state == BackendState::Leader;
+    }
+
+    /// Records a probe that has failed. `may_drain` means that a backend that is not serving keeps
+    /// its connections.
+    fn record_failure(&mut self, state: &BackendState, may_drain: bool) {
+        self.prompt_since = None;
+
+        // A drain does not count toward the timeout of a backend that then stops responding.
+        let stops_responding = !self.is_unresponsive() && matches!(state, BackendState::Unresponsive(_));
+        if self.failing_since.is_none() || (may_drain && stops_responding) {
+            self.failing_since = Some(self.probed_at);
+        }
+    }
+}
+
+/// A failing backend, and how long another one must do better to take its connections.
+struct Failing {
+    since: Duration,
+    was_leader: bool,
+    /// The timeout if the other backend is prompt.
+    against_prompt: Duration,
+    /// The timeout if the other backend only works.
+    against_slow: Duration,
+}
+
+impl Failing {
+    /// Returns whether `other`, which serves, has been better for long enough.
+    fn loses_to(&self, other: &Backend, now: Duration) -> bool {
+        let was_prompt =
+            other.prompt_since.is_some_and(|from| self.overlaps(from, other.passed_at, self.against_prompt));
+        let has_worked = self.overlaps(other.working_since, other.passed_at, self.against_slow);
+
+        // A leader's failure stalls the others, so their election is the evidence. After a long
+        // stall, the old leader may be about to recover too.
+        let is_successor = self.was_leader && other.leads() && now >= other.working_since + OVERDUE_AFTER;
+
+        was_prompt || has_worked || (is_successor && self.overlaps(self.since, now, self.against_prompt))
+    }
+
+    /// Returns whether the failure covers at least `length` of the time between `from` and `to`.
+    fn overlaps(&self, from: Duration, to: Duration, length: Duration) -> bool {
+        // The probes of two backends start on the same ticks, but not at the same instant.
+        to + SEARCH_INTERVAL >= from.max(self.since) + length
     }
 }
 
@@ -121,7 +197,9 @@ impl Pool {
     pub(crate) fn found(&mut self, addresses: impl IntoIterator<Item = SocketAddr>, now: Duration) {
         let leader = self.leader();
         let mut before = std::mem::take(&mut self.known);
-        self.known = addresses.into_iter().map(|it| (it, before.remove(&it).unwrap_or_default())).collect();
+        for address in addresses {
+            self.known.insert(address, before.remove(&address).unwrap_or_default());
+        }
         self.track_leader(leader, now);
     }
 
@@ -137,90 +215,102 @@ impl Pool {
         for address in self.select(|_, it| it.overdue_at(now).is_some_and(|at| now >= at)) {
             self.set_state(address, BackendState::Unresponsive("its probe is overdue".to_owned()), now);
         }
+
         let due = self.select(|address, it| self.next_probe(address, it, now).is_some_and(|at| now >= at));
         for (_, backend) in self.known.iter_mut().filter(|(address, _)| due.contains(address)) {
-            (backend.probed_at, backend.is_probing, backend.connection_failed) = (now, true, false);
+            backend.probed_at = now;
+            backend.is_probing = true;
+            backend.connection_failed = false;
         }
         due
     }
 
     /// Returns the next moment that cannot wait for the regular tick.
     pub(crate) fn wakes_at(&self, now: Duration) -> Option<Duration> {
-        let of = |(address, it): (&SocketAddr, &Backend)| {
-            let is_urgent = self.interval(*address, it, now) < health::PROBE_INTERVAL;
-            let probe = self.next_probe(*address, it, now).filter(|_| is_urgent);
-            let late = it.is_probing.then_some(it.probed_at + PROMPT_WITHIN);
-            [probe, late, it.overdue_at(now), self.replaced_at(*address, it, now)]
-        };
-        let moments = self.known.iter().flat_map(of).chain([self.leaderless.map(|it| it.until)]);
-        moments.flatten().filter(|at| *at > now).min()
+        let backends = self.known.iter().flat_map(|(address, it)| self.deadlines(*address, it, now));
+        let end_of_leader_wait = self.leaderless.map(|it| it.until);
+        backends.chain([end_of_leader_wait]).flatten().filter(|at| *at > now).min()
+    }
+
+    /// Returns the moments at which the decision about a backend changes without an observation.
+    fn deadlines(&self, address: SocketAddr, backend: &Backend, now: Duration) -> [Option<Duration>; 4] {
+        let is_urgent = self.interval(address, backend, now) < health::PROBE_INTERVAL;
+        let urgent_probe = if is_urgent { self.next_probe(address, backend, now) } else { None };
+        let late_at = backend.is_probing.then_some(backend.probed_at + PROMPT_WITHIN);
+        [urgent_probe, late_at, backend.overdue_at(now), self.replaced_at(address, backend, now)]
     }
 
     fn next_probe(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Option<Duration> {
+        if backend.is_probing {
+            return None;
+        }
+        if backend.state.is_none() {
+            return Some(now);
+        }
+
         // A probe is due a little early, so that it does not just miss its tick.
         let due = backend.probed_at + self.interval(address, backend, now) * 9 / 10;
-        let due = if backend.state.is_some() { due.max(backend.ended_at + SEARCH_INTERVAL) } else { now };
-        (!backend.is_probing).then_some(due)
+        Some(due.max(backend.ended_at + SEARCH_INTERVAL))
     }
 
-    /// Returns the time between the starts of two probes. Lateness never shortens it below the interval of a
-    /// healthy backend, except during the search for a leader.
+    /// Returns the time between the starts of two probes. Lateness never shortens it below the
+    /// interval of a healthy backend, except during the search for a leader.
     fn interval(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Duration {
-        let is_starting = matches!(backend.state, Some(BackendState::NotServing(_)))
-            && backend.ended_at <= backend.probed_at + PROMPT_WITHIN;
-        let may_fail_over = |(at, it): (&SocketAddr, &Backend)| {
-            it.is_in_doubt(now) && !(it.serves() && it.is_slow(now)) && !self.is_lost(*at, it, now)
-        };
-        let is_settled = || !self.known.iter().any(may_fail_over);
+        if self.awaits_leader(now) {
+            return SEARCH_INTERVAL;
+        }
+
         match backend.failing_since {
-            _ if self.awaits_leader(now) => SEARCH_INTERVAL,
             None if backend.connection_failed => SEARCH_INTERVAL,
+            None if self.is_spare(address, backend) && !self.may_fail_over(now) => health::SPARE_INTERVAL,
             // The clients wait for this start. The interval grows, because a start can take minutes.
-            Some(since) if is_starting && !self.any_serving() => {
+            Some(since) if backend.is_starting() && !self.any_serving() => {
                 (now.saturating_sub(since) / 16).clamp(2 * SEARCH_INTERVAL, health::PROBE_INTERVAL)
-            }
-            // No failover depends on an unused backend, or on the only one.
-            None if ((self.known.len() == 1 && !self.uses_all) || !self.is_in_use(address, backend))
-                && is_settled() =>
-            {
-                health::SPARE_INTERVAL
             }
             _ if backend.is_slow(now) && backend.prompt_since.is_none() => 2 * health::PROBE_INTERVAL,
             _ => health::PROBE_INTERVAL,
         }
     }
 
+    /// No failover depends on an unused backend, or on the only one.
+    fn is_spare(&self, address: SocketAddr, backend: &Backend) -> bool {
+        let is_only_one = self.known.len() == 1 && !self.uses_all;
+        is_only_one || !self.is_in_use(address, backend)
+    }
+
+    /// Returns whether a backend is in doubt, and is neither known to be just slow nor already
+    /// lost.
+    fn may_fail_over(&self, now: Duration) -> bool {
+        self.known.iter().any(|(address, backend)| {
+            let is_just_slow = backend.serves() && backend.is_slow(now);
+            backend.is_in_doubt(now) && !is_just_slow && !self.is_lost(*address, backend, now)
+        })
+    }
+
     /// Records the result of a backend's open probe.
     pub(crate) fn record_probe(&mut self, address: SocketAddr, state: BackendState, now: Duration) {
         let Some(backend) = self.known.get_mut(&address) else { return };
-        (backend.is_probing, backend.ended_at) = (false, now);
+        backend.is_probing = false;
+        backend.ended_at = now;
         self.set_state(address, state, now);
     }
 
     fn set_state(&mut self, address: SocketAddr, state: BackendState, now: Duration) {
         let leader = self.leader();
         let Some(backend) = self.known.get_mut(&address) else { return };
-        let (probed_at, serves) = (backend.probed_at, state.serves());
-        let is_prompt = serves && state != BackendState::Slow && now <= probed_at + PROMPT_WITHIN;
-        backend.prompt_since = is_prompt.then(|| backend.prompt_since.unwrap_or(probed_at));
-        if serves {
-            let timeout = self.disconnect_after.unresponsive;
-            if backend.failing_since.take().is_some_and(|it| now >= it + timeout) || backend.state.is_none() {
-                backend.working_since = now;
-            }
-            if !is_prompt {
-                backend.late_passes = [backend.late_passes[1], Some(now)];
-            }
-            (backend.passed_at, backend.was_leader) = (probed_at, state == BackendState::Leader);
+
+        if state.serves() {
+            backend.record_pass(&state, self.disconnect_after.unresponsive, now);
         } else {
-            // A drain does not count toward the timeout of a backend that then stops responding.
-            let drained = self.disconnect_after.not_serving.is_none()
-                && !backend.is_unresponsive()
-                && matches!(state, BackendState::Unresponsive(_));
-            backend.failing_since = backend.failing_since.filter(|_| !drained).or(Some(probed_at));
+            backend.record_failure(&state, self.disconnect_after.not_serving.is_none());
         }
         backend.state = Some(state);
-        backend.leads_since = backend.leads().then(|| backend.leads_since.unwrap_or(now));
+
+        if backend.leads() {
+            backend.leads_since.get_or_insert(now);
+        } else {
+            backend.leads_since = None;
+        }
         self.track_leader(leader, now);
     }
 
@@ -235,22 +325,36 @@ impl Pool {
 
     /// Returns the routing at `now`.
     pub(crate) fn routing(&self, now: Duration) -> Routing {
-        let choices: [fn(&Backend) -> bool; 3] = [Backend::serves, |it| !it.is_unresponsive(), |_| true];
-        let usable = choices.iter().map(|wanted| self.select(|_, it| wanted(it))).find(|it| !it.is_empty());
+        let awaits_leader = self.awaits_leader(now);
+        let preference = match self.leader() {
+            Some(leader) => Preference::Leader(leader),
+            None if awaits_leader => Preference::NextLeader,
+            None => Preference::Any,
+        };
+
+        let closes_idle_connections = self.disconnect_after.terminating.is_some();
+        let used_backend_is_in_doubt =
+            self.known.iter().any(|(address, it)| self.is_in_use(*address, it) && it.is_in_doubt(now));
+
         Routing {
-            usable: usable.unwrap_or_default(),
-            preference: match self.leader() {
-                Some(leader) => Preference::Leader(leader),
-                None if self.awaits_leader(now) => Preference::NextLeader,
-                None => Preference::Any,
-            },
+            usable: self.usable(),
+            preference,
             lost: self.select(|address, it| self.is_lost(address, it, now)),
-            slow_to_drain: self
-                .select(|_, it| self.disconnect_after.terminating.is_some() && it.is_slow(now)),
+            slow_to_drain: self.select(|_, it| closes_idle_connections && it.is_slow(now)),
             serving: self.any_serving(),
-            stalled: self.awaits_leader(now)
-                || self.known.iter().any(|(address, it)| self.is_in_use(*address, it) && it.is_in_doubt(now)),
+            stalled: awaits_leader || used_backend_is_in_doubt,
         }
+    }
+
+    /// Returns the backends that serve, or else those that are not known to be unresponsive, or
+    /// else all.
+    fn usable(&self) -> Vec<SocketAddr> {
+        if self.any_serving() {
+            return self.select(|_, it| it.serves());
+        }
+
+        let responsive = self.select(|_, it| !it.is_unresponsive());
+        if responsive.is_empty() { self.known.keys().copied().collect() } else { responsive }
     }
 
     /// Returns when to leave a former leader that sends nothing while another backend leads. That election
@@ -282,25 +386,31 @@ impl Pool {
             return true;
         }
 
+        let Some(failing) = self.failing(address, backend, now) else { return false };
+        self.known.values().any(|other| other.serves() && failing.loses_to(other, now))
+    }
+
+    /// Returns `None` unless the backend fails in a way that can close its connections.
+    fn failing(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Option<Failing> {
+        let since = backend.failing_since?;
         let DisconnectAfter { unresponsive, not_serving, terminating } = self.disconnect_after;
-        let timeout = if backend.is_unresponsive() { Some(unresponsive) } else { not_serving };
-        let (Some(since), Some(timeout)) = (backend.failing_since, timeout) else { return false };
-        let sent_within = |time| self.last_received.get(&address).is_none_or(|at| now < *at + time);
+        let timeout = if backend.is_unresponsive() { unresponsive } else { not_serving? };
+
         // A stopping etcd rejects probes for up to 7 s, while it finishes its clients' requests.
-        let is_excused = backend.is_slow(now) || (terminating.is_some() && !backend.is_unresponsive());
-        let against_prompt = if is_excused && sent_within(timeout) { SLOW_TIMEOUT } else { timeout };
-        let against_slow = if sent_within(health::STALL) { SLOW_TIMEOUT } else { timeout };
-        // The probes of two backends start on the same ticks, but not at the same instant.
-        let lasted = |from: Duration, to: Duration, time| to + SEARCH_INTERVAL >= from.max(since) + time;
-        self.known.values().filter(|other| other.serves()).any(|other| {
-            // A leader's failure stalls the others, so their election is the evidence. After a long stall, the
-            // old leader may be about to recover too.
-            let is_successor =
-                backend.was_leader && other.leads() && now >= other.working_since + OVERDUE_AFTER;
-            other.prompt_since.is_some_and(|from| lasted(from, other.passed_at, against_prompt))
-                || lasted(other.working_since, other.passed_at, against_slow)
-                || (is_successor && lasted(since, now, against_prompt))
+        let may_be_stopping = terminating.is_some() && !backend.is_unresponsive();
+        let is_excused = (backend.is_slow(now) || may_be_stopping) && !self.is_silent(address, timeout, now);
+
+        Some(Failing {
+            since,
+            was_leader: backend.was_leader,
+            against_prompt: if is_excused { SLOW_TIMEOUT } else { timeout },
+            against_slow: if self.is_silent(address, health::STALL, now) { timeout } else { SLOW_TIMEOUT },
         })
+    }
+
+    /// Returns whether a backend has open connections, and has sent nothing on them for `time`.
+    fn is_silent(&self, address: SocketAddr, time: Duration, now: Duration) -> bool {
+        self.last_received.get(&address).is_some_and(|at| now >= *at + time)
     }
 
     fn is_in_use(&self, address: SocketAddr, backend: &Backend) -> bool {
@@ -330,11 +440,11 @@ impl Pool {
 
     /// Describes the state of all backends in one line.
     pub(crate) fn summary(&self) -> String {
-        let one = |(address, backend): (&SocketAddr, &Backend)| match &backend.state {
+        let descriptions = self.known.iter().map(|(address, backend)| match &backend.state {
             None => format!("{address} was not probed yet"),
             Some(state) => format!("{address} {state}"),
-        };
-        self.known.iter().map(one).collect::<Vec<_>>().join("; ")
+        });
+        descriptions.collect::<Vec<_>>().join("; ")
     }
 }
 

@@ -23,6 +23,7 @@ impl Usage {
     pub fn connected(&self, backend: SocketAddr) -> Rc<Cell<Instant>> {
         let mut open = self.open.borrow_mut();
         open.retain(|_, it| it.strong_count() > 0);
+
         let shared = open.get(&backend).and_then(Weak::upgrade);
         let last_received = shared.unwrap_or_else(|| Rc::new(Cell::new(Instant::now())));
         open.insert(backend, Rc::downgrade(&last_received));

@@ -28,14 +28,16 @@ impl ProxyWatch {
     /// Returns why a request through the proxy is not worth trying now: no backend is known, or
     /// none is serving. While backends are known, every eighth call returns `None` regardless.
     pub fn unavailable_reason(&mut self) -> Option<String> {
-        let (known, serving) = {
-            let routing = self.routing.borrow_and_update();
-            (!routing.usable.is_empty(), routing.serving)
-        };
-        if serving || (known && self.skipped >= SKIPPED_CHECKS) {
+        let routing = self.routing.borrow_and_update();
+        let is_check_due = !routing.usable.is_empty() && self.skipped >= SKIPPED_CHECKS;
+        let is_worth_trying = routing.serving || is_check_due;
+        drop(routing);
+
+        if is_worth_trying {
             self.skipped = 0;
             return None;
         }
+
         self.skipped = self.skipped.saturating_add(1);
         Some(self.summary.borrow().clone())
     }

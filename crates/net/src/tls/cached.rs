@@ -21,9 +21,11 @@ impl<C> CachedClient<C> {
         files: &[&Path],
         make: impl AsyncFnOnce() -> Result<C, E>,
     ) -> Result<Self, E> {
-        if let Some(unchanged) = cached.take_if(|it| !it.changes.take()) {
+        let may_have_changed = cached.as_mut().is_some_and(|it| it.changes.take());
+        if !may_have_changed && let Some(unchanged) = cached.take() {
             return Ok(unchanged);
         }
+
         // Record the identities first. A file that is replaced during `make` then triggers a
         // rebuild.
         let made_from: Vec<_> = files.iter().map(|file| FileIdentity::of(file)).collect();
@@ -47,6 +49,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let [certificate, bundle] = ["tls.crt", "ca.crt"].map(|name| directory.path().join(name));
         write_public(&certificate, b"first").unwrap();
+
         let mut clients = 0;
         let mut cached = None;
         let mut get = async || {
@@ -57,6 +60,7 @@ mod tests {
             let now = CachedClient::or_new(cached.take(), &[&certificate, &bundle], make).await.unwrap();
             cached.insert(now).client
         };
+
         assert_eq!((get().await, get().await), (1, 1));
         write_public(&bundle, b"not there before").unwrap();
         assert_eq!((get().await, get().await), (2, 2));

@@ -100,27 +100,35 @@ fn client(
         source,
     };
     let url: http::Uri = server.parse().map_err(|error| failed(Box::new(error)))?;
+
     let mut configuration = Config::new(url);
-    // An empty bundle is accepted. It trusts no server, and is enough for a plain HTTP URL.
-    let roots = CertificateDer::pem_slice_iter(&read(authority)?)
-        .map(|certificate| certificate.map(|certificate| certificate.to_vec()))
-        .collect::<Result<_, _>>()
-        .map_err(|source| TlsError::Pem {
-            origin: authority.display().to_string(),
-            wanted: "certificate",
-            source,
-        })?;
-    configuration.root_cert = Some(roots);
+    configuration.root_cert = Some(root_certificates(authority)?);
     configuration.tls_server_name = server_name.map(str::to_owned);
     configuration.connect_timeout = Some(Duration::from_secs(2));
     configuration.read_timeout = read_timeout;
     configuration.write_timeout = Some(Duration::from_secs(5));
     configuration.auth_info = identity;
+
     let user_timeout = Duration::from_secs(Keepalive::API_CLIENT.total_seconds().into());
     let client =
         client_with_keepalive(&configuration, Some(user_timeout)).map_err(|error| failed(Box::new(error)))?;
+
     // A handshake for another name can fail because of that name alone.
     Ok(if server_name.is_some() { client } else { name_connection_errors(client, server.to_owned()) })
+}
+
+/// Reads a trust bundle. An empty one is accepted. It trusts no server, and is enough for a plain
+/// HTTP URL.
+fn root_certificates(authority: &Path) -> Result<Vec<Vec<u8>>, TlsError> {
+    let pem = read(authority)?;
+    CertificateDer::pem_slice_iter(&pem)
+        .map(|parsed| parsed.map(|certificate| certificate.to_vec()))
+        .collect::<Result<_, _>>()
+        .map_err(|source| TlsError::Pem {
+            origin: authority.display().to_string(),
+            wanted: "certificate",
+            source,
+        })
 }
 
 /// The DNS lookup, the TCP connection or the TLS handshake has failed, so no request was sent.
@@ -134,7 +142,8 @@ pub(crate) struct ConnectionError {
 fn name_connection_errors(client: kube::Client, server: String) -> kube::Client {
     let namespace = client.default_namespace().to_owned();
     let send = move |request: http::Request<Body>| {
-        let (client, server) = (client.clone(), server.clone());
+        let client = client.clone();
+        let server = server.clone();
         async move {
             client.send(request).await.map_err(|error| match error {
                 kube::Error::Service(source) if source.downcast_ref().is_some_and(HttpError::is_connect) => {

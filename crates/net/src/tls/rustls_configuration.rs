@@ -24,6 +24,7 @@ pub fn client_configuration(authority: &Path, identity: Option<&TlsFiles>) -> Re
     for certificate in certificates(&read(authority)?, &origin)? {
         roots.add(certificate).map_err(|source| TlsError::Rustls { origin: origin.clone(), source })?;
     }
+
     let builder = ClientConfig::builder().with_root_certificates(roots);
     match identity {
         None => Ok(builder.with_no_client_auth()),
@@ -38,9 +39,11 @@ pub fn client_configuration(authority: &Path, identity: Option<&TlsFiles>) -> Re
 
 /// Verifies a server's chain at the time `now`, as the clients of this module do. Names are not checked.
 pub fn verify_server(chain_pem: &[u8], bundle_pem: &[u8], now: SystemTime) -> Result<(), TlsError> {
-    let (origin, mut roots) = ("the certificate", RootCertStore::empty());
+    let origin = "the certificate";
+    let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(bundle_pem, "the trust bundle")?);
     let chain = certificates(chain_pem, origin)?;
+
     let now = UnixTime::since_unix_epoch(now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
     let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms.all;
     rustls::server::ParsedCertificate::try_from(&chain[0])
@@ -88,6 +91,7 @@ pub fn server_configuration(certificate_pem: &[u8], key_pem: &[u8]) -> Result<Se
     let origin = "the serving certificate";
     let chain = certificates(certificate_pem, origin)?;
     let key = private_key(key_pem, "the serving key")?;
+
     let mut configuration = ServerConfig::builder()
         .with_no_client_auth()
         .with_single_cert(chain, key)
@@ -131,6 +135,7 @@ pub fn unverified_probe_client(
         let pem = [read(&files.certificate)?, read(&files.key)?].join(&b'\n');
         builder = builder.identity(reqwest::Identity::from_pem(&pem).map_err(TlsError::Http)?);
     }
+
     builder
         .timeout(timeout)
         .redirect(reqwest::redirect::Policy::none())

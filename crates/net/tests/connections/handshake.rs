@@ -30,6 +30,7 @@ async fn server(authority: &Authority) -> String {
     let acceptor = TlsAcceptor::from(Arc::new(configuration));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());
+
     tokio::spawn(async move {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
@@ -61,6 +62,7 @@ async fn only_the_given_bundle_is_trusted() {
 
     std::fs::write(&bundle, foreign.pem()).unwrap();
     assert!(ask(&url, &bundle).await.unwrap_err().is_connect());
+
     // A new client reads the bundle again, and a bundle may contain several CAs.
     std::fs::write(&bundle, foreign.pem() + &trusted.pem()).unwrap();
     assert_eq!(ask(&url, &bundle).await.unwrap(), "ok");

@@ -23,6 +23,7 @@ async fn with_length_server(client: impl AsyncFnOnce(SocketAddr)) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let stop = CancellationToken::new();
+
     LocalSet::new()
         .run_until(async {
             let handler = |request: net::http::Request| async move {
@@ -51,6 +52,7 @@ async fn a_body_over_the_limit_gets_413() {
             b"POST / HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 16\r\n\r\n0123456789abcdef";
         let answer = exchange(address, whole).await;
         assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("\r\n\r\n16"), "{answer}");
+
         let long = b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 17\r\n\r\n0123456789abcdefg";
         let answer = exchange(address, long).await;
         assert!(answer.starts_with("HTTP/1.1 413") && answer.contains(r#""remedy":"send "#), "{answer}");
@@ -79,6 +81,7 @@ async fn with_server(
     let address = listener.local_addr().unwrap();
     let (stop, begun, release) = (CancellationToken::new(), Rc::new(Notify::new()), Rc::new(Notify::new()));
     let (notified, awaited) = (Rc::clone(&begun), Rc::clone(&release));
+
     let handler = move |request: net::http::Request| {
         let (notified, awaited) = (Rc::clone(&notified), Rc::clone(&awaited));
         async move {
@@ -93,6 +96,7 @@ async fn with_server(
             }
         }
     };
+
     LocalSet::new()
         .run_until(async {
             let server = tokio::task::spawn_local(serve(listener, tls, limits, handler, stop.clone()));
@@ -194,6 +198,7 @@ async fn a_busy_connection_finishes_before_the_next_one_starts() {
             let answer = client.get(format!("{scheme}://{address}{path}")).send().await.unwrap();
             answer.text().await.unwrap()
         };
+
         with_server(one, tls.clone(), async |address, begun, release| {
             let meanwhile = async {
                 begun.notified().await;
@@ -214,6 +219,7 @@ async fn a_busy_connection_finishes_before_the_next_one_starts() {
                 };
                 tokio::join!(ask(address, "/held"), release_both).0
             };
+
             let (first, second) = tokio::join!(ask(address, "/held"), meanwhile);
             assert_eq!((first.as_str(), second.as_str()), ("held", "held"));
         })
@@ -229,6 +235,7 @@ fn own_certificate() -> (TlsSource, tempfile::NamedTempFile) {
     let certificate = names.self_signed(&key).unwrap().pem();
     let mut trusted = tempfile::NamedTempFile::new().unwrap();
     trusted.write_all(certificate.as_bytes()).unwrap();
+
     let server_config =
         net::tls::server_configuration(certificate.as_bytes(), key.serialize_pem().as_bytes());
     let server_config = Arc::new(server_config.unwrap());

@@ -60,20 +60,18 @@ impl Adopted {
             display_name: flags.etcd_endpoints.join(", "),
             files: paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd),
         };
-        let base =
-            format!("https://{}", local_address(flags.listen_address.ip(), flags.listen_address.port()));
+        let address = local_address(flags.listen_address.ip(), flags.listen_address.port());
+        let base = format!("https://{address}");
         let identities: Vec<_> =
             flags.probe_identities.iter().map(|it| paths.tls_files(*it, it.authority())).collect();
         let supervisors = HealthClient::new(Duration::from_secs(1))?;
-        let (arguments, binary) =
-            (flags.arguments(paths), UpstreamBinary::new(context.child.program.clone()));
-        let (url, callers) = (format!("{base}/metrics"), identities.clone());
-        let requests = move || {
-            let clients = callers.iter().filter_map(|it| unverified_probe_client(Some(it), TIMEOUT).ok());
-            clients.map(|client| privileged(client.get(&url))).collect::<Vec<_>>()
-        };
-        let memory = memory::start(&context, requests, async || None);
+
+        let arguments = flags.arguments(paths);
+        let binary = UpstreamBinary::new(context.child.program.clone());
+
+        let memory = monitor_memory(&base, identities.clone(), &context);
         let discovery = tokio::task::spawn_local(discovery::run(etcd.clone(), context.clone()));
+
         Ok(Self {
             _etcd_monitor: etcd.clone().monitor(Rc::default(), context.registry.clone()),
             flags,
@@ -103,12 +101,27 @@ impl Adopted {
     }
 }
 
+/// Starts the memory warning of the child at the URL `base`. The `identities` are tried in order.
+fn monitor_memory(base: &str, identities: Vec<TlsFiles>, context: &Context) -> AbortOnDropHandle<()> {
+    let url = format!("{base}/metrics");
+    let requests = move || {
+        identities
+            .iter()
+            .filter_map(|identity| unverified_probe_client(Some(identity), TIMEOUT).ok())
+            .map(|client| privileged(client.get(&url)))
+            .collect::<Vec<_>>()
+    };
+    memory::start(context, requests, async || None)
+}
+
 impl Supervised for Adopted {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         let arguments = self.arguments.clone();
         self.binary.validate_flags(&arguments, &arguments, &Silent).await?;
+
         wait_for(&mut self.etcd.clone(), Pace::EAGER, progress).await;
         wait_for_port(self.flags.listen_address, progress).await?;
+
         Ok(ChildCommand {
             program: self.binary.program().to_owned(),
             arguments,

@@ -53,6 +53,11 @@ use crate::apiserver::start::recorded_settings::RecordedApiServer;
 use crate::apiserver::start::upgrade::Upgrades;
 use crate::memory;
 
+/// Timeout of a status request. A supervisor serves its status from memory.
+const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(1);
+/// The file that records the version this instance was allowed to start.
+const ALLOWED_VERSION: &str = "allowed-version";
+
 /// Supervises one kube-apiserver. All fields except `child` last as long as the supervisor.
 #[derive(Debug)]
 pub struct Apiserver {
@@ -103,6 +108,39 @@ struct Monitors {
     _kms: Option<AbortOnDropHandle<()>>,
 }
 
+impl Monitors {
+    /// Monitors the API server at the URL `base`. Must be called in a `LocalSet`.
+    fn start(base: &str, front_proxy: &TlsFiles, etcd: &EtcdAccess, context: &Context) -> Self {
+        Self {
+            loaded: ReloadTracker::new(base, front_proxy.clone(), context.registry.clone()),
+            missing_keys: MissingKeys::default(),
+            deprecated: DeprecatedApis::new(base, front_proxy.clone(), context),
+            flow_control: FlowControl::start(base, front_proxy.clone(), context.registry.clone()),
+            _etcd_space: etcd_space::start(etcd.quorum.clone(), context.clone()),
+            _kms: kms::start(base, front_proxy.clone(), context),
+            _key_scan: key_scan::start(
+                etcd.quorum.clone(),
+                etcd.external.clone(),
+                Rc::clone(&etcd.serving),
+                base,
+                context.clone(),
+            ),
+        }
+    }
+}
+
+/// Starts the memory warning of the API server at the URL `base`.
+fn monitor_memory(
+    base: String,
+    front_proxy: TlsFiles,
+    etcd: &EtcdAccess,
+    context: &Context,
+) -> AbortOnDropHandle<()> {
+    let quorum = etcd.quorum.clone();
+    let request = move || memory::request(&base, &front_proxy).map(privileged);
+    memory::start(context, request, async move || quorum.largest_resources().await)
+}
+
 impl Apiserver {
     /// Creates the hooks and starts polling etcd's members. Must be called in a `LocalSet`. Fails
     /// if a proxy cannot be started.
@@ -111,10 +149,9 @@ impl Apiserver {
         let etcd = EtcdAccess::start(&configuration.etcd, &context)?;
         let front_proxy = paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::Cluster);
         let supervisors = HealthClient::new(SUPERVISOR_TIMEOUT)?;
-        let base = format!(
-            "https://{}",
-            local_address(configuration.listen_address.ip(), configuration.listen_address.port())
-        );
+        let listen_address = configuration.listen_address;
+        let base = format!("https://{}", local_address(listen_address.ip(), listen_address.port()));
+
         let record = context.config.state.version_record.as_ref();
         let declared = context.config.kubernetes_version.as_deref();
         let upgrades = Upgrades {
@@ -129,39 +166,29 @@ impl Apiserver {
             registry: context.registry.clone(),
             events: context.events.clone(),
         };
-        let hibernate =
-            |after| Hibernator::start(after, configuration.listen_address, etcd.quorum.clone(), &context);
+
+        let hibernator = match context.config.hibernation.after {
+            Some(after) => Some(Hibernator::start(after, listen_address, etcd.quorum.clone(), &context)?),
+            None => None,
+        };
+        let egress = Egress::start(&configuration.egress, paths, &context.registry)?;
+        let node_proxy = node_proxy::start(listen_address, &context)?;
+
+        let checks = StartChecks {
+            fence: record.map(|record| FenceCheck::new(&context, record)).transpose()?,
+            settings: RecordedApiServer::new(etcd.quorum.clone(), &context)?,
+            upgrades: Rc::new(upgrades),
+            first_start: FirstStart::new(etcd.quorum.clone(), &context.instance),
+        };
+
         Ok(Self {
-            hibernator: context.config.hibernation.after.map(hibernate).transpose()?,
-            _egress: Egress::start(&configuration.egress, paths, &context.registry)?,
-            _node_proxy: node_proxy::start(configuration.listen_address, &context)?,
+            hibernator,
+            _egress: egress,
+            _node_proxy: node_proxy,
             binary: UpstreamBinary::new(context.child.program.clone()),
-            checks: StartChecks {
-                fence: record.map(|record| FenceCheck::new(&context, record)).transpose()?,
-                settings: RecordedApiServer::new(etcd.quorum.clone(), &context)?,
-                upgrades: Rc::new(upgrades),
-                first_start: FirstStart::new(etcd.quorum.clone(), &context.instance),
-            },
-            monitors: Monitors {
-                loaded: ReloadTracker::new(&base, front_proxy.clone(), context.registry.clone()),
-                missing_keys: MissingKeys::default(),
-                deprecated: DeprecatedApis::new(&base, front_proxy.clone(), &context),
-                flow_control: FlowControl::start(&base, front_proxy.clone(), context.registry.clone()),
-                _etcd_space: etcd_space::start(etcd.quorum.clone(), context.clone()),
-                _kms: kms::start(&base, front_proxy.clone(), &context),
-                _key_scan: key_scan::start(
-                    etcd.quorum.clone(),
-                    etcd.external.clone(),
-                    Rc::clone(&etcd.serving),
-                    &base,
-                    context.clone(),
-                ),
-            },
-            _memory: {
-                let (base, identity, quorum) = (base.clone(), front_proxy.clone(), etcd.quorum.clone());
-                let request = move || memory::request(&base, &identity).map(privileged);
-                memory::start(&context, request, async move || quorum.largest_resources().await)
-            },
+            checks,
+            monitors: Monitors::start(&base, &front_proxy, &etcd, &context),
+            _memory: monitor_memory(base.clone(), front_proxy.clone(), &etcd, &context),
             config_files: ConfigFiles::new(paths, configuration.files()),
             clients: Clients { base, front_proxy, supervisors },
             child: RefCell::default(),
@@ -219,6 +246,7 @@ impl Apiserver {
         } else {
             return None;
         };
+
         self.context.restart_requester.request(why);
         Some(why)
     }
@@ -229,14 +257,52 @@ impl Apiserver {
         if !child.was_frozen() {
             return ProbeOutcome::Passed;
         }
+
         match tokio::time::timeout(POLL_WAIT, self.etcd.quorum.read()).await {
             Ok(Ok(cluster)) => self.etcd.serving.set(Some(cluster)),
             Ok(Err(error)) => return ProbeOutcome::Failed(error.to_string()),
             Err(_elapsed) => return ProbeOutcome::Failed("etcd is slow to respond".to_owned()),
         }
+
         match self.replace_if_outdated(child) {
             Some(why) => ProbeOutcome::Failed(why.to_owned()),
             None => ProbeOutcome::Passed,
+        }
+    }
+
+    /// Writes changed encryption keys to the child's files, and tracks whether the child has loaded
+    /// them.
+    fn reload_keys(&self) {
+        self.config_files.refresh_or_report(&self.context.registry);
+        self.monitors.loaded.poll(self.config_files.version());
+    }
+
+    /// The child's caches may hold objects that a new etcd cluster never had, at revisions that the
+    /// new cluster will reuse.
+    fn restart_if_etcd_was_replaced(&self, child: &Child) {
+        if self.etcd.has_replaced(child.cluster) {
+            self.context.restart_requester.request("etcd's cluster ID has changed");
+        }
+    }
+
+    fn report_usable_etcd_members(&self) {
+        let proxy = self.etcd.quorum.proxy.as_ref();
+        let members = proxy.map(|proxy| proxy.serving().iter().map(SocketAddr::ip).collect());
+        self.context.registry.signal(|it| it.usable_etcd_members = members);
+    }
+
+    /// Does the work that waits for a ready child. Every poll that finds it ready calls this.
+    fn on_ready(&self, child: &Child) {
+        if let Some(hibernator) = &self.hibernator {
+            // A starting API server accepts connections earlier, and responds with 403.
+            hibernator.gate.open();
+        }
+        child.freeze.set(None);
+
+        self.monitors.missing_keys.child_is_ready();
+        self.monitors.deprecated.poll(&mut child.tasks.borrow_mut().deprecated_apis);
+        if let Some(settings) = &self.checks.settings {
+            settings.record();
         }
     }
 
@@ -245,6 +311,7 @@ impl Apiserver {
         let extra_arguments = &self.context.child.extra_arguments;
         let all = external_etcd_arguments(&self.context.config.etcd.external, extra_arguments);
         let render = |version| kube_apiserver(version, &flags, &all);
+
         // Silent, so that the status shows the concurrent wait for etcd.
         let validated = self
             .binary
@@ -255,17 +322,14 @@ impl Apiserver {
     }
 }
 
-/// Timeout of a status request. A supervisor serves its status from memory.
-const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(1);
-/// The file that records the version this instance was allowed to start.
-const ALLOWED_VERSION: &str = "allowed-version";
-
 impl Supervised for Apiserver {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         // If the previous child could not be spawned, `on_exit` has not run.
         self.child.take();
+
         audit_policy::check(&self.context.child.extra_arguments)?;
         retry_while_disk_full(progress, || self.config_files.refresh(), RenderError::is_disk_full).await?;
+
         let quorum = async {
             if let Some(fence) = &self.checks.fence {
                 fence.until_open().await;
@@ -274,6 +338,7 @@ impl Supervised for Apiserver {
         };
         let (validated, cluster) = tokio::try_join!(self.validated(), quorum)?;
         self.etcd.serving.set(Some(cluster));
+
         let version = validated.version;
         let allowed = async {
             if let Some(settings) = &self.checks.settings {
@@ -281,17 +346,21 @@ impl Supervised for Apiserver {
             }
             self.checks.upgrades.until_allowed(version, progress).await;
         };
+        // This wait can take days, and must not block a key rotation.
         tokio::select! {
             () = allowed => {}
             () = self.monitors.loaded.follow(&self.config_files) => {}
         }
+
         wait_for_port(self.configuration.listen_address, progress).await?;
         self.checks.first_start.wait_for_lock(cluster, progress).await;
+
         // The keys may have changed during the waits.
         self.config_files.refresh_or_report(&self.context.registry);
         self.monitors.loaded.child_starts(&self.config_files.version());
         self.monitors.missing_keys.child_starts(self.etcd.quorum.clone(), self.context.clone());
         self.child.replace(Some(Rc::new(self.new_child(cluster, version))));
+
         let direct = direct_hosts(&self.etcd.quorum.endpoints, self.configuration.listen_address.ip());
         Ok(ChildCommand {
             program: self.context.child.program.clone(),
@@ -305,33 +374,21 @@ impl Supervised for Apiserver {
             let absent = ProbeOutcome::Failed("no child is running".to_owned());
             return Health { alive: absent.clone(), ready: absent };
         };
-        self.config_files.refresh_or_report(&self.context.registry);
-        self.monitors.loaded.poll(self.config_files.version());
-        if self.etcd.has_replaced(child.cluster) {
-            // The child's caches may hold objects that the new cluster never had, at revisions that
-            // the new cluster will reuse.
-            self.context.restart_requester.request("etcd's cluster ID has changed");
-        }
+
+        self.reload_keys();
+        self.restart_if_etcd_was_replaced(&child);
+
         let probes = Rc::clone(child.probes.borrow_mut().get_or_insert_with(|| self.new_probes()));
         let ((mut health, readyz), thawed) = tokio::join!(probes.poll(), Box::pin(self.check_thawed(&child)));
         health.ready = thawed.and(health.ready);
-        let members =
-            self.etcd.quorum.proxy.as_ref().map(|it| it.serving().iter().map(SocketAddr::ip).collect());
-        self.context.registry.signal(|it| it.usable_etcd_members = members);
+
+        self.report_usable_etcd_members();
         if let Some(response) = &readyz {
             self.checks.first_start.observe(response, child.cluster);
         }
+
         if health.ready.passed() {
-            if let Some(hibernator) = &self.hibernator {
-                // A starting API server accepts connections earlier, and responds with 403.
-                hibernator.gate.open();
-            }
-            child.freeze.set(None);
-            self.monitors.missing_keys.child_is_ready();
-            self.monitors.deprecated.poll(&mut child.tasks.borrow_mut().deprecated_apis);
-            if let Some(settings) = &self.checks.settings {
-                settings.record();
-            }
+            self.on_ready(&child);
             health.ready = child.admission.readiness().await;
         }
         health
@@ -340,14 +397,16 @@ impl Supervised for Apiserver {
     async fn delay_shutdown(&self, _progress: &dyn Progress) {}
 
     async fn shutdown_is_futile(&self) -> String {
-        let is_broken = self.child().and_then(|child| child.probes.take()).is_some_and(|it| it.cannot_read());
-        until_futile(self.configuration.shutdown_delay, is_broken, &self.etcd.quorum).await
+        let probes = self.child().and_then(|child| child.probes.take());
+        let cannot_read = probes.is_some_and(|it| it.cannot_read());
+        until_futile(self.configuration.shutdown_delay, cannot_read, &self.etcd.quorum).await
     }
 
     async fn until_sleep(&self) -> String {
         let Some(hibernator) = &self.hibernator else { return pending().await };
         let has_recorded_version = || self.child().is_some_and(|child| child.has_recorded_version());
         let Sleep { reason, freeze } = hibernator.until_sleep(has_recorded_version).await;
+
         if let Some(child) = self.child() {
             child.fall_asleep(freeze);
         }
@@ -361,6 +420,7 @@ impl Supervised for Apiserver {
     async fn until_wake(&self) -> String {
         let Some(hibernator) = &self.hibernator else { return pending().await };
         let freeze = self.child().and_then(|child| child.freeze.get());
+
         // The old child has no clients, but its controllers write with the old keys until it exits.
         let follow_keys = async {
             while self.context.registry.document().pid.is_some() {
@@ -375,6 +435,7 @@ impl Supervised for Apiserver {
             self.monitors.loaded.follow(&self.config_files).await;
             pending().await
         };
+
         tokio::select! {
             why = hibernator.until_wake(freeze) => why,
             never = follow_keys => never,

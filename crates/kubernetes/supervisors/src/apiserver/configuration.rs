@@ -78,8 +78,10 @@ const DRAIN_RESERVE: Duration = Duration::from_secs(5);
 
 impl ApiserverConfiguration {
     pub(crate) fn read(config: &Config) -> Result<Self, ConfigError> {
-        let (values, own) = (config.api_server.clone(), config.peer(Component::KubeApiserver));
+        let values = config.api_server.clone();
+        let own = config.peer(Component::KubeApiserver);
         let listen_address = config.secure_address(ports::KUBE_APISERVER);
+
         let service = own.ready_service.clone().or(own.service.clone());
         let serving_api_servers = match service {
             Some(Text(host)) => ServingApiServers::Service {
@@ -92,8 +94,10 @@ impl ApiserverConfiguration {
             }
             None => ServingApiServers::Listed(own.urls()),
         };
+
         let konnectivity = config.peer(Component::Konnectivity).supervisors();
         let direct = values.direct_egress.iter().map(|it| parse("apiServer.directEgress", it));
+
         Ok(Self {
             etcd: etcd_members(config)?,
             egress: EgressSettings {
@@ -145,35 +149,37 @@ impl ApiserverConfiguration {
 pub(crate) fn policy(values: &ApiServer, drain: Duration, is_single: bool) -> Configuration {
     let mut policy = Configuration::new(CleanExits::EXIT_ZERO_OR_SIGTERM);
     policy.timings.probe_interval = base_names::timings::health::PROBE_INTERVAL;
+
     // A Pod's grace period is 5 s longer.
     policy.timings.shutdown_timeout = drain + DRAIN_RESERVE;
-    let default = if is_single { Duration::ZERO } else { MIN_RESTART_DELAY };
-    let first = policy.timings.initial_backoff.max(values.min_restart_delay.map_or(default, |it| it.0));
-    policy.timings.initial_backoff = first;
-    policy.timings.max_backoff = policy.timings.max_backoff.max(first);
+
+    let default_delay = if is_single { Duration::ZERO } else { MIN_RESTART_DELAY };
+    let min_restart_delay = values.min_restart_delay.map_or(default_delay, |it| it.0);
+    policy.timings.initial_backoff = policy.timings.initial_backoff.max(min_restart_delay);
+    policy.timings.max_backoff = policy.timings.max_backoff.max(policy.timings.initial_backoff);
     policy
 }
 
 fn etcd_members(config: &Config) -> Result<EtcdMembers, ConfigError> {
     let etcd = config.peer(Component::Etcd);
     let endpoints = etcd.urls();
+
     if config.etcd.external.is_enabled() {
+        let has_own_etcd = !endpoints.is_empty() || etcd.service.is_some();
+        ensure(!has_own_etcd, "peers.etcd", "etcd.external is also set; remove one")?;
         ensure(
-            endpoints.is_empty() && etcd.service.is_none(),
-            "peers.etcd",
-            "etcd.external is also set; remove one",
+            config.has_etcd_client_files(),
+            "credentials.files.apiserver-etcd-client",
+            "missing; set it to a directory with tls.crt, tls.key and ca.crt for the external etcd",
         )?;
-        let problem = "missing; set it to a directory with tls.crt, tls.key and ca.crt for the external etcd";
-        ensure(config.has_etcd_client_files(), "credentials.files.apiserver-etcd-client", problem)?;
-        let problem =
-            "missing; a key rotation needs it to recognize this control plane's data in an external etcd";
         ensure(
             config.state.cluster_record.is_some() || !config.has_authority(),
             "state.clusterRecord",
-            problem,
+            "missing; a key rotation needs it to recognize this control plane's data in an external etcd",
         )?;
         return Ok(EtcdMembers { endpoints: config.etcd.external.endpoints.clone(), replicas: None });
     }
+
     ensure(!endpoints.is_empty(), "peers.etcd.url", "missing; set it, or set etcd.external.endpoints")?;
     Ok(EtcdMembers { endpoints, replicas: etcd.service_at(ports::ETCD_CLIENT).map(Into::into) })
 }
@@ -191,6 +197,7 @@ mod tests {
         let config = Config::new(&Document::parse(values, "test").unwrap()).unwrap();
         let configuration = ApiserverConfiguration::read(&config).unwrap();
         let good = configuration.lifecycle().clean_exits;
+
         assert!(good.contain(ChildExit::Exited(0)));
         assert!(good.contain(ChildExit::Signaled(15)));
         assert!(!good.contain(ChildExit::Exited(1)));

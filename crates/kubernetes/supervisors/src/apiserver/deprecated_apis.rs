@@ -64,8 +64,11 @@ impl DeprecatedApis {
             return;
         }
         schedule.due = Some(now + self.interval);
-        let (url, identity) = (self.url.clone(), self.front_proxy.clone());
-        let (registry, requested) = (self.registry.clone(), Rc::clone(&self.requested));
+
+        let url = self.url.clone();
+        let identity = self.front_proxy.clone();
+        let registry = self.registry.clone();
+        let requested = Rc::clone(&self.requested);
         let task = tokio::task::spawn_local(async move {
             match scrape(&url, &identity, &[METRIC]).await {
                 Ok(lines) => registry.problem("deprecatedAPIs", in_use(&requested.borrow_mut().add(&lines))),
@@ -82,9 +85,13 @@ impl DeprecatedApis {
 }
 
 fn in_use(apis: &str) -> Option<Problem> {
+    if apis.is_empty() {
+        return None;
+    }
+
     let message = format!("clients have requested deprecated APIs: {apis}");
     let remedy = "update those clients before you upgrade Kubernetes";
-    (!apis.is_empty()).then(|| Problem::new(Reason::DeprecatedAPIsInUse, message, remedy))
+    Some(Problem::new(Reason::DeprecatedAPIsInUse, message, remedy))
 }
 
 /// The descriptions of the APIs, by the minor version that removes them.
@@ -95,30 +102,42 @@ impl Requested {
     /// Adds the metric's lines, and returns the whole list as text.
     fn add(&mut self, lines: &str) -> String {
         self.0.extend(lines.lines().filter_map(api));
+        // One entry beyond the limit shows that there are more.
         while self.0.len() > MAX_LISTED + 1 {
             self.0.pop_last();
         }
-        let listed = self.0.iter().take(MAX_LISTED).map(|(_, text)| text.as_str());
-        listed.chain((self.0.len() > MAX_LISTED).then_some("and more")).collect::<Vec<_>>().join(", ")
+
+        let mut listed: Vec<_> = self.0.iter().take(MAX_LISTED).map(|(_, text)| text.as_str()).collect();
+        if self.0.len() > MAX_LISTED {
+            listed.push("and more");
+        }
+        listed.join(", ")
     }
 }
 
+/// Parses one series into the minor version that removes the API, and its description. An API
+/// without such a version sorts last.
 fn api(line: &str) -> Option<(u32, String)> {
-    let labels = line.strip_prefix(METRIC)?.split_once('}')?.0;
-    let label = |name: &str| {
-        let value = labels.split(',').find_map(|it| it.strip_prefix(name)?.strip_prefix('='))?;
-        Some(value.trim_matches('"')).filter(|it| it.len() <= MAX_LABEL_LENGTH)
-    };
-    let name = match (label("group")?, label("version")?, label("resource")?) {
+    let (labels, _value) = line.strip_prefix(METRIC)?.split_once('}')?;
+    let name = match (label(labels, "group")?, label(labels, "version")?, label(labels, "resource")?) {
         // Kubernetes' own controllers use this API, so every cluster would have the warning.
         ("", _, "endpoints") => return None,
         ("", version, resource) => format!("{version} {resource}"),
         (group, version, resource) => format!("{group}/{version} {resource}"),
     };
-    Some(match label("removed_release").and_then(|it| it.strip_prefix("1.")?.parse().ok()) {
+
+    let removed_in = label(labels, "removed_release").and_then(|it| it.strip_prefix("1.")?.parse().ok());
+    Some(match removed_in {
         Some(minor) => (minor, format!("{name} (removed in 1.{minor})")),
         None => (u32::MAX, name),
     })
+}
+
+/// Returns the value of a label, unless it is too long.
+fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
+    let quoted = labels.split(',').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))?;
+    let value = quoted.trim_matches('"');
+    (value.len() <= MAX_LABEL_LENGTH).then_some(value)
 }
 
 #[cfg(test)]
@@ -138,6 +157,7 @@ mod tests {
         assert_eq!(requested.add(&line("", "endpoints", "")), "");
         assert_eq!(requested.add(&line("", "componentstatuses", "")), "v1 componentstatuses");
         assert_eq!(requested.add(""), "v1 componentstatuses", "a new child has no series yet");
+
         requested.add(&(line("y", "late", "1.100") + &line("z", "soon", "1.38")));
         let many: String = (0..500).map(|index| line("a", &index.to_string(), "")).collect();
         assert_eq!(

@@ -96,10 +96,13 @@ impl Egress {
         if !settings.is_tunneled() {
             return Ok(None);
         }
+
         let identity = paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::FrontProxy);
         let servers = Servers::start(settings.konnectivity_supervisors.clone(), identity, registry.clone())?;
         let router = Rc::new(Router { servers, direct: settings.direct.clone() });
-        let (mut listeners, mut selections) = (JoinSet::new(), Vec::new());
+
+        let mut listeners = JoinSet::new();
+        let mut selections = Vec::new();
         for selection in [Selection::Cluster, Selection::ControlPlane] {
             let socket = paths.configuration(&format!("{}.sock", selection.name()));
             let listener = listen(&socket).map_err(|error| {
@@ -109,10 +112,12 @@ impl Egress {
                 )
             })?;
             listeners.spawn_local(serve(listener, selection, Rc::clone(&router)));
+
             let transport = json!({ "uds": { "udsName": socket.to_string_lossy() } });
             let connection = json!({ "proxyProtocol": "HTTPConnect", "transport": transport });
             selections.push(json!({ "name": selection.name(), "connection": connection }));
         }
+
         let configuration = json!({
             "apiVersion": "apiserver.k8s.io/v1beta1",
             "kind": "EgressSelectorConfiguration",
@@ -150,9 +155,11 @@ impl Router {
         let Some(target) = connect_target(&head) else {
             return reject(&mut client, "the destination is not a host and a port").await;
         };
+
         if selection == Selection::ControlPlane && is_listed(target, &self.direct) {
             return connect_directly(client, target).await;
         }
+
         match self.servers.open(target).await {
             Ok((server, tunnel)) => {
                 client.write_all(ESTABLISHED).await?;

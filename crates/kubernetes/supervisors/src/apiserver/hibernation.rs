@@ -12,7 +12,7 @@ use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use net::health::{HIBERNATION_DETAIL, State, StatusRegistry};
+use net::health::{HIBERNATION_DETAIL, State, StatusDocument, StatusRegistry};
 use net::proxy::Gate;
 use supervisor_runtime::config::Period;
 use supervisor_runtime::probes::preflight::local_address;
@@ -30,6 +30,13 @@ pub(crate) struct Sleep {
     pub(crate) reason: String,
     /// The longest time for which the API server is frozen, or `None` if it is stopped instead.
     pub(crate) freeze: Option<Duration>,
+}
+
+/// The latest reason for an API server to be awake.
+struct Need {
+    /// The time since [`Hibernator::began`] at which the reason last applied.
+    at: Duration,
+    reason: String,
 }
 
 /// The hibernation of one API server.
@@ -60,9 +67,12 @@ impl Hibernator {
     ) -> Result<Self, RuntimeError> {
         let registry = &context.registry;
         let address = SocketAddr::new(server.ip(), context.config.instance.ports.wake);
-        let (local, counter) = (local_address(server.ip(), server.port()), registry.clone());
+        let target = local_address(server.ip(), server.port());
+        let timeouts = registry.clone();
+        let on_timeout = move || timeouts.wake_timed_out();
+
         let gate = net::listen(address)
-            .and_then(|listener| Gate::start(listener.into_std()?, local, move || counter.wake_timed_out()))
+            .and_then(|listener| Gate::start(listener.into_std()?, target, on_timeout))
             .map_err(|error| {
                 RuntimeError::setting(
                     format!("cannot listen on {address}: {error}"),
@@ -70,6 +80,7 @@ impl Hibernator {
                 )
             })?;
         registry.signal(|it| it.wake_port = Some(address.port()));
+
         Ok(Self {
             gate,
             replicas: Hibernation::new(context)?,
@@ -89,15 +100,18 @@ impl Hibernator {
     pub(crate) async fn until_sleep(&self, has_recorded_version: impl Fn() -> bool) -> Sleep {
         loop {
             self.version_is_recorded.set(self.version_is_recorded.get() || has_recorded_version());
+
             // Before the report, because the controllers stop as soon as all replicas are idle.
             if self.need().is_none() && !self.registry.document().signals.idle {
                 self.check_cron_jobs().await;
             }
+
             let all_are_idle = self.report() && self.replicas.activity().await == Activity::Idle;
             if all_are_idle {
                 // A client of another replica may have created one since.
                 self.check_cron_jobs().await;
             }
+
             // A client may have arrived meanwhile. Nothing awaits between this check and the signal.
             self.report();
             if self.idleness.borrow_mut().may_sleep(self.began.elapsed(), all_are_idle) {
@@ -108,6 +122,7 @@ impl Hibernator {
                     freeze: (!freeze.is_zero()).then_some(freeze),
                 };
             }
+
             base_wait::next_tick(HIBERNATION_POLL_INTERVAL).await;
         }
     }
@@ -124,6 +139,7 @@ impl Hibernator {
             why = self.replicas.until_wake(|| false) => why,
             true = is_still_frozen => return "the freeze has reached its time limit".to_owned(),
         };
+
         self.last_unready.set(self.began.elapsed());
         self.idleness.borrow_mut().busy(self.last_unready.get());
         self.registry.detail(HIBERNATION_DETAIL, &why);
@@ -147,41 +163,63 @@ impl Hibernator {
 
     /// Returns why this replica is not idle.
     fn need(&self) -> Option<String> {
-        let (now, clients) = (self.began.elapsed(), self.gate.clients());
-        // Sleep counts as ready, and would hide a failure.
+        let now = self.began.elapsed();
         let status = self.registry.document();
+
         // The replacement of a frozen child does not start the delay again.
         let is_replaced = status.state != State::Running && self.idleness.borrow().is_undisturbed();
+        // Sleep counts as ready, and would hide a failure.
         if !status.is_serving() && !is_replaced {
             self.last_unready.set(now);
         }
-        let last_unready = self.last_unready.get();
-        let last_used = clients.last.map_or(Duration::ZERO, |(_, at)| at.duration_since(self.began));
-        let (needed_at, need) = if clients.connections > 0 {
-            (now, format!("open connections: {}; {}", clients.connections, self.last_client()))
-        } else if clients.any() {
-            (now, "another component needs it for a start or a rotation".to_owned())
-        } else if status.signals.scans_for_old_key {
-            (now, "a rotation waits until no object needs the old encryption key".to_owned())
-        } else if !self.version_is_recorded.get() {
-            (now, "not all API servers have run this version yet".to_owned())
-        } else if self.last_cron_jobs.borrow().0 > last_used.max(last_unready) {
-            self.last_cron_jobs.borrow().clone()
-        } else if last_used > last_unready {
-            (last_used, self.last_client())
-        } else {
-            let seconds = now.saturating_sub(last_unready).as_secs();
-            (last_unready, format!("the last start or failed probe was {seconds}s ago"))
+
+        let need = match self.current_need(&status) {
+            Some(reason) => Need { at: now, reason },
+            None => self.past_need(now),
         };
         let mut idleness = self.idleness.borrow_mut();
-        idleness.busy(needed_at);
-        (!idleness.is_idle(now)).then_some(need)
+        idleness.busy(need.at);
+        if idleness.is_idle(now) { None } else { Some(need.reason) }
+    }
+
+    /// Returns what needs the API server at this moment.
+    fn current_need(&self, status: &StatusDocument) -> Option<String> {
+        let clients = self.gate.clients();
+        if clients.connections > 0 {
+            Some(format!("open connections: {}; {}", clients.connections, self.last_client()))
+        } else if clients.any() {
+            Some("another component needs it for a start or a rotation".to_owned())
+        } else if status.signals.scans_for_old_key {
+            Some("a rotation waits until no object needs the old encryption key".to_owned())
+        } else if !self.version_is_recorded.get() {
+            Some("not all API servers have run this version yet".to_owned())
+        } else {
+            None
+        }
+    }
+
+    /// Returns what came last: a check that found `CronJobs`, a client, or a time without
+    /// readiness.
+    fn past_need(&self, now: Duration) -> Need {
+        let last_unready = self.last_unready.get();
+        let last_used =
+            self.gate.clients().last.map_or(Duration::ZERO, |(_, at)| at.duration_since(self.began));
+        let (cron_jobs_found_at, cron_jobs) = self.last_cron_jobs.borrow().clone();
+
+        if cron_jobs_found_at > last_used.max(last_unready) {
+            Need { at: cron_jobs_found_at, reason: cron_jobs }
+        } else if last_used > last_unready {
+            Need { at: last_used, reason: self.last_client() }
+        } else {
+            let seconds = now.saturating_sub(last_unready).as_secs();
+            Need { at: last_unready, reason: format!("the last start or failed probe was {seconds}s ago") }
+        }
     }
 
     fn last_client(&self) -> String {
-        self.gate.clients().last.map_or_else(
-            || "no client has connected yet".to_owned(),
-            |(address, at)| format!("the last client was {address}, {}s ago", at.elapsed().as_secs()),
-        )
+        match self.gate.clients().last {
+            Some((address, at)) => format!("the last client was {address}, {}s ago", at.elapsed().as_secs()),
+            None => "no client has connected yet".to_owned(),
+        }
     }
 }

@@ -33,6 +33,7 @@ pub(crate) fn start(server: SocketAddr, context: &Context) -> Result<Option<Drop
     // Pods are clients like any other, so they must keep the API server awake.
     let target = if context.config.hibernates() { ports.wake } else { server.port() };
     let files = context.paths.tls_files(Profile::ApiserverServing, Authority::Cluster);
+
     net::listen(address)
         .and_then(|listener| spawn(listener.into_std()?, files, local_address(server.ip(), target)))
         .map(Some)
@@ -48,11 +49,13 @@ fn spawn(listener: std::net::TcpListener, files: TlsFiles, target: SocketAddr) -
     listener.set_nonblocking(true)?;
     let stop = CancellationToken::new();
     let guard = stop.clone().drop_guard();
+
     let run = move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let serving = stop.run_until_cancelled(serve(listener, files, target));
         LocalSet::new().block_on(&runtime, serving).transpose()
     };
+
     std::thread::Builder::new().name("node-proxy".to_owned()).spawn(move || {
         if let Err(error) = run() {
             tracing::error!(%error, "cannot serve the proxies on nodes; delete this Pod");
@@ -68,16 +71,19 @@ async fn serve(
 ) -> io::Result<Infallible> {
     let listener = TcpListener::from_std(listener)?;
     let certificate = Arc::new(Certificate { files, loaded: Mutex::default() });
+
     let forward = |(client, _peer): (TcpStream, SocketAddr)| {
         let certificate = Arc::clone(&certificate);
         async move {
             keep_alive_slowly(&client);
             let client = timeout(HANDSHAKE_TIMEOUT, certificate.acceptor().await?.accept(client)).await??;
+
             let mut server = TcpStream::connect(target).await?;
             server.set_nodelay(true)?;
             relay(client, &mut server).await
         }
     };
+
     let accept = async || listener.accept().await;
     Ok(accept_connections(public_permits(), "Add API server replicas", accept, forward).await)
 }
@@ -95,6 +101,7 @@ impl Certificate {
             let configuration = server_configuration(&std::fs::read(certificate)?, &std::fs::read(key)?);
             configuration.map(|it| TlsAcceptor::from(Arc::new(it))).map_err(io::Error::other)
         };
+
         let mut loaded = self.loaded.lock().await;
         match CachedClient::or_new(loaded.clone(), &[certificate, key], load).await {
             Ok(current) => Ok(loaded.insert(current).client.clone()),

@@ -45,6 +45,7 @@ impl Condition for ReadyApiServer<'_> {
         {
             return CheckResult::NotYet(why);
         }
+
         let mut request = pin!(async {
             match self.server.client(self.files, REQUEST_TIMEOUT) {
                 Ok(client) => get_health(&client, &format!("{}/readyz", self.server.url())).await,
@@ -52,11 +53,16 @@ impl Condition for ReadyApiServer<'_> {
             }
         });
         let prompt = tokio::time::timeout(QUEUED_AFTER, &mut request).await.ok();
+
         // A slow etcd fails the checks of /readyz, although requests still succeed.
-        let is_unclear = |it: &HealthResponse| it.is_denied() || matches!(it, HealthResponse::Failing(_));
-        if prompt.as_ref().is_none_or(is_unclear) && self.supervisors.any_is_serving().await {
+        let is_unclear = match &prompt {
+            Some(response) => response.is_denied() || matches!(response, HealthResponse::Failing(_)),
+            None => true,
+        };
+        if is_unclear && self.supervisors.any_is_serving().await {
             return CheckResult::Met(());
         }
+
         let response = match prompt {
             Some(response) => response,
             None => request.await,
@@ -97,14 +103,13 @@ impl Condition for NewEnoughApiServers<'_> {
     async fn check(&mut self) -> CheckResult<()> {
         // Unresponsive API servers serve no clients, so they do not count.
         let lost = self.proxy.as_ref().map(ProxyWatch::lost).unwrap_or_default();
-        let serving = match self
-            .servers
-            .versions_of_ready(&lost, self.supervisors, self.files, REQUEST_TIMEOUT)
-            .await
-        {
+        let found =
+            self.servers.versions_of_ready(&lost, self.supervisors, self.files, REQUEST_TIMEOUT).await;
+        let serving = match found {
             Ok(found) => found.versions,
             Err(error) => return CheckResult::NotYet(base_telemetry::error_chain(&error)),
         };
+
         let skew = supervisor_flags::skew::controller(self.own, &serving);
         report_skew(skew, self.registry, self.events)
     }
@@ -118,6 +123,7 @@ pub(crate) async fn any_remains(servers: &ServingApiServers, files: &TlsFiles) -
         Ok(servers) => servers,
         Err(error) => return ProbeOutcome::Failed(base_telemetry::error_chain(&error)),
     };
+
     let mut responses = JoinSet::new();
     for server in servers {
         let client = match server.client(files, REQUEST_TIMEOUT) {
@@ -132,9 +138,13 @@ pub(crate) async fn any_remains(servers: &ServingApiServers, files: &TlsFiles) -
             }
         });
     }
+
     let mut last = ProbeOutcome::Failed("there are no API servers".to_owned());
-    while let (ProbeOutcome::Failed(_), Some(response)) = (&last, responses.join_next().await) {
+    while let Some(response) = responses.join_next().await {
         last = response.unwrap_or_else(|error| ProbeOutcome::Failed(error.to_string()));
+        if last.passed() {
+            break;
+        }
     }
     last
 }

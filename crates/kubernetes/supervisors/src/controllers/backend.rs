@@ -1,5 +1,5 @@
-//! Decides whether a controller can use an API server (`docs/design/supervisors.md#proxy`). Times are measured
-//! from any fixed point. No I/O.
+//! Decides whether a controller can use an API server (`docs/design/supervisors.md#proxy`). Times
+//! are measured from any fixed point. No I/O.
 //!
 //! The API server's supervisor knows its health. The controller's own probe tests only its certificate and
 //! its path, unless that supervisor is unreachable or has stopped probing.
@@ -33,6 +33,26 @@ pub(crate) enum Wait {
     Briefly,
 }
 
+impl Report {
+    fn of(status: &StatusDocument) -> Self {
+        // A Pod's former address may belong to another component by now.
+        if status.component != Component::KubeApiserver || !status.signals.are_known() {
+            return Self::Missing;
+        }
+
+        match status.state {
+            State::Draining | State::Restarting if status.pid.is_some() => Self::Stopping,
+            State::Running if status.is_responsive() => Self::Known(BackendState::Serving),
+            State::Running if status.is_working() => Self::Known(BackendState::Slow),
+            State::Running => {
+                Self::Known(BackendState::Unresponsive("it fails its supervisor's probes".into()))
+            }
+            // A starting API server passes /readyz before its admission policies work.
+            state => Self::Known(BackendState::NotServing(format!("its state is {state}"))),
+        }
+    }
+}
+
 /// One API server, as a controller sees it.
 #[derive(Debug, Default)]
 pub(crate) struct ApiServerView {
@@ -64,19 +84,9 @@ impl ApiServerView {
             self.report = Report::Known(BackendState::Unresponsive("its supervisor does not respond".into()));
             return;
         }
+
         self.next_status = now + RECHECK_INTERVAL;
-        // A Pod's former address may belong to another component by now.
-        let status = status.filter(|it| it.component == Component::KubeApiserver && it.signals.are_known());
-        self.report = status.map_or(Report::Missing, |it| match it.state {
-            State::Draining | State::Restarting if it.pid.is_some() => Report::Stopping,
-            State::Running if it.is_responsive() => Report::Known(BackendState::Serving),
-            State::Running if it.is_working() => Report::Known(BackendState::Slow),
-            State::Running => {
-                Report::Known(BackendState::Unresponsive("it fails its supervisor's probes".into()))
-            }
-            // A starting API server passes /readyz before its admission policies work.
-            state => Report::Known(BackendState::NotServing(format!("its state is {state}"))),
-        });
+        self.report = status.map_or(Report::Missing, Report::of);
     }
 
     /// Returns whether to request /readyz, which is the second step of a probe.
@@ -85,14 +95,16 @@ impl ApiServerView {
         match &self.report {
             Report::Missing | Report::Stopping => Some(Wait::UntilAnswered),
             Report::Known(BackendState::Serving | BackendState::Slow) => {
-                (now >= self.next_own_probe || self.access_failure().is_some()).then_some(Wait::Briefly)
+                let is_due = now >= self.next_own_probe || self.access_failure().is_some();
+                is_due.then_some(Wait::Briefly)
             }
             Report::Known(_) => None,
         }
     }
 
     pub(crate) fn record_own(&mut self, response: HealthResponse, now: Duration) {
-        (self.own, self.next_own_probe) = (Some(response), now + RECHECK_INTERVAL);
+        self.own = Some(response);
+        self.next_own_probe = now + RECHECK_INTERVAL;
     }
 
     pub(crate) fn state(&self) -> BackendState {
@@ -141,6 +153,7 @@ mod tests {
             registry.signal(|it| it.serving = Some(serving));
             registry.document()
         });
+
         let mut view = ApiServerView::default();
         view.record_status(status.as_ref(), Duration::ZERO);
         view.record_own(own, Duration::ZERO);

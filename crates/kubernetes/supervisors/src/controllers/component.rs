@@ -94,11 +94,13 @@ impl Controller {
     pub fn new(configuration: ControllerConfiguration, context: Context) -> Result<Self, RuntimeError> {
         // Neither traffic nor a takeover depends on the probes and file checks of a controller.
         context.registry.set_low_power(true);
+
         let kind = configuration.kind;
         let identity = context.paths.tls_files(kind.client(), Authority::Cluster);
         let bundle = context.paths.trust(Authority::Cluster);
         let base =
             format!("https://{}", local_address(configuration.bind_address, configuration.secure_port));
+
         let supervisors = ApiServerSupervisors::new(
             configuration.serving_api_servers.clone(),
             configuration.api_server_health_ports.clone(),
@@ -108,6 +110,7 @@ impl Controller {
             Some(proxy) => ApiServer::through(proxy.address(), &configuration.api_server),
             None => ApiServer::At(configuration.api_server.clone()),
         };
+
         let lease = LeaderLease::new(
             api_server.dial_url(),
             api_server.server_name().map(str::to_owned),
@@ -116,8 +119,11 @@ impl Controller {
             kind.lease(),
         );
         let leadership = Rc::new(Leadership::new(lease, context.registry.clone(), &context.instance));
+
+        let standby = Standby::new(&context)?;
         // In a rollout, the old Pod's slow renewals would always look overdue.
-        let standby = Standby::new(&context)?.filter(|_| !configuration.low_power);
+        let standby = if configuration.low_power { None } else { standby };
+
         Ok(Self {
             hibernation: Hibernation::new(&context)?,
             settings: SettingsCheck::new(&context)?,
@@ -144,19 +150,21 @@ impl Controller {
     async fn validated(&self) -> Result<(Vec<String>, Option<KubernetesVersion>), PrepareError> {
         let extra_arguments = &self.context.child.extra_arguments;
         let render = |version| self.configuration.argv(version, &self.context.paths, extra_arguments);
+
         if self.configuration.kind == Kind::CloudControllerManager {
             let argv = render(KubernetesVersion::DEFAULT)
                 .map_err(supervisor_runtime::probes::preflight::BinaryError::Argument)?;
             self.binary.validate_flags(&argv, extra_arguments, &Silent).await?;
             return Ok((argv, None));
         }
+
         let Validated { version, argv } = self
             .binary
             .validate(self.context.config.emulated_version(), render, extra_arguments, &Silent)
             .await?;
         if self.configuration.kind == Kind::Scheduler {
-            self.scheduler
-                .set(scheduler_configuration::read(&argv, &self.context.paths.configuration(KUBECONFIG))?);
+            let kubeconfig = self.context.paths.configuration(KUBECONFIG);
+            self.scheduler.set(scheduler_configuration::read(&argv, &kubeconfig)?);
         }
         Ok((argv, Some(version)))
     }
@@ -171,6 +179,40 @@ impl Controller {
         }
     }
 
+    /// Reports the child's version, and waits until the version skew rules allow it to start.
+    async fn until_version_is_allowed(&self, version: KubernetesVersion, progress: &dyn Progress) {
+        let own = version.effective();
+        self.denied_list.minor.set(own.minor());
+        self.context.registry.signal(|signals| {
+            signals.kubernetes_version = Some(own.to_string());
+            signals.binary_version = version.emulated().map(|_| version.to_string());
+        });
+
+        let mut servers = NewEnoughApiServers {
+            servers: &self.configuration.serving_api_servers,
+            supervisors: &self.supervisors,
+            proxy: self.proxy.as_ref().map(Proxy::watch),
+            files: &self.identity,
+            events: &self.context.events,
+            registry: &self.context.registry,
+            own,
+        };
+        wait_for(&mut servers, Pace::EAGER.during_rollout(), progress).await;
+    }
+
+    /// The variables that the supervisor sets for the child.
+    fn environment(&self) -> BTreeMap<String, String> {
+        let mut environment = match self.proxy {
+            // The proxy leaves a dead API server. Short pings would break all watches in a passing stall.
+            Some(_) => BTreeMap::new(),
+            None => supervisor_flags::client_go_environment(|name| std::env::var_os(name).is_some()),
+        };
+        if let Some(host) = url_host(&self.api_server.dial_url()) {
+            environment.insert(NO_PROXY.to_owned(), host);
+        }
+        environment
+    }
+
     /// Restarts the child if a wrong clock prevents new connections to the API servers
     /// (`docs/design/supervisors.md#wrong-clocks`).
     /// The child would keep renewing its Lease over an existing connection while its controllers
@@ -179,6 +221,7 @@ impl Controller {
         let Err(why) = self.context.registry.check_validity(self.configuration.kind.client().name()) else {
             return;
         };
+
         // The next start waits for the same condition, so this restarts the child only once.
         let check = tokio::time::timeout(POLL_WAIT, self.ready_api_server().check()).await;
         if let Ok(CheckResult::NotYet(_)) = check {
@@ -199,6 +242,7 @@ impl Controller {
         let server = Server { url: &url, name: self.api_server.server_name() };
         let rendered =
             render_with_files("hosted", server, self.configuration.kind.client().name(), &credentials);
+
         let write = || write_private(&path, rendered.as_bytes());
         retry_while_disk_full(progress, write, FileError::is_disk_full).await.map_err(|error| PrepareError {
             what: "cannot write the kubeconfig".to_owned(),
@@ -219,6 +263,7 @@ fn proxy(
     if !configuration.serving_api_servers.may_be_several() {
         return Ok(None);
     }
+
     let servers = ApiServerBackends {
         servers: configuration.serving_api_servers.clone(),
         supervisors: supervisors.clone(),
@@ -234,6 +279,7 @@ impl Supervised for Controller {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         self.probes.reset();
         self.denied_list.reset(&self.context.registry);
+
         if let Some(settings) = &self.settings {
             let Context { config, child, .. } = &self.context;
             settings
@@ -241,6 +287,7 @@ impl Supervised for Controller {
                 .await;
         }
         self.write_kubeconfig(progress).await?;
+
         let mut api_server = self.ready_api_server();
         // A proxy runs the same check more cheaply and wakes this wait on a change.
         let pace = if self.proxy.is_some() { Pace::DEFAULT } else { Pace::EAGER };
@@ -252,31 +299,14 @@ impl Supervised for Controller {
             Ok(())
         };
         let ((arguments, version), ()) = tokio::try_join!(self.validated(), ready)?;
+
         if let Some(version) = version {
-            let own = version.effective();
-            self.denied_list.minor.set(own.minor());
-            self.context.registry.signal(|it| {
-                it.kubernetes_version = Some(own.to_string());
-                it.binary_version = version.emulated().map(|_| version.to_string());
-            });
-            let mut servers = NewEnoughApiServers {
-                servers: &self.configuration.serving_api_servers,
-                supervisors: &self.supervisors,
-                proxy: self.proxy.as_ref().map(Proxy::watch),
-                files: &self.identity,
-                events: &self.context.events,
-                registry: &self.context.registry,
-                own,
-            };
-            wait_for(&mut servers, Pace::EAGER.during_rollout(), progress).await;
+            self.until_version_is_allowed(version, progress).await;
         }
         wait_for_port(self.configuration.listen_address(), progress).await?;
-        let mut environment = match self.proxy {
-            // The proxy leaves a dead API server. Short pings would break all watches in a passing stall.
-            Some(_) => BTreeMap::new(),
-            None => supervisor_flags::client_go_environment(|name| std::env::var_os(name).is_some()),
-        };
-        environment.extend(url_host(&self.api_server.dial_url()).map(|host| (NO_PROXY.to_owned(), host)));
+
+        let environment = self.environment();
+        // The new child starts with empty caches, so an earlier restore does not concern it.
         self.leadership.restore.take();
         Ok(ChildCommand { program: self.context.child.program.clone(), arguments, environment })
     }
@@ -285,15 +315,19 @@ impl Supervised for Controller {
         if self.leadership.restore.get() == RestoreDetector::Restored {
             self.context.restart_requester.request("etcd was restored, so the child's caches are stale");
         }
+
         let Context { config, registry, .. } = &self.context;
         let search = async {
-            // The operator's own certificate can name a user without permissions, which must stop a rollout.
+            // The operator's own certificate can name a user without permissions, which must stop a
+            // rollout.
             if !config.credentials.files.contains_key(self.configuration.kind.client().name()) {
                 self.denied_list.search(&self.api_server, &self.supervisors, &self.identity, registry).await;
             }
         };
-        let mut health = tokio::join!(self.probes.poll(), self.restart_if_locked_out(), search).0;
+        let (mut health, (), ()) = tokio::join!(self.probes.poll(), self.restart_if_locked_out(), search);
         registry.failure(rejection::CHECK, self.probes.rejection());
+
+        // A standby that fills its caches only as the leader never passes /readyz.
         let needs_no_caches = self.scheduler.get().delay_cache_until_active && self.leadership.is_standby();
         if health.ready.passed() || (self.probes.is_unsynced() && needs_no_caches) {
             self.denied_list.reset(registry);
@@ -325,6 +359,7 @@ impl Supervised for Controller {
         if !stopping {
             return self.leadership.release(RELEASE_TIMEOUT_AFTER_CRASH, &Silent).await;
         }
+
         let servers = &self.configuration.serving_api_servers;
         tokio::select! {
             () = self.leadership.release(RELEASE_TIMEOUT, &Silent) => {}

@@ -49,8 +49,9 @@ pub(crate) const KUBECONFIG: &str = "kubeconfig";
 
 impl ControllerConfiguration {
     pub(crate) fn read(component: Component, config: &Config) -> Result<Self, RuntimeError> {
-        let (api_server, servers) =
-            (config.url_of(Component::KubeApiserver)?, config.peer(Component::KubeApiserver));
+        let api_server = config.url_of(Component::KubeApiserver)?;
+        let servers = config.peer(Component::KubeApiserver);
+
         let health_ports: Vec<_> = servers.supervisors().iter().map(|it| it.port).collect();
         let is_complete = health_ports.is_empty() || health_ports.len() == servers.urls().len();
         ensure(
@@ -58,6 +59,7 @@ impl ControllerConfiguration {
             "peers.kube-apiserver.replicas",
             "give every replica a `url` and a `health` address",
         )?;
+
         let listen_address = config.secure_address(component.descriptor().ports[0].1);
         Ok(Self {
             kind: match component {
@@ -98,9 +100,10 @@ impl ControllerConfiguration {
     ) -> Result<Vec<String>, ArgumentError> {
         let mut common = self.common(paths);
         // The three timings constrain each other, and the operator has chosen one for the defaults.
-        common.low_power &= ["lease-duration", "renew-deadline", "retry-period"]
-            .iter()
-            .all(|it| supervisor_flags::flag_value(extra_arguments, &format!("leader-elect-{it}")).is_none());
+        if sets_lease_timing(extra_arguments) {
+            common.low_power = false;
+        }
+
         match self.kind {
             Kind::ControllerManager => {
                 let flags = ControllerManagerFlags {
@@ -141,4 +144,11 @@ impl ControllerConfiguration {
             low_power: self.low_power,
         }
     }
+}
+
+/// Returns whether the operator has set one of the timings of the leader election.
+fn sets_lease_timing(arguments: &[String]) -> bool {
+    ["lease-duration", "renew-deadline", "retry-period"]
+        .iter()
+        .any(|timing| supervisor_flags::flag_value(arguments, &format!("leader-elect-{timing}")).is_some())
 }

@@ -15,8 +15,9 @@ use crate::controllers::lease::LeaseError;
 
 const CHECK: &str = "schedulerLists";
 const LEASE_CHECK: &str = "leaseAccess";
-const CANNOT_SYNC: &str = "the scheduler has not filled its caches; if it needs an API that is off, for example for a \
-                           feature gate, enable that API with --runtime-config in apiServer.extraArgs";
+const CANNOT_SYNC: &str = "the scheduler has not filled its caches; if it needs an API that is off, for \
+                           example for a feature gate, enable that API with --runtime-config in \
+                           apiServer.extraArgs";
 /// How long a scheduler may fill its caches before its permissions are checked.
 const USUAL_SYNC_TIME: Duration = Duration::from_secs(10);
 /// What kube-scheduler lists with its default feature gates, and from which minor version on. The source
@@ -65,8 +66,9 @@ pub(crate) fn report_lease_access(registry: &StatusRegistry, error: Option<&Leas
     }
 
     // In the other states, the instance is not ready, or the API is asleep.
-    let error = error.filter(|_| registry.document().state == State::Running);
-    registry.failure_elsewhere(LEASE_CHECK, error.map(unreadable_lease));
+    let is_running = registry.document().state == State::Running;
+    let problem = if is_running { error.map(unreadable_lease) } else { None };
+    registry.failure_elsewhere(LEASE_CHECK, problem);
 }
 
 /// The message is the same for all replicas and components, so that the status prints it once.
@@ -76,7 +78,8 @@ fn unreadable_lease(error: &LeaseError) -> Problem {
         None => "get no response".to_owned(),
     };
     let remedy = if error.code() == Some(429) {
-        "in the hosted cluster, find the FlowSchema that throttles the controllers with `kubectl get flowschemas`"
+        "in the hosted cluster, find the FlowSchema that throttles the controllers with \
+         `kubectl get flowschemas`"
     } else {
         "check the authorization webhook, if there is one, and the network to the API servers; \
          `pilothouse logs kube-apiserver` has the errors"
@@ -93,7 +96,8 @@ fn lease_denial(registry: &StatusRegistry, code: u16) -> Option<Problem> {
         401 => Some(Problem::new(
             Reason::CredentialsRejected,
             format!("the API server rejects the client certificate of {} (HTTP 401)", status.component),
-            "check the clocks of both nodes, and that the certificate is valid and comes from the cluster's CA",
+            "check the clocks of both nodes, and that the certificate is valid and comes from the \
+             cluster's CA",
         )),
         // Before the child starts, the RBAC roles may not exist yet.
         403 if status.ready => Some(denied(registry, "read its leader Lease")),
@@ -126,11 +130,16 @@ impl DeniedList {
 
     /// Records that the caches are not filled. The scheduler counts as ready if a denial explains that.
     pub(crate) fn readiness_while_unsynced(&self) -> ProbeOutcome {
-        self.unsynced_since.update(|since| since.or_else(|| Some(Instant::now())));
-        match self.is_overdue() {
-            _ if self.is_found.get() => ProbeOutcome::Passed,
-            true => ProbeOutcome::Failed(CANNOT_SYNC.to_owned()),
-            false => ProbeOutcome::Failed("the scheduler is filling its caches".to_owned()),
+        if self.unsynced_since.get().is_none() {
+            self.unsynced_since.set(Some(Instant::now()));
+        }
+
+        if self.is_found.get() {
+            ProbeOutcome::Passed
+        } else if self.is_overdue() {
+            ProbeOutcome::Failed(CANNOT_SYNC.to_owned())
+        } else {
+            ProbeOutcome::Failed("the scheduler is filling its caches".to_owned())
         }
     }
 
@@ -149,10 +158,14 @@ impl DeniedList {
         if self.is_found.get() || !self.is_overdue() {
             return;
         }
-        let (path, first_minor) = LISTS[self.next.replace((self.next.get() + 1) % LISTS.len())];
+
+        let index = self.next.get();
+        self.next.set((index + 1) % LISTS.len());
+        let (path, first_minor) = LISTS[index];
         if self.minor.get() < first_minor {
             return;
         }
+
         let Ok(client) = self.client.take().map_or_else(|| server.client(identity, POLL_WAIT), Ok) else {
             return;
         };
@@ -165,6 +178,7 @@ impl DeniedList {
             body::beginning(response).await.map(|_| code)
         };
         let (response, is_overload) = tokio::join!(request, Box::pin(supervisors.all_are_slow()));
+
         match response {
             Ok(code) if code == 403 || (code == 429 && !is_overload) => {
                 self.is_found.set(true);

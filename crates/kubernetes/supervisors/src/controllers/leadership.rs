@@ -44,8 +44,9 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     pub(crate) fn new(lease: LeaderLease, registry: StatusRegistry, instance: &str) -> Self {
-        let hostname = own_hostname(instance)
-            .inspect_err(|error| {
+        let hostname = match own_hostname(instance) {
+            Ok(hostname) => Some(hostname),
+            Err(error) => {
                 tracing::info!(%error, "lease release is off");
                 let problem = Problem::new(
                     Reason::SlowFailover,
@@ -54,8 +55,10 @@ impl Leadership {
                      namespaces",
                 );
                 registry.problem("leaseRelease", Some(problem));
-            })
-            .ok();
+                None
+            }
+        };
+
         Self {
             lease,
             registry,
@@ -76,16 +79,11 @@ impl Leadership {
                 }
                 self.registry.until_awake().await;
 
-                let began = Instant::now();
-                if let Some(lease) = self.poll().await
-                    && let took = began.elapsed()
-                    && let Some(standby) = &mut standby
-                    && let Some(pause) = standby.check(&lease, &self.lease).await
-                {
-                    // A slow API also explains a late renewal, and must not get more reads for it.
-                    tokio::time::sleep(pause.max((took * 10).min(POLL_INTERVAL))).await;
+                if let Some(pause) = self.check_leader(standby.as_mut()).await {
+                    tokio::time::sleep(pause).await;
                     continue;
                 }
+
                 base_wait::next_tick(POLL_INTERVAL).await;
                 for _ in 0..SKIPPED_WHILE_LEADING {
                     if self.is_settled_leader() {
@@ -94,6 +92,18 @@ impl Leadership {
                 }
             }
         }))
+    }
+
+    /// Reads the Lease. If a `standby` follows another replica's renewals, returns the pause before
+    /// the next read.
+    async fn check_leader(&self, standby: Option<&mut Standby>) -> Option<Duration> {
+        let began = Instant::now();
+        let lease = self.poll().await?;
+        let took = began.elapsed();
+
+        let pause = standby?.check(&lease, &self.lease).await?;
+        // A slow API also explains a late renewal, and must not get more reads for it.
+        Some(pause.max((took * 10).min(POLL_INTERVAL)))
     }
 
     /// Returns whether the child is not known to lead.
@@ -193,7 +203,10 @@ impl Leadership {
             Ok(ReleaseOutcome::HeldByOther { holder }) => self.publish(Some(&holder)),
             Ok(ReleaseOutcome::Free | ReleaseOutcome::Absent) => self.publish(None),
             Err(_elapsed) => {
-                tracing::warn!(timeout = ?max_wait, "cannot release the leader Lease in time; it may have to expire");
+                tracing::warn!(
+                    timeout = ?max_wait,
+                    "cannot release the leader Lease in time; it may have to expire"
+                );
             }
         }
     }
@@ -241,8 +254,10 @@ mod tests {
             leadership.delay_if_leader(Duration::from_secs(max_wait), &Silent).await;
             began.elapsed().as_secs()
         };
+
         registry.enter(State::Restarting, "to load keys");
         assert_eq!(took(Some(true), 8).await, 0);
+
         registry.enter(State::Draining, "shutdown requested");
         assert_eq!([took(Some(true), 8).await, took(Some(true), 0).await], [8, 0]);
         assert_eq!([took(Some(false), 8).await, took(None, 8).await], [0, 0]);

@@ -97,6 +97,7 @@ impl LeaderLease {
         let Some(lease) = self.read().await? else {
             return Ok(Some(ReleaseOutcome::Absent));
         };
+
         let holder = holder_of(&lease).to_owned();
         if holder.is_empty() {
             return Ok(Some(ReleaseOutcome::Free));
@@ -104,7 +105,9 @@ impl LeaderLease {
         if !is_held_by_host(&holder, hostname) {
             return Ok(Some(ReleaseOutcome::HeldByOther { holder }));
         }
-        Ok(self.release(lease).await?.then_some(ReleaseOutcome::Released { holder }))
+
+        let is_released = self.release(lease).await?;
+        Ok(is_released.then_some(ReleaseOutcome::Released { holder }))
     }
 
     /// Releases `lease`, whose holder must have exited. Returns false if it has changed since.

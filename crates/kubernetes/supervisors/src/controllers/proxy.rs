@@ -63,6 +63,7 @@ impl Backends for ApiServerBackends {
             view: ApiServerView::default(),
             created: Instant::now(),
         });
+
         let readyz = async |wait| match probe.readyz.poll(wait).await {
             Some(HealthResponse::TimedOut) if !is_reachable(address).await => {
                 Some(HealthResponse::Unreachable("its port does not respond".to_owned()))
@@ -70,7 +71,8 @@ impl Backends for ApiServerBackends {
             response => response,
         };
         let status = Box::pin(self.supervisors.status_even_if_late(server));
-        (update(&mut probe.view, probe.created.elapsed(), status, readyz).await, Some(probe))
+        let state = update(&mut probe.view, probe.created.elapsed(), status, readyz).await;
+        (state, Some(probe))
     }
 }
 
@@ -82,16 +84,25 @@ pub(crate) async fn update(
     status: impl Future<Output = Option<StatusDocument>>,
     readyz: impl AsyncFnOnce(Duration) -> Option<HealthResponse>,
 ) -> BackendState {
-    let limit = |wait| if wait == Wait::Briefly { PROMPT_WITHIN * 4 / 5 } else { STALL };
     if let Some(wait) = view.status_request(now) {
-        view.record_status(timeout(limit(wait), status).await.ok().flatten().as_ref(), now);
+        let document = timeout(duration_of(wait), status).await.ok().flatten();
+        view.record_status(document.as_ref(), now);
     }
+
     if let Some(wait) = view.own_request(now)
-        && let Some(response) = readyz(limit(wait)).await
+        && let Some(response) = readyz(duration_of(wait)).await
     {
         view.record_own(response, now);
     }
     view.state()
+}
+
+fn duration_of(wait: Wait) -> Duration {
+    match wait {
+        // A probe that waits this long in vain still counts as prompt.
+        Wait::Briefly => PROMPT_WITHIN * 4 / 5,
+        Wait::UntilAnswered => STALL,
+    }
 }
 
 /// Distinguishes a request that waits in a flow control queue from a blocked port, about which the API
@@ -139,6 +150,7 @@ mod tests {
         let servers = ServingApiServers::Listed(vec![server.url()]);
         let supervisors = ApiServerSupervisors::new(servers.clone(), ports).unwrap();
         let backends = ApiServerBackends { servers, supervisors, files, registry };
+
         let probes = Box::pin(async {
             let mut cached = None;
             loop {
@@ -151,6 +163,7 @@ mod tests {
                 }
             }
         });
+
         tokio::select! {
             state = probes => state,
             () = supervisor => unreachable!(),
@@ -174,6 +187,7 @@ mod tests {
             let registry = StatusRegistry::new("kube-scheduler-0", Component::KubeScheduler, "1");
             ApiServerBackends { servers, supervisors, files, registry }.resolve().await
         };
+
         // A label of 64 characters fails without a DNS query.
         let gone = format!("https://{}.invalid:6443", "n".repeat(64));
         let there = "https://127.0.0.1:6443";

@@ -18,14 +18,17 @@ pub(crate) struct SchedulerConfiguration {
 
 /// Reads the `--config` file in `argv`, if there is one.
 ///
-/// Fails unless the file names `kubeconfig`. With `--config`, kube-scheduler ignores `--kubeconfig`, and would
-/// connect to the management cluster.
+/// Fails unless the file names `kubeconfig`. With `--config`, kube-scheduler ignores
+/// `--kubeconfig`, and would connect to the management cluster.
 pub(crate) fn read(argv: &[String], kubeconfig: &Path) -> Result<SchedulerConfiguration, PrepareError> {
-    let file = argv.iter().rev().find_map(|argument| argument.strip_prefix("--config="));
-    // The scheduler gives the best error for an unreadable or invalid file.
-    let Some((file, Ok(content))) = file.map(|it| (it, read_limited(Path::new(it), MAX_FILE_SIZE))) else {
+    let Some(file) = argv.iter().rev().find_map(|argument| argument.strip_prefix("--config=")) else {
         return Ok(SchedulerConfiguration::default());
     };
+    // The scheduler gives the best error for an unreadable or invalid file.
+    let Ok(content) = read_limited(Path::new(file), MAX_FILE_SIZE) else {
+        return Ok(SchedulerConfiguration::default());
+    };
+
     parse(file, &String::from_utf8_lossy(&content), &kubeconfig.display().to_string())
 }
 
@@ -50,12 +53,14 @@ mod tests {
             let content = format!("kind: KubeSchedulerConfiguration\nclientConnection:\n  {connection}\n");
             parse("/profiles.yaml", &content, "/run/kubeconfig")
         };
+
         assert!(!with("kubeconfig: /run/kubeconfig").unwrap().delay_cache_until_active);
         assert!(
             with("kubeconfig: /run/kubeconfig\ndelayCacheUntilActive: true")
                 .unwrap()
                 .delay_cache_until_active
         );
+
         for elsewhere in ["qps: 50", "kubeconfig: \"\""] {
             assert_eq!(
                 with(elsewhere).unwrap_err().to_string(),

@@ -50,6 +50,7 @@ mod tests {
                 ProbeOutcome::Failed("request timed out".to_owned())
             }
         };
+
         no_api_server_remains(check).await;
         assert!(began.elapsed() >= stops_after);
     }

@@ -40,15 +40,23 @@ impl Standby {
     /// Releases `lease` if its holder has exited. Returns the pause before the next read, or `None` if
     /// no other replica holds it.
     pub(crate) async fn check(&mut self, lease: &Lease, client: &LeaderLease) -> Option<Duration> {
-        let (pod, spec) = (replica_of(holder_of(lease), &self.own_pod)?, lease.spec.as_ref()?);
-        let (version, now) = (version_of(lease)?, self.origin.elapsed());
-        let age = spec.renew_time.as_ref().map(|at| Timestamp::now().duration_since(at.0));
-        if let Some(pause) = age.and_then(|age| self.renewals.renewed(version, age, now)) {
-            return Some(pause);
+        let pod = replica_of(holder_of(lease), &self.own_pod)?;
+        let spec = lease.spec.as_ref()?;
+        let version = version_of(lease)?;
+        let now = self.origin.elapsed();
+
+        if let Some(renewed_at) = &spec.renew_time {
+            let age = Timestamp::now().duration_since(renewed_at.0);
+            if let Some(pause) = self.renewals.renewed(version, age, now) {
+                return Some(pause);
+            }
         }
+
+        // The Pod is looked up only if the renewal is overdue, and the limit on lookups allows it.
         let Some(pause) = self.renewals.observe(version, now) else {
             return Some(OVERDUE_AFTER);
         };
+
         let error = match find::<Pod>(&self.api, pod).await {
             Ok(Some(found)) if has_exited(&found, self.component.name(), spec) => {
                 match client.release(lease.clone()).await {

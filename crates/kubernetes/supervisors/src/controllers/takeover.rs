@@ -42,7 +42,11 @@ impl Renewals {
     /// The age compares the clocks of two nodes. It only times the next read, and is no part of the proof.
     pub(crate) fn renewed(&mut self, version: u64, age: SignedDuration, now: Duration) -> Option<Duration> {
         let is_new = self.last.is_none_or(|(seen, _)| seen != version);
-        let age = Duration::try_from(age).ok().filter(|age| is_new && *age <= RENEW_INTERVAL)?;
+        let age = Duration::try_from(age).ok()?;
+        if !is_new || age > RENEW_INTERVAL {
+            return None;
+        }
+
         self.last = Some((version, now.checked_sub(age)?));
         Some(OVERDUE_AFTER.saturating_sub(age))
     }
@@ -50,25 +54,40 @@ impl Renewals {
     /// Records a read of the Lease. If the holder's Pod should be looked up now, returns the pause
     /// before the next read.
     pub(crate) fn observe(&mut self, version: u64, now: Duration) -> Option<Duration> {
-        self.last.take_if(|(seen, _)| *seen != version);
-        let unchanged = now.saturating_sub(self.last.get_or_insert((version, now)).1);
+        let changed_at = match self.last {
+            Some((seen, at)) if seen == version => at,
+            _ => now,
+        };
+        self.last = Some((version, changed_at));
+
+        let unchanged = now.saturating_sub(changed_at);
+        if !(OVERDUE_AFTER..LEASE_DURATION).contains(&unchanged) {
+            return None;
+        }
+
         // A slow etcd often delays renewals a little. That must not use up all lookups.
-        let (burst, pause) =
-            if unchanged < REPORTED_AFTER { (BURST / 2, SHORT_INTERVAL) } else { (BURST, OVERDUE_AFTER) };
+        let is_slightly_late = unchanged < REPORTED_AFTER;
+        let burst = if is_slightly_late { BURST / 2 } else { BURST };
         let earned_at = self.earned_at.max(now) + LOOKUP_COST;
-        if !(OVERDUE_AFTER..LEASE_DURATION).contains(&unchanged) || earned_at > now + LOOKUP_COST * burst {
+        if earned_at > now + LOOKUP_COST * burst {
             return None;
         }
         self.earned_at = earned_at;
-        Some(pause)
+
+        Some(if is_slightly_late { SHORT_INTERVAL } else { OVERDUE_AFTER })
     }
 }
 
 /// Returns the Pod that `holder` names, if it is named like another Pod of the Deployment of `own`.
 pub(crate) fn replica_of<'a>(holder: &'a str, own: &str) -> Option<&'a str> {
     let (pod, _uuid) = holder.split_once('_')?;
-    let is_sibling = pod.rsplitn(3, '-').nth(2)? == own.rsplitn(3, '-').nth(2)?;
+    let is_sibling = deployment_of(pod)? == deployment_of(own)?;
     (is_sibling && pod != own && base_names::is_dns_label(pod)).then_some(pod)
+}
+
+/// The Pods of a Deployment are named `DEPLOYMENT-HASH-SUFFIX`.
+fn deployment_of(pod: &str) -> Option<&str> {
+    pod.rsplitn(3, '-').nth(2)
 }
 
 /// Returns whether the kubelet has seen the exit of the run of `container` that holds `lease`.
@@ -78,15 +97,22 @@ pub(crate) fn replica_of<'a>(holder: &'a str, own: &str) -> Option<&'a str> {
 pub(crate) fn has_exited(pod: &Pod, container: &str, lease: &LeaseSpec) -> bool {
     let statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
     let states = statuses.filter(|it| it.name == container).flat_map(|it| [&it.state, &it.last_state]);
-    states.filter_map(|state| held_during(state.as_ref()?.terminated.as_ref()?, lease)).any(|held| held)
+    let mut exited_runs = states.filter_map(|state| state.as_ref()?.terminated.as_ref());
+    exited_runs.any(|run| held_during(run, lease) == Some(true))
 }
 
+/// Returns whether `run` has acquired `lease` and made its last renewal, or `None` if a fact is
+/// missing.
 fn held_during(run: &ContainerStateTerminated, lease: &LeaseSpec) -> Option<bool> {
     // A container that the kubelet or the runtime has lost track of is also reported as terminated.
     let was_observed = matches!(run.reason.as_deref()?, "OOMKilled" | "Error" | "Completed");
+
     // These two times are rounded down to seconds.
-    let (started, finished) = (run.started_at.as_ref()?.0, run.finished_at.as_ref()?.0);
-    let (acquired, renewed) = (lease.acquire_time.as_ref()?.0, lease.renew_time.as_ref()?.0);
+    let started = run.started_at.as_ref()?.0;
+    let finished = run.finished_at.as_ref()?.0;
+
+    let acquired = lease.acquire_time.as_ref()?.0;
+    let renewed = lease.renew_time.as_ref()?.0;
     let renewed_later = renewed.duration_since(finished) >= SignedDuration::from_secs(1);
     Some(was_observed && (started..finished).contains(&acquired) && !renewed_later)
 }
@@ -148,6 +174,7 @@ mod tests {
             assert_eq!(renewals.observe(version, renewed), None);
             renewals.observe(version, renewed + OVERDUE_AFTER);
         }
+
         assert!(renewals.observe(99, Duration::from_secs(297) + REPORTED_AFTER).is_some());
     }
 

@@ -135,6 +135,7 @@ impl Fakes {
         if self.situation().etcd_denies[server] {
             return HealthResponse::Other(500);
         }
+
         let member = || self.connections[server].get().filter(|_| !self.situation().cannot_read[server]);
         match self.read(member, 5).await {
             true => HealthResponse::Healthy,
@@ -160,6 +161,7 @@ impl Fakes {
                 self.0.inspect(|it| it.record(Event::Handshake));
             }
         }
+
         self.record(Event::ApiServerProbe);
         let mut open = Open(Some(self));
         timeout(limit, request).await.inspect(|_| open.0 = None).unwrap_or(HealthResponse::TimedOut)

@@ -79,8 +79,10 @@ async fn run(script: impl Fn(f64) -> Situation + 'static, seed: u32) -> Outcome 
     let start = Duration::from_secs(70) + Duration::from_millis(430) * seed;
     let fakes = Rc::new(Fakes::new(script, Instant::now() + start, seed));
     supervisors::start(&fakes, Duration::from_millis(u64::from(seed * 370 % 1000)));
+
     sleep(start).await;
     assert!(fakes.connections.iter().all(|it| it.get() == Some(0)));
+
     let (mut outcome, mut last_alive) = (Outcome { unready: [NEVER; 2], ..Outcome::default() }, [0.0; 2]);
     while fakes.time() < TROUBLE.end {
         let (now, statuses) =
@@ -101,15 +103,18 @@ async fn run(script: impl Fn(f64) -> Situation + 'static, seed: u32) -> Outcome 
                 outcome.liveness_failed_for[server].max(now - last_alive[server]);
             outcome.reasons.extend(status.problems.iter().map(|it| it.reason));
         }
+
         outcome.reasons.sort();
         outcome.reasons.dedup();
         sleep(STEP).await;
     }
+
     let events = fakes.events.borrow();
     let times = |event| events.iter().filter(move |(_, it)| *it == event).map(|(time, _)| *time);
     let first = |event| times(event).next().unwrap_or(NEVER);
     let count =
         |event| (event, [IDLE, TROUBLE].map(|period| times(event).filter(|it| period.contains(it)).count()));
+
     Outcome {
         restarted: [0, 1].map(Event::Restart).map(first),
         left_member: [0, 1].map(Event::Closed).map(first),

@@ -30,6 +30,7 @@ pub(super) fn start(fakes: &Rc<Fakes>, offset: Duration) {
         spawn_local(supervise(ApiServer { fakes: Rc::clone(fakes), server, etcd: monitor.watch() }, offset));
         spawn_local(client(Rc::clone(fakes), server, monitor));
     }
+
     let backends = ApiServers(Rc::clone(fakes), Instant::now());
     let monitor = Monitor::start("API server", backends, proxy::DISCONNECT_AFTER, |_| {});
     spawn_local(client(Rc::clone(fakes), CONTROLLER, monitor));
@@ -42,6 +43,7 @@ async fn supervise(surroundings: ApiServer, offset: Duration) {
     let probes = Probes::new(surroundings, registry.clone());
     registry.enter(State::Running, "ready");
     sleep(offset).await;
+
     loop {
         let pause = sleep(PROBE_INTERVAL);
         let (health, _) = timeout(Timings::default().probe_timeout, probes.poll()).await.unwrap();
@@ -63,6 +65,7 @@ async fn client(fakes: Rc<Fakes>, client: usize, mut monitor: Monitor) {
         let chosen = if let Preference::Leader(it) = routing.preference { it } else { routing.usable[0] };
         let (backend, last_received) = (usize::from(chosen.port()), monitor.usage.connected(chosen));
         fakes.connections[client].set(Some(backend));
+
         let request = || {
             let (fakes, last_received) = (Rc::clone(&fakes), Rc::downgrade(&last_received));
             spawn_local(async move {
@@ -75,11 +78,13 @@ async fn client(fakes: Rc<Fakes>, client: usize, mut monitor: Monitor) {
                 last_received.upgrade().inspect(|it| it.set(Instant::now()));
             })
         };
+
         // An API server forwards the requests of four controllers.
         let pause = LeaseTimings::UPSTREAM.retry_period / if client == CONTROLLER { 1 } else { 4 };
         while timeout(pause, monitor.routing.wait_for(|it| it.lost.contains(&chosen))).await.is_err() {
             request();
         }
+
         fakes.connections[client].take();
         fakes.record(Event::Closed(client));
     }

@@ -58,11 +58,16 @@ impl AgentCounter {
         // /readyz changes with the first and the last agent, but ignores agents without identifiers.
         let ready = match self.readiness.poll(REQUEST_TIMEOUT).await.unwrap_or(HealthResponse::TimedOut) {
             failure @ (HealthResponse::TimedOut | HealthResponse::Unreachable(_)) => return Err(failure),
-            // The server also fails /readyz while the API server denies it the review of the agents' tokens.
+            // The server also fails /readyz while the API server denies it the review of the
+            // agents' tokens.
             response => response == HealthResponse::Healthy,
         };
+
+        // A change of /readyz makes the last count outdated. Until a scrape succeeds, a ready
+        // server counts as having one agent.
         let last = self.last.get().filter(|last| last.ready == ready);
-        let mut agents = last.map_or(ready.into(), |last| last.agents);
+        let mut agents = last.map_or(u32::from(ready), |last| last.agents);
+
         // A failed scrape is not repeated any sooner.
         if last.is_none_or(|last| last.at.elapsed() >= SCRAPE_INTERVAL) {
             agents = self.scrape().await.unwrap_or(agents);
@@ -109,6 +114,7 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let counter = AgentCounter::new(listener.local_addr().unwrap(), bundle.clone()).unwrap();
             let answer = move |_: Request| std::future::ready(respond(code, "text/plain", ""));
+
             let first_response = async {
                 spawn_local(serve(listener, None, Limits::default(), answer, CancellationToken::new()));
                 loop {
@@ -118,6 +124,7 @@ mod tests {
                     }
                 }
             };
+
             assert_eq!(LocalSet::new().run_until(first_response).await, Ok(0), "{code}");
         }
     }

@@ -74,11 +74,13 @@ impl Konnectivity {
     pub fn new(configuration: KonnectivityConfiguration, context: Context) -> Result<Self, RuntimeError> {
         // Tunnels fail over without these probes, because a dial that stalls tries another server.
         context.registry.set_low_power(true);
+
         let counter = AgentCounter::new(
             local_address(context.config.listen_address, ports::KONNECTIVITY_HTTP),
             context.paths.trust(Authority::Cluster),
         )?;
         let metrics = counter.metrics_request();
+
         Ok(Self {
             _memory: memory::start(&context, move || metrics.try_clone(), async || None),
             hibernation: Hibernation::new(&context)?,
@@ -120,6 +122,7 @@ impl Konnectivity {
         };
         let server = Server { url: &self.configuration.api_server, name: None };
         let rendered = render_with_files("hosted", server, Profile::KonnectivityClient.name(), &credentials);
+
         let path = self.context.paths.configuration(KUBECONFIG);
         let write = || write_private(&path, rendered.as_bytes());
         retry_while_disk_full(progress, write, FileError::is_disk_full).await.map_err(|error| PrepareError {
@@ -130,12 +133,10 @@ impl Konnectivity {
     }
 
     fn set_agents(&self, agents: u32) {
-        if (self.agents.replace(agents) == 0) != (agents == 0) {
-            tracing::info!(
-                agents,
-                "{}",
-                if agents == 0 { "no agent is connected" } else { "agents are connected" }
-            );
+        let had_agents = self.agents.replace(agents) > 0;
+        if had_agents != (agents > 0) {
+            let change = if agents > 0 { "agents are connected" } else { "no agent is connected" };
+            tracing::info!(agents, "{change}");
         }
         self.context.registry.signal(|it| it.agents = Some(agents));
     }
@@ -143,11 +144,15 @@ impl Konnectivity {
     /// Returns the agent count of each other server that is not stopping.
     async fn other_servers(&self) -> Vec<u32> {
         let resolved = join_all(self.configuration.supervisors.iter().map(ReplicaService::resolve)).await;
+        // A server that cannot be resolved or does not respond is left out.
+        let addresses = resolved.into_iter().filter_map(Result::ok).flatten();
         let status = async |address| self.supervisors.status(&format!("http://{address}")).await;
-        let documents = join_all(resolved.into_iter().flatten().flatten().map(status)).await;
-        let others = documents.into_iter().flatten().filter(|other| other.name != self.context.instance);
-        others
-            .filter(|other| other.state == State::Running)
+        let documents = join_all(addresses.map(status)).await;
+
+        documents
+            .into_iter()
+            .filter_map(Result::ok)
+            .filter(|other| other.name != self.context.instance && other.state == State::Running)
             .filter_map(|other| other.signals.agents)
             .collect()
     }
@@ -175,13 +180,16 @@ impl Condition for Takeover<'_> {
 impl Supervised for Konnectivity {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         self.write_kubeconfig(progress).await?;
+
         let extra_arguments = &self.context.child.extra_arguments;
         let arguments = konnectivity_server(&self.flags(), extra_arguments).map_err(BinaryError::Argument)?;
         self.binary.validate_flags(&arguments, extra_arguments, &Silent).await?;
+
         // The server keeps running without its tunnel or health port if that port is in use.
         for port in [ports::KONNECTIVITY_TUNNEL, ports::KONNECTIVITY_AGENT, ports::KONNECTIVITY_HTTP] {
             wait_for_port(SocketAddr::new(self.context.config.listen_address, port), progress).await?;
         }
+
         let mut environment = client_go_environment(|name| std::env::var_os(name).is_some());
         // The server connects only to the API servers.
         environment.insert(NO_PROXY.to_owned(), "*".to_owned());
@@ -203,14 +211,17 @@ impl Supervised for Konnectivity {
         if self.agents.get() == 0 {
             return;
         }
+
         let schedule = Schedule::within(self.context.max_shutdown_delay);
         let mut takeover = Takeover(self);
-        if tokio::time::timeout(schedule.takeover, wait_for(&mut takeover, Pace::DEFAULT, progress))
-            .await
-            .is_err()
-        {
-            tracing::warn!(waited = ?schedule.takeover, "no other konnectivity server has taken over; stopping anyway");
+        let taken_over = wait_for(&mut takeover, Pace::DEFAULT, progress);
+        if tokio::time::timeout(schedule.takeover, taken_over).await.is_err() {
+            tracing::warn!(
+                waited = ?schedule.takeover,
+                "no other konnectivity server has taken over; stopping anyway"
+            );
         }
+
         self.context.registry.signal(|it| it.draining = true);
         progress.waiting("the API servers to move their connections to another konnectivity server", None);
         tokio::time::sleep(schedule.drain).await;

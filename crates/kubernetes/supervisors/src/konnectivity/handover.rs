@@ -39,8 +39,11 @@ pub(crate) enum NoSuccessor {
 /// Checks that one of the `others` can take over from a server with `own` agents. `others` holds the
 /// agent count of each server that is not stopping.
 pub(crate) fn can_take_over(own: u32, others: &[u32]) -> Result<(), NoSuccessor> {
+    if own == 0 {
+        return Ok(());
+    }
+
     match others.iter().max() {
-        _ if own == 0 => Ok(()),
         None => Err(NoSuccessor::NoServer),
         Some(&best) if u64::from(best) * 100 >= u64::from(own) * TAKEOVER_PERCENT => Ok(()),
         Some(&best) => Err(NoSuccessor::TooFewAgents { own, best }),

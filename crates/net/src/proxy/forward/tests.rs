@@ -21,6 +21,7 @@ proptest! {
             Some(backend) => prop_assert!(ready.contains(&backend) && !tried.contains(&backend)),
             None => prop_assert!(ready.iter().all(|backend| tried.contains(backend))),
         }
+
         let in_turn: std::collections::HashSet<_> =
             (0..usize::from(count)).map(|sequence| choose(&ready, &[], sequence)).collect();
         prop_assert_eq!(in_turn.len(), usize::from(count));
@@ -71,9 +72,11 @@ async fn connections_rotate_over_usable_backends() {
         let (first, second) = (lettered_server(b'a').await, lettered_server(b'b').await);
         let ready = watch::Sender::new(usable([first, second]));
         let (proxy, _stop) = proxy(&ready).await;
+
         let mut letters = vec![letter_of(proxy).await, letter_of(proxy).await];
         letters.sort_unstable();
         assert_eq!(letters, b"ab");
+
         ready.send_replace(usable([second]));
         for _ in 0..4 {
             assert_eq!(letter_of(proxy).await, b'b');
@@ -102,9 +105,11 @@ async fn a_connection_waits_for_the_first_usable_backend() {
         let backend = lettered_server(b'a').await;
         let ready = watch::Sender::new(Routing::default());
         let (proxy, _stop) = proxy(&ready).await;
+
         let mut client = TcpStream::connect(proxy).await.unwrap();
         let waiting = tokio::time::timeout(Duration::from_millis(200), client.read_u8()).await;
         assert!(waiting.is_err(), "closed immediately: {waiting:?}");
+
         ready.send_replace(usable([backend]));
         assert_eq!(client.read_u8().await.unwrap(), b'a');
     })
@@ -131,9 +136,11 @@ async fn an_open_connection_survives_an_unready_backend_and_closes_with_the_prox
         let (proxy, stop) = proxy(&ready).await;
         let mut client = TcpStream::connect(proxy).await.unwrap();
         assert_eq!(client.read_u8().await.unwrap(), b'a');
+
         ready.send_replace(Routing::default());
         client.write_all(b"x").await.unwrap();
         assert_eq!(client.read_u8().await.unwrap(), b'x');
+
         stop.cancel();
         assert!(client.read_u8().await.is_err());
     })
@@ -146,11 +153,13 @@ async fn only_connections_to_a_lost_backend_are_closed() {
         let (first, second) = (lettered_server(b'a').await, lettered_server(b'b').await);
         let ready = watch::Sender::new(usable([first]));
         let (proxy, _stop) = proxy(&ready).await;
+
         let mut to_first = TcpStream::connect(proxy).await.unwrap();
         assert_eq!(to_first.read_u8().await.unwrap(), b'a');
         ready.send_replace(usable([second]));
         let mut to_second = TcpStream::connect(proxy).await.unwrap();
         assert_eq!(to_second.read_u8().await.unwrap(), b'b');
+
         ready.send_replace(Routing { lost: vec![first], ..usable([second]) });
         assert!(to_first.read_u8().await.is_err());
         to_second.write_all(b"x").await.unwrap();
@@ -166,13 +175,16 @@ async fn connections_go_to_the_leader_and_wait_for_the_next_one() {
         let led_by = |leader| Routing { preference: Preference::Leader(leader), ..usable([first, second]) };
         let ready = watch::Sender::new(led_by(second));
         let (proxy, _stop) = proxy(&ready).await;
+
         for _ in 0..4 {
             assert_eq!(letter_of(proxy).await, b'b');
         }
+
         ready.send_replace(Routing { preference: Preference::NextLeader, ..usable([first]) });
         let mut client = TcpStream::connect(proxy).await.unwrap();
         let waiting = tokio::time::timeout(Duration::from_millis(500), client.read_u8()).await;
         assert!(waiting.is_err(), "connected without a leader: {waiting:?}");
+
         ready.send_replace(led_by(first));
         assert_eq!(client.read_u8().await.unwrap(), b'a');
     })
@@ -191,6 +203,7 @@ async fn an_unreachable_leader_triggers_a_probe_and_then_a_fallback() {
         let failures = ConnectFailures::new(Rc::clone(&usage), None);
         let serve = serve_with(listener, ready.subscribe(), CancellationToken::new(), failures);
         tokio::task::spawn_local(serve);
+
         let began = Instant::now();
         let mut client = TcpStream::connect(proxy).await.unwrap();
         assert_eq!(usage.failures().await, [gone].into());
@@ -226,6 +239,7 @@ async fn connections_to_a_terminating_leader_close_once_idle() {
         let failures = ConnectFailures::new(Rc::default(), Some(quiet));
         let serve = serve_with(listener, ready.subscribe(), CancellationToken::new(), failures);
         tokio::task::spawn_local(serve);
+
         let mut old = TcpStream::connect(proxy).await.unwrap();
         let (mut of_leader, _) = ends.accept().await.unwrap();
         drop(ends);
@@ -236,9 +250,11 @@ async fn connections_to_a_terminating_leader_close_once_idle() {
             of_leader.write_all(b"x").await.unwrap();
             assert_eq!(old.read_u8().await.unwrap(), b'x');
         }
+
         let mut held = TcpStream::connect(proxy).await.unwrap();
         assert!(old.read_u8().await.is_err(), "the idle connection must be closed");
         assert_eq!(of_leader.read(&mut [0]).await.unwrap_or_default(), 0, "the leader's side must be closed");
+
         let next = lettered_server(b'b').await;
         ready.send_replace(Routing { preference: Preference::Leader(next), ..usable([next]) });
         assert_eq!(held.read_u8().await.unwrap(), b'b');

@@ -83,8 +83,10 @@ async fn connections_leave_an_unresponsive_backend_and_survive_a_dns_outage() {
             let (report, mut summary) = watch::channel(String::new());
             let report = move |line: &str| drop(report.send(line.to_owned()));
             let proxy = Proxy::start("test", replicas.clone(), DISCONNECT, report).unwrap();
+
             until(&mut summary, "no name server").await;
             assert_eq!(proxy.watch().unavailable_reason().as_deref(), Some("no name server"));
+
             replicas.says(first, Some(BackendState::Serving));
             until(&mut summary, &format!("{first} is serving")).await;
             assert_eq!(proxy.watch().unavailable_reason(), None);
@@ -100,6 +102,7 @@ async fn connections_leave_an_unresponsive_backend_and_survive_a_dns_outage() {
 
             let mut client = TcpStream::connect(proxy.address()).await.unwrap();
             assert_eq!(client.read_u8().await.unwrap(), b'b');
+
             *replicas.0.borrow_mut() = None;
             until(&mut summary, &format!("{second} is unresponsive")).await;
             let stays = timeout(Duration::from_secs(4), client.read_u8()).await;
@@ -122,6 +125,7 @@ async fn connections_and_watchers_wake_when_the_only_backend_starts_serving() {
             let report = move |line: &str| drop(report.send(line.to_owned()));
             let proxy = Proxy::start("test", replicas.clone(), DISCONNECT, report).unwrap();
             until(&mut summary, "refused").await;
+
             let _client = TcpStream::connect(proxy.address()).await.unwrap();
             let mut watch = proxy.watch();
             // The first check is real, and the next seven are skipped.
@@ -214,6 +218,7 @@ async fn a_refused_or_timed_out_connection_is_a_doubt() {
             // The kernel drops connection attempts while the backlog is full.
             let dropping = dropping.listen(0).unwrap();
             let _backlog = TcpStream::connect(dropping.local_addr().unwrap()).await.unwrap();
+
             for address in [refusing.local_addr().unwrap(), dropping.local_addr().unwrap()] {
                 let (report, mut summary) = watch::channel(String::new());
                 let report = move |line: &str| drop(report.send(line.to_owned()));

@@ -1,4 +1,5 @@
-//! Example and property tests of the decision. The table of faults in `kubernetes-supervisors` tests its timing.
+//! Example and property tests of the decision. The table of faults in `kubernetes-supervisors`
+//! tests its timing.
 
 use proptest::prelude::*;
 
@@ -34,7 +35,8 @@ fn probe(pool: &mut Pool, port: u16, state: BackendState, [start, end]: [u64; 2]
 
 #[test]
 fn the_time_to_close_depends_on_both_backends() {
-    // The proxy, the backend's state before and during the fault, whether it answers clients, the other one.
+    // The proxy, the backend's state before and during the fault, whether it answers clients, the
+    // other one.
     for (proxy, before, during, answers, other, expected) in [
         (API, Serving, UNRESPONSIVE, true, Serving, Some(3)),
         (API, Slow, UNRESPONSIVE, false, Serving, Some(3)),
@@ -73,12 +75,15 @@ fn the_leader_is_preferred_and_the_wait_for_the_next_one_is_bounded() {
     let mut pool = two_backends(ETCD);
     probe(&mut pool, 1, Serving, [0, 0]);
     assert_eq!(pool.routing(seconds(0)).preference, Preference::Any, "there was no leader yet");
+
     probe(&mut pool, 2, Leader, [1, 1]);
     assert_eq!(pool.routing(seconds(1)).preference, Preference::Leader(address(2)));
     assert_eq!(pool.summary(), "10.0.0.1:1 is serving; 10.0.0.1:2 is the leader");
+
     probe(&mut pool, 2, UNRESPONSIVE, [2, 3]);
     assert_eq!(pool.routing(seconds(6)).preference, Preference::NextLeader);
     assert_eq!(pool.routing(seconds(7)).preference, Preference::Any, "the leader may be unreachable");
+
     probe(&mut pool, 1, Leader, [9, 9]);
     pool.found([address(2)], seconds(10));
     assert_eq!(pool.routing(seconds(10)).preference, Preference::NextLeader, "the leader is not listed");
@@ -161,6 +166,7 @@ proptest! {
             probe(&mut pool, port, state.clone(), [now; 2]);
             last.insert(address(port), state);
             last.retain(|address, _| listed.contains(address));
+
             let routing = pool.routing(seconds(now));
             prop_assert_eq!(routing.usable.is_empty(), listed.is_empty());
             prop_assert!(routing.usable.iter().chain(&routing.lost).all(|address| listed.contains(address)));

@@ -32,8 +32,10 @@ enum DiscoveryError {
 /// Updates the context's replicas until dropped, unless they are configured. A failure keeps the last list.
 pub(super) async fn run(etcd: EtcdQuorum, context: Context) {
     let Replicas::Discovered(found) = &context.replicas else { return };
+
     // Otherwise every replica would take itself for the only one, and all would restart together.
     found.send_replace(None);
+
     let directory = etcd.key("supervisors/");
     loop {
         let Err(error) = Box::pin(follow(&etcd, &directory, &context, found)).await;
@@ -50,9 +52,12 @@ async fn follow(
 ) -> Result<Infallible, DiscoveryError> {
     let own = own_address(context).await.ok_or(DiscoveryError::NoAddress)?;
     let mut client = etcd.client().await?;
+
     let lease = client.lease_grant(TTL_SECONDS, None).await.map_err(EtcdError::from)?.id();
-    let (key, leased) = (format!("{directory}{}", context.instance), PutOptions::new().with_lease(lease));
+    let key = format!("{directory}{}", context.instance);
+    let leased = PutOptions::new().with_lease(lease);
     client.put(key, own.to_string(), Some(leased)).await.map_err(EtcdError::from)?;
+
     loop {
         let all = GetOptions::new().with_prefix().with_limit(MAX_REPLICAS);
         let listed = client.get(directory, Some(all)).await.map_err(EtcdError::from)?;
@@ -60,6 +65,7 @@ async fn follow(
         let urls: Vec<_> = addresses.filter(|it| *it != own).map(|it| format!("http://{it}")).collect();
         context.registry.detail(DETAIL, &urls.join(", "));
         found.send_replace(Some(urls));
+
         sleep(INTERVAL).await;
         timeout(KEEP_ALIVE_TIMEOUT, client.lease_keep_alive(lease)).await?.map_err(EtcdError::from)?;
     }
@@ -72,6 +78,7 @@ async fn own_address(Context { config, instance, .. }: &Context) -> Option<Socke
     if let Some(address) = configured {
         return Some(SocketAddr::new(address, health.port()));
     }
+
     // The kubelet writes the Pod's IPs to /etc/hosts.
     let mut resolved = tokio::net::lookup_host((instance.as_str(), health.port())).await.ok()?;
     resolved.find(|it| !it.ip().is_loopback())

@@ -73,13 +73,13 @@ impl Flags {
     fn with_shutdown_defaults(config: &Config) -> Result<Self, ConfigError> {
         let mut arguments = config.api_server.extra_args.clone();
         let watch_grace_period = config.api_server.shutdown.watch_grace_period.0;
-        for (name, default) in
-            [(SHUTDOWN_DELAY_FLAG, SHUTDOWN_DELAY), (WATCH_GRACE_PERIOD_FLAG, watch_grace_period)]
-        {
+        let defaults = [(SHUTDOWN_DELAY_FLAG, SHUTDOWN_DELAY), (WATCH_GRACE_PERIOD_FLAG, watch_grace_period)];
+        for (name, default) in defaults {
             if flag_value(&arguments, name).is_none() {
                 arguments.push(format!("--{name}={}s", default.as_secs()));
             }
         }
+
         let parsed = parse_flags(&arguments).map_err(|error| ConfigError::new("kube-apiserver", error))?;
         Ok(Self(parsed.into_iter().map(|(name, value)| Flag { name, value }).collect()))
     }
@@ -166,6 +166,7 @@ impl OwnFlags {
                 arguments.push(format!("--{name}={value}"));
                 continue;
             };
+
             // One copy holds the keys of every --service-account-key-file.
             let argument = format!("--{name}={}", copy.display());
             if !arguments.contains(&argument) {
@@ -181,9 +182,11 @@ impl OwnFlags {
             let same_file = self.files.iter().find(|input| input.paths == [PathBuf::from(value)])?;
             return paths.files(same_file.item).pop();
         }
+
         if value.is_empty() {
             return None;
         }
+
         CREDENTIAL_FLAGS.iter().find_map(|credential| {
             let position = credential.flags.iter().position(|flag| *flag == name)?;
             paths.files(credential.item).into_iter().nth(position)
@@ -203,9 +206,11 @@ fn etcd_endpoints(flags: &Flags) -> Result<Vec<String>, ConfigError> {
 
 /// Returns the files of each credential that has at least one of its flags.
 fn credential_files(flags: &Flags, config: &Config) -> Result<Vec<FileInput>, ConfigError> {
-    let is_given =
-        |credential: &&CredentialFlags| credential.flags.iter().any(|name| flags.value(name).is_some());
-    CREDENTIAL_FLAGS.iter().filter(is_given).map(|credential| file_input(credential, flags, config)).collect()
+    CREDENTIAL_FLAGS
+        .iter()
+        .filter(|credential| credential.flags.iter().any(|name| flags.value(name).is_some()))
+        .map(|credential| file_input(credential, flags, config))
+        .collect()
 }
 
 /// Fails if one of the credential's flags is missing.
@@ -216,6 +221,7 @@ fn file_input(
 ) -> Result<FileInput, ConfigError> {
     let paths = credential.flags.iter().map(|name| flags.path(name)).collect::<Result<_, _>>()?;
     let mut input = FileInput::new(credential.item, paths);
+
     match credential.item {
         Certificate(Profile::ApiserverServing) => {
             input.requirements.names =
@@ -237,6 +243,7 @@ fn file_input(
 fn probe_identities(flags: &Flags, files: &[FileInput]) -> Result<Vec<Profile>, ConfigError> {
     let mut identities = vec![Profile::ApiserverFrontProxyClient, Profile::ApiserverKubeletClient];
     identities.retain(|profile| files.iter().any(|input| input.item == Certificate(*profile)));
+
     let allows_anonymous = flags.value("anonymous-auth") != Some("false");
     let problem =
         "the supervisor cannot read /readyz; add --proxy-client-cert-file or --kubelet-client-certificate";
@@ -270,6 +277,7 @@ mod tests {
              --service-account-signing-key-file=/key",
         )
         .unwrap();
+
         assert_eq!(
             own.arguments(&Paths::new("/r".into()))[4..].join(" "),
             "--encryption-provider-config=/e --profiling --shutdown-delay-duration=1m10s \
@@ -295,6 +303,7 @@ mod tests {
     fn the_example_adds_at_most_27_lines_and_no_permissions() {
         let [before, after] = ["before", "after"]
             .map(|name| std::fs::read_to_string(format!("{EXAMPLE}/{name}.yaml")).unwrap());
+
         // A changed line counts as added.
         let mut added: Vec<_> = after.lines().collect();
         for line in before.lines() {
@@ -302,6 +311,7 @@ mod tests {
                 added.remove(index);
             }
         }
+
         assert!(added.len() <= 27, "{added:#?}");
         assert!(
             added.iter().all(|line| line.len() <= 80 && !line.contains(" {") && !line.contains("kind:")),

@@ -47,6 +47,7 @@ pub(super) async fn request<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> io::Result<Result<S, TunnelError>> {
     stream.write_all(format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n\r\n").as_bytes()).await?;
     stream.flush().await?;
+
     let head = read_head(&mut stream).await?;
     let status =
         head.lines().next().and_then(|line| line.split_once(' ')).map_or("", |(_version, status)| status);
@@ -76,26 +77,35 @@ pub(super) async fn repeat<T, F: Future<Output = Result<T, TunnelError>>>(
 ) -> Result<T, TunnelError> {
     let began = Instant::now();
     let mut running = FuturesUnordered::new();
-    let (mut started, mut permits, mut failure) = (0, Vec::new(), None);
+    let mut started = 0;
+    let mut permits = Vec::new();
+    let mut first_error = None;
+
     loop {
         let in_time = began.elapsed() < RETRY_PERIOD;
-        if started == 0 || (in_time && started < MAX_ATTEMPTS) {
+        let is_first = started == 0;
+        if is_first || (in_time && started < MAX_ATTEMPTS) {
+            // One attempt runs without a permit, so the next one needs as many as are running.
             if running.len() > permits.len() {
                 permits.extend(parallel.try_acquire().ok());
             }
             if running.len() <= permits.len() {
-                let (is_first, outcome) = (started == 0, attempt(started));
+                let outcome = attempt(started);
                 running.push(async move { (is_first, outcome.await) });
                 started += 1;
             }
         }
-        if let Some(error) = failure.take_if(|_| running.is_empty() || !in_time) {
+
+        let gives_up = running.is_empty() || !in_time;
+        if gives_up && let Some(error) = first_error.take() {
             return Err(error);
         }
+
         tokio::select! {
             biased;
             Some(finished) = running.next() => match finished {
-                (true, Err(error @ TunnelError::Destination { .. })) => failure = Some(error),
+                // Another agent may have a route to the destination.
+                (true, Err(error @ TunnelError::Destination { .. })) => first_error = Some(error),
                 (true, outcome) | (false, outcome @ (Ok(_) | Err(TunnelError::Refused))) => return outcome,
                 (false, Err(_)) => {}
             },
@@ -138,6 +148,7 @@ mod tests {
             tokio::spawn(fake_server(server, answers[number.min(answers.len() - 1)]));
             async move { request(client, "10.244.0.9:443").await.unwrap() }
         };
+
         let succeeded = repeat(&parallel, attempt).await.is_ok();
         assert_eq!(parallel.available_permits(), permits);
         (succeeded, attempts.get(), began.elapsed().as_millis())

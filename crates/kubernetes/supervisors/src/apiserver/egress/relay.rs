@@ -43,9 +43,11 @@ pub(super) async fn relay(
     let (mut from_client, mut to_client) = client.split();
     let (from_tunnel, mut to_tunnel) = tokio::io::split(tunnel);
     let mut from_tunnel = InspectReader::new(from_tunnel, |_: &[u8]| responded.set(Some(Instant::now())));
+
     let requests = async {
         let mut idle = pin!(until_idle(draining, &responded));
-        let (mut buffer, mut retired) = (vec![0; BUFFER_SIZE], false);
+        let mut buffer = vec![0; BUFFER_SIZE];
+        let mut retired = false;
         loop {
             let length = tokio::select! {
                 biased;
@@ -60,11 +62,13 @@ pub(super) async fn relay(
                 // A request that arrived just before the shutdown still needs its response.
                 return if retired && responded.get().is_none() { pending().await } else { Ok(()) };
             }
+
             responded.set(None);
             to_tunnel.write_all(&buffer[..length]).await?;
             to_tunnel.flush().await?;
         }
     };
+
     tokio::select! {
         ended = requests => ended,
         ended = tokio::io::copy(&mut from_tunnel, &mut to_client) => ended.map(drop),
@@ -118,6 +122,7 @@ mod tests {
     async fn a_draining_tunnel_delivers_a_slow_response_and_then_closes() {
         let (mut api_server, socket) = UnixStream::pair().unwrap();
         let (tunnel, mut webhook) = duplex(64);
+
         let exchange = async {
             api_server.write_all(b"?").await.unwrap();
             assert_eq!(webhook.read_u8().await.unwrap(), b'?');
@@ -127,6 +132,7 @@ mod tests {
             api_server.read_to_end(&mut response).await.unwrap();
             assert_eq!(response, b"!");
         };
+
         tokio::join!(relay(socket, tunnel, ready(())), exchange).0.unwrap();
     }
 
@@ -135,10 +141,12 @@ mod tests {
         let (mut api_server, mut socket) = UnixStream::pair().unwrap();
         api_server.write_all(b"early").await.unwrap();
         stop_reading(&socket).unwrap();
+
         assert_eq!(api_server.write(b"late").await.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
         let mut received = Vec::new();
         socket.read_to_end(&mut received).await.unwrap();
         assert_eq!(received, b"early");
+
         socket.write_all(b"!").await.unwrap();
         assert_eq!(api_server.read_u8().await.unwrap(), b'!');
     }

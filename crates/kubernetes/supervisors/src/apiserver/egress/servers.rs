@@ -56,7 +56,8 @@ impl Servers {
         identity: TlsFiles,
         registry: StatusRegistry,
     ) -> Result<Self, RuntimeError> {
-        let (draining, last_activity) = (Rc::default(), watch::Sender::new(Instant::now()));
+        let draining = Rc::default();
+        let last_activity = watch::Sender::new(Instant::now());
         let probes = Probes {
             supervisors,
             health: HealthClient::new(READ_TIMEOUT)?,
@@ -64,8 +65,10 @@ impl Servers {
             last_activity: last_activity.clone(),
             registry: registry.clone(),
         };
+
         let report = move |line: &str| registry.detail("konnectivityServers", line);
         let balancer = Balancer::start("konnectivity server", probes, DISCONNECT_AFTER, report);
+
         Ok(Self {
             balancer,
             draining,
@@ -93,7 +96,8 @@ impl Servers {
         sequence: usize,
         target: &str,
     ) -> Result<(SocketAddr, TlsStream<TcpStream>), TunnelError> {
-        let (mut tried, mut why) = (Vec::new(), TunnelError::NoServer);
+        let mut tried = Vec::new();
+        let mut why = TunnelError::NoServer;
         while let Some((server, stream)) = self.balancer.connect(sequence, &mut tried).await {
             match request(connector, stream, target).await {
                 Ok(Err(TunnelError::NoAgent)) => why = TunnelError::NoAgent,
@@ -167,7 +171,9 @@ impl Backends for Probes {
         let servers =
             async |name: &ReplicaService| name.resolve().await.map(|all| all.iter().map(tunnel).collect());
         let resolved = resolve_all(self.supervisors.iter().map(|name| (name.clone(), servers(name)))).await?;
+
         let is_known = |server: &SocketAddr| resolved.replicas.iter().any(|(known, _)| known == server);
+        // No tunnel waits for a server to leave the set, so none is woken.
         self.draining.send_if_modified(|draining| {
             draining.retain(is_known);
             false
@@ -195,9 +201,11 @@ impl Backends for Probes {
     ) -> (BackendState, Option<()>) {
         let supervisor = SocketAddr::new(server.ip(), name.port());
         let status = self.health.summary(&format!("http://{supervisor}")).await;
-        if !status.as_ref().is_ok_and(|it| it.is_serving() && !it.signals.draining) {
+        let is_settled = status.as_ref().is_ok_and(|it| it.is_serving() && !it.signals.draining);
+        if !is_settled {
             self.last_activity.send_replace(Instant::now());
         }
+
         match status {
             Ok(document) => {
                 let drains = document.signals.draining;
@@ -213,10 +221,15 @@ impl Backends for Probes {
 /// Readiness is ignored: a supervisor that was asked to stop is not ready, but its server must serve
 /// until another one has taken over.
 fn state(document: &StatusDocument) -> BackendState {
+    // Otherwise an upgrade to another version of the signals would close every tunnel.
+    if !document.signals.are_known() && document.is_serving() {
+        return BackendState::Serving;
+    }
+    if document.signals.draining {
+        return BackendState::NotServing("draining".to_owned());
+    }
+
     match document.signals.agents {
-        // Otherwise an upgrade to another version of the signals would close every tunnel.
-        _ if !document.signals.are_known() && document.is_serving() => BackendState::Serving,
-        _ if document.signals.draining => BackendState::NotServing("draining".to_owned()),
         None | Some(0) => BackendState::NotServing("no agent is connected".to_owned()),
         Some(_) => BackendState::Serving,
     }
@@ -238,6 +251,7 @@ mod tests {
                 matches!(state(&document), BackendState::Serving)
             })
         };
+
         let connected = Signals { agents: Some(1), ..registry.document().signals };
         assert_eq!(serves(&connected), [true, true]);
         assert_eq!(serves(&Signals { draining: true, ..connected }), [false, false]);

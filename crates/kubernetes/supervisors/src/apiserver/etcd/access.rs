@@ -31,29 +31,40 @@ impl EtcdAccess {
     pub(crate) fn start(members: &EtcdMembers, context: &Context) -> Result<Self, RuntimeError> {
         let files = context.paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
         let serving = Rc::default();
-        let external = Some(&context.config.etcd.external).filter(|it| it.is_enabled());
-        let proxy = match external {
+        let is_external = context.config.etcd.external.is_enabled();
+
+        let proxy = if is_external {
             // The child would verify the members' certificates for the proxy's address, 127.0.0.1.
-            Some(_) => None,
-            None => members.proxy(&files, Rc::clone(&serving), context.registry.clone())?,
+            None
+        } else {
+            members.proxy(&files, Rc::clone(&serving), context.registry.clone())?
         };
+
+        let endpoints = match &proxy {
+            Some(proxy) => vec![format!("https://{}", proxy.address())],
+            None => members.endpoints.clone(),
+        };
+        let prefix =
+            if is_external { format!("{}/", context.config.etcd.external.prefix()) } else { String::new() };
         let quorum = EtcdQuorum {
-            endpoints: proxy.as_ref().map_or_else(
-                || members.endpoints.clone(),
-                |proxy| vec![format!("https://{}", proxy.address())],
-            ),
+            endpoints,
             proxy: proxy.as_ref().map(Proxy::watch),
             display_name: members.to_string(),
             files,
-            prefix: external.map(|it| format!("{}/", it.prefix())).unwrap_or_default(),
+            prefix,
         };
+
         let external =
-            external.map(|_| ExternalEtcd::new(quorum.clone(), context).map(Rc::new)).transpose()?;
+            if is_external { Some(Rc::new(ExternalEtcd::new(quorum.clone(), context)?)) } else { None };
+        let external_monitor = external.clone().map(ExternalEtcd::monitor);
+        let monitor = match &proxy {
+            Some(_) => None,
+            None => Some(quorum.clone().monitor(Rc::clone(&serving), context.registry.clone())),
+        };
+
         Ok(Self {
-            _external_monitor: external.clone().map(ExternalEtcd::monitor),
-            _monitor: proxy
-                .is_none()
-                .then(|| quorum.clone().monitor(Rc::clone(&serving), context.registry.clone())),
+            _external_monitor: external_monitor,
+            _monitor: monitor,
             _proxy: proxy,
             quorum,
             external,

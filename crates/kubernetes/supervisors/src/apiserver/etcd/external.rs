@@ -86,6 +86,7 @@ impl ExternalEtcd {
             other => other.and_then(Location::path).map(Store::file),
         };
         let copy = Store::file(context.paths.runtime_directory().join("cluster-record"));
+
         Ok(Self {
             etcd,
             is_shared: context.config.etcd.external.is_shared(),
@@ -107,14 +108,12 @@ impl ExternalEtcd {
     /// Returns whether the checks have passed, and the prefix still belongs to this control plane.
     pub(crate) async fn is_owned(&self, client: &mut KvClient) -> Result<bool, EtcdError> {
         let found = client.get(self.etcd.key(OWNER), None).await?;
-        Ok(found
-            .kvs()
-            .first()
-            .zip(self.owner.borrow().as_ref())
-            .is_some_and(|(it, id)| it.value() == id.as_bytes()))
+        let Some(stored) = found.kvs().first() else { return Ok(false) };
+        Ok(self.owner.borrow().as_ref().is_some_and(|id| stored.value() == id.as_bytes()))
     }
 
-    /// Reports a failing etcd until the handle is dropped, also during sleep. Must be called in a `LocalSet`.
+    /// Reports a failing etcd until the handle is dropped, also during sleep. Must be called in a
+    /// `LocalSet`.
     pub(crate) fn monitor(self: Rc<Self>) -> AbortOnDropHandle<()> {
         AbortOnDropHandle::new(tokio::task::spawn_local(async move {
             loop {
@@ -132,10 +131,12 @@ impl ExternalEtcd {
     async fn probe(&self, may_write: bool) -> Result<(), net::health::Problem> {
         let prefix = &self.etcd.prefix;
         let mut client = self.etcd.client().await.map_err(|it| probe::unavailable(&it, prefix))?.kv_client();
+
         let is_owned = self.is_owned(&mut client).await.map_err(|it| probe::unavailable(&it, prefix))?;
         if !is_owned && self.record.is_some() {
             return Err(probe::lost(self.prefix()));
         }
+
         if may_write {
             probe::write(&mut client, &self.etcd.key("write-probe"), prefix).await
         } else {
@@ -149,38 +150,41 @@ impl ExternalEtcd {
 
     /// Returns `None` after it has completed one step of the claim.
     async fn advance(&self) -> Result<Option<EtcdCluster>, Problem> {
-        let claim = match (self.copy.read().await, &self.record) {
-            (Ok(Some(copy)), _) => Some(copy),
-            (_, Some(record)) => record.read().await?,
-            (_, None) => None,
-        };
-        // With a changed prefix, etcd would report only a missing permission.
-        claim.iter().try_for_each(|it| it.check_prefix(self.prefix()))?;
+        let claim = self.read_claim().await?;
+        if let Some(claim) = &claim {
+            // With a changed prefix, etcd would report only a missing permission.
+            claim.check_prefix(self.prefix())?;
+        }
+
         let (endpoint, cluster) = self.etcd.first_response().await?;
         let is_kine = cluster == EtcdCluster::KINE;
         if is_kine && self.is_shared {
             return Err(Conflict::SharedKine.into());
         }
-        join_all(self.etcd.endpoints.iter().map(|it| self.check_member(it, &endpoint, cluster)))
-            .await
-            .into_iter()
-            .collect::<Result<(), _>>()?;
+
+        let checks = self.etcd.endpoints.iter().map(|member| self.check_member(member, &endpoint, cluster));
+        join_all(checks).await.into_iter().collect::<Result<(), _>>()?;
+
         let mut client = etcd_client(&[endpoint], &self.etcd.files).await?;
         let content = self.content(&mut client, is_kine).await?;
+
+        // Without a record, this control plane has no ID, so it cannot be the owner of a prefix.
         let Some(record) = &self.record else {
-            return if matches!(content, Content::OwnedBy(_)) {
-                Err(Conflict::NoRecord.into())
-            } else {
-                Ok(Some(cluster))
+            return match content {
+                Content::OwnedBy(_) => Err(Conflict::NoRecord.into()),
+                Content::Empty | Content::Unowned => Ok(Some(cluster)),
             };
         };
+
         let Some(claim) = claim else {
             let new = Claim { external_owner: format!("{:032x}", rand::random::<u128>()), prefix: None };
             record.try_update(|stored| stored.is_none().then_some(new)).await?;
             return Ok(None);
         };
+
         let generations = std::fs::read(self.published.join(files::GENERATIONS)).unwrap_or_default();
-        match claim.next(self.prefix(), &content, PublishedGenerations::parse(&generations).restored)? {
+        let is_restored = PublishedGenerations::parse(&generations).restored;
+        match claim.next(self.prefix(), &content, is_restored)? {
             Step::WriteOwner => {
                 client.txn(put_if_unchanged(&self.etcd.key(OWNER), 0, &claim.external_owner, None)).await?;
             }
@@ -199,6 +203,15 @@ impl ExternalEtcd {
         Ok(None)
     }
 
+    /// Prefers the local copy, which does not need the management API.
+    async fn read_claim(&self) -> Result<Option<Claim>, Problem> {
+        if let Ok(Some(copy)) = self.copy.read().await {
+            return Ok(Some(copy));
+        }
+        let Some(record) = &self.record else { return Ok(None) };
+        Ok(record.read().await?)
+    }
+
     /// Passes without a status, because a member may be down, or may show its status only to root.
     async fn check_member(&self, endpoint: &str, first: &str, cluster: EtcdCluster) -> Result<(), Problem> {
         let status =
@@ -210,10 +223,14 @@ impl ExternalEtcd {
             );
             return Ok(());
         };
+
         if status.header().is_some_and(|it| it.cluster_id() != cluster.0) {
             return Err(Problem::TwoClusters(endpoint.to_owned(), first.to_owned()));
         }
-        too_old(status.version()).map_or(Ok(()), |version| Err(Problem::TooOld(endpoint.to_owned(), version)))
+        if let Some(version) = too_old(status.version()) {
+            return Err(Problem::TooOld(endpoint.to_owned(), version));
+        }
+        Ok(())
     }
 
     async fn content(&self, client: &mut Client, is_kine: bool) -> Result<Content, EtcdError> {
@@ -221,9 +238,11 @@ impl ExternalEtcd {
         // kine deletes only in a transaction of this form.
         let key = self.etcd.key("write-check");
         client.txn(Txn::new().and_then([TxnOp::get(key.as_str(), None), TxnOp::delete(key, None)])).await?;
+
         let built_in = if is_kine { client.get(KINE_HEALTH_KEY, None).await?.count() } else { 0 };
         let all = GetOptions::new().with_prefix().with_count_only();
         let keys = client.get(self.etcd.prefix.as_str(), Some(all)).await?.count();
+
         Ok(match client.get(self.etcd.key(OWNER), None).await?.kvs().first() {
             Some(owner) => Content::OwnedBy(String::from_utf8_lossy(owner.value()).into_owned()),
             None if keys == built_in => Content::Empty,
@@ -232,8 +251,11 @@ impl ExternalEtcd {
     }
 }
 
+/// Returns the version if it is below the minimum. A version that cannot be parsed passes.
 fn too_old(version: &str) -> Option<Release> {
-    Release::parse(version).ok().filter(|it| Release::parse(MIN_VERSION).is_ok_and(|minimum| *it < minimum))
+    let version = Release::parse(version).ok()?;
+    let minimum = Release::parse(MIN_VERSION).ok()?;
+    (version < minimum).then_some(version)
 }
 
 impl Condition for &ExternalEtcd {
@@ -250,6 +272,7 @@ impl Condition for &ExternalEtcd {
             _ => None,
         };
         self.registry.problem("externalEtcd", rejection);
+
         // Remedies come first, because the errors of several members can be long.
         CheckResult::NotYet(match result {
             Ok(Some(cluster)) => return CheckResult::Met(cluster),
@@ -259,7 +282,8 @@ impl Condition for &ExternalEtcd {
                     format!("correct etcd.external.prefix, or {} ({why})", denial.remedy(&self.etcd.prefix))
                 }
                 _ => format!(
-                    "check etcd.external.endpoints, etcd's health, and the client certificate and its ca.crt ({why})"
+                    "check etcd.external.endpoints, etcd's health, and the client certificate and its \
+                     ca.crt ({why})"
                 ),
             },
             Err(other) => base_telemetry::error_chain(&other),

@@ -60,6 +60,7 @@ impl EtcdMembers {
         if self.replicas.is_none() && self.endpoints.len() <= 1 {
             return Ok(None);
         }
+
         let members = MemberBackends::new(self.clone(), files.clone(), registry.clone(), serving);
         let report = move |line: &str| registry.detail("etcdMembers", line);
         Proxy::start("etcd member", members, DISCONNECT_AFTER, report)
@@ -94,7 +95,8 @@ impl MemberBackends {
     }
 
     fn record_failure(&self, error: &EtcdError) {
-        // A Pod's former address can belong to another etcd, so a denial counts only while no member serves.
+        // A Pod's former address can belong to another etcd, so a denial counts only while no
+        // member serves.
         if self.served_at.get().is_some_and(|at| at.elapsed() < 2 * SPARE_INTERVAL) {
             return;
         }
@@ -122,6 +124,7 @@ impl Backends for MemberBackends {
             let lookup = async move { name.resolve().await.map(|all| all.into_iter().take(limit).collect()) };
             lookups.push((host, lookup));
         }
+
         // A deleted Pod has no address, and the remaining members may have a quorum.
         resolve_all(lookups).await
     }
@@ -142,7 +145,9 @@ impl Backends for MemberBackends {
             Ok(cached) => cached,
             Err(error) => return (BackendState::Unresponsive(base_telemetry::error_chain(&error)), None),
         };
-        let (member, began) = (&mut cached.client, Instant::now());
+
+        let member = &mut cached.client;
+        let began = Instant::now();
         let state = match linearizable_read(&mut member.client, "").await {
             Ok(header) => {
                 self.record_success(header.cluster);
@@ -151,10 +156,11 @@ impl Backends for MemberBackends {
             Err(error) => {
                 self.record_failure(&error);
                 member.leadership = None;
-                let is_late = began.elapsed() >= LATE_AFTER;
-                (if is_late { BackendState::Unresponsive } else { BackendState::NotServing })(
-                    error.to_string(),
-                )
+                if began.elapsed() >= LATE_AFTER {
+                    BackendState::Unresponsive(error.to_string())
+                } else {
+                    BackendState::NotServing(error.to_string())
+                }
             }
         };
         (state, Some(cached))
@@ -184,9 +190,11 @@ impl Member {
         {
             return leads;
         }
+
         let Ok(status) = self.client.status().await else { return false };
         let Some(header) = status.header() else { return false };
         let leads = header.member_id() == status.leader();
+
         // etcd fills in the header first, with the term of the last applied entry. The leader can
         // belong to a later term but never to an earlier one, and a later term causes a new
         // request. The status's own `raft_term` has the opposite order.
@@ -201,14 +209,13 @@ struct InvalidEndpoint(String);
 
 /// Splits an HTTPS URL into its host and a resolvable `HOST:PORT`.
 fn host_of(url: &str) -> Result<(String, ReplicaService), InvalidEndpoint> {
-    let authority = url.strip_prefix("https://").map(|rest| rest.split('/').next().unwrap_or(rest));
-    let name = authority.and_then(|authority| authority.parse::<ReplicaService>().ok());
-    match (authority.and_then(|authority| authority.rsplit_once(':')), name) {
-        (Some((host, _port)), Some(name)) => {
-            Ok((host.trim_start_matches('[').trim_end_matches(']').to_owned(), name))
-        }
-        _ => Err(InvalidEndpoint(url.to_owned())),
-    }
+    let invalid = || InvalidEndpoint(url.to_owned());
+    let rest = url.strip_prefix("https://").ok_or_else(invalid)?;
+    let authority = rest.split('/').next().unwrap_or(rest);
+
+    let name = authority.parse::<ReplicaService>().map_err(|_| invalid())?;
+    let (host, _port) = authority.rsplit_once(':').ok_or_else(invalid)?;
+    Ok((host.trim_start_matches('[').trim_end_matches(']').to_owned(), name))
 }
 
 #[cfg(test)]
@@ -242,6 +249,7 @@ mod tests {
         let endpoints = vec![gone.clone(), "https://127.0.0.1:2389".into()];
         let expected = [("127.0.0.1:2389".parse().unwrap(), "127.0.0.1".to_owned())];
         assert_eq!(found(EtcdMembers { endpoints, replicas: None }).await, expected);
+
         let members = EtcdMembers { endpoints: vec![gone.clone(), gone], replicas: None };
         let why = MemberBackends::new(members, files(), registry(), Rc::default()).resolve().await;
         assert!(why.unwrap_err().to_string().contains("has no address yet"));

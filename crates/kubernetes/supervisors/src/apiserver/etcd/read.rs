@@ -157,7 +157,9 @@ impl EtcdQuorum {
     pub(crate) async fn first_response(&self) -> Result<(String, EtcdCluster), NoMemberResponds> {
         let mut reads = JoinSet::new();
         for endpoint in &self.endpoints {
-            let (endpoint, files, prefix) = (endpoint.clone(), self.files.clone(), self.prefix.clone());
+            let endpoint = endpoint.clone();
+            let files = self.files.clone();
+            let prefix = self.prefix.clone();
             reads.spawn(async move {
                 match read_from(&endpoint, &files, &prefix).await {
                     Ok(cluster) => Ok((endpoint, cluster)),
@@ -165,6 +167,7 @@ impl EtcdQuorum {
                 }
             });
         }
+
         let mut failures = Vec::new();
         while let Some(finished) = reads.join_next().await {
             match finished {

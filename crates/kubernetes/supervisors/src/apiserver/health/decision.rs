@@ -68,8 +68,9 @@ pub(crate) struct Decision {
     pub(crate) restart: bool,
     /// The probe to send now.
     pub(crate) probe: Option<Probe>,
-    /// Look for a replica that serves at least this well. Publish `serving` first: of two replicas that look
-    /// at the same time, at least one then sees the other's trouble, and stays in the Service.
+    /// Look for a replica that serves at least this well. Publish `serving` first: of two replicas
+    /// that look at the same time, at least one then sees the other's trouble, and stays in the
+    /// Service.
     pub(crate) find_replica: Option<Serving>,
 }
 
@@ -127,6 +128,7 @@ struct Trouble {
 impl ApiServerHealth {
     pub(crate) fn observe(&mut self, seen: Observation, now: Duration) -> Decision {
         self.pass_time(now);
+
         let may_probe = match seen {
             Observation::Poll { is_busy } => {
                 self.is_busy = is_busy;
@@ -143,20 +145,28 @@ impl ApiServerHealth {
                 false
             }
             Observation::Waited { etcd_stalls } => {
-                self.trouble.iter_mut().for_each(|it| it.etcd_stalled |= etcd_stalls);
+                if let Some(trouble) = &mut self.trouble {
+                    trouble.etcd_stalled |= etcd_stalls;
+                }
                 false
             }
         };
-        let probe = (may_probe && !self.is_probing).then(|| self.choose_probe(now));
+
+        let probe = if may_probe && !self.is_probing { Some(self.choose_probe(now)) } else { None };
         self.decide(probe, now)
     }
 
     fn pass_time(&mut self, now: Duration) {
         // A longer pause of the supervisor says nothing about the child.
-        let elapsed = now.saturating_sub(std::mem::replace(&mut self.observed_at, now)).min(2 * POLL_WAIT);
-        if let Some(since) = self.waiting_since.filter(|_| self.waited(now) >= LATE_AFTER) {
+        let elapsed = now.saturating_sub(self.observed_at).min(2 * POLL_WAIT);
+        self.observed_at = now;
+
+        if let Some(since) = self.waiting_since
+            && self.waited(now) >= LATE_AFTER
+        {
             self.begin_doubt(since, now);
         }
+
         let responds = self.waited(now) < STALL;
         let is_slow = if responds { self.trouble.is_some_and(|it| it.child_is_slow) } else { self.is_busy };
         self.overload.pass_time(elapsed, is_slow && self.was_ready());
@@ -173,57 +183,87 @@ impl ApiServerHealth {
 
     fn record(&mut self, response: HealthResponse, now: Duration) {
         self.is_probing = false;
-        let Some((probe, sent)) = self.latest.filter(|_| response != HealthResponse::TimedOut) else {
+        // A timeout is no response, so the wait continues with the next probe.
+        if response == HealthResponse::TimedOut {
             return;
-        };
+        }
+        let Some((probe, sent)) = self.latest else { return };
         self.waiting_since = None;
+
         // At a request's timeout, kube-apiserver sometimes closes the connection instead of responding.
         let was_aborted = matches!(response, HealthResponse::Unreachable(_)) && now >= sent + READ_TIMEOUT;
         let response = if was_aborted { HealthResponse::Other(504) } else { response };
-        let (is_late, was_ready) = (now >= sent + LATE_AFTER, self.was_ready());
+
+        let is_late = now >= sent + LATE_AFTER;
+        let was_ready = self.was_ready();
         let is_connected =
             !matches!(response, HealthResponse::Unreachable(_) | HealthResponse::BadCertificate(_));
         match probe {
             _ if !is_connected => self.checks = Checks::Fail(response),
-            Probe::Readyz => {
-                self.storage.record_checks(response == HealthResponse::Healthy && !is_late);
-                let is_confirmed = self.storage.read_failed()
-                    || matches!(self.checks, Checks::EtcdFails { is_confirmed: true, .. });
-                self.checks = match response {
-                    HealthResponse::Healthy => Checks::Pass,
-                    _ if was_ready && checks::only_etcd_fails(&response) => {
-                        Checks::EtcdFails { response, is_confirmed }
-                    }
-                    _ => Checks::Fail(response),
-                };
-            }
-            Probe::Object => {
-                // A tenant can delete the object, and an adopted API server can deny the request.
-                self.storage.record_read(!matches!(response, HealthResponse::Other(500..)));
-                let has_read = matches!(response, HealthResponse::Healthy | HealthResponse::Other(404));
-                if let Checks::EtcdFails { response, is_confirmed } = &mut self.checks {
-                    *is_confirmed = true;
-                    if has_read && !checks::another_etcd_fails(response) {
-                        self.checks = Checks::Pass;
-                    }
-                }
-            }
-            Probe::Livez => {
-                self.livez_failure = checks::liveness_failure(&response);
-                self.trouble.iter_mut().for_each(|it| it.child_is_slow = is_late);
-            }
+            Probe::Readyz => self.record_readyz(response, is_late),
+            Probe::Object => self.record_object(&response),
+            Probe::Livez => self.record_livez(&response, is_late),
         }
+
         if self.checks == Checks::Pass && !was_ready {
             // A start is no trouble, and fails checks of /livez too.
-            (self.trouble, self.livez_failure) = (None, None);
+            self.trouble = None;
+            self.livez_failure = None;
         }
+
         if self.checks != Checks::Pass || self.storage.read_failed() || self.livez_failure.is_some() {
             self.begin_doubt(sent, now);
-        } else if let Some(trouble) = &mut self.trouble {
-            trouble.doubt_since = None;
-            // A slow child gets a pause, so it receives fewer requests than a healthy one.
-            self.next_probe = if is_late { now + PROBE_INTERVAL } else { now };
-            self.trouble.take_if(|it| probe != Probe::Livez && now >= it.last_seen + SLOW_FOR);
+        } else {
+            self.end_doubt(probe, is_late, now);
+        }
+    }
+
+    fn record_readyz(&mut self, response: HealthResponse, is_late: bool) {
+        self.storage.record_checks(response == HealthResponse::Healthy && !is_late);
+
+        let is_confirmed =
+            self.storage.read_failed() || matches!(self.checks, Checks::EtcdFails { is_confirmed: true, .. });
+        self.checks = if response == HealthResponse::Healthy {
+            Checks::Pass
+        } else if self.was_ready() && checks::only_etcd_fails(&response) {
+            Checks::EtcdFails { response, is_confirmed }
+        } else {
+            Checks::Fail(response)
+        };
+    }
+
+    fn record_object(&mut self, response: &HealthResponse) {
+        // A tenant can delete the object, and an adopted API server can deny the request.
+        self.storage.record_read(!matches!(response, HealthResponse::Other(500..)));
+
+        let Checks::EtcdFails { response: readyz, is_confirmed } = &mut self.checks else { return };
+        *is_confirmed = true;
+
+        // This read waits longer than /readyz. If it succeeds, etcd is only slow.
+        let has_read = matches!(response, HealthResponse::Healthy | HealthResponse::Other(404));
+        if has_read && !checks::another_etcd_fails(readyz) {
+            self.checks = Checks::Pass;
+        }
+    }
+
+    fn record_livez(&mut self, response: &HealthResponse, is_late: bool) {
+        self.livez_failure = checks::liveness_failure(response);
+        if let Some(trouble) = &mut self.trouble {
+            trouble.child_is_slow = is_late;
+        }
+    }
+
+    /// Records that all checks pass after `probe`. The trouble outlasts the doubt by [`SLOW_FOR`].
+    fn end_doubt(&mut self, probe: Probe, is_late: bool, now: Duration) {
+        let Some(trouble) = &mut self.trouble else { return };
+        trouble.doubt_since = None;
+
+        // A slow child gets a pause, so it receives fewer requests than a healthy one.
+        self.next_probe = if is_late { now + PROBE_INTERVAL } else { now };
+
+        // /livez does not use etcd, so it cannot show that the trouble is over.
+        if probe != Probe::Livez && now >= trouble.last_seen + SLOW_FOR {
+            self.trouble = None;
         }
     }
 
@@ -232,6 +272,7 @@ impl ApiServerHealth {
         let read_is_due = self.was_ready()
             && (now >= self.next_object || self.checks != Checks::Pass || self.storage.read_failed());
         let livez_interval = if self.has_lasting_trouble(now) { SPARE_INTERVAL } else { LIVEZ_INTERVAL };
+
         let probe = match self.latest {
             Some((Probe::Readyz, _)) if read_is_due => {
                 self.next_object = now + SPARE_INTERVAL;
@@ -243,47 +284,81 @@ impl ApiServerHealth {
             }
             _ => Probe::Readyz,
         };
-        (self.latest, self.is_probing) = (Some((probe, now)), true);
+
+        self.latest = Some((probe, now));
+        self.is_probing = true;
         self.waiting_since.get_or_insert(now);
         probe
     }
 
     fn decide(&mut self, probe: Option<Probe>, now: Duration) -> Decision {
-        let (failure, doubt) = (self.failure(now), self.doubt(now));
-        let in_election = self.trouble.is_some_and(|it| it.etcd_stalled) && doubt < Some(ELECTION);
+        let failure = self.failure(now);
+        let serving = if failure.is_some() { Serving::No } else { self.serving(now) };
+
+        // A child with a failure is unready whatever the other replicas do.
+        let replacement = if failure.is_some() { None } else { self.needed_replacement(now) };
+        self.has_replacement &= replacement.is_some();
+
+        let why_unready = failure.or_else(|| self.reason_to_leave_service(now));
+        let fault = self.fault(why_unready.is_none(), now);
+        Decision {
+            serving,
+            ready: why_unready.map_or(ProbeOutcome::Passed, ProbeOutcome::Failed),
+            alive: self.liveness_failure(now).map_or(ProbeOutcome::Passed, ProbeOutcome::Failed),
+            fault,
+            restart: self.has_replacement && self.storage.is_restart_due(),
+            probe,
+            find_replica: if now >= self.next_search { replacement } else { None },
+        }
+    }
+
+    /// Returns how well another replica must serve to replace this one, or `None` if none is
+    /// needed.
+    fn needed_replacement(&self, now: Duration) -> Option<Serving> {
+        // An election in etcd delays all replicas.
+        let doubt = self.doubt(now);
+        let etcd_stalled = self.trouble.is_some_and(|it| it.etcd_stalled);
+        let in_election = etcd_stalled && doubt.is_none_or(|time| time < ELECTION);
+
         // A child that has left the Service must respond before it returns.
         let frozen_after = if self.has_replacement { POLL_WAIT } else { STALL };
         let is_frozen = !self.is_busy && !in_election && self.waited(now) >= frozen_after;
-        // A slow replica is better than one that cannot serve, because it may be slow from having all clients.
-        let better = match doubt {
-            _ if failure.is_some() => None,
-            _ if is_frozen || self.storage.is_failing() => Some(Serving::InDoubt),
-            Some(_) if !in_election => Some(Serving::Promptly),
-            _ => None,
-        };
-        self.has_replacement &= better.is_some();
-        let leaves = match doubt {
-            _ if !self.has_replacement => None,
-            _ if self.storage.is_failing() => Some(format!("the API server {CANNOT_READ}")),
-            Some(time) if time >= POLL_WAIT => Some("it is slow or failing; another replica serves".into()),
-            _ => None,
-        };
-        let serving = if failure.is_some() { Serving::No } else { self.serving(now) };
-        let ready = failure.or(leaves).map_or(ProbeOutcome::Passed, ProbeOutcome::Failed);
-        let faults = [
-            (Fault::CannotRead, self.storage.is_failing()),
-            (Fault::Overloaded, self.overload.is_reported()),
+
+        if is_frozen || self.storage.is_failing() {
+            // A slow replica is better than one that cannot serve, because it may be slow from
+            // having all clients.
+            Some(Serving::InDoubt)
+        } else if doubt.is_some() && !in_election {
+            Some(Serving::Promptly)
+        } else {
+            None
+        }
+    }
+
+    /// Returns why the child leaves its clients to a better replica.
+    fn reason_to_leave_service(&self, now: Duration) -> Option<String> {
+        if !self.has_replacement {
+            return None;
+        }
+        if self.storage.is_failing() {
+            return Some(format!("the API server {CANNOT_READ}"));
+        }
+        if self.doubt(now)? >= POLL_WAIT {
+            return Some("it is slow or failing; another replica serves".into());
+        }
+        None
+    }
+
+    fn fault(&self, is_ready: bool, now: Duration) -> Option<Fault> {
+        if self.storage.is_failing() {
+            Some(Fault::CannotRead)
+        } else if self.overload.is_reported() {
+            Some(Fault::Overloaded)
+        } else if is_ready && self.waited(now) >= STALL + SLOW_FOR {
             // The last API server stays ready while it is frozen, so nothing else would report it.
-            (Fault::Unresponsive, ready.passed() && self.waited(now) >= STALL + SLOW_FOR),
-        ];
-        Decision {
-            serving,
-            ready,
-            alive: self.liveness_failure(now).map_or(ProbeOutcome::Passed, ProbeOutcome::Failed),
-            fault: faults.into_iter().find_map(|(fault, holds)| holds.then_some(fault)),
-            restart: self.has_replacement && self.storage.is_restart_due(),
-            probe,
-            find_replica: better.filter(|_| now >= self.next_search),
+            Some(Fault::Unresponsive)
+        } else {
+            None
         }
     }
 
@@ -301,13 +376,17 @@ impl ApiServerHealth {
 
     /// If reads were already slow before they failed, their timeouts are weaker evidence.
     fn has_lost_etcd(&self, now: Duration) -> bool {
-        let since = self.trouble.and_then(|it| it.doubt_since);
-        since.is_some_and(|at| now >= at + if self.has_lasting_trouble(at) { 3 * ELECTION } else { ELECTION })
+        let Some(since) = self.trouble.and_then(|it| it.doubt_since) else { return false };
+        let timeout = if self.has_lasting_trouble(since) { 3 * ELECTION } else { ELECTION };
+        now >= since + timeout
     }
 
     fn serving(&self, now: Duration) -> Serving {
+        if self.storage.is_suspect() {
+            return Serving::No;
+        }
+
         match self.doubt(now) {
-            _ if self.storage.is_suspect() => Serving::No,
             // A frozen child does no work, and one that has lost etcd fails /readyz after 2 s.
             Some(_) if self.is_busy && self.waited(now) >= 2 * POLL_WAIT => Serving::Slowly,
             Some(_) if self.waited(now) >= STALL => Serving::No,
@@ -321,8 +400,11 @@ impl ApiServerHealth {
     /// same holds for a rejected certificate, with which only the open connections still work.
     fn liveness_failure(&self, now: Duration) -> Option<String> {
         let limit = if matches!(self.latest, Some((Probe::Object, _))) { STALL } else { POLL_WAIT };
+        if self.waited(now) >= limit {
+            return Some("its probe is overdue".to_owned());
+        }
+
         match &self.checks {
-            _ if self.waited(now) >= limit => Some("its probe is overdue".to_owned()),
             Checks::Fail(HealthResponse::Unreachable(why)) => Some(why.clone()),
             _ => self.livez_failure.clone(),
         }
@@ -347,10 +429,12 @@ impl ApiServerHealth {
         self.trouble.is_some_and(|it| at >= it.since + ELECTION)
     }
 
+    /// Returns for how long it has been unknown whether the child works.
     fn doubt(&self, now: Duration) -> Option<Duration> {
         Some(now.saturating_sub(self.trouble?.doubt_since?))
     }
 
+    /// Returns for how long the child has not responded to a probe.
     fn waited(&self, now: Duration) -> Duration {
         self.waiting_since.map_or(Duration::ZERO, |since| now.saturating_sub(since))
     }

@@ -104,6 +104,7 @@ mod tests {
                 ProbeOutcome::Failed("no leader".to_owned())
             }
         };
+
         no_quorum(Duration::ZERO, flapping).await;
         assert!(began.elapsed().as_secs() >= 40);
     }

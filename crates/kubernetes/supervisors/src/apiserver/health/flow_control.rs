@@ -42,22 +42,33 @@ impl FlowControl {
 }
 
 async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry, main_client: MainClient) {
-    let (levels_url, requests_url) = (format!("{url}/dump_priority_levels"), format!("{url}/dump_requests"));
-    let (mut levels, mut due, mut throttled_at) = (Levels::default(), Instant::now(), None::<Instant>);
+    let levels_url = format!("{url}/dump_priority_levels");
+    let requests_url = format!("{url}/dump_requests");
+    let mut levels = Levels::default();
+    let mut due = Instant::now();
+    // Set while the notice is reported.
+    let mut throttled_at = None::<Instant>;
     let mut was_slow = false;
+
     loop {
         registry.next_check(BUSY_INTERVAL).await;
         let status = registry.document();
-        if throttled_at.take_if(|at| at.elapsed() >= NOTICE_LASTS || status.state == State::Asleep).is_some()
+        if let Some(at) = throttled_at
+            && (at.elapsed() >= NOTICE_LASTS || status.state == State::Asleep)
         {
+            throttled_at = None;
             registry.problem(CHECK, None);
         }
         registry.until_awake().await;
+
         // One early sample finds the client behind an overload. More would add to it.
-        let has_slowed = !std::mem::replace(&mut was_slow, status.signals.is_slow()) && was_slow;
+        let is_slow = status.signals.is_slow();
+        let has_slowed = is_slow && !was_slow;
+        was_slow = is_slow;
         if status.state != State::Running || (Instant::now() < due && !has_slowed) {
             continue;
         }
+
         // The margin keeps the check from just missing its tick.
         due = Instant::now() + IDLE_INTERVAL.saturating_sub(BUSY_INTERVAL / 2);
         let Ok(table) = scrape(&levels_url, &front_proxy, &[""]).await else { continue };
@@ -66,16 +77,24 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry, m
         if throttled.is_some() || levels.has_queue() {
             due = Instant::now();
         }
+
         let Some(level) = throttled.or_else(|| levels.busiest()) else {
             main_client.take();
             continue;
         };
+
         let prefix = format!("{level},");
         let rows = scrape(&requests_url, &front_proxy, &[prefix.as_str()]).await.unwrap_or_default();
         let client = describe(level, &rows);
-        // The last rejections are counted after the client has gone. The notice then keeps its name.
-        if throttled.is_some() && (throttled_at.replace(Instant::now()).is_none() || !rows.is_empty()) {
-            registry.problem(CHECK, Some(notice(&client)));
+
+        if throttled.is_some() {
+            let is_new_notice = throttled_at.is_none();
+            throttled_at = Some(Instant::now());
+            // The last rejections are counted after the client has gone. The notice then keeps its
+            // name.
+            if is_new_notice || !rows.is_empty() {
+                registry.problem(CHECK, Some(notice(&client)));
+            }
         }
         main_client.replace(Some(client));
     }

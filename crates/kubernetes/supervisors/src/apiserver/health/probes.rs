@@ -42,25 +42,39 @@ pub(crate) struct Probes<S> {
 
 impl<S: Surroundings> Probes<S> {
     pub(crate) fn new(surroundings: S, registry: StatusRegistry) -> Self {
-        let (surroundings, began) = (Rc::new(surroundings), Instant::now());
-        Self { surroundings, registry, began, health: RefCell::default(), open: RefCell::default() }
+        Self {
+            surroundings: Rc::new(surroundings),
+            registry,
+            began: Instant::now(),
+            health: RefCell::default(),
+            open: RefCell::default(),
+        }
     }
 
     /// Polls the child for at most [`POLL_WAIT`]. Also returns the response of /readyz, if one has arrived.
     /// Must be called in a `LocalSet`.
     pub(crate) async fn poll(&self) -> (Health, Option<HealthResponse>) {
         let mut decision = self.observe(Observation::Poll { is_busy: self.registry.signals().busy });
-        let (began, mut readyz) = (Instant::now(), None);
+        let began = Instant::now();
+        let mut readyz = None;
         let mut search = pin!(Fuse::terminated());
+
+        // The decision is also updated when the probe becomes late, not only at the end of the
+        // poll.
         for deadline in [began + LATE_AFTER, began + POLL_WAIT] {
             while self.is_probing() || decision.find_replica.is_some() {
-                if let Some(least) = decision.find_replica.filter(|_| search.is_terminated()) {
+                if let Some(least) = decision.find_replica
+                    && search.is_terminated()
+                {
                     search.set(Box::pin(self.surroundings.find_replica(least)).fuse());
                 }
+
                 let seen = tokio::select! {
                     biased;
                     Some((probe, response)) = self.response() => {
-                        readyz = (probe == Probe::Readyz).then(|| response.clone()).or(readyz);
+                        if probe == Probe::Readyz {
+                            readyz = Some(response.clone());
+                        }
                         Observation::Response(response)
                     }
                     found = &mut search => Observation::Replica { found },
@@ -70,6 +84,8 @@ impl<S: Surroundings> Probes<S> {
             }
             decision = self.observe(Observation::Waited { etcd_stalls: self.surroundings.etcd_stalls() });
         }
+
+        // A search that outlasts the poll has found nothing.
         if !search.is_terminated() {
             decision = self.observe(Observation::Replica { found: false });
         }
@@ -83,10 +99,15 @@ impl<S: Surroundings> Probes<S> {
 
     fn observe(&self, seen: Observation) -> Decision {
         let decision = self.health.borrow_mut().observe(seen, self.began.elapsed());
+
         let is_frozen = decision.serving == Serving::No && decision.fault == Some(Fault::Unresponsive);
-        self.registry.signal(|it| (it.serving, it.unresponsive) = (Some(decision.serving), is_frozen));
+        self.registry.signal(|signals| {
+            signals.serving = Some(decision.serving);
+            signals.unresponsive = is_frozen;
+        });
         self.registry.problem(CHECK, decision.fault.map(|it| self.problem(it)));
         self.report_rejection();
+
         if decision.restart {
             self.surroundings.restart(&format!("the API server {CANNOT_READ}"));
         }
@@ -135,17 +156,17 @@ impl<S: Surroundings> Probes<S> {
                 Problem::new(
                     Reason::APIServerOverloaded,
                     format!("the API server is overloaded and responds slowly: {cause}"),
-                    "reduce the load, or raise the CPU and memory in apiServer.resources, or apiServer.replicas; \
-                     if apiServer.extraEnv sets GOMAXPROCS, raise that too; if lists cause the load, limit \
-                     them with apiServer.listConcurrencyShares",
+                    "reduce the load, or raise the CPU and memory in apiServer.resources, or \
+                     apiServer.replicas; if apiServer.extraEnv sets GOMAXPROCS, raise that too; if lists \
+                     cause the load, limit them with apiServer.listConcurrencyShares",
                 )
             }
             Fault::Unresponsive => Problem::new(
                 Reason::InstanceNotReady,
                 "the API server has not responded for several seconds",
                 format!(
-                    "its supervisor restarts it within a minute, unless it is short of CPU time; to watch that, \
-                     run `pilothouse logs -f {}`",
+                    "its supervisor restarts it within a minute, unless it is short of CPU time; to watch \
+                     that, run `pilothouse logs -f {}`",
                     self.registry.document().name
                 ),
             ),
@@ -155,7 +176,10 @@ impl<S: Surroundings> Probes<S> {
 
 impl<S> Drop for Probes<S> {
     fn drop(&mut self) {
-        self.registry.signal(|it| (it.serving, it.unresponsive) = (None, false));
+        self.registry.signal(|signals| {
+            signals.serving = None;
+            signals.unresponsive = false;
+        });
         self.registry.problem(CHECK, None);
         self.registry.failure(rejection::CHECK, None);
     }

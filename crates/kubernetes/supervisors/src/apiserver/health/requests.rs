@@ -28,26 +28,42 @@ pub(crate) struct Requests {
     pub(crate) context: Context,
 }
 
+impl Requests {
+    /// Returns whether the operator has set the timeout of the check `etcd-readiness`.
+    fn has_own_readycheck_timeout(&self) -> bool {
+        let arguments = &self.context.child.extra_arguments;
+        arguments.iter().any(|it| it.replace('_', "-").starts_with("--etcd-readycheck-timeout"))
+    }
+
+    /// Returns whether a read by the supervisor itself succeeds, but late.
+    async fn etcd_is_slow(&self) -> bool {
+        let began = Instant::now();
+        Box::pin(self.etcd_reader.read(&self.etcd)).await.is_ok() && began.elapsed() >= LATE_AFTER
+    }
+}
+
 impl Surroundings for Requests {
     async fn probe(&self, probe: Probe) -> HealthResponse {
-        let sets_timeout = |it: &String| it.replace('_', "-").starts_with("--etcd-readycheck-timeout");
-        // The checks `etcd` and `etcd-readiness` send the same read, so one is enough. The latter reuses its
-        // result for half of its timeout, which would hide a lost etcd if the operator has raised that.
+        // The checks `etcd` and `etcd-readiness` send the same read, so one is enough. The latter
+        // reuses its result for half of its timeout, which would hide a lost etcd if the operator
+        // has raised that.
         let path = match probe {
-            Probe::Readyz if self.context.child.extra_arguments.iter().any(sets_timeout) => {
+            Probe::Readyz if self.has_own_readycheck_timeout() => {
                 &format!("/readyz?exclude=etcd-readiness&timeout={READ_TIMEOUT:?}")
             }
             Probe::Readyz => "/readyz?exclude=etcd",
             Probe::Object => &format!("{OBJECT_PATH}?timeout={READ_TIMEOUT:?}"),
             Probe::Livez => "/livez?exclude=etcd",
         };
-        let (response, answered) = (self.child.get(path).await, Instant::now());
-        // An adopted API server can deny the object. A late read of our own then shows that etcd is only slow.
-        let etcd_is_slow = probe == Probe::Object
-            && (response.is_denied() || response == HealthResponse::Other(401))
-            && Box::pin(self.etcd_reader.read(&self.etcd)).await.is_ok()
-            && answered.elapsed() >= LATE_AFTER;
-        if etcd_is_slow { HealthResponse::Healthy } else { response }
+        let response = self.child.get(path).await;
+
+        // An adopted API server can deny the object. A late read of our own then shows that etcd is
+        // only slow.
+        let is_denied = response.is_denied() || response == HealthResponse::Other(401);
+        if probe == Probe::Object && is_denied && self.etcd_is_slow().await {
+            return HealthResponse::Healthy;
+        }
+        response
     }
 
     async fn find_replica(&self, least: Serving) -> bool {

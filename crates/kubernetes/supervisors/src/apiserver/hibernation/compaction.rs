@@ -36,7 +36,8 @@ impl Reading {
         let is_same_history = self.cluster == before.cluster && self.revision >= before.revision;
         // A compaction writes one revision itself, which must not cause the next one.
         let has_history = before.revision - 1 > self.compacted;
-        (is_same_history && has_history && self.version == before.version).then_some(before.revision)
+        let nobody_has_compacted = self.version == before.version;
+        (is_same_history && has_history && nobody_has_compacted).then_some(before.revision)
     }
 }
 
@@ -45,7 +46,8 @@ fn interval(arguments: &[String]) -> Option<Duration> {
     let Some(given) = supervisor_flags::flag_value(arguments, "etcd-compaction-interval") else {
         return Some(DEFAULT_INTERVAL);
     };
-    Some(Period::of_flag(&given)?.0).filter(|it| !it.is_zero())
+    let Period(interval) = Period::of_flag(&given)?;
+    if interval.is_zero() { None } else { Some(interval) }
 }
 
 /// Whether the supervisor may compact etcd: it is running or asleep, and its child is not frozen.
@@ -59,7 +61,9 @@ fn may_compact(status: &StatusDocument) -> bool {
 /// Compacts until the handle is dropped. Must be called in a `LocalSet`.
 pub(super) fn start(etcd: EtcdQuorum, context: &Context) -> Option<AbortOnDropHandle<()>> {
     let arguments = external_etcd_arguments(&context.config.etcd.external, &context.child.extra_arguments);
-    let (interval, registry) = (interval(&arguments)?, context.registry.clone());
+    let interval = interval(&arguments)?;
+    let registry = context.registry.clone();
+
     Some(AbortOnDropHandle::new(tokio::task::spawn_local(async move {
         let mut before = None;
         loop {
@@ -68,6 +72,7 @@ pub(super) fn start(etcd: EtcdQuorum, context: &Context) -> Option<AbortOnDropHa
             while !may_compact(&registry.document()) {
                 registry.next_check(HIBERNATION_POLL_INTERVAL).await;
             }
+
             match Box::pin(compact_if_due(&etcd, before.take())).await {
                 Ok(reading) => before = Some(reading),
                 Err(error) => tracing::warn!(etcd = etcd.display_name, %error, "cannot compact; will retry"),
@@ -81,23 +86,25 @@ pub(super) fn start(etcd: EtcdQuorum, context: &Context) -> Option<AbortOnDropHa
 async fn compact_if_due(etcd: &EtcdQuorum, before: Option<Reading>) -> Result<Reading, EtcdError> {
     let mut client = etcd.client().await?;
     let response = client.get(KEY, None).await?;
-    let (header, key) = (response.header().ok_or(EtcdError::NoHeader)?, response.kvs().first());
+    let header = response.header().ok_or(EtcdError::NoHeader)?;
+    let key = response.kvs().first();
     let now = Reading {
         cluster: header.cluster_id(),
         revision: header.revision(),
         version: key.map_or(0, KeyValue::version),
         compacted: key.and_then(|it| it.value_str().ok()?.parse().ok()).unwrap_or(0),
     };
-    if let Some(revision) = before.and_then(|before| now.due(before)) {
-        // The put also leaves etcd-backup a revision by which it recognizes the history.
-        let claim = Txn::new()
-            .when([Compare::version(KEY, CompareOp::Equal, now.version)])
-            .and_then([TxnOp::put(KEY, revision.to_string(), None)])
-            .or_else([TxnOp::get(KEY, None)]);
-        if client.txn(claim).await?.succeeded() {
-            client.compact(revision, None).await?;
-            tracing::info!(revision, "compacted etcd");
-        }
+    let Some(revision) = before.and_then(|before| now.due(before)) else { return Ok(now) };
+
+    // Of all supervisors and API servers, only the one that changes the key compacts. The put also
+    // leaves etcd-backup a revision by which it recognizes the history.
+    let claim = Txn::new()
+        .when([Compare::version(KEY, CompareOp::Equal, now.version)])
+        .and_then([TxnOp::put(KEY, revision.to_string(), None)])
+        .or_else([TxnOp::get(KEY, None)]);
+    if client.txn(claim).await?.succeeded() {
+        client.compact(revision, None).await?;
+        tracing::info!(revision, "compacted etcd");
     }
     Ok(now)
 }

@@ -29,14 +29,17 @@ impl Idleness {
     /// Records that this API server was needed at `at`, which may be in the past.
     pub(super) fn busy(&mut self, at: Duration) {
         if at > self.last_busy {
-            (self.last_busy, self.all_idle_since, self.asleep_since) = (at, None, None);
+            self.last_busy = at;
+            self.all_idle_since = None;
+            self.asleep_since = None;
         }
     }
 
     /// Records that the API server falls asleep. Returns how long to freeze it, or zero to stop it.
     pub(super) fn fall_asleep(&mut self, now: Duration, freeze_for: Duration) -> Duration {
         self.all_idle_since = None;
-        let slept = now.saturating_sub(*self.asleep_since.get_or_insert(now));
+        let asleep_since = *self.asleep_since.get_or_insert(now);
+        let slept = now.saturating_sub(asleep_since);
         freeze_for.saturating_sub(slept).min(MAX_FREEZE)
     }
 
@@ -55,7 +58,9 @@ impl Idleness {
             self.all_idle_since = None;
             return false;
         }
-        now.saturating_sub(*self.all_idle_since.get_or_insert(now)) >= NOTICE
+
+        let all_idle_since = *self.all_idle_since.get_or_insert(now);
+        now.saturating_sub(all_idle_since) >= NOTICE
     }
 }
 
@@ -71,6 +76,7 @@ mod tests {
         let mut idleness = Idleness::new(minutes(1));
         let freezes = [1, 31, 41].map(|now| idleness.fall_asleep(minutes(now), minutes(40)));
         assert_eq!(freezes, [30, 10, 0].map(minutes));
+
         idleness.busy(minutes(50));
         assert_eq!(idleness.fall_asleep(minutes(51), minutes(40)), MAX_FREEZE);
     }
@@ -83,6 +89,7 @@ mod tests {
         ) {
             let mut idleness = Idleness::new(Duration::from_secs(after));
             let (mut last_busy, mut undisturbed) = (0, 0);
+
             for (second, (busy, all_are_idle)) in (1..).zip(seconds) {
                 let now = Duration::from_secs(second);
                 if busy {

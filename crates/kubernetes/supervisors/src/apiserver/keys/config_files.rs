@@ -107,8 +107,9 @@ impl ConfigFiles {
         if written.is_none() {
             write_private(&self.authentication, &pretty(&self.render_authentication()?))?;
         }
-        let (generation, encryption) = self.render_encryption()?;
-        let encryption = pretty(&encryption);
+
+        let (generation, configuration) = self.render_encryption()?;
+        let encryption = pretty(&configuration);
         let hash = sha256_hex(&encryption);
         if written.as_ref().is_none_or(|it| it.hash != hash) {
             write_private(&self.encryption, &encryption)?;
@@ -134,6 +135,7 @@ impl ConfigFiles {
         if !self.changes.borrow_mut().take() && !self.has_failed.get() {
             return;
         }
+
         let problem = self.refresh().err().map(|error| {
             let error = base_telemetry::error_chain(&error);
             let message = format!("cannot update kube-apiserver's configuration files: {error}");
@@ -149,6 +151,7 @@ impl ConfigFiles {
         let Some(path) = &self.settings.jwt_authenticators else {
             return Ok(authentication_configuration(&[], discovery));
         };
+
         let bytes = read_limited(path, MAX_FILE_SIZE)?;
         let jwt: Vec<serde_json::Value> = serde_json::from_slice(&bytes)
             .map_err(|source| RenderError::Jwt { path: path.clone(), source })?;
@@ -160,10 +163,12 @@ impl ConfigFiles {
         loop {
             let bytes = read_private(&self.keys, MAX_FILE_SIZE)?;
             // Retry if the keys were replaced during the read. Generations are minutes apart.
-            let now = self.generation()?;
-            if std::mem::replace(&mut generation, now) != now {
+            let generation_after_read = self.generation()?;
+            if generation_after_read != generation {
+                generation = generation_after_read;
                 continue;
             }
+
             let keys = encryption_keys(&bytes)
                 .map_err(|source| RenderError::Keys { path: self.keys.clone(), source })?;
             return Ok((generation, encryption_configuration(&keys, &self.settings.encryption)));
@@ -252,6 +257,7 @@ mod tests {
             config_files.render_authentication().unwrap()["jwt"][0]["issuer"]["url"],
             "https://login.example.com"
         );
+
         base_fs::write_public(&jwt, b"{}").unwrap();
         let error = PrepareError::from(config_files.render_authentication().unwrap_err());
         assert!(error.remedy.contains("apiServer.jwtAuthenticators"));

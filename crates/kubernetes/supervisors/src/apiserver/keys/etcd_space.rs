@@ -22,6 +22,7 @@ pub(crate) fn start(etcd: EtcdQuorum, context: Context) -> AbortOnDropHandle<()>
         // An external etcd can deny the request.
         let fallback = context.config.etcd.external.is_enabled().then_some(u32::MAX);
         let mut files = FileChanges::default();
+
         loop {
             files.changed().await;
             registry.until_awake().await;

@@ -51,70 +51,121 @@ pub(crate) fn start(
     base: &str,
     context: Context,
 ) -> AbortOnDropHandle<()> {
-    let metrics = format!("{base}/metrics");
-    AbortOnDropHandle::new(tokio::task::spawn_local(async move {
-        let registry = &context.registry;
-        let report = |text: &str| {
-            registry.detail(PublishedGenerations::SCAN_DETAIL, text);
-            registry.signal(|it| it.scans_for_old_key = !text.is_empty());
-        };
-        let (mut scan, mut subject) = (None, None);
-        let (mut kms_key, mut kms_key_due) = (None, Instant::now());
+    let scanner = Scanner { etcd, external, serving, metrics: format!("{base}/metrics"), context };
+    AbortOnDropHandle::new(tokio::task::spawn_local(scanner.run()))
+}
+
+/// What the result of a scan applies to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Subject {
+    generation: u64,
+    /// A recovery creates another cluster, and can bring old values back.
+    cluster: Option<EtcdCluster>,
+}
+
+/// The task that runs the scans of one API server.
+struct Scanner {
+    etcd: EtcdQuorum,
+    external: Option<Rc<ExternalEtcd>>,
+    serving: Rc<Cell<Option<EtcdCluster>>>,
+    /// The URL of the API server's metrics.
+    metrics: String,
+    context: Context,
+}
+
+impl Scanner {
+    async fn run(self) {
+        let registry = &self.context.registry;
+        let mut subject = None;
+        // `None` once the subject is confirmed.
+        let mut scan = None;
+        let mut kms_key = None;
+        let mut kms_key_due = Instant::now();
         let mut files = FileChanges::default();
+
         loop {
             registry.next_check(POLL_INTERVAL).await;
             registry.until_awake().await;
-            let request = RuntimeDirectory::published_generations(&context.published);
+
+            let request = RuntimeDirectory::published_generations(&self.context.published);
             let Some(generation) = request.rewrite_stored else {
                 subject = None;
-                report("");
+                self.report("");
                 files.changed().await;
                 continue;
             };
-            // A recovery creates another cluster, and can bring old values back.
-            let current = (generation, serving.get());
-            if subject.replace(current) != Some(current) {
-                (scan, kms_key_due) = (Some(Scan::new(&etcd.prefix)), Instant::now());
+
+            let current = Subject { generation, cluster: self.serving.get() };
+            if subject != Some(current) {
+                subject = Some(current);
+                scan = Some(Scan::new(&self.etcd.prefix));
+                kms_key_due = Instant::now();
                 registry.key_generation(PublishedGenerations::SCANNED, 0);
-                report("a scan of etcd for objects that need the old key");
+                self.report("a scan of etcd for objects that need the old key");
             }
             let Some(running) = &mut scan else { continue };
+
             if Instant::now() >= kms_key_due {
-                let latest = match Box::pin(current_kms_key(&metrics, &context)).await {
+                let latest = match Box::pin(current_kms_key(&self.metrics, &self.context)).await {
                     Ok(latest) => latest,
                     Err(why) => {
-                        report(&format!("kube-apiserver to report the current KMS key: {why}"));
+                        self.report(&format!("kube-apiserver to report the current KMS key: {why}"));
                         tokio::time::sleep(KMS_KEY_INTERVAL).await;
                         continue;
                     }
                 };
+                // The values that have passed so far may need the previous KMS key.
                 if latest != kms_key {
-                    *running = Scan::new(&etcd.prefix);
+                    *running = Scan::new(&self.etcd.prefix);
                 }
-                (kms_key, kms_key_due) = (latest, Instant::now() + KMS_KEY_INTERVAL);
+                kms_key = latest;
+                kms_key_due = Instant::now() + KMS_KEY_INTERVAL;
             }
-            let keys =
-                DecryptionKeys { secretbox: &request.encryption_keys, kms: kms_plugin(&context.config) };
-            let retiring = |value: &[u8]| keys.retiring(value, |id| kms_key == Some(sha256_hex(id)));
-            let attempt = Box::pin(running.advance(&etcd, external.as_deref(), retiring));
-            let result = timeout(ATTEMPT_TIMEOUT, attempt).await;
-            match result {
-                Ok(Ok(None)) if serving.get() == current.1 => {
-                    tracing::info!(generation, "no object in etcd needs the old encryption key");
-                    registry.key_generation(PublishedGenerations::SCANNED, generation);
-                    report("");
-                    scan = None;
-                }
-                Ok(Ok(Some(Found { etcd_key, needs }))) => report(&format!(
-                    "{etcd_key} in etcd, which needs the old key ({needs}). If this lasts, make the API \
-                     servers serve its resource (check `served` in its CRD, and --runtime-config), and list \
-                     the resource in apiServer.encryption.resources"
-                )),
-                Ok(Err(error)) => report(&format!("a scan of etcd, which failed: {error}")),
-                Ok(Ok(None)) | Err(_) => report("a slow scan of etcd for objects that need the old key"),
+
+            if self.attempt(running, current, &request, kms_key.as_deref()).await {
+                scan = None;
             }
         }
-    }))
+    }
+
+    /// Continues `scan`, and reports the result. Returns whether no value needs an old key.
+    async fn attempt(
+        &self,
+        scan: &mut Scan,
+        Subject { generation, cluster }: Subject,
+        request: &PublishedGenerations,
+        kms_key: Option<&str>,
+    ) -> bool {
+        let keys =
+            DecryptionKeys { secretbox: &request.encryption_keys, kms: kms_plugin(&self.context.config) };
+        let retiring = |value: &[u8]| keys.retiring(value, |id| kms_key == Some(sha256_hex(id).as_str()));
+        let attempt = Box::pin(scan.advance(&self.etcd, self.external.as_deref(), retiring));
+        let result = timeout(ATTEMPT_TIMEOUT, attempt).await;
+
+        match result {
+            Ok(Ok(None)) if self.serving.get() == cluster => {
+                tracing::info!(generation, "no object in etcd needs the old encryption key");
+                self.context.registry.key_generation(PublishedGenerations::SCANNED, generation);
+                self.report("");
+                return true;
+            }
+            Ok(Ok(Some(Found { etcd_key, needs }))) => self.report(&format!(
+                "{etcd_key} in etcd, which needs the old key ({needs}). If this lasts, make the API \
+                 servers serve its resource (check `served` in its CRD, and --runtime-config), and list \
+                 the resource in apiServer.encryption.resources"
+            )),
+            Ok(Err(error)) => self.report(&format!("a scan of etcd, which failed: {error}")),
+            Ok(Ok(None)) | Err(_) => self.report("a slow scan of etcd for objects that need the old key"),
+        }
+        false
+    }
+
+    /// Shows what the rotation waits for. An empty text means nothing.
+    fn report(&self, awaited: &str) {
+        let registry = &self.context.registry;
+        registry.detail(PublishedGenerations::SCAN_DETAIL, awaited);
+        registry.signal(|it| it.scans_for_old_key = !awaited.is_empty());
+    }
 }
 
 /// Returns the plugin with which an API server decrypts.
@@ -128,21 +179,30 @@ async fn current_kms_key(url: &str, context: &Context) -> Result<Option<String>,
     if context.config.api_server.encryption.plugin().is_none_or(|kms| kms.mode != KmsMode::Encrypt) {
         return Ok(None);
     }
+
     let identity = context.paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::Cluster);
     let metrics = scrape(url, &identity, &[KMS_KEY_METRIC])
         .await
         .map_err(|error| base_telemetry::error_chain(&error))?;
+
     let name = KMS_KEY_METRIC.trim_end_matches('{');
     let hash = newest_key_hash(&metrics).ok_or_else(|| format!("it lacks the metric {name}"))?;
     Ok(Some(hash.to_owned()))
 }
 
+/// Returns the hash of the key ID that the KMS plugin has named last.
 pub(crate) fn newest_key_hash(metrics: &str) -> Option<&str> {
-    let samples = metrics.lines().filter_map(|line| {
-        let hash = line.split_once("key_id_hash=\"sha256:")?.1.split_once('"')?.0;
-        Some((line.rsplit_once(' ')?.1.parse::<f64>().ok()?, hash))
-    });
-    samples.max_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, hash)| hash)
+    let samples = metrics.lines().filter_map(kms_key_sample);
+    let (_time, hash) = samples.max_by(|(one, _), (other, _)| one.total_cmp(other))?;
+    Some(hash)
+}
+
+/// Parses a line of [`KMS_KEY_METRIC`] into its Unix time and the hash of the key ID.
+fn kms_key_sample(line: &str) -> Option<(f64, &str)> {
+    let (_, from_hash) = line.split_once("key_id_hash=\"sha256:")?;
+    let (hash, _) = from_hash.split_once('"')?;
+    let (_, time) = line.rsplit_once(' ')?;
+    Some((time.parse().ok()?, hash))
 }
 
 /// A value at which a scan has stopped.
@@ -164,13 +224,22 @@ pub(crate) struct Scan {
     client: Option<KvClient>,
 }
 
+/// The values of a range that have passed the check.
+struct Passed {
+    listing: Listing,
+    /// The first key that has not passed, if the range has ended early.
+    stopped_at: Option<Vec<u8>>,
+}
+
 impl Scan {
     pub(crate) fn new(prefix: &str) -> Self {
-        // `0` is the byte after `/`.
-        let (next, end) = prefix
-            .strip_suffix('/')
-            .map_or((vec![0], vec![0]), |it| (prefix.into(), format!("{it}0").into()));
-        Self { next, end, client: None }
+        match prefix.strip_suffix('/') {
+            // `0` is the byte after `/`.
+            Some(directory) => {
+                Self { next: prefix.into(), end: format!("{directory}0").into(), client: None }
+            }
+            None => Self { next: vec![0], end: vec![0], client: None },
+        }
     }
 
     /// Returns the next value for which `check` returns `Some`, or `None` at the end. Cancel-safe.
@@ -188,12 +257,16 @@ impl Scan {
         };
         let mut boundaries = self.boundaries_after(&self.next);
         let mut value_pages = EtcdPages::new(VALUES_PER_REQUEST);
+
         loop {
+            // A range ends before a value that fails the check, so that value is the first of the
+            // next.
             let first = EtcdPages::new(1).read(&client, &self.next, GetOptions::new()).await?;
             if let Some(needs) = first.kvs().iter().find_map(|entry| check(entry.value())) {
                 self.client = Some(client);
                 return Ok(Some(Found { etcd_key: self.position(), needs }));
             }
+
             let keys = boundaries.read(&client).await?;
             // A wrong prefix, or an etcd that has lost the data, would look clean.
             if let Some(external) = external
@@ -202,42 +275,68 @@ impl Scan {
                 self.next = etcd.prefix.clone().into();
                 return Err(EtcdError::NotOwned);
             }
+
             let revision = keys.header().ok_or(EtcdError::NoHeader)?.revision();
-            let until = |end: &[u8]| GetOptions::new().with_range(end).with_revision(revision);
             // The end is an existing key, because PostgreSQL rejects an appended zero byte there.
-            let last = keys.kvs().last().filter(|_| !boundaries.is_finished());
-            let mut end = last.map_or_else(|| self.end.clone(), |entry| entry.key().to_vec());
-            let (mut listing, began) = (Listing::new(&self.next), Instant::now());
-            'values: loop {
-                let values = value_pages.read(&client, listing.next_start(), until(&end)).await?;
-                for entry in values.kvs() {
-                    let is_late = began.elapsed() >= RANGE_TIME && entry.key() > self.next.as_slice();
-                    if is_late || check(entry.value()).is_some() {
-                        entry.key().clone_into(&mut end);
-                        boundaries = self.boundaries_after(&end);
-                        break 'values;
-                    }
-                    if !listing.add(entry.key()) {
-                        return Err(EtcdError::Inconsistent(self.position()));
-                    }
-                }
-                if !values.more() || values.kvs().is_empty() {
-                    break;
-                }
+            let mut end = match keys.kvs().last() {
+                Some(last) if !boundaries.is_finished() => last.key().to_vec(),
+                _ => self.end.clone(),
+            };
+
+            let passed = self.check_range(&client, &mut value_pages, &end, revision, &check).await?;
+            if let Some(key) = passed.stopped_at {
+                end = key;
+                boundaries = self.boundaries_after(&end);
             }
+
             let is_last = end == self.end;
             // etcd denies a limited user an empty range.
             if end == self.next && !is_last {
                 continue;
             }
-            let count = client.get(self.next.as_slice(), Some(until(&end).with_count_only())).await?.count();
-            if !listing.is_complete(&end, count) {
+
+            let count_only = range_until(&end, revision).with_count_only();
+            let count = client.get(self.next.as_slice(), Some(count_only)).await?.count();
+            if !passed.listing.is_complete(&end, count) {
                 return Err(EtcdError::Inconsistent(self.position()));
             }
+
             if is_last {
                 return Ok(None);
             }
             self.next = end;
+        }
+    }
+
+    /// Checks the values from the next key until `end`. Stops at the first one for which `check`
+    /// returns `Some`, or after [`RANGE_TIME`].
+    async fn check_range<T>(
+        &self,
+        client: &KvClient,
+        pages: &mut EtcdPages,
+        end: &[u8],
+        revision: i64,
+        check: impl Fn(&[u8]) -> Option<T>,
+    ) -> Result<Passed, EtcdError> {
+        let mut listing = Listing::new(&self.next);
+        let began = Instant::now();
+
+        loop {
+            let values = pages.read(client, listing.next_start(), range_until(end, revision)).await?;
+            for entry in values.kvs() {
+                // The first key is never late, so that even a slow scan advances.
+                let is_late = began.elapsed() >= RANGE_TIME && entry.key() > self.next.as_slice();
+                if is_late || check(entry.value()).is_some() {
+                    return Ok(Passed { listing, stopped_at: Some(entry.key().to_vec()) });
+                }
+                if !listing.add(entry.key()) {
+                    return Err(EtcdError::Inconsistent(self.position()));
+                }
+            }
+
+            if !values.more() || values.kvs().is_empty() {
+                return Ok(Passed { listing, stopped_at: None });
+            }
         }
     }
 
@@ -252,6 +351,10 @@ impl Scan {
     fn position(&self) -> String {
         self.next[..self.next.len().min(MAX_SHOWN_KEY)].escape_ascii().to_string()
     }
+}
+
+fn range_until(end: &[u8], revision: i64) -> GetOptions {
+    GetOptions::new().with_range(end).with_revision(revision)
 }
 
 #[cfg(test)]

@@ -28,25 +28,34 @@ pub(crate) fn start(base: &str, front_proxy: TlsFiles, context: &Context) -> Opt
 }
 
 async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry) {
-    let (mut due, mut was_serving, mut failures) = (Instant::now(), false, Vec::new());
+    let mut due = Instant::now();
     let mut scraped = Instant::now();
+    let mut was_serving = false;
+    let mut failures = Vec::new();
+
     loop {
         registry.next_check(POLL_INTERVAL).await;
         registry.until_awake().await;
+
         let status = registry.document();
         // A scrape adds to an overload.
         if status.signals.is_slow() && status.is_serving() && scraped.elapsed() < SLOW_INTERVAL {
             continue;
         }
+
         let serves = status.is_serving();
-        if std::mem::replace(&mut was_serving, serves) == serves && Instant::now() < due {
+        let has_changed = serves != was_serving;
+        was_serving = serves;
+        if !has_changed && Instant::now() < due {
             continue;
         }
+
         let metrics = scrape(&url, &front_proxy, &[KMS_KEY_METRIC, OPERATIONS_METRIC]).await.ok();
         scraped = Instant::now();
         let key = metrics.as_deref().and_then(newest_key_hash);
         registry.signal(|it| it.kms_key_hash = key.map(str::to_owned));
         due = Instant::now() + FAST_INTERVAL;
+
         // The last report stays while the child restarts.
         let Some(metrics) = metrics else { continue };
         let before = std::mem::replace(&mut failures, failed_decryptions(&metrics));
@@ -60,13 +69,14 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry) {
 
 /// Returns the samples that count the plugin's failures to decrypt. Each failure changes one.
 fn failed_decryptions(metrics: &str) -> Vec<String> {
-    let is_failure = |line: &&str| {
-        line.contains(r#"transformation_type="from_storage""#)
-            && line.contains(r#"transformer_prefix="k8s:enc:kms:"#)
-            && !line.contains(r#"status="OK""#)
-            && !line.contains(r#"status="Canceled""#)
-    };
-    metrics.lines().filter(is_failure).map(str::to_owned).collect()
+    metrics.lines().filter(|line| counts_failed_decryptions(line)).map(str::to_owned).collect()
+}
+
+fn counts_failed_decryptions(line: &str) -> bool {
+    line.contains(r#"transformation_type="from_storage""#)
+        && line.contains(r#"transformer_prefix="k8s:enc:kms:"#)
+        && !line.contains(r#"status="OK""#)
+        && !line.contains(r#"status="Canceled""#)
 }
 
 fn problem() -> Problem {

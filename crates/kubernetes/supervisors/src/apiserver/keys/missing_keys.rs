@@ -32,34 +32,33 @@ pub(crate) struct MissingKeys {
 impl MissingKeys {
     /// Starts a new search. Must be called in a `LocalSet`.
     pub(crate) fn child_starts(&self, etcd: EtcdQuorum, context: Context) {
-        let was_ready = Rc::clone(&self.was_ready);
-        was_ready.set(false);
-        let search = tokio::task::spawn_local(async move {
-            let is_reported = context
-                .registry
-                .document()
-                .problems
-                .iter()
-                .any(|it| it.reason == Reason::EncryptionKeyMissing);
-            // An external etcd can be restored without any check by Pilothouse.
-            let is_external = context.config.etcd.external.is_enabled();
-            let is_urgent = is_external || is_reported;
-            if !is_urgent {
-                sleep(SLOW_START).await;
-            }
-            if is_urgent || !was_ready.get() {
-                Box::pin(report_until_readable(&etcd, &context)).await;
-            }
-            // Every restore and recovery restarts the child, so one search per start is enough.
-            if !is_external {
-                Box::pin(report_until_rotated(&etcd, &context)).await;
-            }
-        });
-        self.search.replace(Some(AbortOnDropHandle::new(search)));
+        self.was_ready.set(false);
+        let task = tokio::task::spawn_local(search(etcd, context, Rc::clone(&self.was_ready)));
+        self.search.replace(Some(AbortOnDropHandle::new(task)));
     }
 
     pub(crate) fn child_is_ready(&self) {
         self.was_ready.set(true);
+    }
+}
+
+async fn search(etcd: EtcdQuorum, context: Context, was_ready: Rc<Cell<bool>>) {
+    let problems = context.registry.document().problems;
+    let is_reported = problems.iter().any(|it| it.reason == Reason::EncryptionKeyMissing);
+    // An external etcd can be restored without any check by Pilothouse.
+    let is_external = context.config.etcd.external.is_enabled();
+    let is_urgent = is_external || is_reported;
+
+    if !is_urgent {
+        sleep(SLOW_START).await;
+    }
+    if is_urgent || !was_ready.get() {
+        Box::pin(report_until_readable(&etcd, &context)).await;
+    }
+
+    // Every restore and recovery restarts the child, so one search per start is enough.
+    if !is_external {
+        Box::pin(report_until_rotated(&etcd, &context)).await;
     }
 }
 
@@ -80,6 +79,7 @@ async fn report_until_readable(etcd: &EtcdQuorum, context: &Context) {
                 _ => {}
             }
         }
+
         sleep(RECHECK_INTERVAL).await;
         context.registry.until_awake().await;
     }
@@ -88,7 +88,8 @@ async fn report_until_readable(etcd: &EtcdQuorum, context: &Context) {
 
 fn key_names(context: &Context) -> Option<Vec<String>> {
     let path = context.paths.shared_key(SharedKeySet::Encryption, SharedKeySet::ENCRYPTION);
-    let keys = supervisor_flags::encryption_keys(&base_fs::read_private(&path, MAX_FILE_SIZE).ok()?).ok()?;
+    let bytes = base_fs::read_private(&path, MAX_FILE_SIZE).ok()?;
+    let keys = supervisor_flags::encryption_keys(&bytes).ok()?;
     Some(keys.into_iter().map(|key| key.name).collect())
 }
 
@@ -107,6 +108,7 @@ fn problem(found: &Found, names: &[String]) -> Problem {
             names.join(" or ")
         )
     };
+
     let message = format!("{etcd_key} in etcd needs {needs}, which the API server does not have");
     Problem::new(Reason::EncryptionKeyMissing, message, remedy)
 }

@@ -25,8 +25,10 @@ pub(crate) async fn report_until_rotated(etcd: &EtcdQuorum, context: &Context) {
     let encryption = &context.config.api_server.encryption;
     let kms_encrypts = encryption.plugin().is_some_and(|kms| kms.mode == KmsMode::Encrypt);
     let is_outdated = |value: &[u8]| StoredValue::parse(value).needs_rotation(kms_encrypts).then_some(());
+
     let keys = etcd.key_space(&context.child.extra_arguments);
     let listed = encryption.resources.iter().flat_map(|resource| keys.directories(&resource.0.to_string()));
+
     for directory in keys.directories(SECRETS).into_iter().chain(listed) {
         let mut scan = Scan::new(&directory);
         loop {
@@ -37,9 +39,8 @@ pub(crate) async fn report_until_rotated(etcd: &EtcdQuorum, context: &Context) {
                 Ok(Ok(Some(found))) => {
                     let with = if kms_encrypts { " with the KMS plugin" } else { "" };
                     let message = format!("{} in etcd is not encrypted{with} yet", found.etcd_key);
-                    context
-                        .registry
-                        .problem(CHECK, Some(Problem::new(Reason::RotationNeeded, message, REMEDY)));
+                    let problem = Problem::new(Reason::RotationNeeded, message, REMEDY);
+                    context.registry.problem(CHECK, Some(problem));
                 }
                 // The probes report a failure of etcd.
                 Ok(Err(_)) | Err(_) => {}
@@ -47,5 +48,6 @@ pub(crate) async fn report_until_rotated(etcd: &EtcdQuorum, context: &Context) {
             sleep(RECHECK_INTERVAL).await;
         }
     }
+
     context.registry.problem(CHECK, None);
 }

@@ -80,9 +80,11 @@ impl ReloadTracker {
         if !self.state.awaits_keys(&version) || just_scraped || in_progress {
             return;
         }
+
         self.last_scrape.set(Some(Instant::now()));
         let identity = self.front_proxy.clone();
-        let (url, state) = (self.metrics.clone(), Rc::clone(&self.state));
+        let url = self.metrics.clone();
+        let state = Rc::clone(&self.state);
         let task = tokio::task::spawn_local(async move {
             match scrape(&url, &identity, &[ENCRYPTION_METRIC]).await {
                 Ok(metrics) => state.apply_metrics(&metrics, &version),
@@ -111,10 +113,10 @@ impl Drop for ReloadTracker {
 impl ReloadState {
     /// Returns whether the child may still use other keys.
     fn awaits_keys(&self, version: &EncryptionVersion) -> bool {
-        let (same_generation, same_keys) = {
-            let loaded = self.loaded.borrow();
-            (loaded.generation == version.generation, loaded.hash == version.hash)
-        };
+        let same_generation = self.loaded.borrow().generation == version.generation;
+        let same_keys = self.loaded.borrow().hash == version.hash;
+
+        // A new generation with the same file needs no reload.
         if same_keys && !same_generation {
             self.keys_loaded(version);
         }
@@ -171,6 +173,7 @@ mod tests {
         let (store, paths) = (RuntimeDirectory::new(root.path()), Paths::new(root.path().to_owned()));
         store.create().unwrap();
         base_fs::create_private_directory(&paths.configuration("")).unwrap();
+
         let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0");
         let loaded = ReloadTracker::new(
             "https://127.0.0.1:1",
@@ -179,6 +182,7 @@ mod tests {
         );
         let config_files =
             ConfigFiles::new(&paths, crate::apiserver::keys::config_files::FileSettings::default());
+
         let rotation = async {
             for generation in [1, 2, 3] {
                 let key = r#"[{"name":"key","secret":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}]"#;
@@ -188,6 +192,7 @@ mod tests {
                 assert_eq!(registry.document().key_generations.get(KEY_SET), Some(&generation));
             }
         };
+
         tokio::select! {
             () = loaded.follow(&config_files) => panic!("the tracker returned"),
             () = rotation => {}

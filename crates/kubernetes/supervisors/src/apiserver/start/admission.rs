@@ -75,19 +75,11 @@ impl Admission {
         };
         let registry = context.registry.clone();
         let observer = Observer { base: base.to_owned(), front_proxy, replicas, supervisors, registry };
+
         let milestones = Milestones::default();
         let Milestones { child_ready, finished } = milestones.clone();
         let task = tokio::task::spawn_local(async move {
-            // A waking instance is ready, and already has clients. An API server that is not
-            // serving yet will have the same gap as this one.
-            if !observer.registry.document().ready && observer.others().await != Others::NotServing {
-                child_ready.cancelled().await;
-                tokio::select! {
-                    () = observer.until_policies_work() => {}
-                    () = observer.until_needed() => {}
-                    () = sleep(PARAMETERS) => {}
-                }
-            }
+            observer.until_clients_may_come(&child_ready).await;
             finished.cancel();
         });
         Self { milestones, _task: AbortOnDropHandle::new(task) }
@@ -107,9 +99,29 @@ impl Admission {
 }
 
 impl Observer {
+    /// Resolves once the policies work, or once waiting for them does not help the clients.
+    async fn until_clients_may_come(&self, child_ready: &CancellationToken) {
+        // A waking instance is ready, and already has clients.
+        if self.registry.document().ready {
+            return;
+        }
+        // An API server that is not serving yet will have the same gap as this one.
+        if self.others().await == Others::NotServing {
+            return;
+        }
+
+        child_ready.cancelled().await;
+        tokio::select! {
+            () = self.until_policies_work() => {}
+            () = self.until_needed() => {}
+            () = sleep(PARAMETERS) => {}
+        }
+    }
+
     async fn others(&self) -> Others {
         let urls = self.replicas.health_urls().await.unwrap_or_default();
         let mut statuses: FuturesUnordered<_> = urls.iter().map(|url| self.supervisors.status(url)).collect();
+
         let mut best = Others::NotServing;
         while let Some(status) = statuses.next().await {
             match status {
@@ -136,9 +148,8 @@ impl Observer {
 
     async fn until_policies_work(&self) {
         let began = Instant::now();
-        for (resource, mutates) in
-            [("validatingadmissionpolicies", false), ("mutatingadmissionpolicies", true)]
-        {
+        let resources = [("validatingadmissionpolicies", false), ("mutatingadmissionpolicies", true)];
+        for (resource, mutates) in resources {
             let time = loop {
                 match self.warm_up_of(resource, mutates).await {
                     Ok(time) => break time,
@@ -154,18 +165,23 @@ impl Observer {
         let client = http_client(&self.front_proxy.authority, Some(&self.front_proxy), REQUEST_TIMEOUT)
             .map_err(|error| error_chain(&error))?;
         let failed = |error: reqwest::Error| error_chain(&error);
+
         for version in ["v1", "v1beta1"] {
             let path = format!("apis/admissionregistration.k8s.io/{version}/{resource}");
             let request = client
                 .get(format!("{}/{path}?includeObject=None&limit=500", self.base))
                 .header(ACCEPT, "application/json;as=Table;g=meta.k8s.io;v=v1");
             let response = privileged(request).send().await.map_err(failed)?;
-            if response.status() != StatusCode::NOT_FOUND {
-                let body = beginning(response.error_for_status().map_err(failed)?).await.map_err(failed)?;
-                let table: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
-                return Ok(warm_up(&table, mutates));
+            if response.status() == StatusCode::NOT_FOUND {
+                continue;
             }
+
+            let body = beginning(response.error_for_status().map_err(failed)?).await.map_err(failed)?;
+            let table: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
+            return Ok(warm_up(&table, mutates));
         }
+
+        // The API server serves this resource in no version, so there are no such policies.
         Ok(Duration::ZERO)
     }
 }

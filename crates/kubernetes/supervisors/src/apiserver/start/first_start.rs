@@ -63,12 +63,15 @@ impl FirstStart {
         if !has_allocated(readyz) {
             return;
         }
+
         let mut marking = self.marking.borrow_mut();
         let in_progress = marking.as_ref().is_some_and(|marking| !marking.is_finished());
         if in_progress || self.initialized.get() == Some(cluster) {
             return;
         }
-        let (etcd, initialized) = (self.etcd.clone(), Rc::clone(&self.initialized));
+
+        let etcd = self.etcd.clone();
+        let initialized = Rc::clone(&self.initialized);
         *marking = Some(AbortOnDropHandle::new(tokio::task::spawn_local(async move {
             match mark_initialized(&etcd).await {
                 Ok(Some(cluster)) => {
@@ -92,10 +95,13 @@ impl FirstStart {
                 CheckResult::NotYet("another API server has just started".to_owned())
             });
         };
+
+        // Without a lease, the key marks etcd as initialized.
         if entry.lease() == 0 {
             self.initialized.set(found.header().map(|header| EtcdCluster(header.cluster_id())));
             return Ok(CheckResult::Met(()));
         }
+
         let holder = String::from_utf8_lossy(entry.value());
         Ok(if holder == self.instance {
             // Held by an earlier process or child of this instance.
@@ -135,8 +141,10 @@ async fn try_lock(client: &mut Client, key: &str, instance: &str) -> Result<bool
 
 /// Marks etcd as initialized, permanently. Returns `None` if the lock has changed meanwhile.
 async fn mark_initialized(etcd: &EtcdQuorum) -> Result<Option<EtcdCluster>, EtcdError> {
-    let (mut client, key) = (etcd.client().await?, etcd.key(KEY));
+    let mut client = etcd.client().await?;
+    let key = etcd.key(KEY);
     let revision = client.get(key.as_str(), None).await?.kvs().first().map_or(0, KeyValue::mod_revision);
+
     let response = client.txn(put_if_unchanged(&key, revision, INITIALIZED, None)).await?;
     let cluster = EtcdCluster(response.header().ok_or(EtcdError::NoHeader)?.cluster_id());
     Ok(response.succeeded().then_some(cluster))

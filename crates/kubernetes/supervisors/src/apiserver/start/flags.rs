@@ -20,6 +20,12 @@ pub(crate) fn flags(
     let etcd = paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
     let kubelet = paths.tls_files(Profile::ApiserverKubeletClient, Authority::Cluster);
     let front_proxy = paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::FrontProxy);
+
+    let is_tunneled = configuration.egress.is_tunneled();
+    let goaway_chance = configuration.values.goaway_chance;
+    // The clients of a single replica have no other one to move to.
+    let sends_goaway = goaway_chance > 0.0 && !configuration.is_single;
+
     ApiserverFlags {
         etcd_endpoints: etcd_endpoints.to_vec(),
         etcd_client: EtcdClientFiles {
@@ -49,15 +55,11 @@ pub(crate) fn flags(
         kubelet_authority: kubelet.authority,
         authentication_configuration: paths.configuration(AUTHENTICATION),
         encryption_configuration: paths.configuration(ENCRYPTION),
-        egress_configuration: configuration
-            .egress
-            .is_tunneled()
-            .then(|| paths.configuration(EGRESS_CONFIGURATION)),
+        egress_configuration: is_tunneled.then(|| paths.configuration(EGRESS_CONFIGURATION)),
         shutdown_delay: configuration.shutdown_delay,
         watch_grace_period: configuration.values.shutdown.watch_grace_period.0,
         send_retry_after: configuration.values.shutdown.send_retry_after,
-        goaway_chance: Some(configuration.values.goaway_chance)
-            .filter(|it| *it > 0.0 && !configuration.is_single),
+        goaway_chance: sends_goaway.then_some(goaway_chance),
         low_power: configuration.low_power,
     }
 }

@@ -42,16 +42,15 @@ pub(crate) struct RecordedApiServer {
 impl RecordedApiServer {
     /// Returns `None` if the control plane has no settings record.
     pub(crate) fn new(etcd: EtcdQuorum, context: &Context) -> Result<Option<Rc<Self>>, RuntimeError> {
-        Ok(SettingsCheck::new(context)?.map(|check| {
-            Rc::new(Self {
-                check,
-                context: context.clone(),
-                etcd,
-                own: ApiServerSettings::of(&context.config, &context.child.extra_arguments),
-                is_accepted: Cell::new(false),
-                recording: OnceCell::new(),
-            })
-        }))
+        let Some(check) = SettingsCheck::new(context)? else { return Ok(None) };
+        Ok(Some(Rc::new(Self {
+            check,
+            context: context.clone(),
+            etcd,
+            own: ApiServerSettings::of(&context.config, &context.child.extra_arguments),
+            is_accepted: Cell::new(false),
+            recording: OnceCell::new(),
+        })))
     }
 
     /// Waits until the values are accepted. etcd must have a quorum.
@@ -59,6 +58,7 @@ impl RecordedApiServer {
         if self.is_accepted.get() {
             return;
         }
+
         // The scan continues where the last attempt stopped.
         let mut scan = Scan::new(&self.etcd.prefix);
         let check = async |recorded| self.check(recorded, &mut scan).await;
@@ -79,33 +79,56 @@ impl RecordedApiServer {
         let file = flag_value(arguments, "authorization-config")
             .and_then(|path| base_fs::read_limited(Path::new(&path), MAX_FILE_BYTES).ok());
         check_authorizers(arguments, file.as_deref())?;
+
         // The record of an imported cluster is empty, and a rebuilt record only repeats the values.
-        if recorded.api_server.as_ref().is_none_or(|settings| settings.unverified)
-            && let Some(stored) = self.stored_service_subnet().await.map_err(unknown)?
-        {
-            if correct_service_subnet(&mut recorded, stored) {
-                let correct = |current: Option<RecordedSettings>| {
-                    let mut current = current?;
-                    correct_service_subnet(&mut current, stored).then_some(current)
-                };
-                self.check.record.try_update(correct).await.map_err(unknown)?;
-            }
-            check_service_subnets(&[stored], &self.own.service_subnets)?;
+        if recorded.api_server.as_ref().is_none_or(|settings| settings.unverified) {
+            self.check_stored_service_subnet(&mut recorded).await?;
         }
         self.check_record(&recorded)?;
-        if let Some(previous) = recorded.api_server.filter(|it| !self.own.can_read_kms_objects_of(it))
-            && let Some(plugin) = &previous.kms
-        {
-            let needs_plugin = |value: &[u8]| {
-                NeededKey::split(value)
-                    .map(|(key, _)| key)
-                    .filter(|key| key.is_kms() && key.name == plugin.name)
-            };
-            if let Some(found) = scan.advance(&self.etcd, None, needs_plugin).await.map_err(unknown)? {
-                return Err(previous.kms_is_needed(&found.etcd_key).into());
-            }
+
+        match &recorded.api_server {
+            Some(previous) => self.check_kms_objects(previous, scan).await,
+            None => Ok(()),
         }
+    }
+
+    /// Compares the values with the Service subnet in etcd, and corrects a record that differs from
+    /// it.
+    async fn check_stored_service_subnet(&self, recorded: &mut RecordedSettings) -> Result<(), NotAccepted> {
+        let Some(stored) = self.stored_service_subnet().await.map_err(unknown)? else { return Ok(()) };
+
+        if correct_service_subnet(recorded, stored) {
+            let correct = |current: Option<RecordedSettings>| {
+                let mut current = current?;
+                correct_service_subnet(&mut current, stored).then_some(current)
+            };
+            self.check.record.try_update(correct).await.map_err(unknown)?;
+        }
+
+        check_service_subnets(&[stored], &self.own.service_subnets)?;
         Ok(())
+    }
+
+    /// Fails if an object in etcd needs the KMS plugin of the `previous` settings, and the values
+    /// lack it.
+    async fn check_kms_objects(
+        &self,
+        previous: &ApiServerSettings,
+        scan: &mut Scan,
+    ) -> Result<(), NotAccepted> {
+        let Some(plugin) = &previous.kms else { return Ok(()) };
+        if self.own.can_read_kms_objects_of(previous) {
+            return Ok(());
+        }
+
+        let needs_plugin = |value: &[u8]| {
+            let (key, _ciphertext) = NeededKey::split(value)?;
+            (key.is_kms() && key.name == plugin.name).then_some(key)
+        };
+        match scan.advance(&self.etcd, None, needs_plugin).await.map_err(unknown)? {
+            Some(found) => Err(previous.kms_is_needed(&found.etcd_key).into()),
+            None => Ok(()),
+        }
     }
 
     fn check_record(&self, recorded: &RecordedSettings) -> Result<(), NotAccepted> {
@@ -126,27 +149,32 @@ impl RecordedApiServer {
     }
 
     async fn write(self: Rc<Self>) {
-        // An old replica that restarts during a rollout must not undo what a new one has recorded.
-        let update = |stored: Option<RecordedSettings>| {
-            let stored = stored.filter(|recorded| self.check_record(recorded).is_ok())?;
-            let mut updated = stored.clone();
-            updated.record_api_server(self.own.clone(), OffsetDateTime::now_utc());
-            (updated != stored).then_some(updated)
-        };
+        let update = |stored: Option<RecordedSettings>| self.updated_record(&stored?);
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
         // The writer reports a failure as a problem.
         while !matches!(self.check.record.try_update(update).await, Ok(Update::Written | Update::Skipped)) {
             tokio::time::sleep(backoff.next_delay()).await;
         }
     }
+
+    /// Returns the record with this API server's values, or `None` if it must stay as it is.
+    fn updated_record(&self, stored: &RecordedSettings) -> Option<RecordedSettings> {
+        // An old replica that restarts during a rollout must not undo what a new one has recorded.
+        self.check_record(stored).ok()?;
+
+        let mut updated = stored.clone();
+        updated.record_api_server(self.own.clone(), OffsetDateTime::now_utc());
+        (updated != *stored).then_some(updated)
+    }
 }
 
 /// Replaces an unverified Service subnet that differs from the one in etcd. Returns whether it did.
 fn correct_service_subnet(recorded: &mut RecordedSettings, stored: IpNet) -> bool {
-    let is_wrong = |settings: &&mut ApiServerSettings| {
-        settings.unverified && settings.service_subnets.first() != Some(&stored)
-    };
-    let Some(settings) = recorded.api_server.as_mut().filter(is_wrong) else { return false };
+    let Some(settings) = &mut recorded.api_server else { return false };
+    if !settings.unverified || settings.service_subnets.first() == Some(&stored) {
+        return false;
+    }
+
     settings.service_subnets = vec![stored];
     true
 }

@@ -109,6 +109,7 @@ impl Upgrades {
         if declared != supervisor_flags::skew::SkewCheck::Allowed {
             return report_skew(declared, &self.registry, &self.events);
         }
+
         let known = self.was_allowed(own);
         let max_wait = if known { RESTART_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
         let (record, serving) = tokio::join!(self.record(max_wait), self.serving(max_wait));
@@ -120,6 +121,7 @@ impl Upgrades {
             }
             Err(why) => return CheckResult::NotYet(why),
         };
+
         let skew = supervisor_flags::skew::api_server(own, record, &serving.versions);
         let result = report_skew(skew, &self.registry, &self.events);
         if result == CheckResult::Met(()) {
@@ -138,6 +140,7 @@ impl Upgrades {
             if !document.signals.are_known() {
                 return Err(format!("the status of {} has an unknown version", document.name));
             }
+
             let version = document.signals.kubernetes_version.and_then(|text| Release::parse(&text).ok());
             if let Some(older) = version.filter(|version| version.minor() < common.minor()) {
                 return Err(format!("{} still runs {older}", document.name));
@@ -152,38 +155,35 @@ impl Upgrades {
         let mut settled: Option<(Release, Instant)> = None;
         loop {
             tokio::time::sleep(RECORD_INTERVAL).await;
-            if !self.registry.document().ready {
-                settled = None;
-                continue;
-            }
-            let seen = self.serving(REQUEST_TIMEOUT).await;
-            let Some(common) =
-                (seen.unresponsive == 0).then(|| version_to_record(None, own, &seen.versions)).flatten()
-            else {
+            let Some((common, seen)) = self.common_version(own).await else {
                 settled = None;
                 continue;
             };
-            if let Err(why) = self.none_is_older(common).await {
-                tracing::debug!(why, "the version is not recorded yet");
-                settled = None;
-                continue;
-            }
-            let since = settled
-                .filter(|(version, _)| *version == common)
-                .map_or_else(Instant::now, |(_, since)| since);
+
+            let since = match settled {
+                Some((version, since)) if version == common => since,
+                _ => Instant::now(),
+            };
             settled = Some((common, since));
             if since.elapsed() < SETTLED_AFTER {
                 continue;
             }
+
             // During a rollback of the patch version, the record falls once the newer API servers are gone.
             let none_is_newer = seen.versions.iter().all(|(_, version)| *version <= own.effective());
+            let is_final = common >= own.effective() && none_is_newer;
+
             let write = store.set_with(|stored| version_to_record(stored, own, &seen.versions));
             match timeout(REQUEST_TIMEOUT * 4, write).await {
-                Ok(Ok(true)) if common >= own.effective() && none_is_newer => {
+                Ok(Ok(true)) if is_final => {
                     // Read it back for the status, because another API server may have written a
                     // higher version.
                     let _status = self.record(REQUEST_TIMEOUT).await;
-                    tracing::info!(version = %common, record = store.origin(), "all API servers run this version");
+                    tracing::info!(
+                        version = %common,
+                        record = store.origin(),
+                        "all API servers run this version"
+                    );
                     return;
                 }
                 Ok(Ok(_)) => {}
@@ -196,6 +196,25 @@ impl Upgrades {
                 Err(_elapsed) => tracing::debug!(record = store.origin(), "the version is not recorded yet"),
             }
         }
+    }
+
+    /// Returns the version that could be recorded now, and the API servers that show it.
+    async fn common_version(&self, own: KubernetesVersion) -> Option<(Release, ServerVersions)> {
+        if !self.registry.document().ready {
+            return None;
+        }
+
+        let seen = self.serving(REQUEST_TIMEOUT).await;
+        if seen.unresponsive > 0 {
+            return None;
+        }
+
+        let common = version_to_record(None, own, &seen.versions)?;
+        if let Err(why) = self.none_is_older(common).await {
+            tracing::debug!(why, "the version is not recorded yet");
+            return None;
+        }
+        Some((common, seen))
     }
 }
 
@@ -266,9 +285,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let upgrades = upgrades(&directory);
         assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
+
         upgrades.record.as_ref().unwrap().raise(release("1.37.2")).await.unwrap();
         let why = reason_to_wait(&upgrades, "1.36.3").await;
         assert!(why.contains("have run 1.37.2"), "{why}");
+
         assert_eq!(upgrades.check_version("1.37.0".parse().unwrap()).await, CheckResult::Met(()));
         let status = upgrades.registry.document().details;
         assert_eq!(status.get(RECORD_DETAIL).unwrap(), "all API servers have run 1.37.2");
@@ -279,6 +300,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let upgrades = upgrades(&directory);
         assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
+
         write_private(&directory.path().join("record"), b"damaged").unwrap();
         assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
         let why = reason_to_wait(&upgrades, "1.37.2").await;
@@ -293,6 +315,7 @@ mod tests {
         let upgrades = Upgrades { supervisors, ..upgrades(&directory) };
         let (registry, stop) =
             (StatusRegistry::new("old-one", Component::KubeApiserver, "0"), CancellationToken::new());
+
         let assertions = async {
             assert_eq!(upgrades.none_is_older(release("1.37.2")).await, Ok(()), "no version is reported yet");
             registry.signal(|it| it.kubernetes_version = Some("1.36.3".to_owned()));
@@ -303,6 +326,7 @@ mod tests {
             assert!(upgrades.none_is_older(release("1.36.9")).await.is_err(), "it may be older");
             stop.cancel();
         };
+
         tokio::join!(server.serve(registry.clone(), stop.clone()), assertions);
         assert_eq!(upgrades.none_is_older(release("1.37.2")).await, Ok(()), "the supervisor has exited");
     }

@@ -29,15 +29,19 @@ pub(super) struct ControllerHealth {
 impl ControllerHealth {
     /// Returns how long this poll waits for a response, or `None` if it needs no request.
     pub(super) fn next_wait(&self, now: Duration) -> Option<Duration> {
-        let wait = if self.is_healthy() { HEALTHY_WAIT } else { POLL_WAIT };
-        self.reuse_until.is_none_or(|until| until <= now).then_some(wait)
+        if self.reuse_until.is_some_and(|until| now < until) {
+            return None;
+        }
+        Some(if self.is_healthy() { HEALTHY_WAIT } else { POLL_WAIT })
     }
 
     /// Records the result of the poll that began at `now`.
     pub(super) fn observe(&mut self, response: Option<HealthResponse>, now: Duration) {
         self.was_healthy = self.is_healthy();
         self.response = response;
-        if self.is_healthy() || (self.response.is_some() && self.reuse_until.is_some()) {
+
+        let has_been_healthy = self.is_healthy() || self.reuse_until.is_some();
+        if has_been_healthy && self.response.is_some() {
             self.reuse_until = Some(now + REUSE_FOR);
         }
     }
@@ -88,6 +92,7 @@ mod tests {
     fn only_what_a_restart_can_repair_fails_liveness() {
         let failing = |check: &str| Some(HealthResponse::Failing(vec![check.to_owned()]));
         let mut state = ControllerHealth::default();
+
         for (kind, response, alive, ready) in [
             (Kind::Scheduler, failing("sched-handler-sync"), true, false),
             (Kind::Scheduler, Some(HealthResponse::Healthy), true, true),
@@ -106,6 +111,7 @@ mod tests {
     fn a_rejected_probe_is_no_hang() {
         use HealthResponse::{BadCertificate, Other, Unreachable};
         let mut state = ControllerHealth::default();
+
         for kind in [Kind::ControllerManager, Kind::Scheduler, Kind::CloudControllerManager] {
             for (response, alive) in [
                 (Other(401), true),

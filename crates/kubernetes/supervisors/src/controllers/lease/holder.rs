@@ -10,13 +10,13 @@ pub(crate) const MAX_HOSTNAME_LENGTH: usize = 63;
 /// `<hostname>_<uuid>` (cmd/kube-controller-manager/app, cmd/kube-scheduler/app/options,
 /// k8s.io/cloud-provider/app).
 pub(crate) fn is_held_by_host(holder: &str, own_hostname: &str) -> bool {
-    let usable = (1..=MAX_HOSTNAME_LENGTH).contains(&own_hostname.len());
+    if !(1..=MAX_HOSTNAME_LENGTH).contains(&own_hostname.len()) {
+        return false;
+    }
+
+    let uuid = holder.strip_prefix(own_hostname).and_then(|rest| rest.strip_prefix('_'));
     // The rest must not contain `_`, or host `a` would match a process on host `a_b`.
-    usable
-        && holder
-            .strip_prefix(own_hostname)
-            .and_then(|rest| rest.strip_prefix('_'))
-            .is_some_and(|rest| !rest.is_empty() && !rest.contains('_'))
+    uuid.is_some_and(|uuid| !uuid.is_empty() && !uuid.contains('_'))
 }
 
 /// Returns the Lease as client-go releases it: no holder, a duration of one second, and the same
@@ -44,6 +44,7 @@ mod tests {
     fn only_the_whole_own_hostname_counts() {
         let own = "kube-scheduler-1";
         assert!(is_held_by_host("kube-scheduler-1_0a1b-2c", own));
+
         for other in [
             "kube-scheduler-10_0a1b-2c",
             "kube-scheduler-0_0a1b-2c",
@@ -56,6 +57,7 @@ mod tests {
         ] {
             assert!(!is_held_by_host(other, own), "{other}");
         }
+
         assert!(!is_held_by_host("_0a1b", ""));
         let too_long = "a".repeat(MAX_HOSTNAME_LENGTH + 1);
         assert!(!is_held_by_host(&format!("{too_long}_0a1b"), &too_long));
@@ -70,6 +72,7 @@ mod tests {
             ..LeaseSpec::default()
         };
         let now = MicroTime(Timestamp::UNIX_EPOCH);
+
         let released = released(&lease, &now);
         assert_eq!(released.holder_identity.as_deref(), Some(""));
         assert_eq!(released.lease_duration_seconds, Some(1));

@@ -8,7 +8,8 @@ use std::time::Duration;
 use base_names::timings::LeaseTimings;
 use k8s_openapi::api::coordination::v1::Lease;
 
-/// The last resource version of a Lease, and when it was first read. Times are measured from any fixed point.
+/// The last resource version of a Lease, and when it was first read. Times are measured from any
+/// fixed point.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RenewalTracker {
     last_change: Option<(u64, Duration)>,

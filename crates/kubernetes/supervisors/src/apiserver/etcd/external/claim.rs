@@ -83,12 +83,14 @@ pub(crate) enum Conflict {
     )]
     Taken { prefix: String, id: String },
     #[error(
-        "etcd.external.prefix belongs to a control plane; use another prefix, or set state.clusterRecord to its record"
+        "etcd.external.prefix belongs to a control plane; use another prefix, or set state.clusterRecord \
+         to its record"
     )]
     NoRecord,
     #[error(
         "etcd.external.endpoints is kine, which cannot limit a client to a prefix, and relies on the API \
-         servers to compact; remove etcd.external.prefix, and give each control plane its own kine and database"
+         servers to compact; remove etcd.external.prefix, and give each control plane its own kine \
+         and database"
     )]
     SharedKine,
 }
@@ -109,8 +111,12 @@ impl Claim {
         }
     }
 
+    /// Fails if the record names another prefix.
     pub(crate) fn check_prefix(&self, prefix: &str) -> Result<(), Conflict> {
-        self.prefix.clone().filter(|it| it != prefix).map_or(Ok(()), |it| Err(Conflict::Moved(it)))
+        match &self.prefix {
+            Some(recorded) if recorded != prefix => Err(Conflict::Moved(recorded.clone())),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -139,6 +145,7 @@ mod tests {
             let mut claims = ["a", "b", "c"].map(|id| Claim { external_owner: id.into(), prefix: None });
             let mut etcd = [(Content::Empty, 0), (Content::Empty, 0), (Content::Unowned, 0)];
             let mut served = BTreeSet::new();
+
             for (plane, prefix, is_lost) in events {
                 let (claim, (content, losses)) = (&mut claims[plane], &mut etcd[prefix]);
                 match claim.next(&prefix.to_string(), content, false) {
@@ -149,6 +156,7 @@ mod tests {
                     Err(_) => {}
                 }
             }
+
             let (planes, data): (BTreeSet<_>, BTreeSet<_>) = served.iter().copied().unzip();
             prop_assert!(planes.len() == served.len() && data.len() == served.len() && !data.contains(&(2, 0)));
         }

@@ -6,7 +6,10 @@ use supervisor_runtime::probes::health::HealthResponse;
 /// the process anyway. Any other response shows that the server is alive, such as 401 with a wrong clock.
 pub(super) fn liveness_failure(livez: &HealthResponse) -> Option<String> {
     let own: Vec<_> = failed(livez).filter(|it| !is_etcd(it) && !it.starts_with("poststarthook/")).collect();
-    (!own.is_empty()).then(|| format!("failed: {}", own.join(", ")))
+    if own.is_empty() {
+        return None;
+    }
+    Some(format!("failed: {}", own.join(", ")))
 }
 
 /// A 504 counts, because only etcd's checks take that long.
@@ -14,7 +17,8 @@ pub(super) fn only_etcd_fails(readyz: &HealthResponse) -> bool {
     matches!(readyz, HealthResponse::Failing(_) | HealthResponse::Other(504)) && failed(readyz).all(is_etcd)
 }
 
-/// Returns whether an etcd from `--etcd-servers-overrides` fails, about which our stored object says nothing.
+/// Returns whether an etcd from `--etcd-servers-overrides` fails, about which our stored object
+/// says nothing.
 pub(super) fn another_etcd_fails(readyz: &HealthResponse) -> bool {
     failed(readyz).any(|it| it.starts_with("etcd-override"))
 }

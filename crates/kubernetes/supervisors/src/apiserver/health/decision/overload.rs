@@ -20,6 +20,8 @@ impl Overload {
         } else {
             self.slow_for.saturating_sub(elapsed / 2)
         };
+
+        // Once reported, the overload lasts until the slow time is back at zero.
         self.is_reported = self.slow_for == REPORT_AFTER || (self.is_reported && !self.slow_for.is_zero());
     }
 

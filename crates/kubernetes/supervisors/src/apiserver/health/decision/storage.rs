@@ -25,8 +25,12 @@ pub(super) struct Storage {
 
 impl Storage {
     pub(super) fn record_read(&mut self, passed: bool) {
-        self.checks_pass &= self.read_failed;
+        if !self.read_failed {
+            // A /readyz from before the first failed read says nothing about that failure.
+            self.checks_pass = false;
+        }
         self.read_failed = !passed;
+
         if passed && !self.is_failing() {
             self.failed_for = Duration::ZERO;
         }

@@ -24,12 +24,14 @@ fn after(seconds: u64, [readyz, object, livez]: &[HealthResponse; 3]) -> Decisio
         };
         health.observe(Observation::Response(response.clone()), now)
     };
+
     (0..2 + seconds).map(poll).collect::<Vec<_>>().pop().unwrap()
 }
 
 #[test]
 fn only_etcd_gets_a_grace_period_and_only_own_checks_fail_liveness() {
     let (etcd, refused) = (|| failing(&["etcd-readiness"]), || Unreachable("refused".into()));
+
     // The time, the responses, and whether the child is ready and alive.
     for (seconds, responses, expected) in [
         (6, [etcd(), Other(504), Healthy], [true, true]),
@@ -81,6 +83,7 @@ fn decisions(history: impl IntoIterator<Item = (Observation, u64)>) -> Vec<Decis
         assert!(decision.probe.is_none() || !std::mem::replace(&mut is_open, true));
         Some(decision)
     };
+
     history.into_iter().filter_map(observe).collect()
 }
 

@@ -21,12 +21,7 @@ pub(super) struct Levels(BTreeMap<String, Requests>);
 
 impl Levels {
     pub(super) fn parse(table: &str) -> Self {
-        let level = |row: &str| {
-            let count = |index| column(row, index)?.parse::<u64>().ok();
-            let requests = Requests { waiting: count(4)?, executing: count(5)?, rejected: count(7)? };
-            Some((column(row, 0)?.to_owned(), requests))
-        };
-        Self(table.lines().filter_map(level).collect())
+        Self(table.lines().filter_map(parse_level).collect())
     }
 
     pub(super) fn has_queue(&self) -> bool {
@@ -48,8 +43,16 @@ impl Levels {
 
     fn highest(&self, score: impl Fn(&str, Requests) -> u64) -> Option<&str> {
         let scores = self.0.iter().map(|(name, requests)| (score(name, *requests), name.as_str()));
-        scores.max().filter(|(points, _)| *points > 0).map(|(_, name)| name)
+        let (points, name) = scores.max()?;
+        (points > 0).then_some(name)
     }
+}
+
+/// Returns the name and the requests of one level, or `None` for another row, such as the header.
+fn parse_level(row: &str) -> Option<(String, Requests)> {
+    let count = |index| column(row, index)?.parse::<u64>().ok();
+    let requests = Requests { waiting: count(4)?, executing: count(5)?, rejected: count(7)? };
+    Some((column(row, 0)?.to_owned(), requests))
 }
 
 /// Describes the most frequent flow in `rows`, which are those of `level` in `dump_requests`.
@@ -58,14 +61,17 @@ pub(super) fn describe(level: &str, rows: &str) -> String {
     for flow in rows.lines().filter_map(|row| column(row, 1).zip(column(row, 4))) {
         *flows.entry(flow).or_default() += 1;
     }
-    let level = format!("priority level {}", quoted(level));
+
+    let priority_level = format!("priority level {}", quoted(level));
     match flows.into_iter().max_by_key(|(_, count)| *count) {
-        None => level,
-        Some(((schema, ""), _)) => format!("FlowSchema {} ({level})", quoted(schema)),
-        Some(((schema, client), _)) if level.ends_with(&quoted(schema)) => {
-            format!("{} ({level})", quoted(client))
+        None => priority_level,
+        Some(((schema, ""), _)) => format!("FlowSchema {} ({priority_level})", quoted(schema)),
+        Some(((schema, client), _)) if priority_level.ends_with(&quoted(schema)) => {
+            format!("{} ({priority_level})", quoted(client))
         }
-        Some(((schema, client), _)) => format!("{} (FlowSchema {}, {level})", quoted(client), quoted(schema)),
+        Some(((schema, client), _)) => {
+            format!("{} (FlowSchema {}, {priority_level})", quoted(client), quoted(schema))
+        }
     }
 }
 

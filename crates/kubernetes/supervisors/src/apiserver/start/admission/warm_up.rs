@@ -19,22 +19,30 @@ const MUTATIONS: Duration = Duration::from_secs(8);
 /// is incomplete or has an unknown format gets the longest time.
 pub(super) fn warm_up(table: &Value, mutates: bool) -> Duration {
     let is_complete = table["kind"] == "Table" && table["metadata"]["continue"].is_null();
+    if !is_complete {
+        return PARAMETERS;
+    }
+
     let columns = table["columnDefinitions"].as_array();
     let column = columns.and_then(|all| all.iter().position(|it| it["name"] == "ParamKind"));
-    let of_row = |row: &Value| {
-        // The cell is `<unset>`, `VERSION/KIND` or `GROUP/VERSION/KIND`. The core group is in
-        // discovery from the start.
-        let kind = column.and_then(|index| row["cells"][index].as_str());
-        if kind.is_none_or(|it| it.matches('/').count() > 1) {
-            PARAMETERS
-        } else if mutates {
-            MUTATIONS
-        } else {
-            Duration::ZERO
-        }
-    };
-    let longest = table["rows"].as_array().into_iter().flatten().map(of_row).max();
-    if is_complete { longest.unwrap_or_default() } else { PARAMETERS }
+    let rows = table["rows"].as_array().into_iter().flatten();
+    rows.map(|row| column.and_then(|index| row["cells"][index].as_str()))
+        .map(|parameter_kind| warm_up_of_policy(parameter_kind, mutates))
+        .max()
+        .unwrap_or_default()
+}
+
+/// `parameter_kind` is `<unset>`, `VERSION/KIND` or `GROUP/VERSION/KIND`, if it is known.
+fn warm_up_of_policy(parameter_kind: Option<&str>, mutates: bool) -> Duration {
+    // The core group is in discovery from the start.
+    let needs_discovery = parameter_kind.is_none_or(|it| it.matches('/').count() > 1);
+    if needs_discovery {
+        PARAMETERS
+    } else if mutates {
+        MUTATIONS
+    } else {
+        Duration::ZERO
+    }
 }
 
 #[cfg(test)]
