@@ -45,62 +45,73 @@ pub(crate) enum Output {
     Json,
 }
 
+/// Takes the server's settings from the configuration, and validates them.
 pub(crate) fn settings(config: &Config) -> Result<ServerSettings, RuntimeError> {
-    let (authority, rotation) = (&config.certificate_authority, &config.certificate_authority.rotation);
-    let recipients = config.backup.recipients.iter().map(|it| parse("backup.recipients", it));
-    let backup_recipients: Vec<_> = recipients.collect::<Result<_, _>>()?;
-    if !backup_recipients.is_empty() {
-        pki_age::encrypt(&backup_recipients, b"")
-            .map_err(|error| ConfigError::new("backup.recipients", error))?;
-    }
+    let lifetimes = &config.certificate_authority.lifetimes;
     Ok(ServerSettings {
-        backup_recipients,
+        backup_recipients: backup_recipients(config)?,
         instance: instance_name(config)?,
         listen_address: config.secure_address(ports::CERTIFICATE_AUTHORITY),
-        naming: NamingSettings {
-            service_subnets: config.network.service_subnets.clone(),
-            cluster_domain: config.network.dns_domain.clone(),
-            extra_names: config.api_server.cert_sans.iter().map(|it| it.0.clone()).collect(),
-            konnectivity_names: config
-                .advertise
-                .konnectivity
-                .address
-                .iter()
-                .map(|it| it.host.clone())
-                .collect(),
-        },
+        naming: naming(config),
         node_hosts: tokio::sync::watch::channel(Vec::new()).1,
-        lifetimes: Lifetimes(authority.lifetimes.iter().map(|(profile, time)| (*profile, time.0)).collect()),
-        rotation: RotationSettings {
-            desired: DesiredKeys {
-                service_account_key: rotation.service_account_key,
-                encryption_key: rotation.encryption_key,
-                certificate_authorities: rotation.certificate_authorities,
-                admin_kubeconfig: rotation.admin_kubeconfig,
-            },
-            token_algorithm: authority.service_account_algorithm,
-            token_notice: config.service_account_key_notice(),
-            token_overlap: rotation.service_account_key_overlap.0,
-            encryption_retention: config.encryption_key_retention(),
-            authority_overlap: rotation.certificate_authority_overlap.0,
-            wait_for_nodes: config.nodes.delay_ca_rotation,
-        },
-        environment: match (&config.management.release, &config.state.authority.directory) {
-            (Some(name), None) => Environment::Release(Box::new(release(config, name)?)),
-            (None, Some(state)) => Environment::Directories(directories(config, state.clone())?),
-            _ => Err(ConfigError::new(
-                "management.release",
-                "set either this key or state.authority.directory",
-            ))?,
-        },
+        lifetimes: Lifetimes(lifetimes.iter().map(|(profile, time)| (*profile, time.0)).collect()),
+        rotation: rotation(config),
+        environment: environment(config)?,
     })
+}
+
+fn backup_recipients(config: &Config) -> Result<Vec<pki_age::Recipient>, ConfigError> {
+    let parsed = config.backup.recipients.iter().map(|it| parse("backup.recipients", it));
+    let recipients: Vec<_> = parsed.collect::<Result<_, _>>()?;
+
+    // A trial finds unusable recipients now, instead of at the first backup.
+    if !recipients.is_empty() {
+        pki_age::encrypt(&recipients, b"").map_err(|error| ConfigError::new("backup.recipients", error))?;
+    }
+    Ok(recipients)
+}
+
+fn naming(config: &Config) -> NamingSettings {
+    NamingSettings {
+        service_subnets: config.network.service_subnets.clone(),
+        cluster_domain: config.network.dns_domain.clone(),
+        extra_names: config.api_server.cert_sans.iter().map(|it| it.0.clone()).collect(),
+        konnectivity_names: config.advertise.konnectivity.address.iter().map(|it| it.host.clone()).collect(),
+    }
+}
+
+fn rotation(config: &Config) -> RotationSettings {
+    let rotation = &config.certificate_authority.rotation;
+    RotationSettings {
+        desired: DesiredKeys {
+            service_account_key: rotation.service_account_key,
+            encryption_key: rotation.encryption_key,
+            certificate_authorities: rotation.certificate_authorities,
+            admin_kubeconfig: rotation.admin_kubeconfig,
+        },
+        token_algorithm: config.certificate_authority.service_account_algorithm,
+        token_notice: config.service_account_key_notice(),
+        token_overlap: rotation.service_account_key_overlap.0,
+        encryption_retention: config.encryption_key_retention(),
+        authority_overlap: rotation.certificate_authority_overlap.0,
+        wait_for_nodes: config.nodes.delay_ca_rotation,
+    }
+}
+
+fn environment(config: &Config) -> Result<Environment, ConfigError> {
+    match (&config.management.release, &config.state.authority.directory) {
+        (Some(name), None) => Ok(Environment::Release(Box::new(release(config, name)?))),
+        (None, Some(state)) => Ok(Environment::Directories(directories(config, state.clone())?)),
+        _ => Err(ConfigError::new("management.release", "set either this key or state.authority.directory")),
+    }
 }
 
 fn release(config: &Config, name: &str) -> Result<ReleaseSettings, ConfigError> {
     let local = &config.state.authority;
     let is_unset =
-        [&local.callers_directory, &local.desired_keys_file, &local.kubeconfig].iter().all(|it| it.is_none());
+        local.callers_directory.is_none() && local.desired_keys_file.is_none() && local.kubeconfig.is_none();
     ensure(is_unset, "state.authority", "cannot be used with management.release; remove one of them")?;
+
     let external =
         config.api_server.external_addresses.iter().map(|it| parse("apiServer.externalAddresses", it));
     Ok(ReleaseSettings {
@@ -150,12 +161,14 @@ fn key_source(config: &Config) -> Result<Option<KeySource>, ConfigError> {
             "restore.identitySecret",
             "the Secret with the age identity",
         )?;
+
         let emulated = config.emulated_version().map(|it| it.to_string());
         let kubernetes_version = emulated.or_else(|| config.kubernetes_version.clone());
         let values = match restore.expect.values.as_ref().and_then(serde_json::Value::as_object) {
             Some(values) => Config::new(&Document(values.clone()))?,
             None => config.clone(),
         };
+
         return Ok(Some(KeySource::Backup {
             request,
             identity_secret,
@@ -164,17 +177,20 @@ fn key_source(config: &Config) -> Result<Option<KeySource>, ConfigError> {
             settings_record: config.state.settings_record.as_ref().and_then(Location::object),
         }));
     }
+
     ensure(
         restore.identity_secret.is_none(),
         "restore.url",
         "missing; set it, or remove restore.identitySecret",
     )?;
+
     let is_import = import.await_snapshot || import.directory.is_some();
     ensure(
         !is_import || import.secret_name.is_some(),
         "import.secretName",
         "missing; set it to the Secret with the CA",
     )?;
+
     Ok(import.secret_name.clone().map(|secret| KeySource::Provided {
         secret,
         with_snapshot: import.await_snapshot,
@@ -196,11 +212,15 @@ fn directories(
         ensure(
             is_unset,
             key,
-            "this process takes keys only from a Secret, which needs management.release; on one machine, use `pilothouse up`",
+            "this process takes keys only from a Secret, which needs management.release; on one machine, \
+             use `pilothouse up`",
         )?;
     }
+
     let mut instances = Vec::new();
-    for (component, peer) in peers.iter().filter(|(it, _)| **it != Component::CertificateAuthority) {
+    for (component, peer) in
+        peers.iter().filter(|(component, _)| **component != Component::CertificateAuthority)
+    {
         for replica in &peer.replicas {
             let endpoint = required(
                 replica.health_url(),
@@ -210,6 +230,7 @@ fn directories(
             instances.push(PlannedInstance { name: replica.name.clone(), component: *component, endpoint });
         }
     }
+
     let own = state.authority.clone();
     Ok(Directories {
         state: directory,

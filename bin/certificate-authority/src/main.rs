@@ -37,16 +37,19 @@ async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals
     let instance = settings.instance.clone();
     let registry = StatusRegistry::new(&instance, Component::CertificateAuthority, base_telemetry::VERSION);
     registry.set_low_power(config.low_power);
+
     let stop = CancellationToken::new();
     let health = HealthServer::bind(config.health_address()).await?;
     tracing::info!(instance, version = base_telemetry::VERSION, "started");
     let health = health.serve(registry.clone(), stop.clone());
+
     let stopping = async {
         let signal = signals.stop_requested().await;
         registry.enter(State::Draining, &format!("received {signal}"));
         stop.cancel();
         std::future::pending::<()>().await;
     };
+
     tokio::select! {
         served = Box::pin(check_and_serve(settings, &config, &registry, &stop)) => served?,
         () = async { health.await; std::future::pending().await } => {}
@@ -54,6 +57,7 @@ async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals
         never = replace_stranded_etcd_pods(&config, registry.clone()) => match never? {},
         () = stopping => {}
     }
+
     registry.enter(State::Stopped, "all requests have completed");
     Ok(0)
 }
@@ -69,9 +73,11 @@ async fn check_and_serve(
     let Some(record) = SettingsOwner::new(config, registry)? else {
         return Ok(serve(settings, registry.clone(), stop.clone()).await?);
     };
+
     if stop.run_until_cancelled(record.until_accepted()).await.is_none() {
         return Ok(());
     }
+
     let mut settings = args::settings(&record.enforced_config())?;
     settings.node_hosts = record.node_hosts();
     tokio::select! {
@@ -117,6 +123,7 @@ fn print(arguments: &Inspect) -> anyhow::Result<u8> {
         Output::Table => inspect::table(&found),
         Output::Json => inspect::json(&found),
     };
+
     std::io::stdout().write_all(text.as_bytes()).context("cannot write to standard output")?;
     let problems = found.iter().any(|certificate| certificate.problem.is_some());
     Ok(if problems { EXIT_PROBLEMS } else { 0 })

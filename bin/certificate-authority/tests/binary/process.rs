@@ -81,6 +81,7 @@ impl Running {
         std::thread::spawn(move || {
             stderr.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
+
         Self { child, url: String::new(), lines, log: String::new() }
     }
 
@@ -156,6 +157,7 @@ fn a_pending_dns_query_does_not_delay_shutdown() {
     let prepared = format!("ip link set lo up; mount --bind \"${SERVERS}\" /etc/resolv.conf");
     // `ip` may be in sbin, which is not on the PATH of every user.
     let prepared = format!("PATH=$PATH:/usr/sbin:/sbin; {prepared}");
+
     let inside = Command::new("unshare")
         .args(namespaces)
         .arg(format!("{prepared}; exec \"$0\" --ignored --exact \"$1\""))
@@ -164,6 +166,7 @@ fn a_pending_dns_query_does_not_delay_shutdown() {
         .env(SERVERS, fixture.path("resolv.conf"))
         .output()
         .unwrap();
+
     let message = [inside.stdout, inside.stderr].concat();
     let message = String::from_utf8_lossy(&message);
     assert!(inside.status.success() && message.contains("1 passed"), "{message}");
@@ -181,6 +184,7 @@ fn stop_while_a_name_server_is_asked() {
         "instance": {"podUID": "1"},
         "management": {"release": "demo", "url": "http://api.example.net", "credentialsDirectory": fixture.root.path()},
     })));
+
     unresponsive.recv_from(&mut [0; 512]).unwrap();
     let started = tokio::time::Instant::now();
     kill(Pid::from_raw(running.child.id().cast_signed()), Signal::SIGTERM).unwrap();
@@ -196,6 +200,7 @@ fn concurrent_replicas_agree_and_log_no_secrets() {
     let both = [fixture.start(), fixture.start()].map(Running::until_serving);
     let bundle = fixture.path("publish/internal.crt");
     let mut secrets = vec![text(&token)];
+
     for running in &both {
         let client = AuthorityClient::new(&running.url, &token, &bundle);
         on_one_thread(async {
@@ -209,8 +214,10 @@ fn concurrent_replicas_agree_and_log_no_secrets() {
             secrets.push(listed[0]["secret"].as_str().unwrap().to_owned());
         });
     }
+
     assert_eq!(secrets[1..3], secrets[3..5], "both replicas serve the same keys");
     let logs = both.map(Running::stop).concat();
+
     for line in ["certificate issued", "request rejected", "shared keys served"] {
         assert_eq!(
             logs.matches(line).count(),
@@ -260,6 +267,7 @@ fn keys_for_directories_and_for_a_release_are_mutually_exclusive() {
             assert!(output.status.code() == Some(78) && message.contains(expected), "{settings}: {message}");
         }
     };
+
     let (release, local) = ("management.release=demo,instance.podUID=uid", "state.authority.directory=state");
     for neither_or_both in ["instance.podUID=uid", &format!("{release},{local}")] {
         rejects(neither_or_both, "management.release: set either this key or state.authority.directory");
@@ -296,6 +304,7 @@ fn inspect_lists_every_certificate_and_its_consumer() {
         },
         StatusRegistry::new("etcd-0", Component::Etcd, "test"),
     );
+
     let bundle = fixture.path("publish/cluster.crt");
     on_one_thread(async {
         renewer.obtain(&base_wait::Silent).await.unwrap();
@@ -311,6 +320,7 @@ fn inspect_lists_every_certificate_and_its_consumer() {
         );
         base_fs::write_private(&fixture.path("kubeconfig"), kubeconfig.as_bytes()).unwrap();
     });
+
     let inspect = |output: &str| {
         let mut command = assert_cmd::cargo::cargo_bin_cmd!("certificate-authority");
         command.args(["inspect", "-o", output, "--state-dir"]).arg(fixture.root.path()).output().unwrap()
@@ -322,6 +332,7 @@ fn inspect_lists_every_certificate_and_its_consumer() {
         let entry = listed.iter().find(|entry| entry["file"] == file && entry["profile"] == target);
         entry.unwrap_or_else(|| panic!("no {target} in {file}: {listed:#?}")).clone()
     };
+
     let server = found("instances/etcd-0/runtime/certificates/etcd-server/tls.crt", "etcd-server");
     assert_eq!(server["subject"], "CN=etcd-0");
     assert_eq!(server["usages"], json!(["server"]));
@@ -334,6 +345,7 @@ fn inspect_lists_every_certificate_and_its_consumer() {
         found(&format!("authority/{authority}.crt"), &format!("{authority} CA"));
     }
     found("instances/etcd-0/runtime/trust/etcd.crt", "etcd CA");
+
     let table = String::from_utf8(inspect("table").stdout).unwrap();
     let line = table.lines().find(|line| line.contains("etcd-server/tls.crt")).unwrap();
     assert!(line.contains("2days 23h") && line.contains("at every handshake"), "{line}");

@@ -46,9 +46,16 @@ impl BundledKeys {
     /// whether that is a newer generation.
     pub(crate) fn take_rotated(&mut self, later: &mut Self, ids: &[KeySetId]) -> bool {
         let generation = |keys: &Self| Some(keys.key_sets.get(ids.first()?.name())?.keys.generation);
-        let (own, other) = (generation(self), generation(later));
-        if own <= other {
-            self.key_sets.extend(ids.iter().filter_map(|id| later.key_sets.remove_entry(id.name())));
+        let own = generation(self);
+        let other = generation(later);
+        if own > other {
+            return false;
+        }
+
+        for id in ids {
+            if let Some((name, set)) = later.key_sets.remove_entry(id.name()) {
+                self.key_sets.insert(name, set);
+            }
         }
         own < other
     }
@@ -106,10 +113,12 @@ pub(crate) struct Bundler {
 }
 
 impl Bundler {
-    /// Fails only for the version record. Rotations wait for the backup of their keys, so the last usable
-    /// settings record stands in for one that is unreadable, damaged or deleted. Its writers report that.
+    /// Fails only for the version record. Rotations wait for the backup of their keys, so the last
+    /// usable settings record stands in for one that is unreadable, damaged or deleted. Its writers
+    /// report that.
     pub(crate) async fn read_records(&self) -> Result<Records, RecordError> {
         let version = self.version_record.read(VERSION_RECORD_KEY).await?;
+
         match self.settings_record.read(SETTINGS_RECORD_KEY).await {
             Ok(Some(text)) if text.parse::<Value>().is_ok() => *self.last_settings.borrow_mut() = Some(text),
             Ok(_) => {}
@@ -131,6 +140,8 @@ impl Bundler {
             settings_record: None,
             data_identity: keys.data_identity().to_owned(),
         };
+
+        // The ID covers only the part of the record that etcd's data depends on, and not the Nodes.
         let recipients: Vec<String> = self.recipients.iter().map(ToString::to_string).collect();
         let record: Value = records.settings.as_ref().and_then(|text| text.parse().ok()).unwrap_or_default();
         let bundle_id = sha256_hex(&json(&(&without_record, &record["apiServer"], recipients)));

@@ -28,21 +28,25 @@ pub(crate) fn public_key(body: &[u8], contents: &CertificateContents) -> Result<
     if block.label != "CERTIFICATE REQUEST" {
         return Err(malformed(&format!("found a {:?} block", block.label)));
     }
-    let request =
-        CertificateSigningRequestParams::from_der(&block.contents.as_slice().into()).map_err(|error| {
-            match error {
-                rcgen::Error::UnsupportedExtension => CsrError::NotAllowed("an extension".to_owned()),
-                rcgen::Error::UnsupportedSignatureAlgorithm => CsrError::Key,
-                other => malformed(&other),
-            }
-        })?;
+
+    let request = match CertificateSigningRequestParams::from_der(&block.contents.as_slice().into()) {
+        Ok(request) => request,
+        Err(rcgen::Error::UnsupportedExtension) => {
+            return Err(CsrError::NotAllowed("an extension".to_owned()));
+        }
+        Err(rcgen::Error::UnsupportedSignatureAlgorithm) => return Err(CsrError::Key),
+        Err(other) => return Err(malformed(&other)),
+    };
+
     let key = request.public_key;
     if PublicKeyData::algorithm(&key) != &PKCS_ECDSA_P256_SHA256
         || ParsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key.der_bytes()).is_err()
     {
         return Err(CsrError::Key);
     }
-    reject_extra_requests(&request.params, contents).map(|()| key)
+
+    reject_extra_requests(&request.params, contents)?;
+    Ok(key)
 }
 
 fn reject_extra_requests(
@@ -60,12 +64,14 @@ fn reject_extra_requests(
             return Err(CsrError::NotAllowed(format!("the subject {value:?}")));
         }
     }
+
     for name in &asked.subject_alt_names {
         let known = subject_alt_name(name).is_some_and(|name| contents.names.contains(&name));
         if !known {
             return Err(CsrError::NotAllowed(format!("the name {name:?}")));
         }
     }
+
     for usage in &asked.extended_key_usages {
         let given = match usage {
             ExtendedKeyUsagePurpose::ServerAuth => contents.usages.contains(&Usage::Server),
@@ -76,9 +82,11 @@ fn reject_extra_requests(
             return Err(CsrError::NotAllowed(format!("the usage {usage:?}")));
         }
     }
+
     if asked.key_usages.iter().any(|usage| *usage != KeyUsagePurpose::DigitalSignature) {
         return Err(CsrError::NotAllowed("key usages".to_owned()));
     }
+
     match asked.is_ca {
         IsCa::NoCa | IsCa::ExplicitNoCa => Ok(()),
         IsCa::Ca(_) => Err(CsrError::NotAllowed("a CA".to_owned())),

@@ -40,6 +40,7 @@ impl AuthorityKeys {
             Ok(mut entries) => entries.next().is_none(),
             Err(error) => error.kind() == std::io::ErrorKind::NotFound,
         };
+
         let mut origin = Origin::Existing;
         if is_absent_or_empty {
             if let Some(parent) = directory.parent().filter(|parent| !parent.exists()) {
@@ -49,12 +50,14 @@ impl AuthorityKeys {
                 origin = Origin::Created;
             }
         }
+
         Ok((Self::open(directory)?, origin))
     }
 
     fn open(directory: &Path) -> Result<Self, StateError> {
         ensure_private(directory)?;
         let (manifest, manifest_hash) = read_manifest(directory)?;
+
         let mut stored = BTreeMap::new();
         for id in *KeySetId::ALL {
             let keys = match id {
@@ -65,6 +68,7 @@ impl AuthorityKeys {
             };
             stored.insert(id, keys);
         }
+
         let mut keys = Self::assemble(stored, manifest_hash)
             .map_err(|(authority, error)| invalid_pair(directory, authority, error))?;
         keys.apply_manifest(&manifest);
@@ -81,6 +85,7 @@ impl AuthorityKeys {
                 Err(error) if error.is_not_found() => continue,
                 Err(error) => return Err(error.into()),
             };
+
             // A malformed bundle is overwritten later.
             let Ok(known) = bundle_certificates(&bundle) else { continue };
             let own = bundle_certificates(self.bundle(authority).as_bytes()).unwrap_or_default();
@@ -152,6 +157,7 @@ fn read_manifest(directory: &Path) -> Result<(Manifest, String), StateError> {
     if let Some(found) = other_format(&content) {
         return Err(StateError::Version { path, found, known: FORMAT_VERSION });
     }
+
     let manifest = serde_json::from_slice(&content)
         .map_err(|error| StateError::Damaged { path, reason: error.to_string() })?;
     Ok((manifest, manifest_hash(&content)))
@@ -166,37 +172,62 @@ fn read_authority(
 ) -> Result<StoredKeys, StateError> {
     let id = KeySetId::Authority(authority);
     let path = directory.join(stored_file(id));
-    if path.exists() {
-        let stored = read_checksummed(directory, manifest_hash, id)?;
-        let stored = stored
-            .ok_or_else(|| StateError::Damaged { path, reason: "the checksum is missing".to_owned() })?;
-        // A previous run may have been killed before it removed these files.
-        remove_initial_pair(directory, authority)?;
-        return Ok(stored);
+    if !path.exists() {
+        return read_initial_pair(directory, manifest, authority);
     }
-    let (certificate_name, key_name) = (certificate_file(authority), key_file(authority));
-    let (certificate_path, key_path) = (directory.join(&certificate_name), directory.join(&key_name));
-    let damaged = |path: &PathBuf, reason: String| StateError::Damaged { path: path.clone(), reason };
+
+    let Some(stored) = read_checksummed(directory, manifest_hash, id)? else {
+        return Err(StateError::Damaged { path, reason: "the checksum is missing".to_owned() });
+    };
+
+    // The rotated CA is verified, so the initial files are obsolete. A previous run may have been
+    // killed before it removed them.
+    remove_initial_pair(directory, authority)?;
+    Ok(stored)
+}
+
+/// Reads the certificate and key of a CA that was never rotated.
+fn read_initial_pair(
+    directory: &Path,
+    manifest: &Manifest,
+    authority: Authority,
+) -> Result<StoredKeys, StateError> {
+    let certificate_name = certificate_file(authority);
+    let certificate_path = directory.join(&certificate_name);
+    let key_name = key_file(authority);
+    let key_path = directory.join(&key_name);
+
+    // If a file differs from the manifest but is well-formed, it belongs to another CA. Anything
+    // else is damage.
     let certificate = read_verified(directory, manifest, &certificate_name, |content| {
-        // A well-formed certificate belongs to another CA. Anything else is damage.
-        (is_complete(content) && bundle_certificates(content).is_ok())
-            .then(|| StateError::Swapped { path: certificate_path.clone() })
+        is_certificate(content).then(|| StateError::Swapped { path: certificate_path.clone() })
     })?;
     let key = read_verified(directory, manifest, &key_name, |content| {
-        let is_key =
-            is_complete(content) && str::from_utf8(content).is_ok_and(|text| KeyPair::from_pem(text).is_ok());
-        is_key.then(|| StateError::Mismatch { key: key_path.clone(), certificate: certificate_path.clone() })
+        is_key(content)
+            .then(|| StateError::Mismatch { key: key_path.clone(), certificate: certificate_path.clone() })
     })?;
-    let certificate_pem =
-        String::from_utf8(certificate).map_err(|error| damaged(&certificate_path, error.to_string()))?;
-    let key_pem = String::from_utf8(key).map_err(|error| damaged(&key_path, error.to_string()))?;
-    Ok(StoredKeys::initial_authority(certificate_pem, key_pem))
+
+    Ok(StoredKeys::initial_authority(text(certificate, certificate_path)?, text(key, key_path)?))
+}
+
+fn text(content: Vec<u8>, path: PathBuf) -> Result<String, StateError> {
+    String::from_utf8(content).map_err(|error| StateError::Damaged { path, reason: error.to_string() })
+}
+
+fn is_certificate(pem: &[u8]) -> bool {
+    is_complete(pem) && bundle_certificates(pem).is_ok()
+}
+
+fn is_key(pem: &[u8]) -> bool {
+    is_complete(pem) && str::from_utf8(pem).is_ok_and(|pem| KeyPair::from_pem(pem).is_ok())
 }
 
 fn invalid_pair(directory: &Path, authority: Authority, error: PairError) -> StateError {
     let rotated = directory.join(stored_file(KeySetId::Authority(authority)));
     let file = |initial: String| if rotated.exists() { rotated.clone() } else { directory.join(initial) };
-    let (certificate, key) = (file(certificate_file(authority)), file(key_file(authority)));
+    let certificate = file(certificate_file(authority));
+    let key = file(key_file(authority));
+
     match error {
         PairError::Certificate(reason) => StateError::Damaged { path: certificate, reason },
         PairError::Key(reason) => StateError::Damaged { path: key, reason },
@@ -222,6 +253,7 @@ fn read_verified(
     if manifest.sha256.get(name) == Some(&sha256_hex(&content)) {
         return Ok(content);
     }
+
     let reason =
         if content.is_empty() { "the file is empty" } else { "the checksum does not match the manifest" };
     Err(diagnose(&content).unwrap_or_else(|| StateError::Damaged { path, reason: reason.to_owned() }))
@@ -244,6 +276,7 @@ pub fn publish_bundles(keys: &AuthorityKeys, directory: &Path) -> Result<bool, P
     if !directory.exists() {
         create_private_directory(directory)?;
     }
+
     let mut changed = false;
     for authority in Authority::ALL {
         let path = directory.join(authority.bundle());
@@ -265,23 +298,31 @@ pub enum StateError {
     #[error(transparent)]
     File(#[from] FileError),
     /// One of the files is missing.
-    #[error("{} is missing, but other keys exist; restore it from a backup of the directory", path.display())]
+    #[error(
+        "{} is missing, but other keys exist; restore it from a backup of the directory",
+        path.display()
+    )]
     Missing { path: PathBuf },
     /// A file is truncated or was modified.
     #[error("{} is damaged: {reason}; restore it from a backup of the directory", path.display())]
     Damaged { path: PathBuf, reason: String },
     /// The file holds the certificate of a different CA.
     #[error(
-        "{} is not the certificate that this control plane was created with; restore it from a backup of the directory",
+        "{} is not the certificate that this control plane was created with; restore it from a backup of \
+         the directory",
         path.display()
     )]
     Swapped { path: PathBuf },
     /// A key does not match its certificate.
-    #[error("{} is not the key of {}; restore the matching file from a backup of the directory", key.display(), certificate.display())]
+    #[error(
+        "{} is not the key of {}; restore the matching file from a backup of the directory",
+        key.display(), certificate.display()
+    )]
     Mismatch { key: PathBuf, certificate: PathBuf },
     /// The whole directory belongs to another control plane.
     #[error(
-        "{} does not contain the certificate in {}: these keys belong to another control plane; correct state.authority.directory, or remove the published file if the keys are correct",
+        "{} does not contain the certificate in {}: these keys belong to another control plane; correct \
+         state.authority.directory, or remove the published file if the keys are correct",
         published.display(), certificate.display()
     )]
     Foreign {
@@ -291,7 +332,11 @@ pub enum StateError {
         certificate: PathBuf,
     },
     /// The format version is not supported.
-    #[error("{} has format version {found}, but this release supports version {known}; use the release that wrote it", path.display())]
+    #[error(
+        "{} has format version {found}, but this release supports version {known}; use the release that \
+         wrote it",
+        path.display()
+    )]
     Version {
         path: PathBuf,
         /// The version in the manifest.
@@ -322,6 +367,7 @@ mod tests {
         ] {
             write_private(&path.join(name), sample.as_bytes()).unwrap();
         }
+
         let (manifest, hash) = read_manifest(path).unwrap();
         assert_eq!(json(&manifest), MANIFEST_1.as_bytes());
         read_authority(path, &manifest, &hash, Authority::Cluster).unwrap();
@@ -339,6 +385,7 @@ mod tests {
         let path = directory.path().join("keys");
         create_private_directory(&path).unwrap();
         write_private(&path.join(MANIFEST), NEWER.as_bytes()).unwrap();
+
         let opened = AuthorityKeys::open_or_create(&path, OffsetDateTime::now_utc(), None);
         assert!(matches!(opened, Err(StateError::Version { found: 2, .. })));
         assert_eq!(std::fs::read_dir(&path).unwrap().count(), 1);

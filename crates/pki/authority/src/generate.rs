@@ -42,14 +42,15 @@ const ENCRYPTION_KEY_LENGTH: usize = 32;
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Manifest {
     pub(crate) format_version: u32,
-    /// The random age identity that encrypts and authenticates the backup. A restore passes it on, so it
-    /// also identifies the cluster.
+    /// The random age identity that encrypts and authenticates the backup. A restore passes it on,
+    /// so it also identifies the cluster.
     pub(crate) data_identity: String,
     #[serde(with = "time::serde::rfc3339")]
     pub(crate) created: OffsetDateTime,
     /// SHA-256 of each file.
     pub(crate) sha256: BTreeMap<String, String>,
-    /// The restore or import that the keys came from. `None` if they were generated.
+    /// The restore or import that the keys came from, as the text of a `KeyOrigin`. `None` if they
+    /// were generated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) origin: Option<String>,
     /// The admin kubeconfig number of a restored control plane.
@@ -59,7 +60,8 @@ pub(crate) struct Manifest {
 
 /// Returns the SHA-256 of a manifest without the line of its data identity, which has its own checksum.
 ///
-/// Replicas that import the same keys must agree on this hash before one of them has stored its manifest.
+/// Replicas that import the same keys must agree on this hash before one of them has stored its
+/// manifest.
 pub(crate) fn manifest_hash(manifest: &[u8]) -> String {
     let lines = manifest.split_inclusive(|byte| *byte == b'\n');
     let others: Vec<_> = lines.filter(|line| !line.starts_with(br#"  "dataIdentity":"#)).collect();
@@ -70,7 +72,8 @@ pub(crate) fn manifest_hash(manifest: &[u8]) -> String {
 /// Another version may have other fields, so call this first to avoid reporting it as damage.
 pub(crate) fn other_format(json: &[u8]) -> Option<u32> {
     let fields: serde_json::Value = serde_json::from_slice(json).ok()?;
-    u32::try_from(fields["formatVersion"].as_u64()?).ok().filter(|found| *found != FORMAT_VERSION)
+    let version = u32::try_from(fields["formatVersion"].as_u64()?).ok()?;
+    (version != FORMAT_VERSION).then_some(version)
 }
 
 /// An entry in the `keys.json` of the encryption set.
@@ -114,6 +117,7 @@ pub(crate) fn generate_files(
     for set in STORED_SETS {
         files.push((stored_file(KeySetId::Shared(set)), json(&generate_shared_keys(set, tokens)?)));
     }
+
     let manifest = Manifest {
         format_version: FORMAT_VERSION,
         data_identity: Identity::generate_text(),
@@ -147,6 +151,7 @@ pub(crate) fn next_authority(
     if now < EARLIEST_PLAUSIBLE_TIME {
         return Err(GenerateError::Clock { now, at_least: EARLIEST_PLAUSIBLE_TIME });
     }
+
     let valid = before.min(now - AUTHORITY_BACKDATED)..now + AUTHORITY_LIFETIME;
     new_authority(authority, number, &valid)
         .map_err(|source| GenerateError::Key { target: format!("the {authority} CA"), source })
@@ -176,7 +181,9 @@ fn new_authority(
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages =
         vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-    (parameters.not_before, parameters.not_after) = (valid.start, valid.end);
+    parameters.not_before = valid.start;
+    parameters.not_after = valid.end;
+
     let certificate = parameters.self_signed(&key)?;
     Ok((certificate.pem(), key.serialize_pem()))
 }

@@ -23,18 +23,10 @@ pub(crate) use self::provided::has_cluster_key;
 pub use self::provided_ca::ServedNames;
 use crate::backup::BundledKeys;
 use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json, manifest_hash, other_format, stored_file};
+use crate::key_origin::KeyOrigin;
 use crate::key_set_id::KeySetId;
-use crate::keys::{IMPORTED, SigningAuthority};
+use crate::keys::SigningAuthority;
 use crate::rotation::{Rotation, Stage, StoredKeys};
-
-/// The origin of provided keys whose cluster's snapshot is imported too.
-const IMPORTED_WITH_SNAPSHOT: &str = "import with snapshot";
-
-/// Whether keys of the `stored` origin satisfy a request for `wanted`. All imports match, because
-/// the operator may stop awaiting the snapshot once it has arrived.
-pub(crate) fn is_same_origin(stored: &str, wanted: &str) -> bool {
-    stored == wanted || (stored, wanted) == (IMPORTED_WITH_SNAPSHOT, IMPORTED)
-}
 
 /// The complete keys of a new control plane, before they are stored.
 #[derive(Debug)]
@@ -97,10 +89,8 @@ impl DataKeys {
         let keys = open(ciphertext, identity)?;
         let id = KeySetId::Shared(SharedKeySet::Encryption);
         let file = keys.key_sets.get(id.name()).and_then(|set| set.keys.files.get(SharedKeySet::ENCRYPTION));
-        Ok(Self {
-            encryption_keys: file.ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?.clone(),
-            kubernetes_version: keys.kubernetes_version,
-        })
+        let encryption_keys = file.ok_or_else(|| lacks(id))?.clone();
+        Ok(Self { encryption_keys, kubernetes_version: keys.kubernetes_version })
     }
 }
 
@@ -117,21 +107,26 @@ impl ImportedKeys {
         identity: &Identity,
         origin: &str,
     ) -> Result<Self, ImportError> {
-        let (mut newest, mut at_target) =
-            (open(bundles.newest, identity)?, open(bundles.at_target, identity)?);
+        let mut newest = open(bundles.newest, identity)?;
+        let mut at_target = open(bundles.at_target, identity)?;
         let warnings = keep_later_rotations(&mut newest, bundles.later, identity);
+
         let restored = Restored {
             admin_kubeconfig: newest.admin_kubeconfig.max(bundles.admin_kubeconfig),
             data_identity: newest.data_identity.clone(),
         };
+
         let mut stored = BTreeMap::new();
         for id in *KeySetId::ALL {
+            // The restored Secrets need the encryption keys of their time. Nodes and Pods use the
+            // newest version of all other keys.
             let encrypts = id == KeySetId::Shared(SharedKeySet::Encryption);
             let bundle = if encrypts { &mut at_target } else { &mut newest };
-            let keys = bundle.key_sets.remove(id.name());
-            stored.insert(id, keys.ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?);
+            let keys = bundle.key_sets.remove(id.name()).ok_or_else(|| lacks(id))?;
+            stored.insert(id, keys);
         }
-        let keys = Self::with_manifest(stored, origin, Some(restored))?;
+
+        let keys = Self::with_manifest(stored, KeyOrigin::Restore(origin), Some(restored))?;
         let settings =
             BundledSettings { newest: newest.settings_record, at_target: at_target.settings_record };
         Ok(Self { kubernetes_version: at_target.kubernetes_version, settings, warnings, ..keys })
@@ -150,32 +145,35 @@ impl ImportedKeys {
         tokens: Option<pki_certificates::TokenAlgorithm>,
         now: OffsetDateTime,
     ) -> Result<Self, ImportError> {
-        let origin = if with_snapshot { IMPORTED_WITH_SNAPSHOT } else { IMPORTED };
+        let origin = if with_snapshot { KeyOrigin::ImportWithSnapshot } else { KeyOrigin::Import };
         let mut warnings = Vec::new();
         let stored =
             provided::key_sets(files, with_snapshot, names, accepted_changes, tokens, now, &mut warnings)?;
         Ok(Self { warnings, ..Self::with_manifest(stored, origin, None)? })
     }
 
-    /// The manifest's hash depends only on the arguments, so that the Secrets of concurrent replicas fit.
+    /// The manifest's hash depends only on the arguments, so that the Secrets of concurrent
+    /// replicas fit.
     fn with_manifest(
         mut stored: BTreeMap<KeySetId, StoredKeys>,
-        origin: &str,
+        origin: KeyOrigin<'_>,
         restored: Option<Restored>,
     ) -> Result<Self, ImportError> {
-        let id = KeySetId::Authority(Authority::Cluster);
-        let cluster = stored.get(&id).ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?;
+        let cluster_id = KeySetId::Authority(Authority::Cluster);
+        let cluster = stored.get(&cluster_id).ok_or_else(|| lacks(cluster_id))?;
         let signing =
             SigningAuthority::of(cluster).map_err(|error| ImportError::Bundle(error.to_string()))?;
+
         let created = signing.not_before;
         let manifest = json(&Manifest {
             format_version: FORMAT_VERSION,
             created,
             sha256: BTreeMap::from([("origin".to_owned(), sha256_hex(&json(&cluster.keys)))]),
-            origin: Some(origin.to_owned()),
+            origin: Some(origin.as_str().to_owned()),
             admin_kubeconfig: restored.as_ref().map(|restored| restored.admin_kubeconfig),
             data_identity: restored.map_or_else(Identity::generate_text, |restored| restored.data_identity),
         });
+
         let hash = manifest_hash(&manifest);
         for (id, set) in &mut stored {
             let mut keys = set.keys.clone();
@@ -185,6 +183,7 @@ impl ImportedKeys {
             let rotation = set.rotation.take().unwrap_or_else(|| Rotation::new(1, Stage::Settled, created));
             *set = StoredKeys::with_checksum(*id, keys, rotation, &hash);
         }
+
         Ok(Self {
             manifest: SecretBytes(manifest),
             stored,
@@ -195,14 +194,18 @@ impl ImportedKeys {
         })
     }
 
-    /// Runs [`Self::check_version`] and `check_settings`, and returns the result of the latter. If both reject
-    /// the values, the error has both messages, so that one correction is enough.
+    /// Runs [`Self::check_version`] and `check_settings`, and returns the result of the latter. If
+    /// both reject the values, the error has both messages, so that one correction is enough.
     pub fn check_values<T>(
         &self,
         effective_version: Option<&str>,
         check_settings: impl FnOnce(&BundledSettings) -> Result<T, ImportError>,
     ) -> Result<T, ImportError> {
-        let version = effective_version.map_or(Ok(()), |effective| self.check_version(effective));
+        let version = match effective_version {
+            Some(effective) => self.check_version(effective),
+            None => Ok(()),
+        };
+
         match (version, check_settings(&self.settings)) {
             (Err(version), Err(ImportError::Values { message, remedy })) => {
                 Err(ImportError::Values { message: format!("{version}. Also, {message}"), remedy })
@@ -215,12 +218,13 @@ impl ImportedKeys {
     /// minor version of the backup. A newer one would finish an upgrade within seconds
     /// (`docs/design/settings.md#version-record`).
     pub fn check_version(&self, effective: &str) -> Result<(), ImportError> {
-        let minor = |version: &str| version.split('.').nth(1)?.parse::<u32>().ok();
         let recorded = self.kubernetes_version.as_deref().unwrap_or_default().trim();
         // The API server's supervisor reports a record that is not a version.
-        if minor(recorded).is_none_or(|it| Some(it) == minor(effective)) {
+        let Some(recorded_minor) = minor_version(recorded) else { return Ok(()) };
+        if minor_version(effective) == Some(recorded_minor) {
             return Ok(());
         }
+
         Err(ImportError::Version {
             recorded: recorded.escape_debug().to_string(),
             effective: effective.to_owned(),
@@ -245,23 +249,35 @@ impl ImportedKeys {
     }
 }
 
-/// Takes the CAs and the signing key from the later timelines that rotated them, so that a restore brings
-/// back no retired key. Also takes their settings record, which describes the nodes as they are now.
-/// Returns what the operator has to know.
+/// Returns 37 for `1.37.2`.
+fn minor_version(version: &str) -> Option<u32> {
+    version.split('.').nth(1)?.parse().ok()
+}
+
+/// The error for a bundle without the key set `id`.
+fn lacks(id: KeySetId) -> ImportError {
+    ImportError::Bundle(format!("it lacks the {id}"))
+}
+
+/// Takes the CAs and the signing key from the later timelines that rotated them, so that a restore
+/// brings back no retired key. Also takes their settings record, which describes the nodes as they
+/// are now. Returns what the operator has to know.
 fn keep_later_rotations(keys: &mut BundledKeys, later: &[Vec<u8>], identity: &Identity) -> Vec<String> {
     let authorities = Authority::ALL.map(KeySetId::Authority);
     let signing_key = [KeySetId::Shared(SharedKeySet::ServiceAccount)];
+
     let mut warnings = BTreeSet::new();
     for bundle in later {
         // An unusable or unrelated timeline must not prevent the restore of an intact one.
-        let Some(mut later) = open(bundle, identity).ok().filter(|it| it.data_identity == keys.data_identity)
-        else {
+        let opened = open(bundle, identity).ok();
+        let Some(mut later) = opened.filter(|it| it.data_identity == keys.data_identity) else {
             warnings.insert(
                 "the keys of a later timeline are not used, because they are unreadable or not known to \
                  come from this cluster; if you rotated this cluster's keys in it, rotate them again",
             );
             continue;
         };
+
         if let Some(record) = later.settings_record.take() {
             keys.settings_record = Some(record);
         }

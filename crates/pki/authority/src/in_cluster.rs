@@ -109,11 +109,13 @@ pub(crate) async fn serve_release(
     } = settings;
     let external_hosts = release_settings.external_addresses.iter().map(|address| address.host.clone());
     naming.extra_names.extend(external_hosts);
+
     let verification = release_settings.token_verification;
     let release = Rc::new(Release::connect(release_settings, rotation.token_algorithm, &registry)?);
     let callers =
         Rc::new(ServiceAccountCallers::new(release.api.clone(), release.objects.clone(), verification));
     let store = release.store();
+
     let config_map = |name| RecordLocation::ConfigMap(release.api.clone(), name);
     let bundler = Bundler {
         recipients: backup_recipients,
@@ -194,20 +196,21 @@ async fn self_check(release: &Release, callers: &ServiceAccountCallers, own_pod:
     let mut backoff = Backoff::growing(Duration::from_secs(1), LONGEST_RETRY, 1.5);
     loop {
         let result = callers.self_check(own_pod).await;
-        let failed = result.is_err();
-        release.updates.suspend(failed);
+        let has_failed = result.is_err();
+        release.updates.suspend(has_failed);
         release.reports.required("callers", result.map_err(TaskError::Authentication));
-        if !failed {
-            backoff.reset();
+        if has_failed {
+            tokio::time::sleep(backoff.next_delay()).await;
+            continue;
         }
-        // This also limits how often callers can cause a check.
+
+        // The pause limits how often callers can cause a check.
+        backoff.reset();
         tokio::time::sleep(backoff.next_delay()).await;
-        if !failed {
-            tokio::select! {
-                () = callers.failed() => {}
-                () = release.self_check_due.notified() => {}
-                () = tokio::time::sleep(jitter(RESYNC_INTERVAL)) => {}
-            }
+        tokio::select! {
+            () = callers.failed() => {}
+            () = release.self_check_due.notified() => {}
+            () = tokio::time::sleep(jitter(RESYNC_INTERVAL)) => {}
         }
     }
 }
@@ -220,6 +223,7 @@ impl Release {
     ) -> Result<Self, ServeError> {
         let api = settings.management.connect()?;
         let objects = settings.objects;
+
         Ok(Self {
             key_source: settings.key_source,
             creator: settings.pod_uid,
@@ -268,6 +272,7 @@ impl Release {
         registry: &StatusRegistry,
     ) -> Prerequisites {
         let progress = StatusProgress { registry };
+
         let mut keys_opened = KeysOpened {
             store: store.clone(),
             source: self.key_source.clone(),
@@ -321,7 +326,8 @@ impl Release {
         )
     }
 
-    /// Reconciles the trust bundles and the client Secrets, and watches the Services and their endpoints.
+    /// Reconciles the trust bundles and the client Secrets, and watches the Services and their
+    /// endpoints.
     async fn reconcile_all(&self, issuer: &Issuer<'_>, trust_due: &Notify) -> Infallible {
         tokio::select! {
             never = self.maintain_trust(issuer.keys, trust_due) => never,
@@ -450,13 +456,16 @@ impl Release {
         follow_all::<EndpointSlice>(&self.api, &selector, |seen| {
             if let Err(error) = &seen
                 && error.is_forbidden()
-                && !std::mem::replace(&mut has_warned, true)
+                && !has_warned
             {
+                has_warned = true;
                 tracing::warn!(
                     error = error.summary(),
-                    "cannot watch EndpointSlices, so rollouts wait for DNS; grant list and watch on endpointslices"
+                    "cannot watch EndpointSlices, so rollouts wait for DNS; grant list and watch on \
+                     endpointslices"
                 );
             }
+
             let hints = seen.map(|all| address_hints::from_slices(all.values())).unwrap_or_default();
             self.updates.set_addresses(hints.clone());
             address_hints::set(hints);

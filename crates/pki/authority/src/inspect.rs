@@ -90,18 +90,21 @@ fn describe_certificate(file: PathBuf, info: CertificateInfo, now: OffsetDateTim
     let profile = directory
         .and_then(|name| name.parse().ok())
         .or_else(|| Profile::by_client_common_name(&contents.common_name));
-    let authority =
-        Authority::by_common_name(&contents.common_name).filter(|_| contents.common_name == info.issuer);
+    let is_self_signed = contents.common_name == info.issuer;
+    let authority = if is_self_signed { Authority::by_common_name(&contents.common_name) } else { None };
+
     let (name, used_by) = match (authority, profile) {
         (Some((authority, 1)), _) => (Some(format!("{authority} CA")), authority.read_by()),
         (Some((authority, number)), _) => (Some(format!("{authority} CA {number}")), authority.read_by()),
         (None, Some(profile)) => (Some(profile.name().to_owned()), profile.row().used_by),
         (None, None) => (None, "unknown"),
     };
+
     let subject = match &contents.organization {
         Some(organization) => format!("CN={}, O={organization}", contents.common_name),
         None => format!("CN={}", contents.common_name),
     };
+
     InspectedCertificate {
         file,
         profile: name,
@@ -136,17 +139,17 @@ fn find_certificates(root: &Path) -> io::Result<Vec<Found>> {
 fn descend(root: &Path, directory: &Path, found: &mut Vec<Found>) -> io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
-        let (path, kind) = (entry.path(), entry.file_type()?);
-        if kind.is_dir() {
-            if entry.file_name() != DATA {
-                // A renewal replaces a certificate's whole directory, so it may have just vanished.
-                match descend(root, &path, found) {
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    other => other?,
-                }
-            }
-        } else if kind.is_file() {
+        let path = entry.path();
+        let kind = entry.file_type()?;
+
+        if kind.is_file() {
             scan_file(root, &path, found);
+        } else if kind.is_dir() && entry.file_name() != DATA {
+            // A renewal replaces a certificate's whole directory, so it may have just vanished.
+            match descend(root, &path, found) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                other => other?,
+            }
         }
     }
     Ok(())
@@ -156,21 +159,29 @@ fn scan_file(root: &Path, path: &Path, found: &mut Vec<Found>) {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_certificate = path.extension().is_some_and(|extension| extension == "crt" || extension == "pem");
     let is_kubeconfig = name.contains("kubeconfig");
-    if !is_certificate && !is_kubeconfig || name == files::LEAF_KEY {
+    if !(is_certificate || is_kubeconfig) || name == files::LEAF_KEY {
         return;
     }
+
     let relative = path.strip_prefix(root).unwrap_or(path).to_owned();
     let content = match read_limited(path, MAX_FILE_SIZE) {
         Ok(content) => content,
         Err(error) if error.is_not_found() => return,
-        Err(error) => return found.push((relative, Err(error))),
+        Err(error) => {
+            found.push((relative, Err(error)));
+            return;
+        }
     };
-    if is_certificate {
-        return found.extend(split_bundle(&content).into_iter().map(|pem| (relative.clone(), Ok(pem))));
+
+    let bundles = if is_certificate {
+        vec![content]
+    } else {
+        let inside = pki_certificates::kubeconfig::embedded_certificates(&String::from_utf8_lossy(&content));
+        [inside.authorities, inside.clients].concat()
+    };
+    for pem in bundles.iter().flat_map(|bundle| split_bundle(bundle)) {
+        found.push((relative.clone(), Ok(pem)));
     }
-    let inside = pki_certificates::kubeconfig::embedded_certificates(&String::from_utf8_lossy(&content));
-    let all = inside.authorities.iter().chain(&inside.clients).flat_map(|pem| split_bundle(pem));
-    found.extend(all.map(|pem| (relative.clone(), Ok(pem))));
 }
 
 /// Splits a bundle into its certificates. Input without a certificate is returned unchanged.
@@ -183,6 +194,7 @@ fn split_bundle(pem: &[u8]) -> Vec<Vec<u8>> {
 pub fn table(certificates: &[InspectedCertificate]) -> String {
     let mut text = "FILE\tPROFILE\tSUBJECT\tISSUER\tNAMES\tUSAGES\tEXPIRES\tREMAINING\tUSED BY\n".to_owned();
     text.extend(certificates.iter().map(|certificate| row(certificate).join("\t") + "\n"));
+
     let mut writer = TabWriter::new(Vec::new());
     // Writing to a Vec cannot fail.
     let _infallible = writer.write_all(text.as_bytes());
@@ -206,6 +218,7 @@ fn row(certificate: &InspectedCertificate) -> [String; 9] {
         row[1] = format!("unreadable: {problem}");
         return row;
     }
+
     let names: Vec<String> = certificate.names.iter().map(ToString::to_string).collect();
     let usages: Vec<&str> = certificate
         .usages
@@ -215,6 +228,7 @@ fn row(certificate: &InspectedCertificate) -> [String; 9] {
             Usage::Client => "client",
         })
         .collect();
+
     [
         file,
         certificate.profile.clone().unwrap_or_else(|| "unknown".to_owned()),
@@ -239,10 +253,12 @@ fn day_and_time(certificate: &InspectedCertificate) -> String {
 
 /// The remaining validity, or the time until a certificate from a fast clock becomes valid.
 fn validity(certificate: &InspectedCertificate) -> String {
-    let whole = (certificate.not_after - certificate.not_before).whole_seconds();
-    match certificate.remaining_seconds - whole {
-        early @ 1.. => format!("valid in {}", remaining(early)),
-        _ => remaining(certificate.remaining_seconds),
+    let lifetime = (certificate.not_after - certificate.not_before).whole_seconds();
+    let until_valid = certificate.remaining_seconds - lifetime;
+    if until_valid > 0 {
+        format!("valid in {}", remaining(until_valid))
+    } else {
+        remaining(certificate.remaining_seconds)
     }
 }
 
@@ -277,6 +293,7 @@ mod tests {
             };
             validity(&certificate)
         };
+
         assert_eq!(message(3 * 86400 + 2700), "valid in 45m");
         assert_eq!([3 * 86400, 7, -1].map(message), ["3days", "7s", "expired"]);
     }

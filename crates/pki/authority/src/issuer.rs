@@ -40,6 +40,7 @@ impl Issuer {
                 parameters.key_identifier_method = KeyIdMethod::PreSpecified(id.0.to_vec());
             }
         }
+
         let subject = parsed.subject().as_raw().to_vec();
         Ok(Self { certificate, subject, draft: rcgen::Issuer::new(parameters, key) })
     }
@@ -57,12 +58,13 @@ impl Issuer {
         let [signed, _algorithm, signature] = certificate.as_mut_slice() else {
             return Err(rcgen::Error::CouldNotParseCertificate);
         };
+
         let mut content = fields(signed)?;
-        content
-            .get_mut(ISSUER_FIELD)
-            .ok_or(rcgen::Error::CouldNotParseCertificate)?
-            .clone_from(&self.subject);
+        let issuer = content.get_mut(ISSUER_FIELD).ok_or(rcgen::Error::CouldNotParseCertificate)?;
+        issuer.clone_from(&self.subject);
         *signed = sequence(&content);
+
+        // The draft's signature does not cover the new issuer.
         let bytes = self.draft.key().sign(signed)?;
         *signature = yasna::construct_der(|writer| writer.write_bitvec_bytes(&bytes, bytes.len() * 8));
         Ok(sequence(&certificate))
@@ -75,21 +77,30 @@ impl Issuer {
         if matches!(parsed.name_constraints(), Ok(None)) || self.verify(constraining, names).is_ok() {
             return None;
         }
-        let forbidden = names.chunks(1).filter(|name| self.verify(constraining, name).is_err());
-        Some(forbidden.flatten().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+
+        let forbidden: Vec<String> = names
+            .iter()
+            .filter(|&name| self.verify(constraining, std::slice::from_ref(name)).is_err())
+            .map(ToString::to_string)
+            .collect();
+        Some(forbidden.join(", "))
     }
 
     /// Signs a test certificate for `names`, and verifies it as a supervisor would if this CA had
     /// the name constraints of `constraining`.
     pub(crate) fn verify(&self, constraining: &[u8], names: &[SubjectAltName]) -> Result<(), VerifyError> {
+        // The store parses both certificates. Only this CA stays in it, with the other's constraints.
         let mut store = RootCertStore::empty();
         store.add(self.certificate.as_slice().into())?;
         store.add(constraining.into())?;
-        store.roots[0].name_constraints = store.roots.pop().and_then(|it| it.name_constraints);
+        let constraints = store.roots.pop().and_then(|it| it.name_constraints);
+        store.roots[0].name_constraints = constraints;
+
         let parameters = CertificateParams::new(names.iter().map(ToString::to_string).collect::<Vec<_>>())?;
-        let leaf = CertificateDer::from(self.sign(&parameters, &KeyPair::generate()?)?);
+        let der = CertificateDer::from(self.sign(&parameters, &KeyPair::generate()?)?);
+        let leaf = ParsedCertificate::try_from(&der)?;
+
         let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms;
-        let leaf = ParsedCertificate::try_from(&leaf)?;
         Ok(verify_server_cert_signed_by_trust_anchor(&leaf, &store, &[], UnixTime::now(), algorithms.all)?)
     }
 }

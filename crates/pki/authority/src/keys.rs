@@ -16,11 +16,9 @@ use tokio::time::Instant;
 
 use crate::generate::{EncryptionKey, Manifest};
 use crate::issuer::Issuer;
+use crate::key_origin::KeyOrigin;
 use crate::key_set_id::KeySetId;
 use crate::rotation::StoredKeys;
-
-/// The origin of keys that the operator provided.
-pub(crate) const IMPORTED: &str = "import";
 
 /// Whether opening the keys created them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,6 +72,12 @@ pub(crate) enum PairError {
     Mismatch,
 }
 
+impl PairError {
+    fn certificate(reason: impl fmt::Display) -> Self {
+        Self::Certificate(reason.to_string())
+    }
+}
+
 impl AuthorityKeys {
     /// Builds the keys from what a store has read. The error names the invalid CA.
     pub(crate) fn assemble(
@@ -87,6 +91,7 @@ impl AuthorityKeys {
                 authorities.insert(*authority, Rc::new(signing));
             }
         }
+
         Ok(Self {
             stored: RefCell::new(stored),
             authorities: RefCell::new(authorities),
@@ -103,7 +108,7 @@ impl AuthorityKeys {
     /// Applies what the manifest records about the backup and a restore.
     pub(crate) fn apply_manifest(&mut self, manifest: &Manifest) {
         self.raise_admin_kubeconfig(manifest.admin_kubeconfig.unwrap_or_default());
-        self.restored = manifest.origin.as_deref().is_some_and(|origin| origin != IMPORTED);
+        self.restored = manifest.origin.as_deref().is_some_and(|origin| KeyOrigin::parse(origin).has_data());
         self.data_identity.clone_from(&manifest.data_identity);
     }
 
@@ -166,7 +171,7 @@ impl AuthorityKeys {
     }
 
     /// Records that the keys were current at `read_from`, when the read began. They stay fresh for
-    /// `good_for`.
+    /// `fresh_for`.
     pub(crate) fn mark_fresh(&self, read_from: Instant, fresh_for: Duration) {
         self.fresh_until.set(Some(read_from + fresh_for));
         self.refreshed.notify_waiters();
@@ -195,28 +200,28 @@ impl SigningAuthority {
     /// Parses and validates the signing certificate, its key and the bundle.
     pub(crate) fn of(stored: &StoredKeys) -> Result<Self, PairError> {
         let file = |name| stored.keys.files.get(name).map_or("", String::as_str);
-        let (certificate_pem, key_pem) =
-            (file(SharedKeySet::CERTIFICATE), file(SharedKeySet::CERTIFICATE_KEY));
+        let certificate_pem = file(SharedKeySet::CERTIFICATE).as_bytes();
+        let key_pem = file(SharedKeySet::CERTIFICATE_KEY);
+
         let key = KeyPair::from_pem(key_pem).map_err(|_| PairError::Key("not a private key".to_owned()))?;
-        let certificate = |reason: &dyn fmt::Display| PairError::Certificate(reason.to_string());
-        let info = CertificateInfo::parse(certificate_pem.as_bytes(), Some(key_pem.as_bytes()), None)
-            .map_err(|error| certificate(&error))?;
+        let info = CertificateInfo::parse(certificate_pem, Some(key_pem.as_bytes()), None)
+            .map_err(PairError::certificate)?;
         if !info.key_matches {
             return Err(PairError::Mismatch);
         }
+
         let bundle_pem = stored.bundle();
-        let own = bundle_certificates(certificate_pem.as_bytes()).map_err(|error| certificate(&error))?;
-        let bundle = bundle_certificates(bundle_pem.as_bytes()).map_err(|error| certificate(&error))?;
-        if !own.iter().all(|own| bundle.contains(own)) {
-            return Err(certificate(&"the certificate is missing from its trust bundle"));
+        let own = bundle_certificates(certificate_pem).map_err(PairError::certificate)?;
+        let bundle = bundle_certificates(bundle_pem.as_bytes()).map_err(PairError::certificate)?;
+        if !own.iter().all(|certificate| bundle.contains(certificate)) {
+            return Err(PairError::certificate("the certificate is missing from its trust bundle"));
         }
-        let fingerprints =
-            |pem: &str| bundle_fingerprints(pem.as_bytes()).map_err(|error| certificate(&error));
-        let issuer = Issuer::new(own.into_iter().next().unwrap_or_default(), key)
-            .map_err(|error| certificate(&error))?;
+
+        let certificate = own.into_iter().next().unwrap_or_default();
+        let issuer = Issuer::new(certificate, key).map_err(PairError::certificate)?;
         Ok(Self {
-            fingerprint: fingerprints(certificate_pem)?.concat(),
-            trusted: fingerprints(&bundle_pem)?,
+            fingerprint: bundle_fingerprints(certificate_pem).map_err(PairError::certificate)?.concat(),
+            trusted: bundle_fingerprints(bundle_pem.as_bytes()).map_err(PairError::certificate)?,
             bundle_pem,
             not_before: info.not_before,
             not_after: info.not_after,

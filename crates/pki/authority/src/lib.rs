@@ -16,6 +16,7 @@ mod import;
 mod in_cluster;
 pub mod inspect;
 mod issuer;
+mod key_origin;
 mod key_set_id;
 mod keys;
 mod lifetimes;

@@ -63,6 +63,7 @@ pub(crate) async fn sign<I: Authenticator + 'static>(
     let serving = net::http::serve(listener, Some(cert.source()), Limits::default(), handler, stop);
     tracing::info!("serving on https://{address}");
     registry.enter(State::Running, READY);
+
     let renewing = async {
         loop {
             cert.renew_if_due(OffsetDateTime::now_utc());

@@ -19,7 +19,7 @@ pub(crate) use driver::{DesiredError, RotationBackend, Rotations, StoreError};
 pub(crate) use instance_status::InstanceStatus;
 pub(crate) use local_backend::LocalBackend;
 pub use local_backend::PlannedInstance;
-pub(crate) use planner::{Position, Stage};
+pub(crate) use planner::Stage;
 pub(crate) use stored::{Checkpoint, Rotation, StoredKeys};
 #[cfg(test)]
 pub(crate) use transition::next_stage;

@@ -1,6 +1,8 @@
 //! Starts the certificate-authority and runs its tasks until shutdown.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::rc::Rc;
 
 use net::health::StatusRegistry;
@@ -69,12 +71,17 @@ async fn serve_directories(
         version_record,
         settings_record,
     } = &directories;
+
     let (keys, origin) =
         AuthorityKeys::open_or_create(state, OffsetDateTime::now_utc(), settings.rotation.token_algorithm)?;
     keys.check_published(state, publish)?;
     if origin == Origin::Created {
-        tracing::info!(directory = %state.display(), "created the CA keys and shared keys; back up this directory");
+        tracing::info!(
+            directory = %state.display(),
+            "created the CA keys and shared keys; back up this directory"
+        );
     }
+
     let keys = Rc::new(keys);
     publish_bundles(&keys, publish)?;
     let bundler = Bundler {
@@ -83,14 +90,15 @@ async fn serve_directories(
         settings_record: settings_record.clone().map_or(RecordLocation::Unknown, RecordLocation::File),
         last_settings: None.into(),
     };
+
     let ca = Rc::new(
         Signer::new(Rc::clone(&keys), settings.naming, settings.lifetimes)
             .with_node_hosts(settings.node_hosts),
     );
     let own_names = own_names(settings.listen_address);
-    let (instance, now) = (&settings.instance, OffsetDateTime::now_utc());
-    let cert = ServingCertificate::new(Rc::clone(&ca), instance, own_names, registry.clone(), now)?;
-    let callers = EmbeddedCallers::new(callers);
+    let now = OffsetDateTime::now_utc();
+    let cert = ServingCertificate::new(Rc::clone(&ca), &settings.instance, own_names, registry.clone(), now)?;
+
     let backend = LocalBackend::new(
         state.clone(),
         publish.clone(),
@@ -99,22 +107,27 @@ async fn serve_directories(
         kubeconfig.clone(),
     )?;
     let rotations = Rotations::new(Rc::clone(&keys), backend, settings.rotation, registry.clone());
+
+    let callers = EmbeddedCallers::new(callers);
     let service = SigningService::new(callers, ca, OffsetDateTime::now_utc).with_bundler(bundler);
     let serving = sign(listener, service, cert, settings.listen_address, registry.clone(), stop);
-    let publishing = async {
-        loop {
-            let published = publish_bundles(&keys, publish);
-            if let Ok(true) = published {
-                tracing::warn!(directory = %publish.display(), "restored modified trust bundles");
-            }
-            registry.readiness(published.map(drop).into());
-            registry.next_check(CHECK_INTERVAL).await;
-        }
-    };
     tokio::select! {
         () = serving => Ok(()),
-        never = publishing => never,
+        never = maintain_bundles(&keys, publish, &registry) => match never {},
         never = rotations.run() => match never {},
+    }
+}
+
+/// Restores the trust bundles in `directory` after an edit. The instance is ready while that works.
+async fn maintain_bundles(keys: &AuthorityKeys, directory: &Path, registry: &StatusRegistry) -> Infallible {
+    loop {
+        let published = publish_bundles(keys, directory);
+        if let Ok(true) = published {
+            tracing::warn!(directory = %directory.display(), "restored modified trust bundles");
+        }
+
+        registry.readiness(published.map(drop).into());
+        registry.next_check(CHECK_INTERVAL).await;
     }
 }
 

@@ -37,15 +37,34 @@ pub struct SigningService<I> {
     updates: Option<Rc<Updates>>,
 }
 
-/// A request by which a supervisor checks for changes. It grants nothing and discloses no secret,
-/// so the management API is not asked whether the caller's Pod still exists
-/// (`docs/design/keys.md#authentication`).
+/// What a request asks for. Profiles and key sets have the names from the path.
 #[derive(Clone, Copy)]
-enum Poll<'a> {
-    /// A preview of the profile with this name.
-    Names(&'a str),
-    /// A request for keys that the caller already has.
+enum Route<'a> {
+    /// The supervisors' long poll, which needs no token.
+    Updates,
+    /// The contents that a certificate would have.
+    Preview { profile: &'a str },
+    /// A certificate for the CSR in the body.
+    Certificate { profile: &'a str },
+    /// Shared keys in the generation that the caller already has.
     UnchangedKeys(SharedKeySet),
+    /// The current generation of shared keys.
+    SharedKeys { set: &'a str },
+    /// The key bundle for etcd-backup.
+    BackupKeys,
+    /// A profile or key set, with a method that it does not have.
+    WrongMethod,
+    /// Any other request.
+    Unknown,
+}
+
+impl Route<'_> {
+    /// Whether a supervisor only checks for changes. That grants nothing and discloses no secret, so
+    /// the management API is not asked whether the caller's Pod still exists
+    /// (`docs/design/keys.md#authentication`).
+    fn is_poll(self) -> bool {
+        matches!(self, Self::Preview { .. } | Self::UnchangedKeys(_))
+    }
 }
 
 #[derive(Debug)]
@@ -98,7 +117,8 @@ impl<I: Authenticator> SigningService<I> {
 
     /// Serves key bundles, unless `bundler` has no recipients.
     pub(crate) fn with_bundler(self, bundler: Bundler) -> Self {
-        Self { bundler: (!bundler.recipients.is_empty()).then(|| Rc::new(bundler)), ..self }
+        let bundler = if bundler.recipients.is_empty() { None } else { Some(Rc::new(bundler)) };
+        Self { bundler, ..self }
     }
 
     /// Serves the supervisors' long poll.
@@ -108,38 +128,44 @@ impl<I: Authenticator> SigningService<I> {
 
     /// Handles one request.
     pub async fn handle(self, request: Request) -> Response {
-        if let Some(updates) = self.updates.as_ref().filter(|_| request.path == UPDATES_PATH) {
+        let route = self.route(&request);
+        if let (Route::Updates, Some(updates)) = (route, &self.updates) {
             return next_update(updates, known(&request).and_then(|it| it.parse().ok())).await;
         }
-        let poll = self.as_poll(&request);
-        let caller = match self.caller(&request, poll.is_some()).await {
+
+        let caller = match self.caller(&request, route.is_poll()).await {
             Ok(caller) => caller,
             Err(rejection) => {
                 self.log_unauthenticated(&rejection, &request);
                 return rejection.response();
             }
         };
-        let response = match poll {
-            Some(Poll::Names(name)) => self.preview(name, &caller),
-            Some(Poll::UnchangedKeys(set)) => authorize_keys(set, &caller).map(|()| not_modified()),
-            None => self.serve(&request, &caller).await,
-        };
-        response.unwrap_or_else(|rejection| {
+
+        self.serve(route, &request, &caller).await.unwrap_or_else(|rejection| {
             rejection.log(&request, &caller.instance, 0);
             rejection.response()
         })
     }
 
-    fn as_poll<'a>(&self, request: &'a Request) -> Option<Poll<'a>> {
+    fn route<'a>(&self, request: &'a Request) -> Route<'a> {
         match (segments(request).as_slice(), &request.method) {
-            (["v1", "certificates", name], &Method::GET) => Some(Poll::Names(name)),
-            (["v1", "shared-keys", name], &Method::GET) => {
-                let set = name.parse().ok()?;
-                let generation = self.inner.ca.keys().shared(set)?.generation;
-                (known(request)? == generation.to_string()).then_some(Poll::UnchangedKeys(set))
+            _ if request.path == UPDATES_PATH => Route::Updates,
+            (_, &Method::GET) if request.path == BACKUP_KEYS_PATH => Route::BackupKeys,
+            (&["v1", "certificates", profile], &Method::GET) => Route::Preview { profile },
+            (&["v1", "certificates", profile], &Method::POST) => Route::Certificate { profile },
+            (&["v1", "shared-keys", set], &Method::GET) => {
+                self.unchanged_keys(set, request).map_or(Route::SharedKeys { set }, Route::UnchangedKeys)
             }
-            _ => None,
+            (&["v1", "certificates" | "shared-keys", _], _) => Route::WrongMethod,
+            _ => Route::Unknown,
         }
+    }
+
+    /// Returns the key set `name` if the caller already has its current generation.
+    fn unchanged_keys(&self, name: &str, request: &Request) -> Option<SharedKeySet> {
+        let set: SharedKeySet = name.parse().ok()?;
+        let generation = self.inner.ca.keys().shared(set)?.generation;
+        (known(request)? == generation.to_string()).then_some(set)
     }
 
     fn log_unauthenticated(&self, rejection: &Rejection, request: &Request) {
@@ -151,6 +177,7 @@ impl<I: Authenticator> SigningService<I> {
         }
     }
 
+    /// Authenticates the caller, and applies its rate limit.
     async fn caller(&self, request: &Request, is_poll: bool) -> Result<Caller, Rejection> {
         let bearer = request.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         let Some(bearer) = bearer.and_then(|value| value.strip_prefix("Bearer ")) else {
@@ -160,6 +187,7 @@ impl<I: Authenticator> SigningService<I> {
                 "set the header Authorization: Bearer TOKEN",
             ));
         };
+
         let now = (self.inner.clock)();
         let authenticator = &self.inner.authenticator;
         let caller = if is_poll {
@@ -168,6 +196,7 @@ impl<I: Authenticator> SigningService<I> {
             authenticator.authenticate(bearer, now).await
         };
         let caller = caller.map_err(authn_rejection)?;
+
         // Polls with the token of a deleted Pod must not use up the limit of its successor.
         let bucket = format!("{}{}", caller.instance, if is_poll { " polls" } else { "" });
         if self.inner.rate.borrow_mut().allows(&bucket, self.inner.started.elapsed()) {
@@ -177,18 +206,30 @@ impl<I: Authenticator> SigningService<I> {
         }
     }
 
-    async fn serve(&self, request: &Request, caller: &Caller) -> Result<Response, Rejection> {
-        self.inner.ca.keys().refresh_if_stale(REFRESH_TIMEOUT).await;
-        match (segments(request).as_slice(), &request.method) {
-            (_, &Method::GET) if request.path == BACKUP_KEYS_PATH => self.backup_keys(caller).await,
-            (["v1", "certificates", name], &Method::POST) => self.issue(name, request, caller),
-            (["v1", "shared-keys", name], &Method::GET) => self.shared_keys(name, request, caller),
-            (["v1", "certificates" | "shared-keys", _], _) => Err(reject(
+    /// Responds to an authenticated caller.
+    async fn serve(
+        &self,
+        route: Route<'_>,
+        request: &Request,
+        caller: &Caller,
+    ) -> Result<Response, Rejection> {
+        if !route.is_poll() {
+            self.inner.ca.keys().refresh_if_stale(REFRESH_TIMEOUT).await;
+        }
+
+        match route {
+            Route::Preview { profile } => self.preview(profile, caller),
+            Route::Certificate { profile } => self.issue(profile, request, caller),
+            Route::UnchangedKeys(set) => authorize_keys(set, caller).map(|()| not_modified()),
+            Route::SharedKeys { set } => self.shared_keys(set, request, caller),
+            Route::BackupKeys => self.backup_keys(caller).await,
+            Route::WrongMethod => Err(reject(
                 StatusCode::METHOD_NOT_ALLOWED,
                 format!("method {} is not allowed", request.method),
                 "use GET, or POST with a CSR",
             )),
-            _ => Err(reject(
+            // There are no updates outside a management cluster.
+            Route::Updates | Route::Unknown => Err(reject(
                 StatusCode::NOT_FOUND,
                 "unknown path",
                 "use /v1/certificates/PROFILE or /v1/shared-keys/SET",
@@ -213,18 +254,8 @@ impl<I: Authenticator> SigningService<I> {
         let profile = authorized_profile(name, caller)?;
         let preview =
             self.inner.ca.preview(profile, caller.requester()).map_err(|error| issue_rejection(&error))?;
-        let key = public_key(&request.body, &preview.contents).map_err(|error| match error {
-            CsrError::NotAllowed(_) => reject(
-                StatusCode::FORBIDDEN,
-                error.to_string(),
-                "send a CSR with an empty subject and no extensions",
-            ),
-            CsrError::Malformed(_) | CsrError::Key => reject(
-                StatusCode::BAD_REQUEST,
-                error.to_string(),
-                "send one PEM block CERTIFICATE REQUEST for a P-256 key",
-            ),
-        })?;
+        let key = public_key(&request.body, &preview.contents).map_err(|error| csr_rejection(&error))?;
+
         self.ensure_fresh()?;
         let now = (self.inner.clock)();
         let issued = self
@@ -232,8 +263,12 @@ impl<I: Authenticator> SigningService<I> {
             .ca
             .issue(profile, &preview.contents, &key, now)
             .map_err(|error| issue_rejection(&error))?;
+
         tracing::info!(
-            %profile, instance = caller.instance, component = %caller.component, not_after = %issued.not_after,
+            %profile,
+            instance = caller.instance,
+            component = %caller.component,
+            not_after = %issued.not_after,
             "certificate issued"
         );
         Ok(json_response(&issued))
@@ -251,14 +286,17 @@ impl<I: Authenticator> SigningService<I> {
             let error = format!("{} may not request the backup keys", caller.component);
             return Err(reject(StatusCode::FORBIDDEN, error, FORBIDDEN_REMEDY));
         }
+
         let unavailable = |error: String, remedy| reject(StatusCode::SERVICE_UNAVAILABLE, error, remedy);
         let Some(bundler) = &self.bundler else {
             return Err(unavailable("no backup recipient is configured".to_owned(), RECIPIENT_REMEDY));
         };
+
         let records = bundler
             .read_records()
             .await
             .map_err(|error| unavailable(base_telemetry::error_chain(&error), RETRY_REMEDY))?;
+
         self.ensure_fresh()?;
         let keys = bundler.bundle(self.inner.ca.keys(), records);
         Ok(json_response(&keys.map_err(|error| unavailable(error.to_string(), RECIPIENT_REMEDY))?))
@@ -268,6 +306,7 @@ impl<I: Authenticator> SigningService<I> {
         let set: SharedKeySet = name.parse().map_err(|error| reject_name(StatusCode::NOT_FOUND, &error))?;
         authorize_keys(set, caller)?;
         self.ensure_fresh()?;
+
         let Some(keys) = self.inner.ca.keys().shared(set) else {
             return Err(reject(
                 StatusCode::NOT_FOUND,
@@ -275,10 +314,18 @@ impl<I: Authenticator> SigningService<I> {
                 "report this as a bug",
             ));
         };
+
         if known(request) == Some(keys.generation.to_string().as_str()) {
             return Ok(not_modified());
         }
-        tracing::info!(%set, generation = keys.generation, instance = caller.instance, component = %caller.component, "shared keys served");
+
+        tracing::info!(
+            %set,
+            generation = keys.generation,
+            instance = caller.instance,
+            component = %caller.component,
+            "shared keys served"
+        );
         Ok(json_response(&keys))
     }
 }
@@ -287,7 +334,8 @@ impl<I: Authenticator> SigningService<I> {
 const MAX_LOGGED_LENGTH: usize = 100;
 const UNKNOWN_REMEDY: &str = "check that credentials.tokenFile holds a token of this control plane";
 const POD_REMEDY: &str = "send the current token that kubelet mounts into a Pod of this release";
-const REVIEW_REMEDY: &str = "if kubelet mounted this token, the management cluster's published keys cannot verify its tokens: set certificateAuthority.tokenReview.enabled";
+const REVIEW_REMEDY: &str = "if kubelet mounted this token, the management cluster's published keys \
+                             cannot verify its tokens: set certificateAuthority.tokenReview.enabled";
 const EXPIRED_REMEDY: &str =
     "check that `pilothouse up`, which renews tokens, is running and that the clock is correct";
 const FORBIDDEN_REMEDY: &str = "use the token of the component that needs it";
@@ -361,6 +409,18 @@ fn authn_rejection(error: AuthnError) -> Rejection {
     }
 }
 
+fn csr_rejection(error: &CsrError) -> Rejection {
+    let (status, remedy) = match error {
+        CsrError::NotAllowed(_) => {
+            (StatusCode::FORBIDDEN, "send a CSR with an empty subject and no extensions")
+        }
+        CsrError::Malformed(_) | CsrError::Key => {
+            (StatusCode::BAD_REQUEST, "send one PEM block CERTIFICATE REQUEST for a P-256 key")
+        }
+    };
+    reject(status, error.to_string(), remedy)
+}
+
 fn issue_rejection(error: &IssueError) -> Rejection {
     reject(StatusCode::SERVICE_UNAVAILABLE, error.to_string(), "see the certificate-authority's log")
 }
@@ -383,8 +443,15 @@ impl Rejection {
         let short = |text: &str| text.chars().take(MAX_LOGGED_LENGTH).collect::<String>();
         let cause = (!self.details.is_empty()).then_some(&self.details);
         tracing::warn!(
-            status = self.status.as_u16(), method = short(request.method.as_str()), path = short(&request.path), instance,
-            peer = %request.peer, error = self.error, cause, suppressed = (suppressed > 0).then_some(suppressed), "request rejected"
+            status = self.status.as_u16(),
+            method = short(request.method.as_str()),
+            path = short(&request.path),
+            instance,
+            peer = %request.peer,
+            error = self.error,
+            cause,
+            suppressed = (suppressed > 0).then_some(suppressed),
+            "request rejected"
         );
     }
 

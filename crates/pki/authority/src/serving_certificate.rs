@@ -62,6 +62,7 @@ impl ServingCertificate {
         let signer = fresh.signer;
         registry.certificate(fresh.status.clone());
         report_authority(&registry, &ca, &signer);
+
         Ok(Self {
             signer,
             ca,
@@ -87,6 +88,7 @@ impl ServingCertificate {
     pub(crate) fn renew_if_due(&mut self, now: OffsetDateTime) {
         let replaced = signer(&self.ca) != self.signer;
         report_authority(&self.registry, &self.ca, &self.signer);
+
         if (self.status.not_before..self.status.renew_at).contains(&now) && !replaced {
             // Clear a failure from a period in which the clock was wrong.
             if self.status.last_failure.take().is_some() {
@@ -94,6 +96,7 @@ impl ServingCertificate {
             }
             return;
         }
+
         match fresh(&self.ca, &self.instance, &self.names, now) {
             Ok(fresh) => {
                 *self.present.borrow_mut() = fresh.configuration;
@@ -135,10 +138,12 @@ fn fresh(
     names: &[SubjectAltName],
     now: OffsetDateTime,
 ) -> Result<Issued, ServingCertificateError> {
-    let (key, signer) = (KeyPair::generate()?, signer(ca));
+    let key = KeyPair::generate()?;
+    let signer = signer(ca);
     let preview = ca.preview(PROFILE, Requester { instance, names })?;
     let issued = ca.issue(PROFILE, &preview.contents, &key, now)?;
     let info = CertificateInfo::parse(issued.certificate.as_bytes(), None, None)?;
+
     let configuration =
         net::tls::server_configuration(issued.certificate.as_bytes(), key.serialize_pem().as_bytes())?;
     let status = CertificateStatus {

@@ -37,7 +37,9 @@ pub struct Signer {
 pub enum IssueError {
     /// The CA is not valid yet by the local clock.
     #[error(
-        "this machine's clock says {now}, but the CA is valid from {started}; correct the clock (if it is correct, the CA was created while the clock was ahead: wait until then, or recreate the control plane)"
+        "this machine's clock says {now}, but the CA is valid from {started}; correct the clock (if it is \
+         correct, the CA was created while the clock was ahead: wait until then, or recreate the control \
+         plane)"
     )]
     ClockIsBehind {
         now: OffsetDateTime,
@@ -46,7 +48,8 @@ pub enum IssueError {
     },
     /// The CA has expired by the local clock.
     #[error(
-        "the CA expired at {expired} according to this machine's clock ({now}); if the clock is correct, rotate the CAs"
+        "the CA expired at {expired} according to this machine's clock ({now}); if the clock is correct, \
+         rotate the CAs"
     )]
     AuthorityExpired {
         now: OffsetDateTime,
@@ -96,7 +99,7 @@ impl Signer {
         self.naming.borrow_mut().extra_names = self.given_names.iter().cloned().chain(discovered).collect();
     }
 
-    /// The same for the names of the konnectivity servers.
+    /// Like [`Self::set_discovered_names`], for the konnectivity servers.
     pub(crate) fn set_discovered_konnectivity_names(&self, discovered: Vec<SubjectAltName>) {
         let given = self.given_konnectivity_names.iter().cloned();
         self.naming.borrow_mut().konnectivity_names = given.chain(discovered).collect();
@@ -115,6 +118,7 @@ impl Signer {
         let mut naming = self.naming.borrow().clone();
         // They come last, so that a host that is also configured does not change the certificate.
         naming.extra_names.extend(self.node_hosts.borrow().iter().cloned());
+
         let mut contents = certificate_contents(profile, requester, &naming)?;
         contents.organization = profile.organization(self.keys.admin_kubeconfig());
         Ok(CertificatePreview { contents, lifetime_seconds: self.lifetimes.of(profile).as_secs() })
@@ -138,15 +142,18 @@ impl Signer {
         if now >= authority.not_after {
             return Err(IssueError::AuthorityExpired { now, expired: authority.not_after });
         }
+
         // Clients would reject the whole certificate, so the instance is better off with its old one.
         let issuer = &authority.issuer;
         if let Some(names) = issuer.forbidden_names(&issuer.certificate, &contents.names) {
             return Err(IssueError::Forbidden(profile.authority(), names));
         }
+
         let mut parameters = parameters(contents)?;
         parameters.serial_number = Some(fresh_serial()?);
         parameters.not_before = whole_second(now - BACKDATED);
         parameters.not_after = whole_second(now + self.lifetimes.of(profile)).min(authority.not_after);
+
         let certificate = issuer.sign(&parameters, public_key)?;
         Ok(IssuedCertificate {
             certificate: to_pem("CERTIFICATE", &certificate),
@@ -163,6 +170,7 @@ fn parameters(contents: &CertificateContents) -> Result<CertificateParams, rcgen
         parameters.distinguished_name.push(DnType::OrganizationName, organization.as_str());
     }
     parameters.distinguished_name.push(DnType::CommonName, contents.common_name.as_str());
+
     parameters.subject_alt_names = contents.names.iter().map(san_type).collect::<Result<_, _>>()?;
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     parameters.extended_key_usages = contents
@@ -194,7 +202,8 @@ fn whole_second(time: OffsetDateTime) -> OffsetDateTime {
 fn fresh_serial() -> Result<SerialNumber, IssueError> {
     let mut bytes = [0_u8; 16];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| IssueError::Randomness)?;
-    bytes[0] = bytes[0] & 0x7f | 0x40;
+    // The first bit is the sign. The second one keeps DER from dropping a leading zero byte.
+    bytes[0] = (bytes[0] & 0x7f) | 0x40;
     Ok(SerialNumber::from_slice(&bytes))
 }
 
@@ -217,6 +226,7 @@ mod tests {
         let requester = Requester { instance: "etcd-0", names: &[] };
         let contents = ca.preview(Profile::EtcdPeer, requester).unwrap().contents;
         let key = rcgen::KeyPair::generate().unwrap();
+
         let reason = ca.issue(Profile::EtcdPeer, &contents, &key, OffsetDateTime::now_utc()).unwrap_err();
         assert_eq!(reason.to_string(), "the etcd-peer CA is missing");
     }

@@ -28,7 +28,11 @@ pub(crate) fn key_set(key: &KeyPair) -> SharedKeys {
 /// Returns the algorithm of the key that signs, or `None` for any other type of key.
 pub(crate) fn algorithm(keys: &SharedKeys) -> Option<TokenAlgorithm> {
     let key = KeyPair::from_pem(keys.files.get(SharedKeySet::SIGNING)?).ok()?;
-    [(&PKCS_ECDSA_P256_SHA256, TokenAlgorithm::Es256), (&PKCS_RSA_SHA256, TokenAlgorithm::Rs256)]
-        .into_iter()
-        .find_map(|(known, algorithm)| (key.algorithm() == known).then_some(algorithm))
+    if key.algorithm() == &PKCS_ECDSA_P256_SHA256 {
+        Some(TokenAlgorithm::Es256)
+    } else if key.algorithm() == &PKCS_RSA_SHA256 {
+        Some(TokenAlgorithm::Rs256)
+    } else {
+        None
+    }
 }

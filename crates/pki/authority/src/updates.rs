@@ -1,6 +1,6 @@
-//! Notifies supervisors when the trust ConfigMap or a Pod's address changes, so that they need no watch of their
-//! own (`docs/design/management-cluster.md#api-load`). Clients need no token: they get only a version, and what
-//! cluster DNS serves too.
+//! Notifies supervisors when the trust ConfigMap or a Pod's address changes, so that they need no
+//! watch of their own (`docs/design/management-cluster.md#api-load`). Clients need no token: they
+//! get only a version, and what cluster DNS serves too.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
@@ -68,10 +68,12 @@ impl Updates {
     /// Waits up to `timeout` for an update whose tag is not `known`.
     pub(crate) async fn next(&self, known: Option<u64>, timeout: Duration) -> Answer {
         let differs = |state: &State| known.is_none() || state.current().map(|it| it.tag) != known;
+        // A request that gets its response at once needs no permit.
         let permit = self.waiting.try_acquire();
         if permit.is_err() && !differs(&self.state.borrow()) {
             return Answer::TooManyWaiting;
         }
+
         let mut receiver = self.state.subscribe();
         let changed = receiver.wait_for(differs);
         let Ok(Ok(state)) = tokio::time::timeout(timeout, changed).await else { return Answer::Unchanged };
@@ -81,7 +83,11 @@ impl Updates {
 
 impl State {
     fn current(&self) -> Option<Update> {
-        let trust_version = self.trust_version.clone().filter(|_| !self.suspended && !self.closed)?;
+        if self.suspended || self.closed {
+            return None;
+        }
+
+        let trust_version = self.trust_version.clone()?;
         let tag = BuildHasherDefault::<DefaultHasher>::new().hash_one((&trust_version, &self.addresses));
         Some(Update { tag, trust_version, addresses: self.addresses.clone() })
     }
@@ -105,6 +111,7 @@ mod tests {
     async fn a_wait_ends_when_the_update_changes_or_is_in_doubt() {
         let updates = Updates::default();
         assert_eq!(updates.next(None, TIMEOUT).await, Answer::Unknown);
+
         let after = async |change: &dyn Fn()| {
             tokio::join!(biased; updates.next(reset(&updates), TIMEOUT), async { change() }).0
         };
@@ -130,6 +137,7 @@ mod tests {
             tokio::time::sleep(TIMEOUT / 2).await;
             updates.next(None, TIMEOUT).await
         });
+
         assert!(matches!(first, Answer::Changed(_)), "a new Pod does not wait: {first:?}");
         assert_eq!(answers.iter().filter(|answer| **answer == Answer::Unchanged).count(), MAX_WAITING);
     }

@@ -19,8 +19,8 @@ pub fn certificate_path(profile: Profile) -> String {
 /// Query parameter with the client's generation. If it is current, the response is 304.
 pub const KNOWN_GENERATION: &str = "known";
 
-/// GET returns an [`Update`], and needs no token. If [`KNOWN_GENERATION`] is its [tag](Update::tag), the
-/// response waits for a change.
+/// GET returns an [`Update`], and needs no token. If [`KNOWN_GENERATION`] is its
+/// [tag](Update::tag), the response waits for a change.
 pub const UPDATES_PATH: &str = "/v1/updates";
 /// The longest wait for such a change. It bounds how long a dead replica stays unnoticed.
 pub const UPDATE_WAIT: Duration = Duration::from_secs(25);
@@ -97,8 +97,9 @@ pub struct BackupKeys {
     pub identity: String,
     /// The key bundle in base64: an age file that only the operator's identities decrypt.
     pub bundle: String,
-    /// A hexadecimal hash of the recipients, and of all that etcd's data depends on: the keys, the version
-    /// and the recorded settings of the API servers. Equal on all replicas. A tenant cannot change it.
+    /// A hexadecimal hash of the recipients, and of all that etcd's data depends on: the keys, the
+    /// version and the recorded settings of the API servers. Equal on all replicas. A tenant cannot
+    /// change it.
     pub bundle_id: String,
     /// A hash of the whole settings record, if the bundle has one. It also changes with the Nodes.
     pub record_id: Option<String>,

@@ -58,7 +58,8 @@ impl Authority {
     pub const fn read_by(self) -> &'static str {
         match self {
             Self::Cluster => {
-                "kube-apiserver --client-ca-file reloads it; --kubelet-certificate-authority, kube-controller-manager --root-ca-file and controller kubeconfigs need a restart"
+                "kube-apiserver --client-ca-file reloads it; --kubelet-certificate-authority, \
+                 kube-controller-manager --root-ca-file and controller kubeconfigs need a restart"
             }
             Self::Etcd => "etcd --trusted-ca-file and kube-apiserver --etcd-cafile need a restart",
             Self::Internal => "supervisors reload it, to verify the certificate-authority",
@@ -99,6 +100,7 @@ mod tests {
                 );
             }
         }
+
         assert_eq!(Authority::Cluster.common_name(1), "pilothouse cluster CA");
         assert_eq!(Authority::Cluster.common_name(2), "pilothouse cluster CA 2");
         for foreign in ["pilothouse cluster CA2", "pilothouse cluster CA x", "etcd-0"] {

@@ -1,4 +1,5 @@
-//! Carries the parents of an intermediate CA in its trust bundle (`docs/design/backup.md#import`). No I/O.
+//! Carries the parents of an intermediate CA in its trust bundle (`docs/design/backup.md#import`).
+//! No I/O.
 //!
 //! Clients based on OpenSSL need the parents to verify a server. A server must not trust them, or
 //! it would accept every client certificate of the organization. A stored or published bundle
@@ -20,14 +21,20 @@ pub fn with_parents(bundle: &str) -> String {
 
 /// Returns the fingerprints of the control plane's own CAs in a result of [`with_parents`].
 pub fn fingerprints_without_parents(chain_pem: &[u8]) -> Result<Vec<String>, ParseError> {
-    let (mut own, mut parent) = (Vec::new(), None);
+    let mut own = Vec::new();
+    // The issuer of the previous certificate, unless that was a root.
+    let mut parent = None;
+
     for der in bundle_certificates(chain_pem)? {
-        let (_, certificate) = parse_x509_certificate(&der).map_err(|it| ParseError::new(it.to_string()))?;
-        let (subject, issuer) = (certificate.subject().to_string(), certificate.issuer().to_string());
+        let (_, certificate) =
+            parse_x509_certificate(&der).map_err(|error| ParseError::new(error.to_string()))?;
+        let subject = certificate.subject().to_string();
+        let issuer = certificate.issuer().to_string();
+
         if parent.as_ref() != Some(&subject) {
             own.push(fingerprint(&der));
         }
-        parent = (issuer != subject).then_some(issuer);
+        parent = if issuer == subject { None } else { Some(issuer) };
     }
     Ok(own)
 }

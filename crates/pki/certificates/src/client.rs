@@ -84,7 +84,8 @@ pub enum RequestError {
     },
     /// The response is not in the format of the certificate-authority.
     #[error(
-        "unexpected response (HTTP {status}) from {url}; check that peers.certificate-authority.url points to the certificate-authority"
+        "unexpected response (HTTP {status}) from {url}; check that peers.certificate-authority.url points \
+         to the certificate-authority"
     )]
     UnexpectedResponse { url: String, status: u16 },
 }
@@ -125,9 +126,7 @@ impl AuthorityClient {
         set: SharedKeySet,
         known: Option<u64>,
     ) -> Result<Option<SharedKeys>, RequestError> {
-        let path = shared_keys_path(set);
-        let path = known
-            .map_or_else(|| path.clone(), |generation| format!("{path}?{KNOWN_GENERATION}={generation}"));
+        let path = with_known(shared_keys_path(set), known);
         self.send_conditional(Method::GET, &path, None, REQUEST_TIMEOUT).await
     }
 
@@ -138,10 +137,9 @@ impl AuthorityClient {
 
     /// Returns the update once its tag is not `known`, or `None` after [`UPDATE_WAIT`].
     pub async fn next_update(&self, known: Option<u64>) -> Result<Option<Update>, RequestError> {
-        let (query, wait) =
-            known.map(|tag| (format!("?{KNOWN_GENERATION}={tag}"), UPDATE_WAIT)).unwrap_or_default();
-        self.send_conditional(Method::GET, &format!("{UPDATES_PATH}{query}"), None, wait + REQUEST_TIMEOUT)
-            .await
+        let path = with_known(UPDATES_PATH.to_owned(), known);
+        let timeout = if known.is_some() { UPDATE_WAIT + REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
+        self.send_conditional(Method::GET, &path, None, timeout).await
     }
 
     async fn send<T: DeserializeOwned>(
@@ -174,10 +172,12 @@ impl AuthorityClient {
         if let Some(body) = body {
             request = request.header("content-type", "application/x-pem-file").body(body);
         }
+
         let unreachable = |source| RequestError::Unreachable { url: url.clone(), source };
         let response = request.send().await.map_err(unreachable)?;
         let status = response.status();
         let body = response.bytes().await.map_err(unreachable)?;
+
         let foreign = |_| RequestError::UnexpectedResponse { url: url.clone(), status: status.as_u16() };
         match status {
             StatusCode::OK => serde_json::from_slice(&body).map(Some).map_err(foreign),
@@ -204,9 +204,18 @@ impl AuthorityClient {
         {
             return Ok(client.clone());
         }
+
         let client = net::tls::http_client(&self.cluster_bundle, None, REQUEST_TIMEOUT)?;
         *cached = Some((bundle, client.clone()));
         Ok(client)
+    }
+}
+
+/// Adds the generation or tag that the client has to `path`.
+fn with_known(path: String, known: Option<u64>) -> String {
+    match known {
+        Some(generation) => format!("{path}?{KNOWN_GENERATION}={generation}"),
+        None => path,
     }
 }
 

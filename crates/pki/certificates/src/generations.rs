@@ -31,8 +31,8 @@ pub struct PublishedGenerations {
     /// `helm rollback` does not undo a revocation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub admin_kubeconfig: Option<u64>,
-    /// The sequence number of the newest CA that no instance trusts anymore. cluster-bootstrap removes it
-    /// from the hosted cluster.
+    /// The sequence number of the newest CA that no instance trusts anymore. cluster-bootstrap
+    /// removes it from the hosted cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retired_authority: Option<u64>,
     /// Whether the keys came from a backup, or were imported for a snapshot. Nodes already trust
@@ -79,15 +79,24 @@ impl PublishedGenerations {
     pub fn is_ahead_of(&self, published: &[u8]) -> bool {
         let published = Self::parse(published);
         let known = |set: &String| published.key_sets.get(set).copied().unwrap_or_default();
-        let ahead = self.key_sets.iter().any(|(set, number)| *number > known(set))
+
+        let is_behind = self.key_sets.iter().any(|(set, number)| *number < known(set))
+            || self.admin_kubeconfig < published.admin_kubeconfig;
+        if is_behind {
+            return false;
+        }
+
+        let is_ahead = self.key_sets.iter().any(|(set, number)| *number > known(set))
             || self.admin_kubeconfig > published.admin_kubeconfig
             || self.retired_authority > published.retired_authority
             || self.restored != published.restored;
-        let behind = self.key_sets.iter().any(|(set, number)| *number < known(set))
-            || self.admin_kubeconfig < published.admin_kubeconfig;
+        if is_ahead {
+            return true;
+        }
+
         let is_requested = published.rewrite_stored.is_some()
             && published.rewrite_stored.as_ref() == self.key_sets.get(SharedKeySet::Encryption.name());
-        !behind && (ahead || self.rewrite_stored != published.rewrite_stored && !is_requested)
+        self.rewrite_stored != published.rewrite_stored && !is_requested
     }
 
     /// Whether `published` has a higher generation than this document.
@@ -121,6 +130,7 @@ mod tests {
         let published = PublishedGenerations { key_sets, ..PublishedGenerations::default() };
         let read = PublishedGenerations::parse(published.to_json().as_bytes());
         assert_eq!(read, published);
+
         let newer = |known| read.has_newer(SharedKeySet::ServiceAccount, known);
         assert_eq!([None, Some(2), Some(3), Some(4)].map(newer), [true, true, false, false]);
         assert!(!read.has_newer(SharedKeySet::Encryption, None));
@@ -136,6 +146,7 @@ mod tests {
         };
         assert!(later(4, None) && later(3, Some(3)));
         assert!(!later(3, None) && !later(2, Some(2)));
+
         let encryption = |rewrite_stored| PublishedGenerations {
             key_sets: BTreeMap::from([(SharedKeySet::Encryption.name().to_owned(), 3)]),
             rewrite_stored,
@@ -143,6 +154,7 @@ mod tests {
         };
         let withdraws = |request| encryption(None).is_ahead_of(encryption(request).to_json().as_bytes());
         assert!(!withdraws(Some(3)) && withdraws(Some(2)) && !withdraws(None));
+
         let behind = |content: &str| published.is_behind(content.as_bytes());
         assert!(behind("{\"keySets\":{\"service-account\":4}}"));
         assert!(!behind("{\"keySets\":{\"service-account\":3,\"unknown\":9}}") && !behind("{}"));

@@ -54,13 +54,16 @@ pub fn render_with_files(
         "server": server.url,
         "certificate-authority": paths.certificate_authority.to_string_lossy(),
     });
+
     if let Some(name) = server.name {
         cluster["tls-server-name"] = json!(name);
     }
+
     let credentials = json!({
         "client-certificate": paths.client_certificate.to_string_lossy(),
         "client-key": paths.client_key.to_string_lossy(),
     });
+
     format!("{:#}\n", document(cluster_name, &cluster, user, &credentials))
 }
 
@@ -79,6 +82,7 @@ pub fn render_embedded(
         "client-certificate-data": STANDARD.encode(certificate_pem),
         "client-key-data": STANDARD.encode(portable_key(key_pem)),
     });
+
     // Keep each value on one line, as kubectl does. `embedded_certificates` depends on that.
     let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
     // Serializing strings, lists and maps cannot fail.
@@ -91,14 +95,16 @@ pub fn render_embedded(
 /// Use it for each key file that a user's kubeconfig refers to. The Java client fabric8 chooses the
 /// algorithm by the PEM label, and takes `PRIVATE KEY` for RSA.
 pub fn portable_key(key_pem: &[u8]) -> Vec<u8> {
-    let convert = || {
-        let pkcs8 = pem::parse(key_pem).ok()?;
-        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, pkcs8.contents()).ok()?;
-        let der: EcPrivateKeyRfc5915Der<'_> = pair.private_key().as_der().ok()?;
-        let block = pem::Pem::new("EC PRIVATE KEY", der.as_ref());
-        Some(pem::encode_config(&block, pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF)))
-    };
-    convert().map_or_else(|| key_pem.to_vec(), String::into_bytes)
+    to_ec_private_key(key_pem).map_or_else(|| key_pem.to_vec(), String::into_bytes)
+}
+
+fn to_ec_private_key(key_pem: &[u8]) -> Option<String> {
+    let pkcs8 = pem::parse(key_pem).ok()?;
+    let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, pkcs8.contents()).ok()?;
+    let der: EcPrivateKeyRfc5915Der<'_> = pair.private_key().as_der().ok()?;
+
+    let block = pem::Pem::new("EC PRIVATE KEY", der.as_ref());
+    Some(pem::encode_config(&block, pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF)))
 }
 
 /// Extracts the certificates from a kubeconfig written by [`render_embedded`], kubectl or kubeadm.
@@ -153,6 +159,7 @@ mod tests {
         let server = Server { url: "https://127.0.0.1:6443", name: None };
         let text = render_with_files("one", server, "system:kube-scheduler", &paths);
         insta::assert_snapshot!(text);
+
         let named = Server { name: Some("demo-kube-apiserver.n.svc"), ..server };
         let text = render_with_files("one", named, "system:kube-scheduler", &paths);
         assert!(text.contains(r#""tls-server-name": "demo-kube-apiserver.n.svc""#), "{text}");
@@ -175,6 +182,7 @@ mod tests {
     fn ambiguous_yaml_scalars_are_quoted() {
         let text = render_embedded("true", "https://[::1]:6443", "12", b"", b"", b"");
         insta::assert_snapshot!(text);
+
         // client-go reads YAML 1.1, which has more booleans and number formats than YAML 1.2.
         let booleans = ["true", "NO", "no", "yes", "on", "off", "y", "n"];
         let others = ["null", "123", "010", "0x1f", "1e3", "", "a: b", "a:", "- a", "a #b", "say \"hi\"\n"];
@@ -198,6 +206,7 @@ mod tests {
     fn an_embedded_key_names_its_algorithm() {
         let key = rcgen::KeyPair::generate().unwrap();
         let text = render_embedded("one", "https://one", "me", b"", b"", key.serialize_pem().as_bytes());
+
         let parsed: Value = serde_saphyr::from_str(&text).unwrap();
         let data = STANDARD.decode(parsed["users"][0]["user"]["client-key-data"].as_str().unwrap()).unwrap();
         assert_eq!(pem::parse(&data).unwrap().tag(), "EC PRIVATE KEY");

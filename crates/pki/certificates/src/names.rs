@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CommonName, NameRule, Profile, Usage, identities};
 
+/// The maximum length of a DNS name.
+const MAX_DNS_LENGTH: usize = 253;
+
 /// A subject alternative name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(untagged)]
@@ -83,6 +86,7 @@ pub fn certificate_contents(
         CommonName::Instance => instance()?.to_string(),
         CommonName::Node => format!("{}{}", identities::NODE_USER_PREFIX, instance()?),
     };
+
     let mut names = Vec::new();
     if row.names == NameRule::ApiServer {
         names.extend(cluster_names(settings)?);
@@ -96,6 +100,7 @@ pub fn certificate_contents(
         names.extend(loopback());
         names.extend(requester.names.iter().cloned());
     }
+
     Ok(CertificateContents {
         common_name,
         organization: row.organization.map(str::to_owned),
@@ -133,8 +138,13 @@ fn loopback() -> [SubjectAltName; 3] {
 }
 
 fn deduplicate(names: Vec<SubjectAltName>) -> Vec<SubjectAltName> {
-    let mut seen = std::collections::HashSet::new();
-    names.into_iter().filter(|name| seen.insert(name.clone())).collect()
+    let mut unique = Vec::new();
+    for name in names {
+        if !unique.contains(&name) {
+            unique.push(name);
+        }
+    }
+    unique
 }
 
 impl SubjectAltName {
@@ -143,7 +153,7 @@ impl SubjectAltName {
     pub fn parse_with_wildcard(name: &str) -> Result<Self, InvalidName> {
         let Some(domain) = name.strip_prefix("*.") else { return name.parse() };
         match domain.parse() {
-            Ok(Self::Dns(domain)) if domain.contains('.') && name.len() <= 253 => {
+            Ok(Self::Dns(domain)) if domain.contains('.') && name.len() <= MAX_DNS_LENGTH => {
                 Ok(Self::Dns(format!("*.{domain}")))
             }
             _ => Err(InvalidName { name: name.to_owned() }),
@@ -152,7 +162,7 @@ impl SubjectAltName {
 
     pub(crate) fn dns(name: &str) -> Result<Self, InvalidName> {
         let lower = name.to_ascii_lowercase();
-        if lower.len() <= 253 && lower.split('.').all(is_dns_label) {
+        if lower.len() <= MAX_DNS_LENGTH && lower.split('.').all(is_dns_label) {
             Ok(Self::Dns(lower))
         } else {
             Err(InvalidName { name: name.to_owned() })
@@ -234,10 +244,12 @@ mod tests {
         assert_eq!(client.common_name, "system:node:node-1");
         assert_eq!(client.organization.as_deref(), Some("system:nodes"));
         assert!(client.names.is_empty());
+
         let serving = contents(Profile::NodeServing);
         assert_eq!((serving.common_name.as_str(), serving.organization), ("node-1", None));
         assert!(serving.names.contains(&own[0]));
         assert_eq!(contents(Profile::KubeProxyClient).common_name, "system:kube-proxy");
+
         let wrong = Requester { instance: "node-1,system:masters", names: &[] };
         assert!(certificate_contents(Profile::NodeClient, wrong, &settings()).is_err());
     }

@@ -86,6 +86,7 @@ mod tests {
             "demo-kube-apiserver-7d9f-x2x4v",
             &["api.example.com", "203.0.113.9"],
         );
+
         for name in [
             "kubernetes",
             "kubernetes.default",
@@ -117,6 +118,7 @@ mod tests {
         );
         assert!(authority.contains(&"demo-certificate-authority.tenants.svc".to_owned()));
         assert!(!authority.contains(&"api.example.com".to_owned()));
+
         let scheduler =
             names(Profile::SchedulerServing, Component::KubeScheduler, "demo-kube-scheduler-0", &[]);
         assert_eq!(scheduler, ["demo-kube-scheduler-0", "localhost", "127.0.0.1", "::1"]);

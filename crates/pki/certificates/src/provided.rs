@@ -41,8 +41,8 @@ pub enum Defect {
     #[error("is not an X.509 v3 certificate; issue it again with an extension, such as extendedKeyUsage")]
     Version,
     #[error(
-        "is not self-signed, so the hosted cluster's administrators could impersonate any server to the clients \
-         that trust its issuer; use a dedicated root CA, or add {entry} to acceptedChanges"
+        "is not self-signed, so the hosted cluster's administrators could impersonate any server to the \
+         clients that trust its issuer; use a dedicated root CA, or add {entry} to acceptedChanges"
     )]
     Intermediate { entry: String },
 }
@@ -65,29 +65,46 @@ impl Requirements {
     pub fn check(&self, chain: &str, key: &str, now: OffsetDateTime) -> Result<(), Defect> {
         let blocks = blocks(chain)?;
         let leaf = certificates(&blocks)?.swap_remove(0);
-        let require = |is_met: bool, defect| if is_met { Ok(()) } else { Err(defect) };
-        require(
-            private_key(key)?.der_bytes() == &*leaf.public_key().subject_public_key.data,
-            Defect::KeyMismatch,
-        )?;
-        check_validity(&leaf, now)?;
-        require(leaf.is_ca() || !self.is_ca, Defect::Usage("cert sign"))?;
-        // Without the extension, every usage is allowed. That is cert-manager's default.
-        if let Some(allowed) = leaf.extended_key_usage().map_err(|_| Defect::Malformed)? {
-            self.usages.iter().try_for_each(|usage| match usage {
-                Usage::Server => require(allowed.value.server_auth, Defect::Usage("server auth")),
-                Usage::Client => require(allowed.value.client_auth, Defect::Usage("client auth")),
-            })?;
+        if private_key(key)?.der_bytes() != &*leaf.public_key().subject_public_key.data {
+            return Err(Defect::KeyMismatch);
         }
+
+        check_validity(&leaf, now)?;
+        self.check_usages(&leaf)?;
+        self.check_names(&leaf)
+    }
+
+    fn check_usages(&self, leaf: &X509Certificate<'_>) -> Result<(), Defect> {
+        if self.is_ca && !leaf.is_ca() {
+            return Err(Defect::Usage("cert sign"));
+        }
+
+        // Without the extension, every usage is allowed. That is cert-manager's default.
+        let Some(allowed) = leaf.extended_key_usage().map_err(|_| Defect::Malformed)? else { return Ok(()) };
+        for usage in self.usages {
+            match usage {
+                Usage::Server if !allowed.value.server_auth => return Err(Defect::Usage("server auth")),
+                Usage::Client if !allowed.value.client_auth => return Err(Defect::Usage("client auth")),
+                Usage::Server | Usage::Client => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn check_names(&self, leaf: &X509Certificate<'_>) -> Result<(), Defect> {
         let extension = leaf.subject_alternative_name().map_err(|_| Defect::Malformed)?;
         let names: Vec<_> =
             extension.iter().flat_map(|it| &it.value.general_names).flat_map(subject_alt_name).collect();
         for needed in &self.names {
-            require(names.iter().any(|name| covers(name, needed)), Defect::Name(needed.clone()))?;
+            if !names.iter().any(|name| covers(name, needed)) {
+                return Err(Defect::Name(needed.clone()));
+            }
         }
-        let is_accepted =
-            self.common_names.is_empty() || self.common_names.contains(&common_name(leaf.subject()));
-        require(is_accepted, Defect::CommonName(self.common_names.join(" or ")))
+
+        if !self.common_names.is_empty() && !self.common_names.contains(&common_name(leaf.subject())) {
+            return Err(Defect::CommonName(self.common_names.join(" or ")));
+        }
+        Ok(())
     }
 }
 
@@ -103,8 +120,9 @@ pub fn check_version(pem: &str) -> Result<(), Defect> {
     if version == X509Version::V3 { Ok(()) } else { Err(Defect::Version) }
 }
 
-/// Checks that the first certificate may sign a tenant's requests (`docs/design/keys.md#intermediate-cas`).
-/// It must be self-signed, or have its entry in `accepted_changes`.
+/// Checks that the first certificate may sign a tenant's requests
+/// (`docs/design/keys.md#intermediate-cas`). It must be self-signed, or have its entry in
+/// `accepted_changes`.
 pub fn check_cluster_ca(pem: &str, accepted_changes: &[String]) -> Result<(), Defect> {
     let blocks = blocks(pem)?;
     let ca = certificates(&blocks)?.swap_remove(0);
@@ -116,9 +134,11 @@ pub fn check_cluster_ca(pem: &str, accepted_changes: &[String]) -> Result<(), De
     }
 }
 
-/// Compares names and key identifiers, like OpenSSL. A root's signature can have an unsupported algorithm.
+/// Compares names and key identifiers, like OpenSSL. A root's signature can have an unsupported
+/// algorithm.
 fn is_root(ca: &X509Certificate<'_>) -> bool {
-    let (mut own_key, mut issuer_key) = (None, None);
+    let mut own_key = None;
+    let mut issuer_key = None;
     for extension in ca.extensions() {
         match extension.parsed_extension() {
             ParsedExtension::SubjectKeyIdentifier(id) => own_key = Some(id),
@@ -126,6 +146,7 @@ fn is_root(ca: &X509Certificate<'_>) -> bool {
             _ => {}
         }
     }
+
     ca.issuer().to_string() == ca.subject().to_string()
         && own_key.zip(issuer_key).is_none_or(|(own, issuer)| own == issuer)
 }
@@ -138,37 +159,57 @@ pub fn subject(pem: &str) -> Result<Vec<u8>, Defect> {
 
 /// Returns the public key of the CA in `bundle` that `chain` leads to. Only valid CAs count.
 pub fn trust_anchor(chain: &str, bundle: &str, now: OffsetDateTime) -> Option<Vec<u8>> {
-    let (chain, bundle) = (blocks(chain).ok()?, blocks(bundle).ok()?);
-    let (chain, bundle) = (certificates(&chain).ok()?, certificates(&bundle).ok()?);
-    let mut current = chain.first()?;
+    let chain_blocks = blocks(chain).ok()?;
+    let bundle_blocks = blocks(bundle).ok()?;
+    let presented = certificates(&chain_blocks).ok()?;
+    let trusted = certificates(&bundle_blocks).ok()?;
+
+    let mut current = presented.first()?;
     for _ in 0..MAX_CHAIN_LENGTH {
-        let signed = |ca: &&X509Certificate<'_>| {
-            ca.subject() == current.issuer() && check_validity(ca, now).is_ok() && is_signed_by(current, ca)
-        };
-        if let Some(anchor) = bundle.iter().find(signed) {
+        if let Some(anchor) = trusted.iter().find(|ca| is_valid_issuer(ca, current, now)) {
             return Some(anchor.public_key().raw.to_vec());
         }
-        current = chain.iter().filter(|it| it.is_ca()).find(signed)?;
+        current = presented.iter().find(|ca| ca.is_ca() && is_valid_issuer(ca, current, now))?;
     }
     None
 }
 
+/// Whether `ca` has signed `certificate`, and is valid at `now`.
+fn is_valid_issuer<'a>(
+    ca: &X509Certificate<'a>,
+    certificate: &X509Certificate<'a>,
+    now: OffsetDateTime,
+) -> bool {
+    ca.subject() == certificate.issuer() && check_validity(ca, now).is_ok() && is_signed_by(certificate, ca)
+}
+
 /// Returns the public key of each certificate, public key and private key, as comparable PEM blocks.
 pub fn public_keys(pem: &str) -> Result<Vec<String>, Defect> {
-    let der = |block: &Pem| match block.label.as_str() {
+    let mut keys = Vec::new();
+    for block in blocks(pem)? {
+        if !block.label.ends_with("PARAMETERS") {
+            let der = public_key_der(&block).ok_or(Defect::Malformed)?;
+            keys.push(public_key_pem(&der));
+        }
+    }
+    Ok(keys)
+}
+
+/// The `SubjectPublicKeyInfo` of a certificate, a public key or a private key.
+fn public_key_der(block: &Pem) -> Option<Vec<u8>> {
+    match block.label.as_str() {
         "CERTIFICATE" => Some(block.parse_x509().ok()?.public_key().raw.to_vec()),
         "PUBLIC KEY" => Some(SubjectPublicKeyInfo::from_der(&block.contents).ok()?.1.raw.to_vec()),
         _ => Some(KeyPair::try_from(block.contents.as_slice()).ok()?.subject_public_key_info()),
-    };
-    let blocks = blocks(pem)?;
-    let keys = blocks.iter().filter(|block| !block.label.ends_with("PARAMETERS"));
-    keys.map(|block| der(block).as_deref().map(public_key_pem).ok_or(Defect::Malformed)).collect()
+    }
 }
 
 /// Returns the public half of a key that can sign ServiceAccount tokens, like [`public_keys`].
 pub fn token_public_key(pem: &str) -> Result<String, Defect> {
-    let key =
-        Some(private_key(pem)?).filter(|key| key.algorithm() != &rcgen::PKCS_ED25519).ok_or(Defect::Key)?;
+    let key = private_key(pem)?;
+    if key.algorithm() == &rcgen::PKCS_ED25519 {
+        return Err(Defect::Key);
+    }
     Ok(public_key_pem(&key.subject_public_key_info()))
 }
 
@@ -199,14 +240,18 @@ fn certificates(blocks: &[Pem]) -> Result<Vec<X509Certificate<'_>>, Defect> {
 }
 
 fn check_validity(certificate: &X509Certificate<'_>, now: OffsetDateTime) -> Result<(), Defect> {
-    let period = certificate.validity();
-    match (period.not_before.to_datetime(), period.not_after.to_datetime()) {
-        (_, end) if now >= end => Err(Defect::Expired(end)),
-        (start, _) if now < start => Err(Defect::NotYetValid(start)),
-        _ => Ok(()),
+    let start = certificate.validity().not_before.to_datetime();
+    let end = certificate.validity().not_after.to_datetime();
+    if now >= end {
+        return Err(Defect::Expired(end));
     }
+    if now < start {
+        return Err(Defect::NotYetValid(start));
+    }
+    Ok(())
 }
 
+/// Whether a certificate with `name`, which may be a wildcard, is valid for `needed`.
 fn covers(name: &SubjectAltName, needed: &SubjectAltName) -> bool {
     let (SubjectAltName::Dns(name), SubjectAltName::Dns(needed)) = (name, needed) else {
         return name == needed;

@@ -98,15 +98,18 @@ pub fn evaluate(observed: &Observed, expected: &Expected, now: OffsetDateTime) -
         }
         Observed::Certificate(cert) => cert,
     };
+
     if let Some(reason) = unusable(cert, expected, now) {
         return RenewalDecision::Unusable(reason);
     }
+
     if expected.names.as_ref().is_some_and(|names| !same_names(names, &cert.contents.names)) {
         return RenewalDecision::Due(RenewalReason::NamesChanged);
     }
     if expected.signer.is_some() && expected.signer != cert.issued_by {
         return RenewalDecision::Due(RenewalReason::AuthorityReplaced);
     }
+
     let renew_at = renew_at(cert);
     if now >= renew_at {
         RenewalDecision::Due(RenewalReason::HalfLifePassed)
@@ -154,7 +157,9 @@ fn same_names(one: &[SubjectAltName], other: &[SubjectAltName]) -> bool {
 pub fn renew_at(cert: &CertificateInfo) -> OffsetDateTime {
     let issued = cert.not_before + BACKDATED;
     let lifetime = cert.not_after - issued;
-    let jitter = cert.serial.iter().rev().take(2).fold(0_u16, |sum, byte| sum << 8 | u16::from(*byte));
+
+    // The last two bytes of the serial number, which is random.
+    let jitter = cert.serial.iter().rev().take(2).fold(0_u16, |sum, byte| (sum << 8) | u16::from(*byte));
     let earlier = 0.1 * f64::from(jitter) / f64::from(u16::MAX);
     issued + lifetime * (0.5 - earlier)
 }
@@ -230,6 +235,7 @@ mod tests {
     fn each_defect_is_reported_with_its_reason() {
         let fresh = || cert(72 * HOUR, HOUR, [0, 0]);
         assert!(matches!(decide(fresh()), RenewalDecision::Valid { .. }));
+
         let unusable = |fault: fn(&mut CertificateInfo)| {
             let mut cert = fresh();
             fault(&mut cert);
@@ -238,6 +244,7 @@ mod tests {
                 other => panic!("{other:?}"),
             }
         };
+
         assert_eq!(unusable(|cert| cert.key_matches = false), RenewalReason::KeyMismatch);
         assert_eq!(unusable(|cert| cert.issued_by = None), RenewalReason::WrongAuthority);
         assert_eq!(unusable(|cert| cert.not_after = NOW), RenewalReason::Expired { not_after: NOW });
@@ -251,6 +258,7 @@ mod tests {
             RenewalReason::WrongGroup
         ));
         assert_eq!(unusable(|cert| cert.contents.usages.push(Usage::Client)), RenewalReason::WrongUsages);
+
         let nothing = evaluate(&Observed::Missing, &expected(), NOW);
         assert_eq!(nothing, RenewalDecision::Unusable(RenewalReason::Missing));
     }

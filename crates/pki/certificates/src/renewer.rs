@@ -119,6 +119,7 @@ impl CertificateRenewer {
             .collect();
         bundles.sort_unstable();
         bundles.dedup();
+
         let store = RuntimeDirectory::new(&configuration.runtime_directory);
         let client = AuthorityClient::new(
             &configuration.authority_url,
@@ -156,15 +157,18 @@ impl CertificateRenewer {
     /// certificate-authority is down. Dropping the future cancels the wait.
     pub async fn obtain(&self, progress: &dyn Progress) -> Result<(), RenewerError> {
         self.store.create()?;
+
         for authority in &self.bundles {
             let published = &self.configuration.published_trust;
             let mut condition = BundlePublished { authority: *authority, published, store: &self.store };
             wait_for(&mut condition, PACE, progress).await;
         }
+
         for (profile, reload) in &self.configuration.certificates {
             self.obtain_certificate(*profile, *reload, progress).await?;
         }
-        let mut succeeded = true;
+
+        let mut may_renew = true;
         for needed in &self.configuration.shared_keys {
             let set = needed.set;
             let known = self.store.key_generation(set);
@@ -173,10 +177,10 @@ impl CertificateRenewer {
                     KeysReceived { set, client: &self.client, registry: &self.status_registry };
                 let keys = wait_for(&mut received, PACE, progress).await;
                 self.store.write_keys(set, &keys)?;
-            } else if succeeded {
+            } else if may_renew {
                 // Keys from a previous run may predate a rotation. Try only once, because the
                 // certificate-authority may be down.
-                succeeded = self.renew_keys(needed, &mut None).await;
+                may_renew = self.renew_keys(needed, None).await;
             }
             self.report_keys(needed);
         }
@@ -202,6 +206,7 @@ impl CertificateRenewer {
         let mut cert = CertificateState::new(profile, reload, self.store.observe(profile));
         let expected = self.expected(profile);
         cert.organization.clone_from(&expected.organization);
+
         if let RenewalDecision::Unusable(reason) =
             evaluate(&cert.observed, &expected, OffsetDateTime::now_utc())
         {
@@ -211,6 +216,7 @@ impl CertificateRenewer {
             self.store.write_certificate(profile, &fresh.certificate_pem, &fresh.key_pem)?;
             cert.replaced(info, &self.configuration.instance, OffsetDateTime::now_utc());
         }
+
         self.report(&cert);
         Ok(())
     }
@@ -230,36 +236,49 @@ impl CertificateRenewer {
         // Delay the first poll to reduce load while the whole control plane is starting.
         let mut next_poll = Instant::now() + FIRST_POLL_DELAY;
         let mut poll_retries = Backoff::new(POLL_RETRY_DELAY, POLL_INTERVAL / 2);
-        let (mut files, mut is_copied, mut keys_due) = (FileChanges::default(), false, None);
+        let mut files = FileChanges::default();
+        let mut is_copied = false;
+        let mut keys_due: Option<Instant> = None;
+
         loop {
             if files.take() || !is_copied {
                 is_copied = self.follow_bundles(&mut certificates, &mut changes);
                 self.follow_signers(&mut certificates);
                 keys_due.get_or_insert_with(Instant::now);
             }
+
             if Instant::now() >= next_poll {
-                let succeeded = self.poll(&mut certificates, &mut changes).await;
-                if succeeded {
+                let delay = if self.poll(&mut certificates, &mut changes).await {
                     poll_retries.reset();
-                }
-                next_poll =
-                    Instant::now() + if succeeded { POLL_INTERVAL } else { poll_retries.next_delay() };
+                    POLL_INTERVAL
+                } else {
+                    poll_retries.next_delay()
+                };
+                next_poll = Instant::now() + delay;
             }
-            if keys_due.take_if(|at| *at <= Instant::now()).is_some()
-                && !self.fetch_published_keys(&mut changes).await
-            {
-                keys_due = Some(Instant::now() + POLL_RETRY_DELAY);
+
+            if keys_due.is_some_and(|at| at <= Instant::now()) {
+                let are_current = self.fetch_published_keys(&mut changes).await;
+                keys_due = if are_current { None } else { Some(Instant::now() + POLL_RETRY_DELAY) };
             }
+
             for cert in &mut certificates {
-                let (instance, now) = (&self.configuration.instance, OffsetDateTime::now_utc());
-                if let Some(reason) = cert.due(instance, now) {
-                    self.renew(cert, &reason, &mut changes).await;
-                } else if cert.recovered(instance, now) {
-                    self.report(cert);
-                }
+                self.renew_if_due(cert, &mut changes).await;
             }
+
             changes.deliver();
             files.wait_or(self.status_registry.next_check(CHECK_INTERVAL)).await;
+        }
+    }
+
+    /// Renews a certificate that is due. Clears the last failure of one that is no longer due.
+    async fn renew_if_due(&self, cert: &mut CertificateState, changes: &mut Outbox) {
+        let instance = &self.configuration.instance;
+        let now = OffsetDateTime::now_utc();
+        if let Some(reason) = cert.due(instance, now) {
+            self.renew(cert, &reason, changes).await;
+        } else if cert.recovered(instance, now) {
+            self.report(cert);
         }
     }
 
@@ -275,10 +294,12 @@ impl CertificateRenewer {
                     tracing::debug!(%authority, %error, "cannot copy trust bundle");
                 }
                 Ok(true) => {
+                    // Whether a certificate is trusted depends on the bundle.
                     for cert in &mut *certificates {
                         cert.observed = self.store.observe(cert.profile);
                     }
                     tracing::info!(%authority, "trust bundle updated");
+
                     let read_by_child =
                         self.configuration.bundles.iter().find(|(known, _)| known == authority);
                     if let Some((_, reload)) = read_by_child {
@@ -317,12 +338,17 @@ impl CertificateRenewer {
                 Ok(preview) => cert.names = Some(preview.contents.names),
                 Err(error) => {
                     succeeded = false;
-                    tracing::debug!(profile = %cert.profile, error = error.with_causes(), "cannot check certificate names");
+                    tracing::debug!(
+                        profile = %cert.profile,
+                        error = error.with_causes(),
+                        "cannot check certificate names"
+                    );
                 }
             }
         }
+
         for needed in &self.configuration.shared_keys {
-            succeeded &= self.renew_keys(needed, &mut Some(&mut *changes)).await;
+            succeeded &= self.renew_keys(needed, Some(&mut *changes)).await;
         }
         succeeded
     }
@@ -334,7 +360,7 @@ impl CertificateRenewer {
         let mut succeeded = true;
         for needed in &self.configuration.shared_keys {
             if published.has_newer(needed.set, self.store.key_generation(needed.set)) {
-                succeeded &= self.renew_keys(needed, &mut Some(&mut *changes)).await;
+                succeeded &= self.renew_keys(needed, Some(&mut *changes)).await;
                 // The replica may be stale, or the published generation may not exist.
                 if published.has_newer(needed.set, self.store.key_generation(needed.set)) {
                     succeeded = false;
@@ -347,8 +373,9 @@ impl CertificateRenewer {
 
     /// Stores the current generation of a key set if it differs from the local generation. Returns
     /// false on failure.
-    async fn renew_keys(&self, needed: &RequiredKeys, changes: &mut Option<&mut Outbox>) -> bool {
-        let (set, known) = (needed.set, self.store.key_generation(needed.set));
+    async fn renew_keys(&self, needed: &RequiredKeys, changes: Option<&mut Outbox>) -> bool {
+        let set = needed.set;
+        let known = self.store.key_generation(set);
         let keys = match self.client.shared_keys(set, known).await {
             Ok(None) => return true,
             Ok(Some(keys)) => keys,
@@ -357,19 +384,26 @@ impl CertificateRenewer {
                 return false;
             }
         };
+
         let published = RuntimeDirectory::published_generations(&self.configuration.published_trust);
         if published.is_outdated(set, keys.generation, known) {
-            tracing::debug!(%set, offered = keys.generation, "ignoring outdated keys from a stale certificate-authority replica");
+            tracing::debug!(
+                %set,
+                offered = keys.generation,
+                "ignoring outdated keys from a stale certificate-authority replica"
+            );
             return false;
         }
+
         let affects_child = self.store.would_change(set, needed.files, &keys);
         if let Err(error) = self.store.write_keys(set, &keys) {
             tracing::warn!(%set, %error, "cannot store shared keys; retrying");
             return false;
         }
+
         tracing::info!(%set, generation = keys.generation, "shared keys updated");
         self.report_keys(needed);
-        if let Some(changes) = changes.as_mut().filter(|_| affects_child) {
+        if affects_child && let Some(changes) = changes {
             changes.put(Changed::Keys(set), needed.reload);
         }
         true
@@ -377,27 +411,30 @@ impl CertificateRenewer {
 
     async fn renew(&self, cert: &mut CertificateState, reason: &RenewalReason, changes: &mut Outbox) {
         let profile = cert.profile;
-        let replaced = *reason == RenewalReason::AuthorityReplaced;
-        let signer = cert.signer.as_deref().filter(|_| replaced);
-        match self.issue_and_store(profile, signer, &mut cert.early).await {
-            Ok(info) => {
-                tracing::info!(%profile, %reason, not_after = %info.not_after, "certificate renewed");
-                let (instance, now) = (&self.configuration.instance, OffsetDateTime::now_utc());
-                cert.replaced(info, instance, now);
-                self.report(cert);
-                // A certificate from the previous CA blocks the CA rotation while it is in use.
-                let blocks_rotation =
-                    replaced && profile.is_apiserver_client() && cert.reload == ReloadBehavior::ReloadsLate;
-                let reload = if blocks_rotation { ReloadBehavior::NeedsRestart } else { cert.reload };
-                changes.put(Changed::Certificate(profile), reload);
-            }
+        let has_new_signer = *reason == RenewalReason::AuthorityReplaced;
+        let required_signer = if has_new_signer { cert.signer.as_deref() } else { None };
+
+        let info = match self.issue_and_store(profile, required_signer, &mut cert.early).await {
+            Ok(info) => info,
             Err(error) => {
-                if cert.failed(error.to_string(), error.dependency()) {
+                let is_new_failure = cert.failed(error.to_string(), error.dependency());
+                if is_new_failure {
                     tracing::warn!(%profile, %reason, %error, "cannot renew certificate; retrying");
                 }
                 self.report(cert);
+                return;
             }
-        }
+        };
+
+        tracing::info!(%profile, %reason, not_after = %info.not_after, "certificate renewed");
+        cert.replaced(info, &self.configuration.instance, OffsetDateTime::now_utc());
+        self.report(cert);
+
+        // A certificate from the previous CA blocks the CA rotation while it is in use.
+        let blocks_rotation =
+            has_new_signer && profile.is_apiserver_client() && cert.reload == ReloadBehavior::ReloadsLate;
+        let reload = if blocks_rotation { ReloadBehavior::NeedsRestart } else { cert.reload };
+        changes.put(Changed::Certificate(profile), reload);
     }
 
     /// Requests and stores a certificate. If `signer` is set, that CA must have signed it.
@@ -427,21 +464,22 @@ impl CertificateRenewer {
     ) -> Result<(NewCertificate, CertificateInfo), AttemptError> {
         let now = OffsetDateTime::now_utc();
         let fresh = match early.take_if(|early| early.not_before <= now) {
-            Some(start) => start,
+            Some(valid_now) => valid_now,
             None => self.client.issue(profile).await?,
         };
+
         match self.check_usable(profile, &fresh) {
             Ok(info) => {
                 *early = None;
                 Ok((fresh, info))
             }
-            Err(message) => {
+            Err(error) => {
                 self.client.reconnect();
                 let is_first = early.as_ref().is_none_or(|early| fresh.not_before < early.not_before);
                 if fresh.not_before > now && is_first {
                     *early = Some(fresh);
                 }
-                Err(message)
+                Err(error)
             }
         }
     }
@@ -458,6 +496,7 @@ impl CertificateRenewer {
             Some(fresh.key_pem.as_bytes()),
             Some(&bundle),
         )?;
+
         let expected = self.expected(profile);
         match evaluate(&Observed::Certificate(info.clone()), &expected, OffsetDateTime::now_utc()) {
             RenewalDecision::Unusable(reason) => Err(AttemptError::Unusable(reason)),

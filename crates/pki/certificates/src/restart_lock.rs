@@ -51,12 +51,14 @@ pub trait RestartLock {
 /// Returns `None` after [`RestartLock::timeout`]. Dropping the future cancels the wait.
 pub async fn acquire_restart_lock<T: RestartLock>(lock: &mut T, progress: &dyn Progress) -> Option<T::Guard> {
     tokio::time::sleep(DEBOUNCE).await;
+
     let timeout = lock.timeout();
     let name = lock.describe();
     let mut condition = LockAcquired { lock };
     let pace =
         Pace { first: Duration::from_millis(200), longest: Duration::from_millis(500), ..Pace::default() };
     let waiting = wait_for(&mut condition, pace.during_rollout(), progress);
+
     let Some(timeout) = timeout else { return Some(waiting.await) };
     match tokio::time::timeout(timeout, waiting).await {
         Ok(guard) => Some(guard),
@@ -137,10 +139,12 @@ mod tests {
         let start = tokio::time::Instant::now();
         let first = acquire_restart_lock(&mut first_lock, &Silent).await.unwrap();
         assert_eq!(start.elapsed(), DEBOUNCE, "changes are debounced");
+
         let second = acquire_restart_lock(&mut second_lock, &Silent);
         tokio::pin!(second);
         let early = tokio::time::timeout(Duration::from_secs(60), &mut second).await;
         assert!(early.is_err(), "the first replica still holds the lock");
+
         drop(first);
         let second = tokio::time::timeout(Duration::from_secs(2), second).await.unwrap();
         assert!(second.is_some());

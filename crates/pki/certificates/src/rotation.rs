@@ -104,9 +104,11 @@ impl DesiredKeys {
     /// Returns the higher of both numbers for each target.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
-        let first = Self { admin_kubeconfig: self.admin_kubeconfig.max(other.admin_kubeconfig), ..self };
-        RotationTarget::ALL
-            .into_iter()
-            .fold(first, |desired, target| desired.with(target, self.of(target).max(other.of(target))))
+        Self {
+            service_account_key: self.service_account_key.max(other.service_account_key),
+            encryption_key: self.encryption_key.max(other.encryption_key),
+            certificate_authorities: self.certificate_authorities.max(other.certificate_authorities),
+            admin_kubeconfig: self.admin_kubeconfig.max(other.admin_kubeconfig),
+        }
     }
 }

@@ -68,18 +68,19 @@ impl RuntimeDirectory {
     /// Reads a certificate and its key. Files that other users can access count as unreadable, so
     /// they get replaced.
     pub fn observe(&self, profile: Profile) -> Observed {
-        let paths = self.certificate(profile);
-        let read = || -> Result<CertificateInfo, Unreadable> {
-            let certificate = read_private(&paths.certificate, MAX_FILE_SIZE)?;
-            let key = read_private(&paths.key, MAX_FILE_SIZE)?;
-            let bundle = read_limited(&self.trust(profile.authority()), MAX_FILE_SIZE)?;
-            Ok(CertificateInfo::parse(&certificate, Some(&key), Some(&bundle))?)
-        };
-        match read() {
+        match self.read_certificate(profile) {
             Ok(info) => Observed::Certificate(info),
             Err(Unreadable::File(error)) if error.is_not_found() => Observed::Missing,
             Err(error) => Observed::Unreadable(error.to_string()),
         }
+    }
+
+    fn read_certificate(&self, profile: Profile) -> Result<CertificateInfo, Unreadable> {
+        let paths = self.certificate(profile);
+        let certificate = read_private(&paths.certificate, MAX_FILE_SIZE)?;
+        let key = read_private(&paths.key, MAX_FILE_SIZE)?;
+        let bundle = read_limited(&self.trust(profile.authority()), MAX_FILE_SIZE)?;
+        Ok(CertificateInfo::parse(&certificate, Some(&key), Some(&bundle))?)
     }
 
     /// Replaces a certificate and its key atomically.
@@ -100,12 +101,13 @@ impl RuntimeDirectory {
 
     /// The generation of the stored key set, or `None` if the set is missing or incomplete.
     pub fn key_generation(&self, set: SharedKeySet) -> Option<u64> {
-        let present = |file: &&str| {
-            read_private(&self.shared_key(set, file), MAX_FILE_SIZE).is_ok_and(|it| !it.is_empty())
-        };
-        if !set.files().iter().all(present) {
-            return None;
+        for file in set.files() {
+            let content = read_private(&self.shared_key(set, file), MAX_FILE_SIZE).ok()?;
+            if content.is_empty() {
+                return None;
+            }
         }
+
         let text = read_private(&self.shared_key(set, SharedKeySet::GENERATION), MAX_FILE_SIZE).ok()?;
         str::from_utf8(&text).ok()?.trim().parse().ok()
     }
@@ -135,20 +137,26 @@ impl RuntimeDirectory {
 
     /// Validates and copies a CA's published bundle. Returns whether the copy changed.
     pub(crate) fn copy_bundle(&self, authority: Authority, published: &Path) -> Result<bool, BundleError> {
-        let published = published.join(authority.bundle());
-        let bundle = read_limited(&published, MAX_FILE_SIZE)?;
+        let origin = published.join(authority.bundle());
+        let bundle = read_limited(&origin, MAX_FILE_SIZE)?;
         let text = String::from_utf8_lossy(&bundle);
+
         // The chain comes first, so that a child that starts with a new bundle has its chain too.
-        let mut copies = Vec::from_iter(
-            (authority == Authority::Cluster).then(|| (self.cluster_chain(), with_parents(&text))),
-        );
+        let mut copies = Vec::new();
+        if authority == Authority::Cluster {
+            copies.push((self.cluster_chain(), with_parents(&text)));
+        }
         copies.push((self.trust(authority), pem_blocks(&text, "CERTIFICATE").concat()));
-        copies.retain(|(path, pem)| !read_limited(path, MAX_FILE_SIZE).is_ok_and(|it| it == pem.as_bytes()));
+
+        copies.retain(|(path, pem)| !has_content(path, pem));
         if copies.is_empty() {
             return Ok(false);
         }
-        bundle_certificates(&bundle).map_err(|source| BundleError::Content { path: published, source })?;
-        copies.iter().try_for_each(|(path, pem)| write_public(path, pem.as_bytes()))?;
+
+        bundle_certificates(&bundle).map_err(|source| BundleError::Content { path: origin, source })?;
+        for (path, pem) in &copies {
+            write_public(path, pem.as_bytes())?;
+        }
         Ok(true)
     }
 
@@ -165,6 +173,11 @@ impl RuntimeDirectory {
     fn keys_directory(&self, set: SharedKeySet) -> PathBuf {
         self.root.join(files::KEYS).join(set.name())
     }
+}
+
+/// Whether the file can be read, and holds exactly `text`.
+fn has_content(path: &Path, text: &str) -> bool {
+    read_limited(path, MAX_FILE_SIZE).is_ok_and(|content| content == text.as_bytes())
 }
 
 /// A published bundle could not be copied.

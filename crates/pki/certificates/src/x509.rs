@@ -56,6 +56,7 @@ impl CertificateInfo {
         let pem =
             pems(chain_pem)?.into_iter().next().ok_or_else(|| ParseError::new("no certificate found"))?;
         let certificate = x509(&pem)?;
+
         let key_matches = match key_pem {
             Some(key_pem) => {
                 public_key(key_pem)? == certificate.public_key().subject_public_key.data.as_ref()
@@ -66,6 +67,7 @@ impl CertificateInfo {
             Some(bundle_pem) => signer(&certificate, bundle_pem)?,
             None => None,
         };
+
         let validity = certificate.validity();
         Ok(Self {
             contents: contents(&certificate)?,
@@ -103,11 +105,12 @@ pub fn bundle_public_keys(bundle_pem: &[u8]) -> Result<Vec<Vec<u8>>, ParseError>
 
 /// Returns the SHA-256 of `content` as 64 hexadecimal digits.
 pub fn sha256_hex(content: &[u8]) -> String {
-    Sha256::digest(content).iter().fold(String::new(), |mut text, byte| {
+    let mut text = String::new();
+    for byte in &Sha256::digest(content) {
         // Writing to a String cannot fail.
         let _infallible = write!(text, "{byte:02x}");
-        text
-    })
+    }
+    text
 }
 
 /// The first 128 bits of the SHA-256, which is enough to distinguish the CAs of a control plane.
@@ -119,7 +122,9 @@ pub(crate) fn fingerprint(der: &[u8]) -> String {
 
 /// Splits `text` into its PEM blocks with the given label, such as `CERTIFICATE`.
 pub fn pem_blocks(text: &str, label: &str) -> Vec<String> {
-    let (begin, end) = (format!("-----BEGIN {label}-----"), format!("-----END {label}-----"));
+    let begin = format!("-----BEGIN {label}-----");
+    let end = format!("-----END {label}-----");
+
     let blocks = text.split_inclusive(&end).filter(|block| block.ends_with(&end));
     blocks.filter_map(|block| Some(format!("{}\n", &block[block.rfind(&begin)?..]))).collect()
 }
@@ -161,12 +166,18 @@ pub(crate) fn is_signed_by(certificate: &X509Certificate<'_>, authority: &X509Ce
 }
 
 fn contents(certificate: &X509Certificate<'_>) -> Result<CertificateContents, ParseError> {
-    let mut usages = Vec::new();
     let malformed = |error| ParseError::new(format!("malformed extension: {error}"));
+
+    let mut usages = Vec::new();
     if let Some(extension) = certificate.extended_key_usage().map_err(malformed)? {
-        usages.extend(extension.value.server_auth.then_some(Usage::Server));
-        usages.extend(extension.value.client_auth.then_some(Usage::Client));
+        if extension.value.server_auth {
+            usages.push(Usage::Server);
+        }
+        if extension.value.client_auth {
+            usages.push(Usage::Client);
+        }
     }
+
     let names = match certificate.subject_alternative_name().map_err(malformed)? {
         // A CA may have other kinds of names, such as an email address. Nothing depends on them.
         Some(extension) if certificate.is_ca() => {
@@ -177,6 +188,7 @@ fn contents(certificate: &X509Certificate<'_>) -> Result<CertificateContents, Pa
         }
         None => Vec::new(),
     };
+
     let organization = certificate.subject().iter_organization().next().and_then(|name| name.as_str().ok());
     Ok(CertificateContents {
         common_name: common_name(certificate.subject()),

@@ -39,6 +39,7 @@ pub fn enroll(
 ) -> Result<Enrollment, RegistryError> {
     create_private_directory(registry_directory)?;
     let path = Entry::path(registry_directory, &caller.instance)?;
+
     // An unreadable entry is replaced, along with its tokens.
     let known = Entry::read(&path).ok().filter(|entry| entry.component == caller.component);
     let entry = Entry {
@@ -48,6 +49,7 @@ pub fn enroll(
         names: caller.names.iter().map(ToString::to_string).collect(),
     };
     let changed = known.as_ref() != Some(&entry);
+
     ensure_token(entry, &path, changed, token_file, now, lifetime)
 }
 
@@ -92,13 +94,19 @@ fn ensure_token(
         }
         return Ok(Enrollment { fresh_token: false, rotate_at: first_half.end });
     }
+
     let token =
         fresh_token().ok_or_else(|| RegistryError::Randomness { instance: entry.instance.clone() })?;
+
     entry.tokens.retain(|known| now < known.expires);
     // Cap tokens that were created while the clock was ahead, or they would stay valid for too
     // long.
-    entry.tokens.iter_mut().for_each(|known| known.expires = known.expires.min(now + lifetime));
+    for known in &mut entry.tokens {
+        known.expires = known.expires.min(now + lifetime);
+    }
     entry.tokens.push(KnownToken { sha256: TokenHash::of(&token), expires: now + lifetime });
+
+    // The registry comes first, so that the caller never holds an unknown token.
     entry.write(path)?;
     if let Some(directory) = token_file.parent() {
         create_private_directory(directory)?;

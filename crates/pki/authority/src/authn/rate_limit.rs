@@ -9,26 +9,42 @@ const BURST: f64 = 60.0;
 /// A caller's sustained request rate. It is enough to renew the shortest-lived certificates,
 /// including retries.
 const PER_SECOND: f64 = 5.0;
-/// Above this number of buckets, those that have been idle for a minute are evicted.
+/// From this number of buckets on, the idle ones are evicted.
 const MAX_BUCKETS: usize = 1024;
+/// A bucket is idle after this long without a request. It has refilled by then.
+const IDLE_AFTER: Duration = Duration::from_secs(60);
 
 /// The remaining request allowance of each caller.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimit {
-    buckets: BTreeMap<String, (f64, Duration)>,
+    buckets: BTreeMap<String, Bucket>,
+}
+
+#[derive(Debug)]
+struct Bucket {
+    /// How many more requests were allowed at `updated`.
+    allowance: f64,
+    updated: Duration,
 }
 
 impl RateLimit {
     /// Counts a request by `caller` and returns whether it is allowed. `now` is monotonic time.
     pub(crate) fn allows(&mut self, caller: &str, now: Duration) -> bool {
         if self.buckets.len() >= MAX_BUCKETS {
-            self.buckets.retain(|_, (_, at)| now.saturating_sub(*at) < Duration::from_secs(60));
+            self.buckets.retain(|_, bucket| now.saturating_sub(bucket.updated) < IDLE_AFTER);
         }
-        let (left, at) = self.buckets.get(caller).copied().unwrap_or((BURST, now));
-        let left = (left + now.saturating_sub(at).as_secs_f64() * PER_SECOND).min(BURST);
-        let allowed = left >= 1.0;
-        self.buckets.insert(caller.to_owned(), (if allowed { left - 1.0 } else { left }, now));
-        allowed
+
+        let full = Bucket { allowance: BURST, updated: now };
+        let bucket = self.buckets.entry(caller.to_owned()).or_insert(full);
+        let refill = now.saturating_sub(bucket.updated).as_secs_f64() * PER_SECOND;
+        bucket.allowance = (bucket.allowance + refill).min(BURST);
+        bucket.updated = now;
+
+        if bucket.allowance < 1.0 {
+            return false;
+        }
+        bucket.allowance -= 1.0;
+        true
     }
 }
 
@@ -40,6 +56,7 @@ mod tests {
     fn a_flood_is_limited_and_does_not_affect_other_callers() {
         let mut limit = RateLimit::default();
         let allowed = (0..1000).filter(|_| limit.allows("noisy", Duration::ZERO)).count();
+
         assert_eq!(allowed, 60);
         assert!(limit.allows("quiet", Duration::ZERO));
         assert!(!limit.allows("noisy", Duration::from_millis(100)));

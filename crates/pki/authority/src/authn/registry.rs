@@ -52,7 +52,10 @@ pub enum RegistryError {
         source: std::io::Error,
     },
     /// A registry file is malformed.
-    #[error("{} is not a valid registry file; remove it, and `pilothouse up` will recreate it", path.display())]
+    #[error(
+        "{} is not a valid registry file; remove it, and `pilothouse up` will recreate it",
+        path.display()
+    )]
     Content {
         path: PathBuf,
         #[source]
@@ -88,23 +91,28 @@ impl EmbeddedCallers {
     fn find_caller(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
         let unavailable = |error: RegistryError| AuthnError::Unavailable(error.into());
         ensure_private(&self.directory).map_err(|error| unavailable(error.into()))?;
+
         let requested = TokenHash::of(bearer);
         let mut unusable = Vec::new();
         let mut found = None;
         for path in entry_paths(&self.directory).map_err(unavailable)? {
-            match Entry::read(&path).and_then(|entry| entry.caller(&path).map(|caller| (entry, caller))) {
-                Ok((entry, caller)) => {
-                    // Compare all hashes even after a match, so that timing does not reveal the
-                    // caller.
-                    for token in &entry.tokens {
-                        if token.sha256.is(&requested) {
-                            found = Some((caller.clone(), token.expires));
-                        }
-                    }
+            let read = Entry::read(&path).and_then(|entry| Ok((entry.caller(&path)?, entry.tokens)));
+            let (caller, tokens) = match read {
+                Ok(registered) => registered,
+                Err(error) => {
+                    unusable.push(base_telemetry::error_chain(&error));
+                    continue;
                 }
-                Err(error) => unusable.push(base_telemetry::error_chain(&error)),
+            };
+
+            // Compare all hashes even after a match, so that timing does not reveal the caller.
+            for token in &tokens {
+                if token.sha256.is(&requested) {
+                    found = Some((caller.clone(), token.expires));
+                }
             }
         }
+
         match found {
             Some((caller, expires)) if now < expires => Ok(caller),
             Some((caller, expired)) => Err(AuthnError::Expired { instance: caller.instance, expired }),
@@ -163,6 +171,7 @@ fn entry_paths(directory: &Path) -> Result<Vec<PathBuf>, RegistryError> {
             paths.push(path);
         }
     }
+
     paths.sort();
     Ok(paths)
 }

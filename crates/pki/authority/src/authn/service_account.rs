@@ -80,8 +80,16 @@ impl ServiceAccountCallers {
     pub(crate) fn new(api: ManagementApi, objects: ReleaseObjects, verification: TokenVerification) -> Self {
         let audience = objects.audience(api.namespace());
         let keys = PublishedKeys::new(api.clone());
-        let (rate, started, failed) = (RefCell::default(), Instant::now(), Notify::new());
-        Self { api, objects, audience, verification, keys, rate, started, failed }
+        Self {
+            api,
+            objects,
+            audience,
+            verification,
+            keys,
+            rate: RefCell::default(),
+            started: Instant::now(),
+            failed: Notify::new(),
+        }
     }
 
     /// Resolves after a caller could not be checked against the management cluster.
@@ -99,6 +107,7 @@ impl ServiceAccountCallers {
             // Only the permission matters, so the result of the review is ignored.
             TokenVerification::TokenReview => drop(review(&self.api, "self-check", &self.audience).await?),
         }
+
         find::<Pod>(&self.api, own_pod).await?;
         let own_account = self.objects.component(Component::CertificateAuthority);
         find::<ServiceAccount>(&self.api, &own_account).await?;
@@ -112,6 +121,7 @@ impl ServiceAccountCallers {
         now: OffsetDateTime,
     ) -> Result<(Claims, Issuers), AuthnError> {
         let token = UnverifiedToken::parse(bearer)?;
+
         let published =
             self.keys.find(Some(&token), now).await.map_err(|error| unavailable(&error.into()))?;
         let Some(key) = published.key else { return Err(TokenError::KeyUnknown.into()) };
@@ -122,6 +132,7 @@ impl ServiceAccountCallers {
     /// Returns the claims of a token that the management cluster accepts, and the token's issuer.
     async fn verify_by_review(&self, bearer: &str) -> Result<(Claims, Issuers), AuthnError> {
         let claims = Claims::unverified(bearer)?;
+
         // Anyone can send a forged token, and each review is a request to the management API. One
         // limit per component bounds that load, and keeps a busy component from starving others.
         let component = self.objects.component_of_service_account(&claims.kubernetes.service_account.name);
@@ -129,6 +140,7 @@ impl ServiceAccountCallers {
         if !self.rate.borrow_mut().allows(sender, self.started.elapsed()) {
             return Err(AuthnError::RateLimited { instance: sender.to_owned() });
         }
+
         let status =
             review(&self.api, bearer, &self.audience).await.map_err(|error| unavailable(&error.into()))?;
         check_review(&status, &claims.subject, &self.audience)?;
@@ -158,6 +170,7 @@ impl ServiceAccountCallers {
             TokenVerification::PublishedKeys => self.verify_with_keys(bearer, now).await?,
             TokenVerification::TokenReview => self.verify_by_review(bearer).await?,
         };
+
         let expected = Expected {
             issuers: &issuers,
             audience: &self.audience,
@@ -165,11 +178,13 @@ impl ServiceAccountCallers {
             objects: &self.objects,
         };
         let claimed = check_claims(&claims, &expected, now)?;
+
         // Limit the rate before reading the Pod, so that even a valid token cannot overload the
         // API.
         if !self.rate.borrow_mut().allows(&claimed.pod.uid, self.started.elapsed()) {
             return Err(AuthnError::RateLimited { instance: claimed.pod.name.clone() });
         }
+
         if check == Check::TokenAndObjects {
             let (pod, account) = tokio::try_join!(
                 find::<Pod>(&self.api, &claimed.pod.name),
@@ -180,7 +195,9 @@ impl ServiceAccountCallers {
             let account = account.as_ref().map(ObservedServiceAccount::from);
             check_objects(claimed, pod.as_ref(), account.as_ref(), now)?;
         }
-        let (component, instance) = (claimed.component, claimed.pod.name.clone());
+
+        let component = claimed.component;
+        let instance = claimed.pod.name.clone();
         let names = pod_names(component, &instance, self.api.namespace(), &self.objects)
             .map_err(|error| unavailable(&Unavailable::Names(error)))?;
         Ok(Caller { component, instance, names })

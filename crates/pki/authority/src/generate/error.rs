@@ -17,7 +17,8 @@ pub enum GenerateError {
     /// The clock is certainly wrong. The message has only dates, so that it stays the same across
     /// retries and is logged once.
     #[error(
-        "cannot create a CA: this machine's clock says {}, but this release was built after {}; correct the clock",
+        "cannot create a CA: this machine's clock says {}, but this release was built after {}; correct \
+         the clock",
         now.date(), at_least.date()
     )]
     Clock {

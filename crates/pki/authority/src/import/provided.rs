@@ -17,21 +17,32 @@ use crate::keys::SigningAuthority;
 use crate::rotation::{Checkpoint, Rotation, Stage, StoredKeys};
 use crate::token_key;
 
-/// The names of a certificate and its key.
-type Pair = (&'static str, &'static str);
+/// The file names of a certificate and its key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Pair {
+    certificate: &'static str,
+    key: &'static str,
+}
 
-const CLUSTER: Pair = ("ca.crt", "ca.key");
+const CLUSTER: Pair = Pair { certificate: "ca.crt", key: "ca.key" };
 /// A Secret of type `kubernetes.io/tls`. Its `ca.crt` is the parent of the CA, if it has one.
-const TLS_SECRET: Pair = (LEAF_CERTIFICATE, LEAF_KEY);
-const FRONT_PROXY: Pair = ("front-proxy-ca.crt", "front-proxy-ca.key");
+const TLS_SECRET: Pair = Pair { certificate: LEAF_CERTIFICATE, key: LEAF_KEY };
+const FRONT_PROXY: Pair = Pair { certificate: "front-proxy-ca.crt", key: "front-proxy-ca.key" };
 const SERVICE_ACCOUNT: &str = "sa.key";
 /// The name of the encryption key that an import generates. Snapshots are checked by key name, and
 /// many clusters have their own secretbox key named `key1`.
 const ENCRYPTION_KEY_NAME: &str = "imported";
 
 /// The files that an import reads: those of kubeadm's PKI directory, or of a TLS Secret.
-pub const PROVIDED_FILES: [&str; 7] =
-    [CLUSTER.0, CLUSTER.1, TLS_SECRET.0, TLS_SECRET.1, FRONT_PROXY.0, FRONT_PROXY.1, SERVICE_ACCOUNT];
+pub const PROVIDED_FILES: [&str; 7] = [
+    CLUSTER.certificate,
+    CLUSTER.key,
+    TLS_SECRET.certificate,
+    TLS_SECRET.key,
+    FRONT_PROXY.certificate,
+    FRONT_PROXY.key,
+    SERVICE_ACCOUNT,
+];
 
 type Files = BTreeMap<String, String>;
 
@@ -46,14 +57,15 @@ pub(super) fn key_sets(
     now: OffsetDateTime,
     warnings: &mut Vec<String>,
 ) -> Result<BTreeMap<KeySetId, StoredKeys>, ImportError> {
-    let has_front_proxy = files.contains_key(FRONT_PROXY.0) || files.contains_key(FRONT_PROXY.1);
+    let has_front_proxy = files.contains_key(FRONT_PROXY.certificate) || files.contains_key(FRONT_PROXY.key);
+
     let mut stored = BTreeMap::new();
     for id in *KeySetId::ALL {
         let keys = match id {
             KeySetId::Authority(Authority::Cluster) => {
                 let keys = authority(files, Authority::Cluster, names, now, warnings)?;
                 check_cluster_ca(&keys.bundle(), accepted_changes).map_err(|defect| ImportError::Values {
-                    message: format!("the CA in {} {defect}", cluster_pair(files).0),
+                    message: format!("the CA in {} {defect}", cluster_pair(files).certificate),
                     remedy: "then try again".to_owned(),
                 })?;
                 keys
@@ -71,8 +83,8 @@ pub(super) fn key_sets(
             KeySetId::Shared(set) => StoredKeys::initial(match files.get(SERVICE_ACCOUNT) {
                 Some(pem) => service_account(pem)?,
                 None if with_snapshot => {
-                    let problem = "it is missing, and the tokens of all Pods in the snapshot need it; copy it \
-                                   from the old cluster's PKI directory";
+                    let problem = "it is missing, and the tokens of all Pods in the snapshot need it; \
+                                   copy it from the old cluster's PKI directory";
                     return Err(invalid(SERVICE_ACCOUNT, problem));
                 }
                 None => generate_shared_keys(set, tokens)?,
@@ -80,20 +92,25 @@ pub(super) fn key_sets(
         };
         stored.insert(id, keys);
     }
-    if files.get(FRONT_PROXY.1).is_some_and(|key| has_cluster_key(files, key)) {
-        return Err(invalid(FRONT_PROXY.1, "it is the key of the cluster CA; use a separate front-proxy CA"));
+
+    if files.get(FRONT_PROXY.key).is_some_and(|key| has_cluster_key(files, key)) {
+        let problem = "it is the key of the cluster CA; use a separate front-proxy CA";
+        return Err(invalid(FRONT_PROXY.key, problem));
     }
     Ok(stored)
 }
 
 fn cluster_pair(files: &Files) -> Pair {
-    if files.contains_key(TLS_SECRET.1) { TLS_SECRET } else { CLUSTER }
+    if files.contains_key(TLS_SECRET.key) { TLS_SECRET } else { CLUSTER }
 }
 
 /// Whether `key` is the key of the provided cluster CA, in any format.
 pub(crate) fn has_cluster_key(files: &Files, key: &str) -> bool {
-    let public = |text: &str| private_key(text).map(|(key, _)| key.public_key_pem());
-    files.get(cluster_pair(files).1).is_some_and(|own| public(own).is_ok_and(|own| public(key) == Ok(own)))
+    let Some(provided) = files.get(cluster_pair(files).key) else { return false };
+    match (private_key(provided), private_key(key)) {
+        (Ok((own, _)), Ok((other, _))) => own.public_key_pem() == other.public_key_pem(),
+        _ => false,
+    }
 }
 
 /// Starts in the last stage of a rotation from "key 0", which stands for no encryption.
@@ -109,12 +126,14 @@ fn service_account(text: &str) -> Result<SharedKeys, ImportError> {
     if key.algorithm() == &PKCS_ED25519 {
         return Err(invalid(SERVICE_ACCOUNT, "kube-apiserver needs an RSA or ECDSA key"));
     }
+
     let mut keys = token_key::key_set(&key);
     // rcgen would label a PKCS#1 key as PKCS#8.
     keys.files.insert(SharedKeySet::SIGNING.to_owned(), pem);
     Ok(keys)
 }
 
+/// Reads and validates the provided cluster CA or front-proxy CA.
 fn authority(
     files: &Files,
     which: Authority,
@@ -122,29 +141,42 @@ fn authority(
     now: OffsetDateTime,
     warnings: &mut Vec<String>,
 ) -> Result<StoredKeys, ImportError> {
-    let (name, key_name) = if which == Authority::Cluster { cluster_pair(files) } else { FRONT_PROXY };
-    let file = |name| files.get(name).ok_or_else(|| invalid(name, "it is missing"));
-    let mut text = file(name)?.clone();
-    text.extend(files.get(CLUSTER.0).filter(|_| name == TLS_SECRET.0).cloned());
-    let (key, key_pem) = private_key(file(key_name)?).map_err(|problem| invalid(key_name, problem))?;
+    let pair = if which == Authority::Cluster { cluster_pair(files) } else { FRONT_PROXY };
+    let Pair { certificate: name, key: key_name } = pair;
+
+    let mut text = required(files, name)?.to_owned();
+    if pair == TLS_SECRET
+        && let Some(parent) = files.get(CLUSTER.certificate)
+    {
+        text.push_str(parent);
+    }
+    let (key, key_pem) =
+        private_key(required(files, key_name)?).map_err(|problem| invalid(key_name, problem))?;
+
     let ca = ProvidedCa::read(&text, key, &names.of(which), now)
         .map_err(|problem| invalid(name, problem))?
         .ok_or_else(|| invalid(name, format!("it has no certificate that matches {key_name}")))?;
+
     let mut stored = StoredKeys::initial_authority(ca.certificate.clone(), key_pem);
     SigningAuthority::of(&stored).map_err(|error| invalid(name, error))?;
+
     if !ca.unrelated.is_empty() {
         warnings.push(format!("{name} has other CAs, which will not be trusted: {:?}", ca.unrelated));
     }
     if which == Authority::Cluster {
         stored.keys.files.insert(StoredKeys::BUNDLE.to_owned(), ca.certificate + &ca.parents);
-        warnings.extend(ca.missing_parent.map(|parent| {
-            format!(
-                "{name} lacks the parent CA {parent:?}, so clients based on OpenSSL may reject the API servers; \
-                 append the parent and import again"
-            )
-        }));
+        if let Some(parent) = ca.missing_parent {
+            warnings.push(format!(
+                "{name} lacks the parent CA {parent:?}, so clients based on OpenSSL may reject the API \
+                 servers; append the parent and import again"
+            ));
+        }
     }
     Ok(stored)
+}
+
+fn required<'a>(files: &'a Files, name: &'static str) -> Result<&'a str, ImportError> {
+    files.get(name).map(String::as_str).ok_or_else(|| invalid(name, "it is missing"))
 }
 
 fn invalid(file: &'static str, problem: impl std::fmt::Display) -> ImportError {

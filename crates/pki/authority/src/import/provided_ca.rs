@@ -94,18 +94,22 @@ pub(super) struct ProvidedCa {
 /// Returns the first private key in `text`, and its PEM block. Like client-go, skips everything
 /// else, such as `EC PARAMETERS`.
 pub(super) fn private_key(text: &str) -> Result<(KeyPair, String), KeyDefect> {
-    let labeled = |block: pem::Pem| {
-        let label = match PrivateKeyDer::try_from(block.contents()).ok()? {
-            PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
-            PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
-            _ => "PRIVATE KEY",
-        };
-        Some(to_pem(label, block.contents()))
-    };
-    let pem = blocks(text).filter(|block| block.tag().ends_with("PRIVATE KEY")).find_map(labeled);
-    let pem = pem.ok_or(KeyDefect::NotPem)?;
+    let pem = blocks(text)
+        .filter(|block| block.tag().ends_with("PRIVATE KEY"))
+        .find_map(|block| key_to_pem(block.contents()))
+        .ok_or(KeyDefect::NotPem)?;
     let key = KeyPair::from_pem(&pem).map_err(|_| KeyDefect::Unsupported)?;
     Ok((key, pem))
+}
+
+/// Returns a private key as PEM, with the label of its actual format. `None` if `der` is no key.
+fn key_to_pem(der: &[u8]) -> Option<String> {
+    let label = match PrivateKeyDer::try_from(der).ok()? {
+        PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+        PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+        _ => "PRIVATE KEY",
+    };
+    Some(to_pem(label, der))
 }
 
 impl ProvidedCa {
@@ -118,17 +122,23 @@ impl ProvidedCa {
         now: OffsetDateTime,
     ) -> Result<Option<Self>, CaDefect> {
         let blocks: Vec<_> = blocks(text).filter(|block| block.tag() == "CERTIFICATE").collect();
-        let parsed = blocks.iter().map(|block| parse_x509_certificate(block.contents()).map(|it| it.1));
-        let mut all = parsed.collect::<Result<Vec<_>, _>>().map_err(CaDefect::Malformed)?;
-        // After a renewal, the file may still have the expired certificate.
+        let mut all = Vec::new();
+        for block in &blocks {
+            let (_, certificate) = parse_x509_certificate(block.contents()).map_err(CaDefect::Malformed)?;
+            all.push(certificate);
+        }
+        // Valid certificates come first. After a renewal, the file may still have the expired one.
         all.sort_by_key(|it| check_validity(it, now).is_err());
+
         let Some(own) = all.iter().find(|it| *it.public_key().subject_public_key.data == *key.der_bytes())
         else {
             return Ok(None);
         };
         check_validity(own, now)?;
         check_usages(own)?;
-        let (mut chain, mut last) = (vec![own], own);
+
+        let mut chain = vec![own];
+        let mut last = own;
         while let Some(parent) = all.iter().find(|it| is_parent(it, last) && !chain.contains(it)) {
             if chain.len() == MAX_CHAIN {
                 return Err(CaDefect::ChainTooLong);
@@ -136,17 +146,29 @@ impl ProvidedCa {
             chain.push(parent);
             last = parent;
         }
+
+        // The name constraints of every parent apply too.
         let issuer = Issuer::new(own.as_raw().to_vec(), key).map_err(CaDefect::Issuer)?;
-        chain.iter().try_for_each(|it| check_names(&issuer, it, names))?;
-        let unrelated =
-            all.iter().filter(|it| chain.iter().all(|known| known.public_key() != it.public_key()));
+        for certificate in &chain {
+            check_names(&issuer, certificate, names)?;
+        }
+
         Ok(Some(Self {
             certificate: to_pem("CERTIFICATE", own.as_raw()),
             parents: chain[1..].iter().map(|it| to_pem(PARENT_LABEL, it.as_raw())).collect(),
             missing_parent: parent_name(last),
-            unrelated: unrelated.map(|it| it.subject().to_string()).collect(),
+            unrelated: unrelated_subjects(&all, &chain),
         }))
     }
+}
+
+/// The subjects of the certificates whose keys are not in `chain`. A renewed CA keeps its key, so
+/// its earlier certificate does not count.
+fn unrelated_subjects<'a>(all: &[X509Certificate<'a>], chain: &[&X509Certificate<'a>]) -> Vec<String> {
+    all.iter()
+        .filter(|certificate| chain.iter().all(|known| known.public_key() != certificate.public_key()))
+        .map(|certificate| certificate.subject().to_string())
+        .collect()
 }
 
 /// The well-formed PEM blocks of `text`.
@@ -154,9 +176,11 @@ fn blocks(text: &str) -> impl Iterator<Item = pem::Pem> {
     text.split("-----BEGIN ").skip(1).filter_map(|rest| pem::parse(format!("-----BEGIN {rest}")).ok())
 }
 
-/// Names are compared as text, because OpenSSL ignores their string types.
+/// The issuer's name, or `None` for a root. Names are compared as text, because OpenSSL ignores
+/// their string types.
 fn parent_name(certificate: &X509Certificate<'_>) -> Option<String> {
-    Some(certificate.issuer().to_string()).filter(|issuer| *issuer != certificate.subject().to_string())
+    let issuer = certificate.issuer().to_string();
+    if issuer == certificate.subject().to_string() { None } else { Some(issuer) }
 }
 
 /// Whether `candidate` issued `child`. A signature with an unsupported algorithm is accepted. The
@@ -167,8 +191,8 @@ fn is_parent(candidate: &X509Certificate<'_>, child: &X509Certificate<'_>) -> bo
 }
 
 fn check_validity(certificate: &X509Certificate<'_>, now: OffsetDateTime) -> Result<(), CaDefect> {
-    let validity = certificate.validity();
-    let (start, end) = (validity.not_before.to_datetime(), validity.not_after.to_datetime());
+    let start = certificate.validity().not_before.to_datetime();
+    let end = certificate.validity().not_after.to_datetime();
     if now >= end {
         return Err(CaDefect::Expired(end.date()));
     }
@@ -185,13 +209,16 @@ fn check_usages(own: &X509Certificate<'_>) -> Result<(), CaDefect> {
     if !own.is_ca() || !may_sign {
         return Err(CaDefect::NotACa);
     }
+
     let usages = own.extended_key_usage().ok().flatten().map(|it| it.value);
-    if usages.is_some_and(|it| !(it.any || it.server_auth && it.client_auth)) {
+    if usages.is_some_and(|it| !(it.any || (it.server_auth && it.client_auth))) {
         return Err(CaDefect::MissingUsage);
     }
     Ok(())
 }
 
+/// Checks that certificates from `issuer` are valid for `names` under the name constraints of
+/// `constraining`.
 fn check_names(
     issuer: &Issuer,
     constraining: &X509Certificate<'_>,
@@ -201,7 +228,9 @@ fn check_names(
     issuer
         .verify(constraining.as_raw(), &[])
         .map_err(|cause| CaDefect::Unverifiable { subject: subject.clone(), cause: Box::new(cause) })?;
-    issuer
-        .forbidden_names(constraining.as_raw(), names)
-        .map_or(Ok(()), |forbidden| Err(CaDefect::ForbiddenNames { subject, forbidden }))
+
+    match issuer.forbidden_names(constraining.as_raw(), names) {
+        Some(forbidden) => Err(CaDefect::ForbiddenNames { subject, forbidden }),
+        None => Ok(()),
+    }
 }

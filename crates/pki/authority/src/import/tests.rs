@@ -21,6 +21,7 @@ use super::*;
 use crate::AuthorityKeys;
 use crate::backup::{Bundler, RecordLocation, Records};
 use crate::format_samples::{NEWER, ROTATED_1};
+use crate::key_origin::{IMPORTED, is_same_origin};
 use crate::rotation::next_stage;
 
 const NOW: OffsetDateTime = datetime!(2026-12-01 12:00 UTC);
@@ -160,8 +161,10 @@ fn a_restore_of_an_earlier_timeline_brings_back_no_retired_ca_or_signing_key() {
     for id in *KeySetId::ALL {
         rotate(&second, id);
     }
+
     let imported = restore_before(&first, &[stored_keys(&second), before_the_rotation]);
     assert_eq!(imported.warnings.len(), 2, "{:?}", imported.warnings);
+
     let restored = read_back(&imported);
     for id in *KeySetId::ALL {
         let (found, later) = (restored.stored(id).unwrap(), second.stored(id).unwrap());
@@ -183,6 +186,7 @@ fn the_keys_of_an_unrelated_or_unreadable_timeline_are_not_used() {
         keys["keySets"][cluster_ca.name()] = serde_json::to_value(original.stored(cluster_ca)).unwrap();
     });
     let newer_format = edited(&first, |keys| keys["formatVersion"] = 2.into());
+
     for later in [stored_keys(&other), same_ca, newer_format] {
         let imported = restore_before(&first, &[later]);
         assert!(matches!(&imported.warnings[..], [only] if only.contains("are not used")));
@@ -198,9 +202,11 @@ fn the_bundle_id_changes_with_a_stage_or_the_version_but_not_with_time() {
     let first = id("1.36.1");
     assert_eq!(first, id("1.36.1"));
     assert_ne!(first, id("1.37.2"));
+
     advance(&keys, ENCRYPTION);
     let introduced = id("1.36.1");
     assert_ne!(introduced, first);
+
     let elapsed = std::time::Duration::from_secs(9);
     let later =
         keys.stored(ENCRYPTION).unwrap().with_checkpoint(ENCRYPTION, keys.manifest_hash(), elapsed, NOW);
@@ -287,8 +293,10 @@ fn only_the_intermediate_of_a_tls_secret_is_trusted() {
     let root = parameters("root").self_signed(&root_key).unwrap().pem();
     let own = parameters("own").signed_by(&key, &Issuer::new(parameters("root"), root_key)).unwrap().pem();
     let files = [("tls.crt", &*format!("{own}{root}")), ("tls.key", &key.serialize_pem()), ("ca.crt", &root)];
+
     let rejection = import(&files).unwrap_err().to_string();
     let consent = [rejection.split(' ').find(|it| it.starts_with("intermediate-ca/")).unwrap().to_owned()];
+
     let import = |files: &[(&str, &str)]| import_accepting(files, &consent);
     let (first, second) = (import(&files).unwrap(), import(&files).unwrap());
     assert_eq!(manifest_hash(&first.manifest.0), manifest_hash(&second.manifest.0), "replicas must agree");
@@ -298,9 +306,11 @@ fn only_the_intermediate_of_a_tls_secret_is_trusted() {
         bundle(&read_back(&second), "").identity,
         "it follows from the CA"
     );
+
     assert!(first.warnings.is_empty());
     assert!(import(&[("ca.crt", &own), ("ca.key", files[1].1)]).unwrap().warnings[0].contains("CN=root"));
     assert_eq!(pem_blocks(&keys.bundle(Authority::Cluster), "CERTIFICATE"), [own.as_str()]);
+
     // A backup from any stage of a rotation has the root exactly while it has the intermediate.
     for has_own in [true, true, true, true, false, false] {
         let backup = bundle(&keys, "1.37.2");
@@ -313,6 +323,7 @@ fn only_the_intermediate_of_a_tls_secret_is_trusted() {
         assert_eq!(fingerprints_without_parents(chain.as_bytes()), bundle_fingerprints(restored.as_bytes()));
         advance(&keys, KeySetId::Authority(Authority::Cluster));
     }
+
     let etcd = CertificateInfo::parse(keys.bundle(Authority::Etcd).as_bytes(), None, None).unwrap();
     assert_eq!(etcd.issuer, Authority::Etcd.common_name(1));
     assert_eq!(keys.stored(ENCRYPTION).unwrap().position().stage, Stage::Retiring);
@@ -330,9 +341,11 @@ fn keys_that_were_imported_for_a_snapshot_keep_etcd_from_starting_empty() {
     let mut files = BTreeMap::from([("ca.crt".to_owned(), certificate), ("ca.key".to_owned(), key)]);
     let import = |files: &_| ImportedKeys::from_files(files, true, &ServedNames::default(), &[], None, NOW);
     assert!(import(&files).unwrap_err().to_string().contains("sa.key: it is missing"));
+
     files.insert("sa.key".to_owned(), self_signed(|_| {}).1);
     let imported = import(&files).unwrap();
     assert!(read_back(&imported).are_restored());
+
     let origin = serde_json::from_slice::<Manifest>(&imported.manifest.0).unwrap().origin.unwrap();
     assert!(is_same_origin(&origin, IMPORTED) && !is_same_origin(&origin, "s3://backups/demo"));
 }
@@ -343,6 +356,7 @@ fn unusable_files_are_rejected_by_name() {
     let expired = self_signed(|it| it.not_after = NOW - Duration::days(1));
     let early = self_signed(|it| it.not_before = NOW + Duration::days(1));
     let leaf = self_signed(|it| it.is_ca = IsCa::ExplicitNoCa);
+
     let valid = [("ca.crt", certificate.as_str()), ("ca.key", &key)];
     let with = |more: &[(&'static str, &str)]| import(&[&valid[..], more].concat()).unwrap_err().to_string();
     for (error, expected) in [
@@ -370,6 +384,7 @@ fn the_name_constraints_of_a_parent_apply() {
     root.name_constraints = Some(excluding(GeneralSubtree::IpAddress("10.0.0.0/8".parse().unwrap())));
     let (parent, key) = (root.self_signed(&root_key).unwrap().pem(), KeyPair::generate().unwrap());
     let own = parameters("own").signed_by(&key, &Issuer::new(root, root_key)).unwrap().pem();
+
     let error = import(&[("ca.crt", &(parent + &own)), ("ca.key", &key.serialize_pem())]).unwrap_err();
     assert!(
         error.to_string().contains("\"CN=root\" forbid names of the control plane: 10.96.0.1;"),
@@ -387,6 +402,7 @@ fn a_forbidden_name_that_is_added_later_is_not_signed() {
         let contents = signer.preview(Profile::ApiserverServing, REQUESTER).unwrap().contents;
         signer.issue(Profile::ApiserverServing, &contents, &KeyPair::generate().unwrap(), NOW)
     };
+
     issue().unwrap();
     signer.set_discovered_names(vec!["api.example.com".parse().unwrap()]);
     assert!(issue().unwrap_err().to_string().contains("forbid api.example.com;"));
@@ -418,6 +434,7 @@ fn format_1_of_a_bundle_is_stable_and_a_newer_format_is_rejected() {
         let bundle = encrypt(&[&b"fake identity\n"[..], &encrypt(keys.as_bytes())].concat());
         open(&KeyBundle::open(&bundle, &identity(1)).unwrap().keys, &identity(1)).map(|it| json!(it))
     };
+
     let sample = json!({
         "formatVersion": 1, "keySets": {"etcd": ROTATED_1.parse::<Value>().unwrap()}, "adminKubeconfig": 3,
         "kubernetesVersion": "1.37.2", "settingsRecord": "{}", "dataIdentity": "fake identity",

@@ -68,6 +68,7 @@ impl Addresses {
         if *self.balancer_names.borrow() == names {
             return false;
         }
+
         let first = names.first().cloned();
         let address = first.map(|host| ExternalAddress { host, port: self.service.port });
         self.load_balancer.replace(address.map(|address| (address, Instant::now())));
@@ -110,20 +111,22 @@ impl FromStr for ExternalAddress {
 
     fn from_str(given: &str) -> Result<Self, AddressError> {
         let wrong = || AddressError { given: given.to_owned() };
-        let port = |port: &str| port.parse::<u16>().ok().filter(|port| *port != 0).ok_or_else(wrong);
+        let parse_port = |text: &str| text.parse::<u16>().ok().filter(|port| *port != 0).ok_or_else(wrong);
+
         if let Some(rest) = given.strip_prefix('[') {
             let (address, rest) = rest.split_once(']').ok_or_else(wrong)?;
             let address: IpAddr = address.parse().map_err(|_| wrong())?;
             let port = match rest.strip_prefix(':') {
-                Some(given) => port(given)?,
+                Some(text) => parse_port(text)?,
                 None if rest.is_empty() => ports::KUBE_APISERVER,
                 None => return Err(wrong()),
             };
             return Ok(Self { host: SubjectAltName::Ip(address), port });
         }
+
         let (host, port) = match given.split_once(':') {
             // With more than one colon, the input is an IPv6 address without a port.
-            Some((host, rest)) if !rest.contains(':') => (host, port(rest)?),
+            Some((host, rest)) if !rest.contains(':') => (host, parse_port(rest)?),
             _ => (given, ports::KUBE_APISERVER),
         };
         Ok(Self { host: host.parse().map_err(|_| wrong())?, port })
@@ -169,11 +172,13 @@ mod tests {
         let formatted = |addresses: &Addresses| match addresses.server() {
             Server::Known(address) | Server::Discovered(address, _) => address.to_string(),
         };
+
         assert_eq!(formatted(&addresses), "demo-kube-apiserver.tenants.svc:8443");
         addresses.set_load_balancer(vec!["203.0.113.9".parse().unwrap()]);
         assert_eq!(formatted(&addresses), "203.0.113.9:8443");
         addresses.set_load_balancer(Vec::new());
         assert!(matches!(addresses.server(), Server::Known(_)));
+
         let given = Addresses::new(vec!["api.example.com:443".parse().unwrap()], 8443, &objects, "tenants");
         given.set_load_balancer(vec!["203.0.113.9".parse().unwrap()]);
         assert_eq!(formatted(&given), "api.example.com:443");

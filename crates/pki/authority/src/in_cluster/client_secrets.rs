@@ -55,28 +55,32 @@ impl Release {
             create_only(&self.api, &self.creator, &Secret { metadata, ..Secret::default() }).await?;
             found = find(&self.api, name).await?;
         }
+
         let (Some(mut secret), Some(authority)) = (found, ca.keys().authority(Authority::Cluster)) else {
             return Ok(Reconciled::Requeue);
         };
-        let is_own = match client {
-            Some(_) => secret.labels().get("app.kubernetes.io/part-of").is_some_and(|it| it == "pilothouse"),
-            None => field(&secret, KEY) == NO_KEY.as_bytes(),
-        };
-        if !is_own && secret.data.as_ref().is_some_and(|data| !data.is_empty()) {
+        if is_foreign(&secret, client.as_deref()) {
             return Err(ReconcileError::Blocked(format!(
-                "Secret {name} has content that Pilothouse did not write; save it elsewhere, and delete the Secret"
+                "Secret {name} has content that Pilothouse did not write; save it elsewhere, and delete \
+                 the Secret"
             )));
         }
+
         let desired = Some(match client {
             Some(client) => self.scoped_kubeconfig(client, &secret, &authority, ca)?,
             None => data(&[(CERTIFICATE, authority.bundle_pem.as_bytes()), (KEY, NO_KEY.as_bytes())]),
         });
-        if !self.complete(&mut secret.metadata, anchor.as_ref()) && secret.data == desired {
+        let has_new_metadata = self.complete(&mut secret.metadata, anchor.as_ref());
+        if !has_new_metadata && secret.data == desired {
             // Each stage of a CA rotation waits for this report.
-            let (trusted, signed_by) = (authority.trusted.clone(), vec![authority.fingerprint.clone()]);
-            registry.authority(&format!("cluster/{name}"), AuthorityInUse { trusted, signed_by });
+            let in_use = AuthorityInUse {
+                trusted: authority.trusted.clone(),
+                signed_by: vec![authority.fingerprint.clone()],
+            };
+            registry.authority(&format!("cluster/{name}"), in_use);
             return Ok(Reconciled::UpToDate);
         }
+
         // A replica with older keys would undo the write of a newer replica.
         if !self.is_in_sync().await? {
             return Ok(Reconciled::Requeue);
@@ -94,7 +98,8 @@ impl Release {
         ca: &Signer,
     ) -> Result<Data, ReconcileError> {
         let user = client_user(client, secret.metadata.uid.as_deref().unwrap_or_default());
-        let (bundle, now) = (with_parents(&authority.bundle_pem).into_bytes(), OffsetDateTime::now_utc());
+        let bundle = with_parents(&authority.bundle_pem).into_bytes();
+        let now = OffsetDateTime::now_utc();
         let expected = Expected {
             common_name: user,
             organization: None,
@@ -102,7 +107,9 @@ impl Release {
             names: None,
             signer: Some(authority.fingerprint.clone()),
         };
-        let [mut certificate, mut key] = [CERTIFICATE, KEY].map(|name| field(secret, name).to_vec());
+
+        let mut certificate = field(secret, CERTIFICATE).to_vec();
+        let mut key = field(secret, KEY).to_vec();
         let stored = CertificateInfo::parse(&certificate, Some(&key), Some(&bundle));
         let decision = stored.map(|info| evaluate(&Observed::Certificate(info), &expected, now));
         if !matches!(decision, Ok(RenewalDecision::Valid { .. })) {
@@ -112,7 +119,9 @@ impl Release {
             certificate = ca.issue(PROFILE, &contents, &pair, now)?.certificate.into_bytes();
             key = portable_key(pair.serialize_pem().as_bytes());
         }
-        let (cluster, url) = (&self.cluster_name(), format!("https://{}", self.addresses.service()));
+
+        let cluster = &self.cluster_name();
+        let url = format!("https://{}", self.addresses.service());
         // client-go resolves these against the kubeconfig's directory, so any mount path works.
         let paths = CredentialPaths {
             certificate_authority: Path::new(BUNDLE),
@@ -121,6 +130,7 @@ impl Release {
         };
         let with_files = render_with_files(cluster, Server { url: &url, name: None }, client, &paths);
         let embedded = render_embedded(cluster, &url, client, &bundle, &certificate, &key);
+
         Ok(data(&[
             ("kubeconfig", with_files.as_bytes()),
             (KUBECONFIG_KEY, embedded.as_bytes()),
@@ -129,6 +139,16 @@ impl Release {
             (KEY, &key),
         ]))
     }
+}
+
+/// Whether `secret` has content that Pilothouse did not write, and must therefore not overwrite.
+/// `client` is `None` for Cluster API's CA bundle.
+fn is_foreign(secret: &Secret, client: Option<&str>) -> bool {
+    let is_own = match client {
+        Some(_) => secret.labels().get("app.kubernetes.io/part-of").is_some_and(|it| it == "pilothouse"),
+        None => field(secret, KEY) == NO_KEY.as_bytes(),
+    };
+    !is_own && secret.data.as_ref().is_some_and(|data| !data.is_empty())
 }
 
 fn field<'a>(secret: &'a Secret, name: &str) -> &'a [u8] {

@@ -13,6 +13,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::ObjectMeta;
 use net::management_api::{create_only, find, replace};
+use pki_age::Identity;
 use pki_certificates::Authority;
 use time::OffsetDateTime;
 
@@ -22,10 +23,10 @@ use super::secret_plan::ORDER;
 use super::secret_store::SecretStore;
 use crate::generate::{MANIFEST, manifest_hash};
 use crate::import::{
-    BundledSettings, ImportError, ImportedKeys, RestoreBundles, ServedNames, has_cluster_key, is_same_origin,
+    BundledSettings, ImportError, ImportedKeys, RestoreBundles, ServedNames, has_cluster_key,
 };
+use crate::key_origin::{KeyOrigin, is_same_origin};
 use crate::key_set_id::KeySetId;
-use crate::keys::IMPORTED;
 
 /// Compares the values of a new release with the settings in its backup. A higher layer has the rules.
 pub trait RestoreCheck: std::fmt::Debug + Send + Sync {
@@ -61,10 +62,11 @@ pub enum KeySource {
 }
 
 impl KeySource {
+    /// The origin as a manifest records it.
     fn origin(&self) -> &str {
         match self {
             Self::Backup { request, .. } => request,
-            Self::Provided { .. } => IMPORTED,
+            Self::Provided { .. } => KeyOrigin::Import.as_str(),
         }
     }
 }
@@ -83,23 +85,20 @@ impl SecretStore {
             wanted: source.origin().to_owned(),
             secrets: secrets.keys().map(|id| id.secret(&self.objects)).collect(),
         };
+
         if let Some(manifest) = self.contents(&secrets, |contents| contents.manifest())? {
-            let same = manifest.origin.is_some_and(|origin| is_same_origin(&origin, source.origin()));
-            return if same && self.is_still_provided(source, &secrets).await? {
-                Ok(())
-            } else {
-                Err(foreign())
-            };
-        }
-        let keys = self.load(source, names, now).await?;
-        let hash = manifest_hash(&keys.manifest.0);
-        for (id, secret) in &secrets {
-            let data = secret.data.clone().unwrap_or_default();
-            let stored = self.contents(&secrets, |contents| contents.stored_keys(*id, &data));
-            if !stored.is_ok_and(|stored| stored.verify_checksum(*id, &hash) == Some(true)) {
-                return Err(foreign());
+            let is_same = manifest.origin.is_some_and(|origin| is_same_origin(&origin, source.origin()));
+            if is_same && self.is_still_provided(source, &secrets).await? {
+                return Ok(());
             }
+            return Err(foreign());
         }
+
+        let keys = self.load(source, names, now).await?;
+        if !self.are_part_of(&secrets, &keys) {
+            return Err(foreign());
+        }
+
         if let KeySource::Backup { kubernetes_version, check, settings_record, .. } = source {
             let text =
                 keys.check_values(kubernetes_version.as_deref(), |backup| check.first_record(backup))?;
@@ -107,9 +106,12 @@ impl SecretStore {
                 self.fill_settings_record(name, text).await?;
             }
         }
+
         if let Some(version) = &keys.kubernetes_version {
             self.create_version_record(version).await?;
         }
+
+        // The first Secret holds the manifest, so it is written last.
         for id in ORDER.into_iter().rev().filter(|id| !secrets.contains_key(id)) {
             let mut data = stored_data(id, &keys.stored[&id]);
             if id == ORDER[0] {
@@ -117,6 +119,7 @@ impl SecretStore {
             }
             self.write(id, data).await?;
         }
+
         for warning in &keys.warnings {
             tracing::warn!("{warning}");
         }
@@ -128,6 +131,17 @@ impl SecretStore {
         Ok(())
     }
 
+    /// Whether all `secrets` come from an unfinished import of the same `keys`, by this replica or by
+    /// another one.
+    fn are_part_of(&self, secrets: &BTreeMap<KeySetId, Secret>, keys: &ImportedKeys) -> bool {
+        let hash = manifest_hash(&keys.manifest.0);
+        secrets.iter().all(|(id, secret)| {
+            let data = secret.data.clone().unwrap_or_default();
+            let stored = self.contents(secrets, |contents| contents.stored_keys(*id, &data));
+            stored.is_ok_and(|stored| stored.verify_checksum(*id, &hash) == Some(true))
+        })
+    }
+
     /// Whether the stored cluster CA has the key of the provided one. The operator may have deleted
     /// the provided Secret since the import.
     async fn is_still_provided(
@@ -137,72 +151,93 @@ impl SecretStore {
     ) -> Result<bool, SecretStoreError> {
         let KeySource::Provided { secret, .. } = source else { return Ok(true) };
         let Some(files) = self.files(secret).await? else { return Ok(true) };
+
         let stored = secrets.get(&KeySetId::Authority(Authority::Cluster)).and_then(|it| it.data.as_ref());
         let key = stored.and_then(|data| data.get(base_names::files::LEAF_KEY));
         Ok(key.is_some_and(|key| has_cluster_key(&files, &String::from_utf8_lossy(&key.0))))
     }
 
+    /// Reads the keys from `source`, or fails with what is still awaited.
     async fn load(
         &self,
         source: &KeySource,
         names: &ServedNames,
         now: OffsetDateTime,
     ) -> Result<ImportedKeys, SecretStoreError> {
-        let awaited = SecretStoreError::Awaited;
-        let missing = |name: &str| awaited(format!("Secret {name} does not exist; create it"));
-        let (request, identity_secret) = match source {
+        match source {
             KeySource::Provided { secret, with_snapshot, accepted_changes } => {
-                let files = self.files(secret).await?.ok_or_else(|| missing(secret))?;
-                return Ok(ImportedKeys::from_files(
-                    &files,
-                    *with_snapshot,
-                    names,
-                    accepted_changes,
-                    self.token_algorithm,
-                    now,
-                )?);
+                let files = self.awaited_files(secret).await?;
+                let tokens = self.token_algorithm;
+                Ok(ImportedKeys::from_files(&files, *with_snapshot, names, accepted_changes, tokens, now)?)
             }
-            KeySource::Backup { request, identity_secret, .. } => (request, identity_secret),
-        };
-        let files = self.files(identity_secret).await?.ok_or_else(|| missing(identity_secret))?;
-        let identity = files.get(restore::IDENTITY).and_then(|text| text.parse().ok()).ok_or_else(|| {
-            awaited(format!(
-                "Secret {identity_secret} has no age identity under the key {}",
+            KeySource::Backup { request, identity_secret, .. } => {
+                let identity = self.identity(identity_secret).await?;
+                let handover = find::<ConfigMap>(&self.api, &self.objects.restore()).await?;
+                self.open_backup(handover.unwrap_or_default(), request, &identity)
+            }
+        }
+    }
+
+    /// Reads the operator's age identity from the Secret `name`.
+    async fn identity(&self, name: &str) -> Result<Identity, SecretStoreError> {
+        let files = self.awaited_files(name).await?;
+        files.get(restore::IDENTITY).and_then(|text| text.parse().ok()).ok_or_else(|| {
+            SecretStoreError::Awaited(format!(
+                "Secret {name} has no age identity under the key {}",
                 restore::IDENTITY
             ))
-        })?;
-        let handover = find::<ConfigMap>(&self.api, &self.objects.restore()).await?.unwrap_or_default();
-        let (text, bundles) = (handover.data.unwrap_or_default(), handover.binary_data.unwrap_or_default());
+        })
+    }
+
+    /// Decrypts the key bundles that the first etcd Pod has written into `handover` for `request`.
+    fn open_backup(
+        &self,
+        handover: ConfigMap,
+        request: &str,
+        identity: &Identity,
+    ) -> Result<ImportedKeys, SecretStoreError> {
+        let awaited = SecretStoreError::Awaited;
+        let text = handover.data.unwrap_or_default();
+        let binary = handover.binary_data.unwrap_or_default();
         let pod = self.objects.etcd_member(0);
-        match text.get(restore::REQUEST) {
-            None => {
-                return Err(awaited(format!(
-                    "Pod {pod} has not started to read the backup (it never does if its volume has data or ConfigMap {} exists)",
-                    self.objects.cluster_record()
-                )));
-            }
-            Some(other) if other != request => {
-                return Err(awaited(format!("Pod {pod} still restores {other}, and will be replaced")));
-            }
-            Some(_) => {}
+
+        let Some(running) = text.get(restore::REQUEST) else {
+            return Err(awaited(format!(
+                "Pod {pod} has not started to read the backup (it never does if its volume has data or \
+                 ConfigMap {} exists)",
+                self.objects.cluster_record()
+            )));
+        };
+        if running != request {
+            return Err(awaited(format!("Pod {pod} still restores {running}, and will be replaced")));
         }
-        let Some((newest, at_target)) =
-            bundles.get(restore::NEWEST_KEYS).zip(bundles.get(restore::TARGET_KEYS))
+        let (Some(newest), Some(at_target)) =
+            (binary.get(restore::NEWEST_KEYS), binary.get(restore::TARGET_KEYS))
         else {
             let status = text.get(restore::STATUS).map_or("", String::as_str);
             return Err(awaited(format!("Pod {pod} has not restored the backup yet: {status}")));
         };
+
         let number =
-            bundles.get(restore::ADMIN_KUBECONFIG).and_then(|it| str::from_utf8(&it.0).ok()?.parse().ok());
-        let later = (0..).map_while(|index| Some(bundles.get(&restore::later_keys(index))?.0.clone()));
-        let later: Vec<Vec<u8>> = later.collect();
+            binary.get(restore::ADMIN_KUBECONFIG).and_then(|it| str::from_utf8(&it.0).ok()?.parse().ok());
+        let mut later: Vec<Vec<u8>> = Vec::new();
+        while let Some(bundle) = binary.get(&restore::later_keys(later.len())) {
+            later.push(bundle.0.clone());
+        }
+
         let bundles = RestoreBundles {
             newest: &newest.0,
             later: &later,
             at_target: &at_target.0,
             admin_kubeconfig: number.unwrap_or(1),
         };
-        Ok(ImportedKeys::from_backup(bundles, &identity, request)?)
+        Ok(ImportedKeys::from_backup(bundles, identity, request)?)
+    }
+
+    /// Like [`Self::files`], for a Secret that the operator must create.
+    async fn awaited_files(&self, name: &str) -> Result<BTreeMap<String, String>, SecretStoreError> {
+        let missing = || SecretStoreError::Awaited(format!("Secret {name} does not exist; create it"));
+        self.files(name).await?.ok_or_else(missing)
     }
 
     /// The entries of an operator's Secret as text, or `None` if it does not exist.
@@ -217,6 +252,7 @@ impl SecretStore {
     async fn fill_settings_record(&self, name: &str, text: String) -> Result<(), SecretStoreError> {
         let missing = || SecretStoreError::Awaited(format!("ConfigMap {name} has not been created yet"));
         let mut record = find::<ConfigMap>(&self.api, name).await?.ok_or_else(missing)?;
+
         let previous = record.data.get_or_insert_default().insert(SETTINGS_RECORD_KEY.to_owned(), text);
         // Any other content is from another replica, or from a process that has started since.
         if previous.is_some_and(|previous| previous == "{}") {

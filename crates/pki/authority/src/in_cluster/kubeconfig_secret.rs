@@ -15,11 +15,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Pod, Secret};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::ObjectMeta;
 use net::health::{AuthorityInUse, StatusRegistry};
 use net::management_api::{create_only, find, list, replace};
 use pki_certificates::identities::ADMINISTRATOR_USER;
-use pki_certificates::kubeconfig::admin_number;
+use pki_certificates::kubeconfig::{admin_number, embedded_certificates, render_embedded};
 use pki_certificates::{
     Authority, CertificateInfo, Expected, Observed, Profile, RenewalDecision, Requester, evaluate,
 };
@@ -45,6 +46,26 @@ const STATUS_NAME: &str = "cluster/kubeconfig";
 /// instead.
 const KEY_LINE: &str = "client-key-data:";
 
+/// What the kubeconfig should contain.
+struct Desired<'a> {
+    cluster: String,
+    /// The URL of the API servers.
+    server: &'a str,
+    /// The cluster CA's bundle with its parents.
+    bundle: &'a str,
+    /// The fingerprint of the CA that signs.
+    signer: &'a str,
+    /// The sequence number, which selects the certificate's group.
+    number: u64,
+}
+
+impl Desired<'_> {
+    fn render(&self, certificate: &[u8], key: &[u8]) -> String {
+        let bundle = self.bundle.as_bytes();
+        render_embedded(&self.cluster, self.server, ADMINISTRATOR_USER, bundle, certificate, key)
+    }
+}
+
 impl Release {
     /// Reconciles the kubeconfig Secret once.
     pub(super) async fn write_kubeconfig(
@@ -58,50 +79,57 @@ impl Release {
         let anchor = self.owner.reference().await?;
         let present = find::<Secret>(&self.api, &name).await?;
         let Some(authority) = keys.authority(Authority::Cluster) else { return Ok(Reconciled::Requeue) };
-        let chain = pki_certificates::with_parents(&authority.bundle_pem);
-        let (bundle, signer) = (chain.as_str(), authority.fingerprint.as_str());
+
+        let bundle = pki_certificates::with_parents(&authority.bundle_pem);
         let number = self.authorized_number(present.as_ref(), keys.admin_kubeconfig()).await?;
-        let Some(server) = self.server(present.as_ref(), bundle).await? else {
+        let Some(server) = self.server(present.as_ref(), &bundle).await? else {
             return Ok(Reconciled::Requeue);
         };
+        let desired = Desired {
+            cluster: self.cluster_name(),
+            server: &server,
+            bundle: &bundle,
+            signer: &authority.fingerprint,
+            number,
+        };
+
         let Some(mut secret) = present else {
             let metadata = ObjectMeta { name: Some(name), ..ObjectMeta::default() };
             let mut secret = Secret { metadata, type_: Some(TYPE.to_owned()), ..Secret::default() };
             self.complete(&mut secret.metadata, anchor.as_ref());
-            secret.data =
-                Some(self.fresh("the Secret does not exist", &server, bundle, ca, instance, number)?);
+            secret.data = Some(self.fresh("the Secret does not exist", &desired, ca, instance)?);
             return written(create_only(&self.api, &self.creator, &secret).await.map(drop));
         };
+
         if secret.type_.as_deref() != Some(TYPE) {
             let namespace = self.api.namespace();
             return Err(ReconcileError::Blocked(format!(
-                "Secret {namespace}/{name} must have type {TYPE}, and the type is immutable; delete the Secret"
+                "Secret {namespace}/{name} must have type {TYPE}, and the type is immutable; delete the \
+                 Secret"
             )));
         }
-        let incomplete = self.complete(&mut secret.metadata, anchor.as_ref());
-        let reason = rewrite_reason(
-            &secret,
-            &self.cluster_name(),
-            &server,
-            bundle,
-            signer,
-            number,
-            OffsetDateTime::now_utc(),
-        );
-        if let Some(reason) = &reason {
+
+        let has_new_metadata = self.complete(&mut secret.metadata, anchor.as_ref());
+        if let Some(reason) = rewrite_reason(&secret, &desired, OffsetDateTime::now_utc()) {
+            // A replica with older keys would undo the write of a newer replica.
             if !self.is_in_sync().await? {
                 return Ok(Reconciled::Requeue);
             }
-            secret.data = Some(self.fresh(reason, &server, bundle, ca, instance, number)?);
+            secret.data = Some(self.fresh(&reason, &desired, ca, instance)?);
         } else {
-            let in_use =
-                AuthorityInUse { trusted: authority.trusted.clone(), signed_by: vec![signer.to_owned()] };
+            // Each stage of a CA rotation waits for this report.
+            let in_use = AuthorityInUse {
+                trusted: authority.trusted.clone(),
+                signed_by: vec![authority.fingerprint.clone()],
+            };
             registry.authority(STATUS_NAME, in_use);
-            if !incomplete {
+
+            if !has_new_metadata {
                 let is_revoking = number < keys.admin_kubeconfig();
                 return Ok(if is_revoking { Reconciled::Requeue } else { Reconciled::UpToDate });
             }
         }
+
         written(replace(&self.api, &secret).await.map(drop))
     }
 
@@ -119,7 +147,8 @@ impl Release {
         Ok(number.min(desired))
     }
 
-    /// The cluster's name in kubeconfigs. Tenants in different namespaces often have the same release name.
+    /// The cluster's name in kubeconfigs. Tenants in different namespaces often have the same
+    /// release name.
     pub(super) fn cluster_name(&self) -> String {
         format!("{}.{}", self.api.namespace(), self.objects.release())
     }
@@ -128,20 +157,18 @@ impl Release {
     fn fresh(
         &self,
         reason: &str,
-        server: &str,
-        bundle: &str,
+        desired: &Desired<'_>,
         ca: &Signer,
         instance: &str,
-        number: u64,
     ) -> Result<BTreeMap<String, ByteString>, ReconcileError> {
         let mut preview = ca.preview(Profile::Administrator, Requester { instance, names: &[] })?;
-        preview.contents.organization = Profile::Administrator.organization(number);
+        preview.contents.organization = Profile::Administrator.organization(desired.number);
         let key = KeyPair::generate().map_err(ReconcileError::Key)?;
         let issued = ca.issue(Profile::Administrator, &preview.contents, &key, OffsetDateTime::now_utc())?;
-        let certificate = issued.certificate.as_bytes();
-        let key = key.serialize_pem();
-        let rendered = render(&self.cluster_name(), server, bundle.as_bytes(), certificate, key.as_bytes());
+
+        let rendered = desired.render(issued.certificate.as_bytes(), key.serialize_pem().as_bytes());
         let secret = self.objects.kubeconfig();
+        let server = desired.server;
         tracing::info!(secret, reason, server, not_after = %issued.not_after, "issued admin kubeconfig");
         Ok(BTreeMap::from([(KUBECONFIG_KEY.to_owned(), ByteString(rendered.into_bytes()))]))
     }
@@ -154,82 +181,63 @@ impl Release {
             Server::Discovered(address, since) => (address, since),
         };
         let discovered = format!("https://{address}");
-        let exists = present.is_some_and(|secret| text(secret).contains(&discovered));
-        if exists || since.elapsed() > NEW_ADDRESS_TIMEOUT {
+        let is_in_use = present.is_some_and(|secret| text(secret).contains(&discovered));
+        if is_in_use || since.elapsed() > NEW_ADDRESS_TIMEOUT {
             return Ok(Some(discovered));
         }
+
         let labels = selector(&self.objects, &[Component::KubeApiserver]);
         let replicas = serving(&list::<Pod>(&self.api, &labels).await?);
-        Ok(match check_name(&replicas, &address.host, bundle).await {
-            NameCheck::Valid => Some(discovered),
-            NameCheck::InvalidAt(replica) => {
-                tracing::debug!(%replica, %address, "API server certificate does not include the address yet");
-                present.is_none().then(|| format!("https://{}", self.addresses.service()))
-            }
-        })
+        let NameCheck::InvalidAt(replica) = check_name(&replicas, &address.host, bundle).await else {
+            return Ok(Some(discovered));
+        };
+
+        tracing::debug!(%replica, %address, "API server certificate does not include the address yet");
+        if present.is_some() {
+            return Ok(None);
+        }
+        // The first kubeconfig does not wait, because every certificate has the Service name.
+        Ok(Some(format!("https://{}", self.addresses.service())))
     }
 
     /// Applies the labels and the owner. Returns whether anything changed.
-    pub(super) fn complete(
-        &self,
-        metadata: &mut ObjectMeta,
-        anchor: Option<&k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference>,
-    ) -> bool {
+    pub(super) fn complete(&self, metadata: &mut ObjectMeta, anchor: Option<&OwnerReference>) -> bool {
         let mut changed = self.owner.apply(metadata, anchor);
+
+        let mut desired = recommended(Some(&self.objects), Component::CertificateAuthority);
+        desired.insert(CLUSTER_LABEL.to_owned(), self.objects.release().to_owned());
         let present = metadata.labels.get_or_insert_default();
-        let cluster = (CLUSTER_LABEL.to_owned(), self.objects.release().to_owned());
-        for (label, value) in
-            recommended(Some(&self.objects), Component::CertificateAuthority).into_iter().chain([cluster])
-        {
-            changed |= present.insert(label, value.clone()).as_ref() != Some(&value);
+        for (label, value) in desired {
+            changed |= present.get(&label) != Some(&value);
+            present.insert(label, value);
         }
         changed
     }
 }
 
-fn render(cluster: &str, server: &str, bundle: &[u8], certificate: &[u8], key: &[u8]) -> String {
-    pki_certificates::kubeconfig::render_embedded(
-        cluster,
-        server,
-        ADMINISTRATOR_USER,
-        bundle,
-        certificate,
-        key,
-    )
-}
-
 /// Returns why the kubeconfig must be rewritten, or `None` if it is up to date.
-fn rewrite_reason(
-    secret: &Secret,
-    cluster: &str,
-    server: &str,
-    bundle: &str,
-    signer: &str,
-    number: u64,
-    now: OffsetDateTime,
-) -> Option<String> {
+fn rewrite_reason(secret: &Secret, desired: &Desired<'_>, now: OffsetDateTime) -> Option<String> {
     let text = text(secret);
     let wrong = |reason: &str| Some(reason.to_owned());
-    let inside = pki_certificates::kubeconfig::embedded_certificates(&text);
+
+    let inside = embedded_certificates(&text);
     let Some(certificate) = inside.clients.first() else { return wrong("the client certificate is missing") };
-    let expected_text = render(cluster, server, bundle.as_bytes(), certificate, b"");
-    if without_key(&text) != without_key(&expected_text) {
+    if without_key(&text) != without_key(&desired.render(certificate, b"")) {
         return wrong("the address, the CA or another field is out of date");
     }
-    let key = text.lines().find_map(|line| line.trim().strip_prefix(KEY_LINE));
-    let Some(key) = key.and_then(|key| STANDARD.decode(key.trim()).ok()) else {
-        return wrong("the client key is missing");
-    };
-    let info = match CertificateInfo::parse(certificate, Some(&key), Some(bundle.as_bytes())) {
+
+    let Some(key) = client_key(&text) else { return wrong("the client key is missing") };
+    let info = match CertificateInfo::parse(certificate, Some(&key), Some(desired.bundle.as_bytes())) {
         Ok(info) => info,
         Err(error) => return wrong(&error.to_string()),
     };
+
     let expected = Expected {
         common_name: ADMINISTRATOR_USER.to_owned(),
-        organization: Profile::Administrator.organization(number),
+        organization: Profile::Administrator.organization(desired.number),
         usages: Profile::Administrator.row().usages.to_vec(),
         names: None,
-        signer: Some(signer.to_owned()),
+        signer: Some(desired.signer.to_owned()),
     };
     match evaluate(&Observed::Certificate(info), &expected, now) {
         RenewalDecision::Valid { .. } => None,
@@ -240,6 +248,11 @@ fn rewrite_reason(
 fn text(secret: &Secret) -> String {
     let value = secret.data.as_ref().and_then(|data| data.get(KUBECONFIG_KEY));
     value.map(|value| String::from_utf8_lossy(&value.0).into_owned()).unwrap_or_default()
+}
+
+fn client_key(text: &str) -> Option<Vec<u8>> {
+    let encoded = text.lines().find_map(|line| line.trim().strip_prefix(KEY_LINE))?;
+    STANDARD.decode(encoded.trim()).ok()
 }
 
 fn without_key(text: &str) -> Vec<&str> {

@@ -36,6 +36,7 @@ impl Release {
         let present = find::<Secret>(&self.api, &name).await?;
         let Some(authority) = keys.authority(Authority::Cluster) else { return Ok(Reconciled::Requeue) };
         let now = OffsetDateTime::now_utc();
+
         if let Some(secret) = &present {
             if is_current(secret, &authority.bundle_pem, &authority.fingerprint, now) {
                 return Ok(Reconciled::UpToDate);
@@ -45,18 +46,22 @@ impl Release {
                 return Ok(Reconciled::Requeue);
             }
         }
+
         let anchor = self.owner.reference().await?;
         let preview = ca.preview(Profile::MetricsClient, Requester { instance, names: &[] })?;
         let key = KeyPair::generate().map_err(ReconcileError::Key)?;
         let issued = ca.issue(Profile::MetricsClient, &preview.contents, &key, now)?;
         tracing::info!(secret = name, not_after = %issued.not_after, "issued metrics client certificate");
+
         let data = Some(BTreeMap::from([
             (CERTIFICATE.to_owned(), ByteString(issued.certificate.into_bytes())),
             (KEY.to_owned(), ByteString(key.serialize_pem().into_bytes())),
         ]));
+
         if let Some(secret) = present {
             return written(replace(&self.api, &Secret { data, ..secret }).await.map(drop));
         }
+
         let labels = recommended(Some(&self.objects), Component::CertificateAuthority).into_iter().collect();
         let mut metadata = ObjectMeta { name: Some(name), labels: Some(labels), ..ObjectMeta::default() };
         self.owner.apply(&mut metadata, anchor.as_ref());
@@ -72,6 +77,7 @@ fn is_current(secret: &Secret, bundle: &str, signer: &str, now: OffsetDateTime) 
     let Ok(info) = CertificateInfo::parse(certificate, Some(key), Some(bundle.as_bytes())) else {
         return false;
     };
+
     let expected = Expected {
         common_name: METRICS_USER.to_owned(),
         organization: Some(MONITORING_GROUP.to_owned()),

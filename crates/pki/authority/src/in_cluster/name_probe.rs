@@ -57,6 +57,7 @@ async fn presents_name(address: SocketAddr, name: &SubjectAltName, bundle_pem: &
             return false;
         }
     }
+
     let Ok(name) = ServerName::try_from(name.to_string()) else { return false };
     let configuration = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     let handshake = async {
@@ -85,8 +86,10 @@ mod tests {
         let issuer = Issuer::new(parameters, authority_key);
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let cert = CertificateParams::new(names).unwrap().signed_by(&key, &issuer).unwrap();
+
         let configuration =
             net::tls::server_configuration(cert.pem().as_bytes(), key.serialize_pem().as_bytes()).unwrap();
+
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let acceptor = TlsAcceptor::from(Arc::new(configuration));
@@ -104,6 +107,7 @@ mod tests {
         let (_, foreign) = server(&["api.example.com"]).await;
         let check_name =
             async |name: &str, bundle| check_name(&[address], &name.parse().unwrap(), bundle).await;
+
         for name in ["203.0.113.9", "api.example.com"] {
             assert_eq!(check_name(name, &bundle).await, NameCheck::Valid);
         }
@@ -128,6 +132,7 @@ mod tests {
             }))
             .unwrap()
         };
+
         let pods = vec![
             pod(Some("10.0.0.7"), Some("True"), false),
             pod(Some("fd00::7"), Some("True"), false),
@@ -137,6 +142,7 @@ mod tests {
             pod(None, Some("True"), false),
             Pod::default(),
         ];
+
         let expected: Vec<SocketAddr> =
             ["10.0.0.7:6443", "[fd00::7]:6443"].map(|address| address.parse().unwrap()).into();
         assert_eq!(serving(&pods), expected);

@@ -44,6 +44,7 @@ impl Presence {
             self.gone_since.set(None);
             return false;
         }
+
         if !self.existed.get() {
             return false;
         }
@@ -65,10 +66,12 @@ impl Owner {
         let anchor = find::<ConfigMap>(&self.api, &self.name).await?;
         if self.presence.was_just_deleted(anchor.is_some(), Instant::now()) {
             return Err(ReconcileError::Blocked(format!(
-                "ConfigMap {} was deleted, which usually means an uninstall; if not, the objects that it owned are recreated in a minute",
+                "ConfigMap {} was deleted, which usually means an uninstall; if not, the objects that it \
+                 owned are recreated in a minute",
                 self.name
             )));
         }
+
         Ok(anchor.and_then(|anchor| {
             Some(OwnerReference {
                 api_version: "v1".to_owned(),
@@ -87,19 +90,29 @@ impl Owner {
     /// `anchor`. Other owner references are kept. Returns whether anything changed.
     pub(super) fn apply(&self, metadata: &mut ObjectMeta, anchor: Option<&OwnerReference>) -> bool {
         let before = metadata.owner_references.clone().unwrap_or_default();
-        let own = |reference: &OwnerReference| reference.kind == KIND && reference.name == self.name;
-        let others = before.iter().filter(|reference| !own(reference)).cloned();
-        let after: Vec<OwnerReference> = others.chain(anchor.cloned()).collect();
-        let same = |one: &OwnerReference, other: &OwnerReference| {
-            one.uid == other.uid && one.kind == other.kind && one.name == other.name
-        };
-        let unchanged = before.len() == after.len()
-            && after.iter().all(|reference| before.iter().any(|known| same(known, reference)));
-        if !unchanged {
-            metadata.owner_references = Some(after);
+        let mut after = before.clone();
+        after.retain(|reference| !self.is_anchor(reference));
+        after.extend(anchor.cloned());
+
+        if have_same_owners(&before, &after) {
+            return false;
         }
-        !unchanged
+        metadata.owner_references = Some(after);
+        true
     }
+
+    /// Whether `reference` names the anchor of this installation or of an earlier one.
+    fn is_anchor(&self, reference: &OwnerReference) -> bool {
+        reference.kind == KIND && reference.name == self.name
+    }
+}
+
+/// Whether both lists name the same objects, in any order.
+fn have_same_owners(before: &[OwnerReference], after: &[OwnerReference]) -> bool {
+    let is_known = |owner: &OwnerReference| {
+        before.iter().any(|it| it.uid == owner.uid && it.kind == owner.kind && it.name == owner.name)
+    };
+    before.len() == after.len() && after.iter().all(is_known)
 }
 
 #[cfg(test)]
@@ -110,6 +123,7 @@ mod tests {
     async fn objects_are_not_recreated_right_after_the_anchor_is_deleted() {
         let (presence, started) = (Presence::default(), Instant::now());
         let after = |seconds| started + Duration::from_secs(seconds);
+
         assert!(!presence.was_just_deleted(false, started), "a chart without an anchor");
         assert!(!presence.was_just_deleted(true, after(1)));
         assert!(presence.was_just_deleted(false, after(100)));

@@ -58,6 +58,7 @@ impl Reports {
         if !errors.is_empty() {
             return ProbeOutcome::Failed(errors.join("; "));
         }
+
         if last.contains_key("trust") {
             ProbeOutcome::Passed
         } else {

@@ -103,12 +103,14 @@ pub(super) async fn reconcile_forever<K: Object>(
             Followed::Absent => Some(String::new()),
             Followed::Unavailable(_) => None,
         };
+
         on_version(version.as_deref());
         if version.is_some() && version != last_version {
             changed.notify_one();
         }
         last_version = version;
     });
+
     let reconciling = async {
         let mut writes = Backoff::new(INITIAL_WRITE_BACKOFF, MAX_WRITE_BACKOFF);
         let mut failures = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
@@ -117,6 +119,7 @@ pub(super) async fn reconcile_forever<K: Object>(
             let outcome = reconcile().await;
             let progress = outcome.as_ref().ok().copied();
             report(outcome.map(drop).map_err(TaskError::Reconcile));
+
             let delay = match progress {
                 Some(Reconciled::Written) => {
                     last_write = Instant::now();
@@ -130,10 +133,12 @@ pub(super) async fn reconcile_forever<K: Object>(
                     continue;
                 }
             };
+
             failures.reset();
             if last_write.elapsed() > BACKOFF_RESET {
                 writes.reset();
             }
+
             tokio::select! {
                 () = changed.notified() => {}
                 () = triggers.wake.notified() => {}
@@ -141,6 +146,7 @@ pub(super) async fn reconcile_forever<K: Object>(
             }
         }
     };
+
     tokio::select! {
         never = following => match never {},
         never = reconciling => never,

@@ -61,9 +61,16 @@ pub(super) struct ClientSecret {
 }
 
 impl ClientSecret {
+    /// The Secrets of the scoped `kubeconfigs`, and Cluster API's CA bundle if it is enabled.
     pub(super) fn all(objects: &ReleaseObjects, kubeconfigs: Vec<String>, cluster_api: bool) -> Vec<Self> {
-        let scoped = kubeconfigs.into_iter().map(|client| (objects.scoped_kubeconfig(&client), Some(client)));
-        let bundle = cluster_api.then(|| (objects.cluster_api_bundle(), None));
-        scoped.chain(bundle).map(|(name, client)| Self { name, client, due: Notify::new() }).collect()
+        let mut secrets = Vec::new();
+        for client in kubeconfigs {
+            let name = objects.scoped_kubeconfig(&client);
+            secrets.push(Self { name, client: Some(client), due: Notify::new() });
+        }
+        if cluster_api {
+            secrets.push(Self { name: objects.cluster_api_bundle(), client: None, due: Notify::new() });
+        }
+        secrets
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use base_names::{Component, labels, ports};
 use base_wait::Backoff;
 use futures_util::future::try_join_all;
-use k8s_openapi::api::core::v1::{Pod, Secret};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, Secret};
 use net::management_api::{ManagementError, PodExt as _, find, list, replace};
 use pki_certificates::{DesiredKeys, PublishedGenerations, RotationTarget};
 use time::OffsetDateTime;
@@ -24,9 +24,7 @@ use super::secret_contents::{Contents, Data, stored_data, without_manifest};
 use crate::AuthorityKeys;
 use crate::generate::{MANIFEST, STORED_SETS};
 use crate::key_set_id::KeySetId;
-use crate::rotation::{
-    DesiredError, InstanceStatus, Position, RotationBackend, Stage, StoreError, StoredKeys,
-};
+use crate::rotation::{DesiredError, InstanceStatus, RotationBackend, Stage, StoreError, StoredKeys};
 
 /// The shortest time between two reads of the key Secrets.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -77,6 +75,7 @@ impl RotationBackend for ClusterBackend {
                 Component::EtcdBackup,
             ],
         };
+
         let labels = labels::selector(&self.release.objects, concerned);
         let now = OffsetDateTime::now_utc().unix_timestamp();
         let mut statuses = Vec::new();
@@ -90,6 +89,7 @@ impl RotationBackend for ClusterBackend {
                 statuses.push(seen);
             }
         }
+
         if self.backed_up {
             require_backup(&mut statuses);
         }
@@ -103,11 +103,13 @@ impl RotationBackend for ClusterBackend {
         if without_manifest(&secret).as_ref() != Some(&stored_data(id, before)) {
             return Err(self.conflict());
         }
+
         let mut data = stored_data(id, after);
         // The first Secret also holds the manifest, which must be preserved.
         let manifest = secret.data.as_mut().and_then(|data| data.remove_entry(MANIFEST));
         data.extend(manifest);
         secret.data = Some(data.clone());
+
         match replace(&self.release.api, &secret).await {
             Ok(_) => {
                 self.contents.borrow_mut().insert(id, data);
@@ -119,12 +121,16 @@ impl RotationBackend for ClusterBackend {
     }
 
     fn publish(&self, _keys: &AuthorityKeys, generations: &PublishedGenerations) {
-        if *self.release.published.borrow() != *generations {
-            generations.clone_into(&mut self.release.published.borrow_mut());
-            self.published.notify_one();
-            self.release.kubeconfig_due.notify_one();
-            self.release.metrics_client_due.notify_one();
-            self.release.client_secrets.iter().for_each(|secret| secret.due.notify_one());
+        if *self.release.published.borrow() == *generations {
+            return;
+        }
+        generations.clone_into(&mut self.release.published.borrow_mut());
+
+        self.published.notify_one();
+        self.release.kubeconfig_due.notify_one();
+        self.release.metrics_client_due.notify_one();
+        for secret in &self.release.client_secrets {
+            secret.due.notify_one();
         }
     }
 }
@@ -154,6 +160,7 @@ impl Release {
             } else {
                 keys.refresh_due.notify_one();
             }
+
             // Failures affect readiness only once the keys are stale.
             let outcome = if keys.are_stale() { refreshed.map_err(TaskError::Reconcile) } else { Ok(()) };
             self.reports.required("keys", outcome);
@@ -161,29 +168,37 @@ impl Release {
         }
     }
 
-    /// Reads the Secrets concurrently. Sequential reads could take longer than the keys stay fresh.
+    /// Rereads the key sets that may have changed.
     async fn refresh_once(
         &self,
         keys: &AuthorityKeys,
         contents: &RefCell<BTreeMap<KeySetId, Data>>,
     ) -> Result<(), ReconcileError> {
+        let first = to_refresh(keys);
+        self.read_and_adopt(keys, contents, &first).await?;
+
+        // If the first CA has changed, the others may have changed too.
+        let rest: Vec<KeySetId> = to_refresh(keys).into_iter().filter(|id| !first.contains(id)).collect();
+        self.read_and_adopt(keys, contents, &rest).await
+    }
+
+    /// Reads the Secrets concurrently. Sequential reads could take longer than the keys stay fresh.
+    async fn read_and_adopt(
+        &self,
+        keys: &AuthorityKeys,
+        contents: &RefCell<BTreeMap<KeySetId, Data>>,
+        ids: &[KeySetId],
+    ) -> Result<(), ReconcileError> {
         let read = async |id: KeySetId| {
             let found = find::<Secret>(&self.api, &id.secret(&self.objects)).await?;
             Ok::<_, ReconcileError>((id, found))
         };
-        let first = to_refresh(keys);
-        let read_all = async |ids: &[KeySetId]| {
-            for (id, found) in try_join_all(ids.iter().copied().map(read)).await? {
-                if let Some(secret) = found {
-                    self.adopt(keys, contents, id, &secret);
-                }
+
+        for (id, found) in try_join_all(ids.iter().copied().map(read)).await? {
+            if let Some(secret) = found {
+                self.adopt(keys, contents, id, &secret);
             }
-            Ok::<_, ReconcileError>(())
-        };
-        read_all(&first).await?;
-        // If the first CA has changed, the others may have changed too.
-        let rest: Vec<KeySetId> = to_refresh(keys).into_iter().filter(|id| !first.contains(id)).collect();
-        read_all(&rest).await?;
+        }
         Ok(())
     }
 
@@ -199,23 +214,26 @@ impl Release {
         if contents.borrow().get(&id) == Some(data) {
             return;
         }
+
         let nothing = BTreeMap::new();
         let reading = Contents { secrets: &nothing, named: &|id| id.secret(&self.objects) };
         let Ok(stored) = reading.stored_keys(id, data) else { return };
-        let known = keys.stored(id).map(|known| known.position());
         let position = stored.position();
-        let stored_position = |at: &Position| (at.key, at.stage, at.generation, at.elapsed);
-        let later = known.is_none_or(|known| stored_position(&position) > stored_position(&known));
-        if later && stored.verify_checksum(id, keys.manifest_hash()) == Some(true) {
-            let (generation, stage) = (position.generation, position.stage);
-            // Do not log updates of the elapsed time.
-            if known.is_none_or(|known| (known.generation, known.stage) != (generation, stage)) {
-                tracing::info!(key_set = %id, generation, "another replica advanced the rotation");
-            }
-            match keys.adopt(id, stored) {
-                Ok(()) => drop(contents.borrow_mut().insert(id, data.clone())),
-                Err(error) => tracing::error!(key_set = %id, %error, "another replica stored unusable keys"),
-            }
+        let known = keys.stored(id).map(|known| known.position());
+        let is_later = known.is_none_or(|known| position.is_later_than(&known));
+        if !is_later || stored.verify_checksum(id, keys.manifest_hash()) != Some(true) {
+            return;
+        }
+
+        // Do not log updates of the elapsed time.
+        let generation = position.generation;
+        if known.is_none_or(|known| known.generation != generation || known.stage != position.stage) {
+            tracing::info!(key_set = %id, generation, "another replica advanced the rotation");
+        }
+
+        match keys.adopt(id, stored) {
+            Ok(()) => drop(contents.borrow_mut().insert(id, data.clone())),
+            Err(error) => tracing::error!(key_set = %id, %error, "another replica stored unusable keys"),
         }
     }
 }
@@ -234,13 +252,13 @@ async fn mark_fresh_after<E>(
 /// The key sets to reread. The CAs are always stored in the same order, so the first CA changes
 /// first. If it is settled and no other CA is behind it, the other CAs need not be read.
 fn to_refresh(keys: &AuthorityKeys) -> Vec<KeySetId> {
-    let position = |id: &KeySetId| keys.stored(*id).map(|stored| stored.position());
-    let stage_of = |id: &KeySetId| position(id).map(|position| (position.key, position.stage));
-    let authorities = KeySetId::of(RotationTarget::CertificateAuthorities);
-    let first = stage_of(&authorities[0]);
-    let rest = first.is_some_and(|(_, stage)| stage == Stage::Settled)
-        && authorities.iter().all(|id| stage_of(id) == first);
-    let authorities = if rest { &authorities[..1] } else { authorities };
+    let milestone = |id: &KeySetId| keys.stored(*id).map(|stored| stored.position().milestone());
+    let all = KeySetId::of(RotationTarget::CertificateAuthorities);
+    let first = milestone(&all[0]);
+    let are_settled = first.is_some_and(|first| first.stage == Stage::Settled)
+        && all.iter().all(|id| milestone(id) == first);
+
+    let authorities = if are_settled { &all[..1] } else { all };
     STORED_SETS.map(KeySetId::Shared).into_iter().chain(authorities.iter().copied()).collect()
 }
 
@@ -260,15 +278,18 @@ fn component_of(pod: &Pod) -> Option<Component> {
 
 /// Whether a Pod may be using older keys. A Pod that has never run fetches current keys at startup.
 fn may_hold_keys(pod: &Pod) -> bool {
-    let status = pod.status.as_ref();
-    let ended = pod.is_finished();
-    let containers = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
-    let ran = containers.iter().any(|container| {
-        let state = container.state.as_ref();
-        container.restart_count > 0
-            || state.is_some_and(|state| state.running.is_some() || state.terminated.is_some())
-    });
-    !ended && ran
+    if pod.is_finished() {
+        return false;
+    }
+
+    let containers = pod.status.as_ref().and_then(|status| status.container_statuses.as_deref());
+    containers.unwrap_or_default().iter().any(has_run)
+}
+
+fn has_run(container: &ContainerStatus) -> bool {
+    let state = container.state.as_ref();
+    container.restart_count > 0
+        || state.is_some_and(|state| state.running.is_some() || state.terminated.is_some())
 }
 
 /// Whether only the Pod's API object remains. The local clock may be ahead of the deletion
@@ -312,11 +333,13 @@ mod tests {
             tokio::time::sleep(Duration::from_secs(20)).await;
             Ok::<_, ()>(())
         };
+
         mark_fresh_after(&keys, slow).await.unwrap();
         tokio::time::advance(Duration::from_secs(4)).await;
         assert!(!keys.are_stale());
         tokio::time::advance(Duration::from_secs(1)).await;
         assert!(keys.are_stale());
+
         mark_fresh_after(&keys, std::future::ready(Err(()))).await.unwrap_err();
         assert!(keys.are_stale());
     }
@@ -339,6 +362,7 @@ mod tests {
         let counts = |phase, containers: &Value| may_hold_keys(&pod(None, phase, containers));
         assert!(counts("Running", &running) && counts("Running", &waiting(1)));
         assert!(!counts("Pending", &waiting(0)) && !counts("Failed", &running));
+
         let gone = |deletion, responds: Option<&str>| {
             let document =
                 responds.map(|name| StatusRegistry::new(name, Component::KubeApiserver, "0").document());
@@ -348,6 +372,7 @@ mod tests {
         let overdue = Some("2026-11-22T11:58:30Z");
         assert!(gone(overdue, None) && gone(overdue, Some("b")) && !gone(overdue, Some("a")));
         assert!(!gone(Some("2026-11-22T11:59:30Z"), None) && !gone(None, None));
+
         let seen = pod(None, "Running", &running);
         assert_eq!(component_of(&seen), Some(Component::KubeApiserver));
         assert_eq!(address_of(&seen).as_deref(), Some("http://[fd00::7]:8686"));

@@ -42,6 +42,7 @@ impl Contents<'_> {
     /// first Secret does not exist.
     pub(super) fn with_manifest(&self, now: OffsetDateTime) -> Result<Option<Secret>, SecretStoreError> {
         self.assemble()?;
+
         let manifest = Manifest {
             format_version: FORMAT_VERSION,
             created: now,
@@ -54,43 +55,56 @@ impl Contents<'_> {
             admin_kubeconfig: None,
             data_identity: pki_age::Identity::generate_text(),
         };
-        let mut first = self.secrets.get(&ORDER[0]).cloned();
-        if let Some(first) = &mut first {
-            first.data.get_or_insert_default().insert(MANIFEST.to_owned(), ByteString(json(&manifest)));
-        }
-        Ok(first)
+
+        let Some(mut first) = self.secrets.get(&ORDER[0]).cloned() else { return Ok(None) };
+        first.data.get_or_insert_default().insert(MANIFEST.to_owned(), ByteString(json(&manifest)));
+        Ok(Some(first))
     }
 
     /// Verifies the Secrets against the manifest or their own checksums, and returns the keys.
     pub(super) fn assemble(&self) -> Result<AuthorityKeys, SecretStoreError> {
         let manifest = self.manifest()?;
         let manifest_hash = self.manifest_hash();
+
         let mut stored = BTreeMap::new();
         for (id, secret) in self.secrets {
             let content = self.stored_keys(*id, data(secret))?;
-            let verified = content.verify_checksum(*id, &manifest_hash);
+            match (content.verify_checksum(*id, &manifest_hash), &manifest) {
+                (Some(false), _) => return Err(SecretStoreError::Swapped { secret: (self.named)(*id) }),
+                // Initial keys have no checksum. The manifest covers them, once it exists.
+                (None, Some(manifest)) => self.verify_initial(*id, data(secret), &content, manifest)?,
+                (Some(true), _) | (None, None) => {}
+            }
             stored.insert(*id, content);
-            match verified {
-                // The manifest covers only the initial keys.
-                Some(true) => continue,
-                Some(false) => return Err(SecretStoreError::Swapped { secret: (self.named)(*id) }),
-                None => {}
-            }
-            let known = manifest.as_ref().map(|manifest| manifest.sha256.get(id.name()));
-            if known.is_some_and(|known| known != Some(&fingerprint_of(data(secret)))) {
-                // An invalid certificate or key is a more specific error than a checksum mismatch.
-                if let (KeySetId::Authority(_), Err(error)) = (id, SigningAuthority::of(&stored[id])) {
-                    return Err(self.invalid_pair(*id, error));
-                }
-                return Err(SecretStoreError::Swapped { secret: (self.named)(*id) });
-            }
         }
+
         let mut keys = AuthorityKeys::assemble(stored, manifest_hash)
             .map_err(|(authority, error)| self.invalid_pair(KeySetId::Authority(authority), error))?;
         if let Some(manifest) = &manifest {
             keys.apply_manifest(manifest);
         }
         Ok(keys)
+    }
+
+    /// Verifies a key set that was never rotated against the manifest.
+    fn verify_initial(
+        &self,
+        id: KeySetId,
+        data: &Data,
+        content: &StoredKeys,
+        manifest: &Manifest,
+    ) -> Result<(), SecretStoreError> {
+        if manifest.sha256.get(id.name()) == Some(&fingerprint_of(data)) {
+            return Ok(());
+        }
+
+        // An invalid certificate or key is a more specific error than a checksum mismatch.
+        if matches!(id, KeySetId::Authority(_))
+            && let Err(error) = SigningAuthority::of(content)
+        {
+            return Err(self.invalid_pair(id, error));
+        }
+        Err(SecretStoreError::Swapped { secret: (self.named)(id) })
     }
 
     /// SHA-256 of the manifest, or an empty string if there is no manifest yet.
@@ -108,17 +122,19 @@ impl Contents<'_> {
             ),
             None => None,
         };
-        let checksum = data.contains_key(CHECKSUM).then(|| self.text(id, data, CHECKSUM)).transpose()?;
+        let checksum = if data.contains_key(CHECKSUM) { Some(self.text(id, data, CHECKSUM)?) } else { None };
+
         let mut keys = match id {
             KeySetId::Shared(set) => self.shared_keys(id, set, data)?,
             // An initial CA has only a certificate and a key.
             KeySetId::Authority(_) if checksum.is_none() => {
-                let (certificate, key) =
-                    (self.text(id, data, files::LEAF_CERTIFICATE)?, self.text(id, data, files::LEAF_KEY)?);
+                let certificate = self.text(id, data, files::LEAF_CERTIFICATE)?;
+                let key = self.text(id, data, files::LEAF_KEY)?;
                 return Ok(StoredKeys { rotation, ..StoredKeys::initial_authority(certificate, key) });
             }
             KeySetId::Authority(_) => self.shared_keys(id, SharedKeySet::ClusterSigning, data)?,
         };
+
         if let KeySetId::Authority(_) = id {
             keys.files.insert(StoredKeys::BUNDLE.to_owned(), self.text(id, data, StoredKeys::BUNDLE)?);
         }
@@ -133,6 +149,7 @@ impl Contents<'_> {
             let secret = (self.named)(ORDER[0]);
             return Err(SecretStoreError::Version { secret, found, known: FORMAT_VERSION });
         }
+
         serde_json::from_slice(&content.0)
             .map(Some)
             .map_err(|error| self.damaged(ORDER[0], format!("{MANIFEST}: {error}")))
@@ -152,13 +169,14 @@ impl Contents<'_> {
         set: SharedKeySet,
         data: &Data,
     ) -> Result<SharedKeys, SecretStoreError> {
-        let generation = self.text(id, data, SharedKeySet::GENERATION)?;
-        let generation = generation
-            .trim()
-            .parse()
-            .map_err(|_| self.damaged(id, format!("{} is not a number", SharedKeySet::GENERATION)))?;
-        let file = |name: &&str| Ok(((*name).to_owned(), self.text(id, data, name)?));
-        let files = set.files().iter().map(file).collect::<Result<_, SecretStoreError>>()?;
+        let Ok(generation) = self.text(id, data, SharedKeySet::GENERATION)?.trim().parse::<u64>() else {
+            return Err(self.damaged(id, format!("{} is not a number", SharedKeySet::GENERATION)));
+        };
+
+        let mut files = BTreeMap::new();
+        for name in set.files() {
+            files.insert((*name).to_owned(), self.text(id, data, name)?);
+        }
         Ok(SharedKeys { generation, files })
     }
 
@@ -295,8 +313,10 @@ mod tests {
                     corrupt(&mut values(&mut secrets, id).get_mut(&key).unwrap().0);
                     error_message(&secrets)
                 };
+
                 let mut without = whole.clone();
                 values(&mut without, id).remove(&key);
+
                 for message in [
                     error_message(&without),
                     corrupted(Vec::clear),
@@ -323,6 +343,7 @@ mod tests {
             let message = error_message(&secrets);
             assert!(message.contains("does not hold the keys"), "{message}");
         }
+
         let mut secrets = own;
         let key = data(&foreign[&ORDER[1]])[files::LEAF_KEY].clone();
         values(&mut secrets, ORDER[1]).insert(files::LEAF_KEY.to_owned(), key);
@@ -334,6 +355,7 @@ mod tests {
         let id = KeySetId::Shared(SharedKeySet::ServiceAccount);
         let mut secrets = initial();
         let keys = with(&secrets, |contents| contents.assemble().unwrap());
+
         let initial = keys.stored(id).unwrap();
         let next = next_stage(id, &initial, Stage::Introduced, keys.manifest_hash(), NOW, None);
         let next = next.unwrap();
@@ -354,6 +376,7 @@ mod tests {
         let keys = with(&secrets, |contents| contents.assemble().unwrap());
         let before = keys.stored(id).unwrap();
         assert_eq!(Some(&stored_data(id, &before)), without_manifest(&secrets[&id]).as_ref());
+
         let next = next_stage(id, &before, Stage::Introduced, keys.manifest_hash(), NOW, None).unwrap();
         let manifest = data(&secrets[&id])[MANIFEST].clone();
         *values(&mut secrets, id) = stored_data(id, &next);
@@ -384,6 +407,7 @@ mod tests {
         let first: Data = pair.into_iter().chain([("manifest.json", MANIFEST_1)]).map(entry).collect();
         let stored: StoredKeys = serde_json::from_str(ROTATED_1).unwrap();
         let rotation = String::from_utf8(json(&stored.rotation)).unwrap();
+
         let more = [
             ("bundle.crt", "fake bundle"),
             ("generation", "2"),
@@ -392,6 +416,7 @@ mod tests {
         ];
         let rotated: Data = pair.into_iter().chain(more).map(entry).collect();
         assert_eq!(stored_data(ORDER[1], &stored), rotated);
+
         let secrets = [(ORDER[0], Secret { data: Some(first.clone()), ..Secret::default() })].into();
         with(&secrets, |contents| {
             assert_eq!(contents.manifest().unwrap().unwrap().sha256["cluster"], fingerprint_of(&first));

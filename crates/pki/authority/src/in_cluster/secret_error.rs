@@ -3,6 +3,7 @@
 use net::management_api::ManagementError;
 
 use crate::GenerateError;
+use crate::key_origin::KeyOrigin;
 
 /// The keys in the Secrets cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -10,7 +11,8 @@ pub(crate) enum SecretStoreError {
     #[error(transparent)]
     Api(#[from] ManagementError),
     #[error(
-        "missing Secrets: {}; restore them from a backup (to create a new control plane instead, also delete {})",
+        "missing Secrets: {}; restore them from a backup (to create a new control plane instead, also \
+         delete {})",
         missing.join(", "), left.join(", ")
     )]
     Missing { missing: Vec<String>, left: Vec<String> },
@@ -21,22 +23,30 @@ pub(crate) enum SecretStoreError {
     #[error("Secret {secret} does not hold the keys of this control plane; restore it from a backup")]
     Swapped { secret: String },
     #[error(
-        "Secret {secret} has format version {found}, but this release supports version {known}; use the release that wrote it"
+        "Secret {secret} has format version {found}, but this release supports version {known}; use the \
+         release that wrote it"
     )]
     Version { secret: String, found: u32, known: u32 },
     #[error(transparent)]
     Make(#[from] GenerateError),
     #[error(
-        "all key Secrets are missing, but ConfigMap {config_map} shows that this control plane has run before; restore the Secrets from a backup (to create a new control plane instead, also delete the ConfigMap)"
+        "all key Secrets are missing, but ConfigMap {config_map} shows that this control plane has run \
+         before; restore the Secrets from a backup (to create a new control plane instead, also delete the \
+         ConfigMap)"
     )]
     Lost { config_map: String },
     #[error(
-        "the {keys} in Secret {secret} have generation {stored}, but generation {published} is published in ConfigMap {config_map}; restore the newer Secret (if the rollback is intended, stop all certificate-authority replicas, delete the ConfigMap and restart all components)"
+        "the {keys} in Secret {secret} have generation {stored}, but generation {published} is published \
+         in ConfigMap {config_map}; restore the newer Secret (if the rollback is intended, stop all \
+         certificate-authority replicas, delete the ConfigMap and restart all components)"
     )]
     Rollback { keys: String, secret: String, stored: u64, published: u64, config_map: String },
     #[error(
-        "this release already has keys that did not come from this {}; nothing was changed. If etcd has data that you want to keep, remove the restore or import value. Otherwise set the earlier value again, or restore into a new release (to discard this control plane, uninstall it and delete its volumes, its records and the Secrets {})",
-        if wanted == crate::keys::IMPORTED { wanted.clone() } else { format!("restore of {wanted}") }, secrets.join(", ")
+        "this release already has keys that did not come from this {}; nothing was changed. If etcd has \
+         data that you want to keep, remove the restore or import value. Otherwise set the earlier value \
+         again, or restore into a new release (to discard this control plane, uninstall it and delete its \
+         volumes, its records and the Secrets {})",
+        KeyOrigin::parse(wanted), secrets.join(", ")
     )]
     OtherOrigin { wanted: String, secrets: Vec<String> },
     #[error(transparent)]

@@ -30,6 +30,8 @@ pub(super) fn step(present: &BTreeSet<KeySetId>, has_manifest: bool) -> Step<'st
     if missing.is_empty() {
         return if has_manifest { Step::Read } else { Step::WriteManifest };
     }
+
+    // A manifest or a gap in the order shows that the missing Secrets once existed.
     if has_manifest || present.len() != created {
         Step::Fail(missing)
     } else {
@@ -67,6 +69,7 @@ mod tests {
                 Step::Fail(_) => assert!(!is_prefix, "{existing:?}"),
                 Step::WriteManifest | Step::Read => assert_eq!(existing.len(), ORDER.len()),
             }
+
             match step(&existing, true) {
                 Step::Read => assert_eq!(existing.len(), ORDER.len()),
                 Step::Fail(missing) => assert_eq!(missing.len(), ORDER.len() - existing.len()),

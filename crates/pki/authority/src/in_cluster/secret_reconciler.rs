@@ -1,8 +1,9 @@
 //! Reconciles the key Secrets: restores deleted Secrets, reports modified Secrets and sets their
 //! owner.
 //!
-//! By default the Secrets have no owner, so they survive an uninstall. With `keepStateOnUninstall=false`,
-//! the anchor owns them. The same applies to the cluster, version and settings records, and to etcd's claims.
+//! By default the Secrets have no owner, so they survive an uninstall. With
+//! `keepStateOnUninstall=false`, the anchor owns them. The same applies to the cluster, version and
+//! settings records, and to etcd's claims.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ use net::management_api::{Object, find, list, merge_patch, replace};
 use serde_json::json;
 use tokio::sync::{Notify, watch};
 
-use super::reconcile::{RESYNC_INTERVAL, ReconcileError, Reconciled, Triggers, reconcile_forever};
+use super::reconcile::{RESYNC_INTERVAL, ReconcileError, Reconciled, Triggers, reconcile_forever, written};
 use super::release::Release;
 use super::secret_contents::Data;
 use super::secret_plan::ORDER;
@@ -40,8 +41,10 @@ impl Release {
         keys: &AuthorityKeys,
         contents: &RefCell<BTreeMap<KeySetId, Data>>,
     ) -> std::convert::Infallible {
-        let (first, due) = (ORDER[0].secret(&self.objects), Notify::new());
+        let first = ORDER[0].secret(&self.objects);
+        let due = Notify::new();
         let missing = watch::Sender::new(Vec::new());
+
         let reconciling = reconcile_forever::<Secret>(
             &self.api,
             &first,
@@ -50,6 +53,7 @@ impl Release {
             |outcome| self.reports.optional("secrets", outcome),
             async || self.reconcile_secrets(store, keys, contents, &missing).await,
         );
+
         tokio::select! {
             never = reconciling => never,
             never = self.poll_secrets(contents, &due) => never,
@@ -97,18 +101,22 @@ impl Release {
                     Err(_) => self.self_check_due.notify_one(),
                 }
             }
+
             // A new member's claim has no owner yet.
-            if !self.owner.keep_state
-                && self
-                    .claims()
-                    .await
-                    .is_ok_and(|claims| claims.iter().any(|it| it.owner_references().is_empty()))
-            {
+            if !self.owner.keep_state && self.has_unowned_claim().await {
                 due.notify_one();
             }
         }
     }
 
+    /// Whether one of etcd's claims is known to have no owner.
+    async fn has_unowned_claim(&self) -> bool {
+        let Ok(claims) = self.claims().await else { return false };
+        claims.iter().any(|claim| claim.owner_references().is_empty())
+    }
+
+    /// Reconciles the key Secrets, the records and the claims once. Sends the names of the records
+    /// that do not exist yet to `missing`.
     async fn reconcile_secrets(
         &self,
         store: &SecretStore,
@@ -119,6 +127,7 @@ impl Release {
         let anchor = if self.owner.keep_state { None } else { self.owner.reference().await? };
         let mut outcome = Reconciled::UpToDate;
         let mut changed = Vec::new();
+
         for id in ORDER {
             let name = id.secret(&self.objects);
             let known_before = contents.borrow().get(&id).cloned();
@@ -126,6 +135,7 @@ impl Release {
             if let Some(secret) = &found {
                 self.adopt(keys, contents, id, secret);
             }
+
             // Read after the Secret, to include what a concurrent rotation task has stored.
             let Some(known) = contents.borrow().get(&id).cloned() else { continue };
             let Some(mut secret) = found else {
@@ -134,36 +144,48 @@ impl Release {
                 outcome = Reconciled::Written;
                 continue;
             };
+
             // The rotation task may have stored a newer version after the Secret was read.
-            let is_known = [Some(&known), known_before.as_ref()]
-                .into_iter()
-                .flatten()
-                .any(|known| same_keys(secret.data.as_ref(), known));
+            let is_known = same_keys(secret.data.as_ref(), &known)
+                || known_before.is_some_and(|before| same_keys(secret.data.as_ref(), &before));
             if !is_known {
                 changed.push(store.named(id));
             }
             self.own(&mut secret, anchor.as_ref(), &mut outcome).await?;
         }
-        // The etcd and API server supervisors create these records after the keys exist.
-        let mut awaited = Vec::new();
-        let records = [self.objects.cluster_record(), self.objects.version_record()];
-        for name in records.into_iter().chain(self.settings_record.clone()) {
-            match find::<ConfigMap>(&self.api, &name).await? {
-                Some(mut record) => self.own(&mut record, anchor.as_ref(), &mut outcome).await?,
-                None if anchor.is_some() => awaited.push(name),
-                None => {}
-            }
-        }
-        missing.send_replace(awaited);
+
+        missing.send_replace(self.own_records(anchor.as_ref(), &mut outcome).await?);
         self.own_claims(anchor.as_ref()).await?;
+
         if changed.is_empty() {
             return Ok(outcome);
         }
         Err(ReconcileError::Blocked(format!(
-            "Secret {} was modified, and this replica still uses the keys that it read earlier; restore the Secret (if the change is intended, stop all replicas, delete ConfigMap {} and restart all components)",
+            "Secret {} was modified, and this replica still uses the keys that it read earlier; restore \
+             the Secret (if the change is intended, stop all replicas, delete ConfigMap {} and restart all \
+             components)",
             changed.join(", "),
             self.objects.trust()
         )))
+    }
+
+    /// Sets the owner of the records. Returns the names of those that need an owner but do not exist
+    /// yet, because the etcd and API server supervisors create them after the keys.
+    async fn own_records(
+        &self,
+        anchor: Option<&OwnerReference>,
+        outcome: &mut Reconciled,
+    ) -> Result<Vec<String>, ReconcileError> {
+        let mut awaited = Vec::new();
+        let records = [self.objects.cluster_record(), self.objects.version_record()];
+        for name in records.into_iter().chain(self.settings_record.clone()) {
+            match find::<ConfigMap>(&self.api, &name).await? {
+                Some(mut record) => self.own(&mut record, anchor, outcome).await?,
+                None if anchor.is_some() => awaited.push(name),
+                None => {}
+            }
+        }
+        Ok(awaited)
     }
 
     /// Returns etcd's claims, without copies that have the same labels.
@@ -171,9 +193,11 @@ impl Release {
         let Some(stateful_set) = &self.etcd_stateful_set else { return Ok(Vec::new()) };
         let mut claims =
             list::<PersistentVolumeClaim>(&self.api, &selector(&self.objects, &[Component::Etcd])).await?;
+
         let prefix = format!("data-{stateful_set}-");
-        claims
-            .retain(|it| it.name_any().strip_prefix(&prefix).is_some_and(|rest| rest.parse::<u8>().is_ok()));
+        claims.retain(|claim| {
+            claim.name_any().strip_prefix(&prefix).is_some_and(|ordinal| ordinal.parse::<u8>().is_ok())
+        });
         Ok(claims)
     }
 
@@ -199,15 +223,14 @@ impl Release {
         if !self.owner.apply(object.meta_mut(), anchor) {
             return Ok(());
         }
+
         *outcome = Reconciled::Written;
-        match replace(&self.api, object).await {
-            Err(error) if !error.is_conflict() => Err(error.into()),
-            _ => {
-                let (kind, name) = (K::kind(&()), object.meta().name.clone());
-                tracing::info!(%kind, name, keep_state = self.owner.keep_state, "updated owner references");
-                Ok(())
-            }
-        }
+        written(replace(&self.api, object).await.map(drop))?;
+
+        let kind = K::kind(&());
+        let name = object.meta().name.clone();
+        tracing::info!(%kind, name, keep_state = self.owner.keep_state, "updated owner references");
+        Ok(())
     }
 }
 

@@ -56,26 +56,26 @@ impl SecretStore {
         now: OffsetDateTime,
     ) -> Result<OpenedSecrets, SecretStoreError> {
         let mut origin = Origin::Existing;
-        let (mut missing_before, mut behind_before) = (false, false);
+        let mut missing_before = false;
+        let mut behind_before = false;
+
         // Three passes (create, write the manifest, read), and three more for concurrent replicas.
         for _attempt in 0..6 {
             let read_from = Instant::now();
             let secrets = self.read().await?;
-            match step(
-                &secrets.keys().copied().collect(),
-                self.contents(&secrets, |contents| contents.has_manifest()),
-            ) {
+            let has_manifest = self.contents(&secrets, |contents| contents.has_manifest());
+
+            match step(&secrets.keys().copied().collect(), has_manifest) {
                 Step::Read => {
                     let keys = self.contents(&secrets, |contents| contents.assemble())?;
-                    match self.reject_rollback(&keys, &self.published().await?) {
-                        // Another replica may have stored and published the next stage since this
-                        // read.
-                        Err(_) if !behind_before => {
-                            behind_before = true;
-                            continue;
-                        }
-                        result => result?,
+                    let checked = self.reject_rollback(&keys, &self.published().await?);
+                    // Another replica may have stored and published the next stage since this read.
+                    if checked.is_err() && !behind_before {
+                        behind_before = true;
+                        continue;
                     }
+                    checked?;
+
                     let contents = secrets
                         .into_iter()
                         .map(|(id, secret)| (id, secret.data.unwrap_or_default()))
@@ -149,6 +149,7 @@ impl SecretStore {
         if !secrets.is_empty() {
             return Ok(());
         }
+
         let published = self.trust_data().await?;
         if published.values().any(|bundle| bundle_certificates(bundle.as_bytes()).is_ok()) {
             return Err(SecretStoreError::Lost { config_map: self.trust() });
@@ -176,6 +177,7 @@ impl SecretStore {
             }
             KeySetId::Shared(set) => shared_data(generate_shared_keys(set, self.token_algorithm)?),
         };
+
         let creation = self.write(id, data).await?;
         if creation == Creation::Created {
             tracing::debug!(secret = self.named(id), "created key Secret");
@@ -185,13 +187,14 @@ impl SecretStore {
 
     /// Creates a Secret unless it exists.
     pub(super) async fn write(&self, id: KeySetId, data: Data) -> Result<Creation, ManagementError> {
+        let type_ = if matches!(id, KeySetId::Authority(_)) { PAIR } else { OPAQUE };
         let secret = Secret {
             metadata: ObjectMeta {
                 name: Some(id.secret(&self.objects)),
                 labels: Some(recommended(Some(&self.objects), Component::CertificateAuthority)),
                 ..ObjectMeta::default()
             },
-            type_: Some(if matches!(id, KeySetId::Authority(_)) { PAIR } else { OPAQUE }.to_owned()),
+            type_: Some(type_.to_owned()),
             data: Some(data),
             ..Secret::default()
         };
@@ -271,6 +274,7 @@ mod tests {
             let key_sets = published.iter().map(|(set, number)| ((*set).to_owned(), *number)).collect();
             Rollback::first(&keys, &PublishedGenerations { key_sets, ..PublishedGenerations::default() })
         };
+
         assert_eq!(first(&[("encryption", 3)]), Some(Rollback { id, stored: 2, published: 3 }));
         assert_eq!(first(&[("encryption", 2)]), None);
         assert_eq!(first(&[("encryption", 1), ("service-account", 9), ("unknown", 9)]), None);

@@ -35,14 +35,8 @@ impl Condition for KeysOpened {
     }
 
     async fn check(&mut self) -> CheckResult<OpenedSecrets> {
-        let now = OffsetDateTime::now_utc();
-        let open = async {
-            if let Some(source) = &self.source {
-                Box::pin(self.store.import(source, &self.names, now)).await?;
-            }
-            self.store.open_or_create(now).await
-        };
-        let result = open.await;
+        let result = self.open(OffsetDateTime::now_utc()).await;
+
         let rejection = match &result {
             Err(SecretStoreError::Import(ImportError::Values { message, remedy })) => {
                 Some(Problem::new(Reason::ChangeRejected, message, remedy))
@@ -50,29 +44,42 @@ impl Condition for KeysOpened {
             _ => None,
         };
         self.registry.problem("restoreValues", rejection);
-        match result {
-            Ok(opened) => {
-                if opened.origin == Origin::Created {
-                    tracing::info!(
-                        release = self.store.objects.release(),
-                        "created the CA keys and shared keys; back up their Secrets"
-                    );
-                }
-                CheckResult::Met(opened)
-            }
-            Err(error) => {
-                let reason = match &error {
-                    SecretStoreError::Api(error) => error.summary(),
-                    other => base_telemetry::error_chain(other),
-                };
-                // Log an error that needs an operator only once, and keep waiting.
-                if error.needs_operator() && self.last_error.as_ref() != Some(&reason) {
-                    tracing::error!(error = reason, "cannot use the keys of this control plane");
-                    self.last_error = Some(reason.clone());
-                }
-                CheckResult::NotYet(reason)
-            }
+
+        let opened = match result {
+            Ok(opened) => opened,
+            Err(error) => return self.keep_waiting(&error),
+        };
+        if opened.origin == Origin::Created {
+            tracing::info!(
+                release = self.store.objects.release(),
+                "created the CA keys and shared keys; back up their Secrets"
+            );
         }
+        CheckResult::Met(opened)
+    }
+}
+
+impl KeysOpened {
+    /// Imports the keys if they have a source, and then reads or creates them.
+    async fn open(&self, now: OffsetDateTime) -> Result<OpenedSecrets, SecretStoreError> {
+        if let Some(source) = &self.source {
+            Box::pin(self.store.import(source, &self.names, now)).await?;
+        }
+        self.store.open_or_create(now).await
+    }
+
+    /// Turns `error` into the reason of the wait. An error that needs an operator is logged once.
+    fn keep_waiting(&mut self, error: &SecretStoreError) -> CheckResult<OpenedSecrets> {
+        let reason = match error {
+            SecretStoreError::Api(error) => error.summary(),
+            other => base_telemetry::error_chain(other),
+        };
+
+        if error.needs_operator() && self.last_error.as_ref() != Some(&reason) {
+            tracing::error!(error = reason, "cannot use the keys of this control plane");
+            self.last_error = Some(reason.clone());
+        }
+        CheckResult::NotYet(reason)
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base_names::labels::recommended;
 use base_names::{Component, files};
 use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::ObjectMeta;
 use net::management_api::{create_only, find, replace};
 use pki_certificates::{Authority, PublishedGenerations};
@@ -26,80 +27,116 @@ impl Release {
 
     /// Reconciles the trust ConfigMap once.
     pub(super) async fn publish(&self, keys: &AuthorityKeys) -> Result<Reconciled, ReconcileError> {
-        let name = self.objects.trust();
         let anchor = self.owner.reference().await?;
-        let mut bundles: BTreeMap<String, String> = Authority::ALL
+        let mut desired: BTreeMap<String, String> = Authority::ALL
             .into_iter()
             .map(|authority| (authority.bundle().to_owned(), keys.bundle(authority)))
             .collect();
-        bundles.insert(files::GENERATIONS.to_owned(), self.published.borrow().to_json());
-        let Some(mut present) = find::<ConfigMap>(&self.api, &name).await? else {
+        desired.insert(files::GENERATIONS.to_owned(), self.published.borrow().to_json());
+
+        let Some(mut present) = find::<ConfigMap>(&self.api, &self.objects.trust()).await? else {
             self.rolled_back.set(false);
-            let mut metadata = ObjectMeta {
-                name: Some(name.clone()),
-                labels: Some(recommended(Some(&self.objects), Component::CertificateAuthority)),
-                ..ObjectMeta::default()
-            };
-            self.owner.apply(&mut metadata, anchor.as_ref());
-            let fresh = ConfigMap { metadata, data: Some(bundles), ..ConfigMap::default() };
-            let creation = create_only(&self.api, &self.creator, &fresh).await?;
-            tracing::info!(config_map = name, ?creation, "trust bundles published");
-            return Ok(Reconciled::Written);
+            return self.create_trust(desired, anchor.as_ref()).await;
         };
-        let behind = present.data.as_ref().and_then(|data| data.get(files::GENERATIONS));
-        // Adopt a revocation by another replica or from before a `helm rollback`.
-        if let Some(number) =
-            behind.and_then(|it| PublishedGenerations::parse(it.as_bytes()).admin_kubeconfig)
-        {
-            keys.raise_admin_kubeconfig(number);
-            let raised = Some(keys.admin_kubeconfig());
-            if std::mem::replace(&mut self.published.borrow_mut().admin_kubeconfig, raised) != raised {
-                self.kubeconfig_due.notify_one();
+
+        if let Some(text) = generations_in(&present) {
+            let found = PublishedGenerations::parse(text.as_bytes());
+            if let Some(number) = found.admin_kubeconfig {
+                self.adopt_revocation(keys, number);
+                desired.insert(files::GENERATIONS.to_owned(), self.published.borrow().to_json());
             }
-            bundles.insert(files::GENERATIONS.to_owned(), self.published.borrow().to_json());
-        }
-        // Either another replica stored a stage that this replica has not read yet, or the Secrets
-        // were rolled back.
-        if let Some(generations) =
-            behind.filter(|generations| self.published.borrow().is_behind(generations.as_bytes()))
-        {
-            keys.refresh_due.notify_one();
-            let compared = self.store().compare(&PublishedGenerations::parse(generations.as_bytes())).await;
-            match compared {
-                Ok(()) => self.rolled_back.set(false),
-                Err(SecretStoreError::Rollback { .. }) => self.rolled_back.set(true),
-                // A failed read leaves the state unchanged.
-                Err(_) => {}
+
+            let is_behind = self.published.borrow().is_behind(text.as_bytes());
+            if is_behind {
+                return self.catch_up(keys, &found).await;
             }
-            return match compared {
-                Ok(()) => Ok(Reconciled::Requeue),
-                Err(SecretStoreError::Api(error)) => Err(error.into()),
-                Err(error) => Err(ReconcileError::Blocked(base_telemetry::error_chain(&error))),
-            };
         }
+
         self.rolled_back.set(false);
-        let generations = present.data.as_mut().and_then(|data| data.get_mut(files::GENERATIONS));
+        self.update_trust(&mut present, desired, anchor.as_ref()).await
+    }
+
+    async fn create_trust(
+        &self,
+        desired: BTreeMap<String, String>,
+        anchor: Option<&OwnerReference>,
+    ) -> Result<Reconciled, ReconcileError> {
+        let name = self.objects.trust();
+        let mut metadata = ObjectMeta {
+            name: Some(name.clone()),
+            labels: Some(recommended(Some(&self.objects), Component::CertificateAuthority)),
+            ..ObjectMeta::default()
+        };
+        self.owner.apply(&mut metadata, anchor);
+
+        let fresh = ConfigMap { metadata, data: Some(desired), ..ConfigMap::default() };
+        let creation = create_only(&self.api, &self.creator, &fresh).await?;
+        tracing::info!(config_map = name, ?creation, "trust bundles published");
+        Ok(Reconciled::Written)
+    }
+
+    /// Adopts the published admin kubeconfig `number` if it is higher. It then comes from a revocation
+    /// by another replica, or from before a `helm rollback`.
+    fn adopt_revocation(&self, keys: &AuthorityKeys, number: u64) {
+        keys.raise_admin_kubeconfig(number);
+
+        let previous = self.published.borrow_mut().admin_kubeconfig.replace(keys.admin_kubeconfig());
+        if previous != Some(keys.admin_kubeconfig()) {
+            self.kubeconfig_due.notify_one();
+        }
+    }
+
+    /// Handles `published` generations that are ahead of this replica. Either another replica stored
+    /// a stage that this replica has not read yet, or the Secrets were rolled back.
+    async fn catch_up(
+        &self,
+        keys: &AuthorityKeys,
+        published: &PublishedGenerations,
+    ) -> Result<Reconciled, ReconcileError> {
+        keys.refresh_due.notify_one();
+
+        let compared = self.store().compare(published).await;
+        match compared {
+            Ok(()) => self.rolled_back.set(false),
+            Err(SecretStoreError::Rollback { .. }) => self.rolled_back.set(true),
+            // A failed read leaves the state unchanged.
+            Err(_) => {}
+        }
+
+        match compared {
+            Ok(()) => Ok(Reconciled::Requeue),
+            Err(SecretStoreError::Api(error)) => Err(error.into()),
+            Err(error) => Err(ReconcileError::Blocked(base_telemetry::error_chain(&error))),
+        }
+    }
+
+    /// Replaces the ConfigMap if this replica has newer generations, or if its content or owner is
+    /// wrong.
+    async fn update_trust(
+        &self,
+        present: &mut ConfigMap,
+        mut desired: BTreeMap<String, String>,
+        anchor: Option<&OwnerReference>,
+    ) -> Result<Reconciled, ReconcileError> {
         // Keep the published generations unless this replica has newer information. A change to the
         // generations alone does not count as an edit.
-        let is_newer = generations
-            .as_ref()
-            .is_none_or(|generations| self.published.borrow().is_ahead_of(generations.as_bytes()));
-        match generations {
-            Some(generations) if !is_newer => {
-                bundles.insert(files::GENERATIONS.to_owned(), generations.clone())
-            }
-            Some(generations) => Some(std::mem::replace(generations, self.published.borrow().to_json())),
-            None => None,
-        };
-        let edited = present.data.as_ref() != Some(&bundles) || present.binary_data.is_some();
-        if !self.owner.apply(&mut present.metadata, anchor.as_ref()) && !edited && !is_newer {
+        let generations = generations_in(present);
+        let is_newer = generations.is_none_or(|text| self.published.borrow().is_ahead_of(text.as_bytes()));
+        if !is_newer && let Some(text) = generations {
+            desired.insert(files::GENERATIONS.to_owned(), text.to_owned());
+        }
+
+        let differs = present.data.as_ref() != Some(&desired) || present.binary_data.is_some();
+        let has_new_owner = self.owner.apply(&mut present.metadata, anchor);
+        if !is_newer && !differs && !has_new_owner {
             return Ok(Reconciled::UpToDate);
         }
-        present.data = Some(bundles);
+
+        present.data = Some(desired);
         present.binary_data = None;
-        match replace(&self.api, &present).await {
-            Ok(_) if edited && !is_newer => {
-                tracing::warn!(config_map = name, "restored modified trust bundles");
+        match replace(&self.api, &*present).await {
+            Ok(_) if differs && !is_newer => {
+                tracing::warn!(config_map = self.objects.trust(), "restored modified trust bundles");
             }
             Ok(_) => {}
             Err(error) if error.is_conflict() => {}
@@ -107,6 +144,11 @@ impl Release {
         }
         Ok(Reconciled::Written)
     }
+}
+
+/// The text of the generations in the trust ConfigMap.
+fn generations_in(trust: &ConfigMap) -> Option<&str> {
+    trust.data.as_ref()?.get(files::GENERATIONS).map(String::as_str)
 }
 
 #[cfg(test)]

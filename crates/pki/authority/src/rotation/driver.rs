@@ -39,7 +39,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// external clients need weeks to trust the new CA.
 const DUE_BEFORE_EXPIRY: Duration = Duration::from_secs(90 * 24 * 3600);
 /// The status message for a CA that is due.
-const ROTATION_NEEDED: &str = "CAs are not rotated automatically: increase certificateAuthority.rotation.certificateAuthorities, or run `pilothouse rotate certificate-authorities`";
+const ROTATION_NEEDED: &str = "CAs are not rotated automatically: increase \
+                               certificateAuthority.rotation.certificateAuthorities, or run \
+                               `pilothouse rotate certificate-authorities`";
 /// The last thing that a CA rotation waits for.
 const AUTHORITY_REMOVAL: &str =
     "cluster-bootstrap to remove the old CA from extension-apiserver-authentication";
@@ -57,7 +59,8 @@ pub struct RotationSettings {
     /// How long an old service account key stays trusted after it stops signing. Must cover the
     /// longest token lifetime.
     pub token_overlap: Duration,
-    /// The minimum time for which a retired encryption key still decrypts, for earlier snapshots of etcd.
+    /// The minimum time for which a retired encryption key still decrypts, for earlier snapshots of
+    /// etcd.
     pub encryption_retention: Duration,
     /// How long a new CA is trusted before it signs, and how long an old CA stays trusted after the
     /// control plane stops using its certificates. This gives external clients time to update.
@@ -181,18 +184,20 @@ impl<P: RotationBackend> Rotations<P> {
             if let Ok(desired) = &desired {
                 self.keys.raise_admin_kubeconfig(desired.admin_kubeconfig);
             }
+
             for target in RotationTarget::ALL {
                 let now = self.moment();
                 let Some(position) = self.position(target, now) else { continue };
-                let (number, waiting_for) = match &desired {
+                match &desired {
                     Ok(desired) => {
                         let number = desired.of(target);
-                        (number, self.advance(target, &position, number, now).await)
+                        let waiting_for = self.advance(target, &position, number, now).await;
+                        self.report(target, number, waiting_for);
                     }
-                    Err(error) => (0, Some(error_chain(error))),
-                };
-                self.report(target, number, waiting_for);
+                    Err(error) => self.report(target, 0, Some(error_chain(error))),
+                }
             }
+
             self.report_expiry(OffsetDateTime::now_utc());
             self.registry
                 .key_generation(PublishedGenerations::ADMIN_KUBECONFIG, self.keys.admin_kubeconfig());
@@ -215,11 +220,11 @@ impl<P: RotationBackend> Rotations<P> {
             let elapsed = timers.elapsed(*id, &stored, wait_times.at(stored.position.stage), now);
             positions.push(Position { elapsed, ..stored.position });
         }
-        positions.sort_by_key(|position| (position.key, position.stage));
-        let first = *positions.first()?;
+
+        let first = *positions.iter().min_by_key(|position| position.milestone())?;
         // Key sets enter a stage one after another, so use the shortest elapsed time. Key sets that
         // are already in a later stage are ignored.
-        let same_stage = positions.iter().filter(|it| (it.key, it.stage) == (first.key, first.stage));
+        let same_stage = positions.iter().filter(|it| it.milestone() == first.milestone());
         Some(Position { elapsed: same_stage.filter_map(|position| position.elapsed).min(), ..first })
     }
 
@@ -269,13 +274,14 @@ impl<P: RotationBackend> Rotations<P> {
         None
     }
 
-    /// Reports a rotation as stalled once it has had any obstacle for 2 minutes without a break. `obstacle`
-    /// completes the phrase "the certificate authority".
+    /// Reports a rotation as stalled once it has had any obstacle for 2 minutes without a break.
+    /// `obstacle` completes the phrase "the certificate authority".
     fn report_obstacle(&self, target: RotationTarget, obstacle: Option<String>) {
         let problem = obstacle.map(|obstacle| {
-            let message = format!("a rotation does not advance, because the certificate authority {obstacle}");
-            let remedy = "repair the instance or object in the message, and check that no network policy blocks \
-                          the certificate authority; the rotation then continues";
+            let message =
+                format!("a rotation does not advance, because the certificate authority {obstacle}");
+            let remedy = "repair the instance or object in the message, and check that no network policy \
+                          blocks the certificate authority; the rotation then continues";
 
             // `RotationInProgress` decides whether `wait` waits.
             Problem { on_wait: OnWait::Report, ..Problem::new(Reason::Stalled, message, remedy) }
@@ -298,8 +304,10 @@ impl<P: RotationBackend> Rotations<P> {
                 return plan;
             }
         }
+
         let statuses = self.backend.instances(target).await;
         let plan = self.plan(target, position, desired, &statuses, now);
+
         let mut polls = self.polls.borrow_mut();
         let mut schedule = polls.remove(&target).map(|last| last.schedule).unwrap_or_default();
         schedule.polled(plan.awaited(), plan.is_timer, now.monotonic);
@@ -307,6 +315,7 @@ impl<P: RotationBackend> Rotations<P> {
         plan
     }
 
+    /// Asks the planner for the next step, and adds the waits that only one target has.
     fn plan(
         &self,
         target: RotationTarget,
@@ -323,44 +332,21 @@ impl<P: RotationBackend> Rotations<P> {
                 return Plan { step, hidden: None, is_timer: false, obstacle };
             }
         };
-        let confirmations: Vec<Confirmation> = statuses
-            .iter()
-            .map(|status| Confirmation {
-                name: status.name.clone(),
-                component: status.component,
-                confirmed: match target {
-                    RotationTarget::ServiceAccount => {
-                        status.has_keys(SharedKeySet::ServiceAccount, position.generation)
-                    }
-                    RotationTarget::Encryption => {
-                        status.has_keys(SharedKeySet::Encryption, position.generation)
-                    }
-                    RotationTarget::CertificateAuthorities => {
-                        status.has_authorities(&self.keys).and_then(|()| status.has_backed_up(&self.keys))
-                    }
-                },
-            })
-            .collect();
+
+        let confirmations: Vec<Confirmation> =
+            statuses.iter().map(|status| self.confirmation(target, position, status)).collect();
         let rewritten = statuses.iter().filter_map(InstanceStatus::rewritten).max();
         let wait_times = self.wait_times(target);
-        let mut next =
+        let planned =
             step(target, position, desired, &confirmations, rewritten, self.display_time(now), wait_times);
-        if target == RotationTarget::CertificateAuthorities && self.settings.wait_for_nodes {
-            next = wait_for_nodes(next, position.stage, &nodes(statuses, &self.keys));
-        }
-        if target == RotationTarget::CertificateAuthorities && next == Step::Enter(Stage::Settled) {
-            // Publishing this number makes cluster-bootstrap remove the old CA from
-            // `extension-apiserver-authentication`. Until now, an API server would have written it
-            // back.
-            self.dropped_authority.set(Some(position.key));
-            // A tenant can block the removal, but must not block the next rotation with it.
-            if desired <= position.in_use() && !is_authority_removed(position.key, statuses) {
-                next = Step::Wait(AUTHORITY_REMOVAL.to_owned());
+
+        let next = match target {
+            RotationTarget::ServiceAccount => planned,
+            RotationTarget::Encryption => wait_for_stored_objects(planned, position.generation, statuses),
+            RotationTarget::CertificateAuthorities => {
+                self.wait_for_hosted_cluster(planned, position, desired, statuses)
             }
-        }
-        if target == RotationTarget::Encryption {
-            next = wait_for_stored_objects(next, position.generation, statuses);
-        }
+        };
 
         let is_timer = waits_for_timer(target, position, &confirmations, wait_times);
         Plan {
@@ -371,11 +357,60 @@ impl<P: RotationBackend> Rotations<P> {
         }
     }
 
+    /// Checks whether an instance uses the current keys of `target`.
+    fn confirmation(
+        &self,
+        target: RotationTarget,
+        position: &Position,
+        status: &InstanceStatus,
+    ) -> Confirmation {
+        let confirmed = match target {
+            RotationTarget::ServiceAccount => {
+                status.has_keys(SharedKeySet::ServiceAccount, position.generation)
+            }
+            RotationTarget::Encryption => status.has_keys(SharedKeySet::Encryption, position.generation),
+            RotationTarget::CertificateAuthorities => {
+                status.has_authorities(&self.keys).and_then(|()| status.has_backed_up(&self.keys))
+            }
+        };
+        Confirmation { name: status.name.clone(), component: status.component, confirmed }
+    }
+
+    /// Amends the `next` step of a CA rotation, which also waits for the nodes and for the removal of
+    /// the old CA from the hosted cluster. Requests that removal once it is due.
+    fn wait_for_hosted_cluster(
+        &self,
+        mut next: Step,
+        position: &Position,
+        desired: u64,
+        statuses: &[InstanceStatus],
+    ) -> Step {
+        if self.settings.wait_for_nodes {
+            next = wait_for_nodes(next, position.stage, &nodes(statuses, &self.keys));
+        }
+        if next != Step::Enter(Stage::Settled) {
+            return next;
+        }
+
+        // Publishing this number makes cluster-bootstrap remove the old CA from
+        // `extension-apiserver-authentication`. Until now, an API server would have written it back.
+        self.dropped_authority.set(Some(position.key));
+
+        // A tenant can block the removal, but must not block the next rotation with it.
+        if desired <= position.in_use() && !is_authority_removed(position.key, statuses) {
+            return Step::Wait(AUTHORITY_REMOVAL.to_owned());
+        }
+        next
+    }
+
     /// Converts a moment to the wall-clock time for status messages.
     fn display_time(&self, moment: Moment) -> OffsetDateTime {
         let (now, jump) = self.clock.borrow_mut().now(moment);
         if let Some(by) = jump {
-            tracing::warn!(%by, "the system clock jumped or the machine was suspended; rotations count only observed time");
+            tracing::warn!(
+                %by,
+                "the system clock jumped or the machine was suspended; rotations count only observed time"
+            );
         }
         now
     }
@@ -384,26 +419,30 @@ impl<P: RotationBackend> Rotations<P> {
     async fn store_checkpoint(&self, target: RotationTarget, position: &Position) {
         let Some(elapsed) = position.elapsed else { return };
         let wait = self.wait_times(target).at(position.stage);
+
         for id in KeySetId::of(target) {
             let Some(before) = self.keys.stored(*id) else { continue };
             let stored = before.position();
             let checkpoint = stored.elapsed.unwrap_or_default();
-            if (stored.key, stored.stage) != (position.key, position.stage)
-                || !is_checkpoint_due(elapsed, checkpoint, wait)
-            {
+            if stored.milestone() != position.milestone() || !is_checkpoint_due(elapsed, checkpoint, wait) {
                 continue;
             }
+
             let now = OffsetDateTime::now_utc();
             let Some(after) = before.with_checkpoint(*id, self.keys.manifest_hash(), elapsed, now) else {
                 continue;
             };
-            let stored = match self.backend.store(*id, &before, &after).await {
+            let outcome = match self.backend.store(*id, &before, &after).await {
                 Ok(()) => self.keys.adopt(*id, after).map_err(|error| error.to_string()),
                 // After a conflict, the next refresh reads the other replica's elapsed time.
                 Err(error) => Err(error.to_string()),
             };
-            if let Err(reason) = stored {
-                tracing::debug!(key_set = %id, error = reason, "cannot store the elapsed time of the rotation; retrying");
+            if let Err(reason) = outcome {
+                tracing::debug!(
+                    key_set = %id,
+                    error = reason,
+                    "cannot store the elapsed time of the rotation; retrying"
+                );
             }
         }
     }
@@ -418,18 +457,21 @@ impl<P: RotationBackend> Rotations<P> {
         now: OffsetDateTime,
     ) -> Result<(), String> {
         let Some(before) = self.keys.stored(id) else { return Ok(()) };
-        if (before.position().key, before.position().stage) != (position.key, position.stage) {
+        if before.position().milestone() != position.milestone() {
             return Ok(());
         }
+
         let policy = KeyPolicy {
             tokens: self.settings.token_algorithm,
             retention: self.settings.encryption_retention,
         };
         let after = next_stage_with(id, &before, stage, self.keys.manifest_hash(), now, policy)
             .map_err(|error| error_chain(&error))?;
+
         let stored = self.backend.store(id, &before, &after).await;
         stored.map_err(|reason| format!("the {id} to be stored: {reason}"))?;
         self.keys.adopt(id, after).map_err(|error| format!("the {id} to be usable: {error}"))?;
+
         // Publish immediately. Otherwise the reconciler would log the difference as a manual edit.
         self.backend.publish(&self.keys, &self.published());
         Ok(())
@@ -449,33 +491,46 @@ impl<P: RotationBackend> Rotations<P> {
 
     /// The generations and signers to publish.
     pub(crate) fn published(&self) -> PublishedGenerations {
-        let generation = |id| self.keys.stored(id).map(|stored| stored.position().generation);
-        let stored = KeySetId::ALL.iter().map(|id| (id.published_name(), *id));
-        // The cluster-signing set is the cluster CA itself, so it has that CA's generation.
-        let cluster_signing = SharedKeySet::ClusterSigning.name().to_owned();
-        let cluster_signing = std::iter::once((cluster_signing, KeySetId::Authority(Authority::Cluster)));
-        let wait_times = self.wait_times(RotationTarget::Encryption);
         let authorities = self.position(RotationTarget::CertificateAuthorities, self.moment());
         // The CA that the last finished rotation retired. `dropped_authority` is ahead of it during
         // the last stage of a rotation, but does not survive a restart.
         let rotated = authorities.filter(|it| it.key > 1).map(|it| it.key - 1);
+
+        let encryption = self.position(RotationTarget::Encryption, self.moment());
+        let wait_times = self.wait_times(RotationTarget::Encryption);
+
         PublishedGenerations {
-            key_sets: stored
-                .chain(cluster_signing)
-                .filter_map(|(name, id)| Some((name, generation(id)?)))
-                .collect(),
-            signers: Authority::ALL
-                .into_iter()
-                .filter_map(|it| Some((it.name().to_owned(), self.keys.authority(it)?.fingerprint.clone())))
-                .collect(),
-            rewrite_stored: self
-                .position(RotationTarget::Encryption, self.moment())
-                .and_then(|position| position.rewrite_generation(wait_times)),
+            key_sets: self.generations(),
+            signers: self.signers(),
+            rewrite_stored: encryption.and_then(|position| position.rewrite_generation(wait_times)),
             encryption_keys: self.keys.encryption_key_names(),
             admin_kubeconfig: Some(self.keys.admin_kubeconfig()),
             retired_authority: rotated.max(self.dropped_authority.get()),
             restored: self.keys.are_restored(),
         }
+    }
+
+    /// The generation of each key set, by its published name.
+    fn generations(&self) -> BTreeMap<String, u64> {
+        let mut generations = BTreeMap::new();
+        for id in *KeySetId::ALL {
+            let Some(stored) = self.keys.stored(id) else { continue };
+            generations.insert(id.published_name(), stored.keys.generation);
+
+            // The cluster-signing set is the cluster CA itself, so it has that CA's generation.
+            if id == KeySetId::Authority(Authority::Cluster) {
+                generations.insert(SharedKeySet::ClusterSigning.name().to_owned(), stored.keys.generation);
+            }
+        }
+        generations
+    }
+
+    /// The fingerprint of each CA's signing certificate, by the CA's name.
+    fn signers(&self) -> BTreeMap<String, String> {
+        Authority::ALL
+            .into_iter()
+            .filter_map(|it| Some((it.name().to_owned(), self.keys.authority(it)?.fingerprint.clone())))
+            .collect()
     }
 
     /// Reports the expiry of each signing CA on `/statusz`, because CAs are not rotated
@@ -500,28 +555,30 @@ impl<P: RotationBackend> Rotations<P> {
     fn unapplied_algorithm(&self, key: u64) -> Option<Problem> {
         let requested = self.settings.token_algorithm?;
         let stored = self.keys.stored(KeySetId::Shared(SharedKeySet::ServiceAccount))?;
-        (token_key::algorithm(&stored.keys) != Some(requested)).then(|| {
-            let message = format!("tokens are signed with {requested} only after the next rotation");
-            let remedy = format!(
-                "set certificateAuthority.rotation.serviceAccountKey to {}, or run `pilothouse rotate \
-                 service-account-key`",
-                key + 1
-            );
-            Problem::new(Reason::RotationNeeded, message, remedy)
-        })
+        if token_key::algorithm(&stored.keys) == Some(requested) {
+            return None;
+        }
+
+        let message = format!("tokens are signed with {requested} only after the next rotation");
+        let remedy = format!(
+            "set certificateAuthority.rotation.serviceAccountKey to {}, or run `pilothouse rotate \
+             service-account-key`",
+            key + 1
+        );
+        Some(Problem::new(Reason::RotationNeeded, message, remedy))
     }
 
     /// Reports a rotation's progress on `/statusz`, and logs it when it changes.
     fn report(&self, target: RotationTarget, desired: u64, waiting_for: Option<String>) {
         let Some(position) = self.position(target, self.moment()) else { return };
         let in_progress = waiting_for.is_some() || !position.is_idle(desired);
-        let stage = position.describe(target);
-        let unapplied = (target == RotationTarget::ServiceAccount && !in_progress)
-            .then(|| self.unapplied_algorithm(position.key))
-            .flatten();
+
         if target == RotationTarget::ServiceAccount {
+            let unapplied = if in_progress { None } else { self.unapplied_algorithm(position.key) };
             self.registry.problem("serviceAccountAlgorithm", unapplied);
         }
+
+        let stage = position.describe(target);
         let line = match &waiting_for {
             Some(awaited) => format!("{}: {stage}; waiting for {awaited}", target.plural()),
             None => format!("{}: {stage}", target.plural()),
@@ -535,24 +592,32 @@ impl<P: RotationBackend> Rotations<P> {
             stage,
             waiting_for,
         });
-        let mut last_logged = self.last_logged.borrow_mut();
-        if last_logged.get(&target) == Some(&line) {
+
+        let previous = self.last_logged.borrow_mut().insert(target, line.clone());
+        if previous.as_ref() == Some(&line) {
             return;
         }
-        let first = last_logged.insert(target, line.clone()).is_none();
-        if !first || in_progress {
+        // An idle key set is not worth a line at startup.
+        if previous.is_some() || in_progress {
             tracing::info!(generation = position.generation, "{line}");
         }
-        let in_progress: Vec<_> = (self.registry.document().rotations.into_iter())
-            .filter(|rotation| rotation.in_progress)
-            .map(|rotation| rotation.key_set)
-            .collect();
-        let rotations = last_logged.iter().filter(|(target, _)| in_progress.contains(&target.key_set()));
-        let rotations = rotations.map(|(_, line)| line.as_str());
-        let reason = std::iter::once(READY).chain(rotations).collect::<Vec<_>>().join("; ");
+        self.report_reason();
+    }
+
+    /// Lists the rotations that are in progress in the reason on `/statusz`.
+    fn report_reason(&self) {
+        let rotations = self.registry.document().rotations;
+        let last_logged = self.last_logged.borrow();
+        let mut parts = vec![READY];
+        for (target, line) in &*last_logged {
+            if rotations.iter().any(|it| it.key_set == target.key_set() && it.in_progress) {
+                parts.push(line);
+            }
+        }
+
         // Do not overwrite the reason of a replica that is shutting down.
         if self.registry.document().state == State::Running {
-            self.registry.reason(&reason);
+            self.registry.reason(&parts.join("; "));
         }
     }
 }

@@ -55,11 +55,12 @@ impl InstanceStatus {
     /// A document of another version confirms nothing, although the instance responds.
     fn document(&self) -> Result<&StatusDocument, Unconfirmed> {
         let document = self.answer.as_ref().map_err(Unconfirmed::clone)?;
-        document.signals.are_known().then_some(document).ok_or(Unconfirmed::UnknownVersion)
+        if document.signals.are_known() { Ok(document) } else { Err(Unconfirmed::UnknownVersion) }
     }
 
+    /// The document, if this is an instance of `component`.
     fn document_of(&self, component: Component) -> Option<&StatusDocument> {
-        self.document().ok().filter(|_| self.component == component)
+        if self.component == component { self.document().ok() } else { None }
     }
 
     /// The generation with which all stored objects are re-encrypted. Only cluster-bootstrap
@@ -81,11 +82,13 @@ impl InstanceStatus {
         if self.component != Component::EtcdBackup {
             return Ok(());
         }
-        Authority::ALL.into_iter().map(KeySetId::Authority).try_for_each(|id| {
+
+        for id in Authority::ALL.map(KeySetId::Authority) {
             let generation = keys.stored(id).map_or(1, |stored| stored.keys.generation);
             self.has_generation(&id.published_name(), generation)
-                .map_err(|found| Unconfirmed::NotBackedUp { id, found: Box::new(found) })
-        })
+                .map_err(|found| Unconfirmed::NotBackedUp { id, found: Box::new(found) })?;
+        }
+        Ok(())
     }
 
     fn has_generation(&self, name: &str, generation: u64) -> Result<(), Unconfirmed> {
@@ -104,12 +107,14 @@ impl InstanceStatus {
         if document.authorities.is_empty() {
             return Err(Unconfirmed::NoAuthorities);
         }
+
         for (name, in_use) in &document.authorities {
             let owner = name.split_once('/').map_or(name.as_str(), |(owner, _)| owner);
             let known = Authority::ALL.into_iter().find(|authority| authority.name() == owner);
             let Some(present) = known.and_then(|known| keys.authority(known)) else { continue };
             check_in_use(name, in_use, &present)?;
         }
+
         if self.component == Component::KubeControllerManager {
             let signing = SharedKeySet::ClusterSigning;
             let generation = keys.shared(signing).map_or(1, |keys| keys.generation);
@@ -121,22 +126,32 @@ impl InstanceStatus {
 
 /// Holds back the removal of an encryption key until an API server has found no use of it in etcd.
 pub(crate) fn wait_for_stored_objects(step: Step, generation: u64, statuses: &[InstanceStatus]) -> Step {
-    let of = |component| statuses.iter().filter_map(move |status| status.document_of(component));
-    let detail = |component, name: &str| of(component).find_map(|it| it.details.get(name)).cloned();
-    let is_scanned = of(Component::KubeApiserver)
-        .any(|it| it.key_generations.get(PublishedGenerations::SCANNED) == Some(&generation));
     let awaited = match step {
-        Step::Enter(Stage::Settled) if !is_scanned => {
-            detail(Component::KubeApiserver, PublishedGenerations::SCAN_DETAIL)
+        Step::Enter(Stage::Settled) if !is_scanned(generation, statuses) => {
+            detail(statuses, Component::KubeApiserver, PublishedGenerations::SCAN_DETAIL)
                 .unwrap_or_else(|| "an API server to scan etcd for objects that need the old key".to_owned())
         }
         Step::Wait(awaited) => awaited,
         Step::Idle | Step::Enter(_) => return step,
     };
-    Step::Wait(match detail(Component::ClusterBootstrap, PublishedGenerations::REWRITE_FAILURE_DETAIL) {
-        Some(failure) => format!("{awaited}; correct this failure: {failure}"),
-        None => awaited,
-    })
+
+    match detail(statuses, Component::ClusterBootstrap, PublishedGenerations::REWRITE_FAILURE_DETAIL) {
+        Some(failure) => Step::Wait(format!("{awaited}; correct this failure: {failure}")),
+        None => Step::Wait(awaited),
+    }
+}
+
+/// Whether an API server has found that no value in etcd needs the old keys of `generation`.
+fn is_scanned(generation: u64, statuses: &[InstanceStatus]) -> bool {
+    statuses
+        .iter()
+        .filter_map(|status| status.document_of(Component::KubeApiserver))
+        .any(|document| document.key_generations.get(PublishedGenerations::SCANNED) == Some(&generation))
+}
+
+/// The status detail `name` from the first instance of `component` that reports it.
+fn detail(statuses: &[InstanceStatus], component: Component, name: &str) -> Option<String> {
+    statuses.iter().find_map(|status| status.document_of(component)?.details.get(name)).cloned()
 }
 
 /// Returns whether CA `number` has left the hosted cluster. Without cluster-bootstrap, nothing waits.
@@ -152,6 +167,7 @@ pub(crate) fn nodes(statuses: &[InstanceStatus], keys: &AuthorityKeys) -> Nodes 
     let cluster = keys.authority(Authority::Cluster);
     // The cluster CA may be a stage ahead of the others, and have dropped the old certificate.
     let Some([_, .., newest]) = cluster.as_ref().map(|it| it.trusted.as_slice()) else { return Nodes::Moved };
+
     for status in statuses.iter().filter(|status| status.component == Component::ClusterBootstrap) {
         let report = status.document().ok().and_then(|it| it.signals.nodes_on_old_authority.clone());
         match report.filter(|it| it.new_authority == *newest) {
@@ -219,6 +235,7 @@ mod tests {
         let old = keys.authority(Authority::Cluster).unwrap().fingerprint.clone();
         enter(Stage::Introduced);
         let both = keys.authority(Authority::Cluster).unwrap().trusted.clone();
+
         let registry = StatusRegistry::new("kcm-0", Component::KubeControllerManager, "1");
         let message = || {
             let document = Some(registry.document());
@@ -229,6 +246,7 @@ mod tests {
             let in_use = AuthorityInUse { trusted: trusted.to_vec(), signed_by: vec![signer.clone()] };
             registry.authority("cluster", in_use);
         };
+
         assert_eq!(message(), "no CAs reported");
         has(std::slice::from_ref(&old), &old);
         assert_eq!(message(), "cluster: an outdated trust bundle is in use");
@@ -276,16 +294,19 @@ mod tests {
             registry.authority("cluster", AuthorityInUse { trusted: Vec::new(), signed_by: Vec::new() });
             InstanceStatus::new(asked.to_owned(), component, Some(registry.document()))
         };
+
         let own = by(asked, Component::KubeApiserver);
         assert_eq!((own.has_keys(set, 2), own.has_authorities(&keys)), (Ok(()), Ok(())));
         assert_eq!(own.rewritten(), None, "API servers do not report re-encryption");
         assert_eq!(by(asked, Component::ClusterBootstrap).rewritten(), Some(2));
+
         for name in ["demo-kube-apiserver-7d4-9zz", "other-kube-apiserver-7d4-x2k", ""] {
             let foreign = by(name, Component::ClusterBootstrap);
             let reason = Err(Unconfirmed::OtherInstance { name: name.to_owned() });
             assert_eq!((foreign.has_keys(set, 2), foreign.has_authorities(&keys)), (reason.clone(), reason));
             assert_eq!(foreign.rewritten(), None);
         }
+
         let truncated =
             by(&"x\n".repeat(500), Component::KubeApiserver).has_keys(set, 2).unwrap_err().to_string();
         assert!(truncated.len() < 150 && !truncated.contains('\n'), "{truncated}");

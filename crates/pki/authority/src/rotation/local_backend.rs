@@ -73,20 +73,24 @@ impl LocalBackend {
 /// unreadable kubeconfig blocks a rotation like an unresponsive instance.
 fn kubeconfig_in(path: &Path) -> InstanceStatus {
     let component = Component::CertificateAuthority;
-    let in_use = || {
-        let content = read_limited(path, MAX_KUBECONFIG_SIZE).ok()?;
-        let inside = pki_certificates::kubeconfig::embedded_certificates(&String::from_utf8_lossy(&content));
-        let (bundle, cert) = (inside.authorities.first()?, inside.clients.first()?);
-        let signer = CertificateInfo::parse(cert, None, Some(bundle)).ok()?.issued_by.unwrap_or_default();
-        Some(AuthorityInUse { trusted: fingerprints_without_parents(bundle).ok()?, signed_by: vec![signer] })
-    };
     let name = path.display().to_string();
-    let document = in_use().map(|in_use| {
+    let document = authority_in_kubeconfig(path).map(|in_use| {
         let registry = StatusRegistry::new(&name, component, base_telemetry::VERSION);
         registry.authority(Authority::Cluster.name(), in_use);
         registry.document()
     });
     InstanceStatus::new(name, component, document)
+}
+
+/// The CAs that a kubeconfig trusts, and the one that signed its certificate.
+fn authority_in_kubeconfig(path: &Path) -> Option<AuthorityInUse> {
+    let content = read_limited(path, MAX_KUBECONFIG_SIZE).ok()?;
+    let inside = pki_certificates::kubeconfig::embedded_certificates(&String::from_utf8_lossy(&content));
+    let bundle = inside.authorities.first()?;
+    let certificate = inside.clients.first()?;
+
+    let signer = CertificateInfo::parse(certificate, None, Some(bundle)).ok()?.issued_by.unwrap_or_default();
+    Some(AuthorityInUse { trusted: fingerprints_without_parents(bundle).ok()?, signed_by: vec![signer] })
 }
 
 impl RotationBackend for LocalBackend {
@@ -111,6 +115,7 @@ impl RotationBackend for LocalBackend {
         {
             statuses.push(kubeconfig_in(path));
         }
+
         for PlannedInstance { name, component, endpoint } in &self.instances {
             let document = self.health.status(endpoint).await.ok();
             statuses.push(InstanceStatus::new(name.clone(), *component, document));
@@ -126,16 +131,21 @@ impl RotationBackend for LocalBackend {
         // Publish the bundles first, so that a new CA is trusted before its certificates are
         // requested.
         let _reported_by_readiness_loop = publish_bundles(keys, &self.publish);
-        let (path, content) = (self.publish.join(files::GENERATIONS), generations.to_json());
+
+        let path = self.publish.join(files::GENERATIONS);
+        let content = generations.to_json();
         let known = read_limited(&path, MAX_FILE_SIZE).unwrap_or_default();
         if known == content.as_bytes() {
             return;
         }
+
         // A lost or damaged file of desired keys must not undo a revocation.
         let revoked_up_to = PublishedGenerations::parse(&known).admin_kubeconfig;
         if revoked_up_to > generations.admin_kubeconfig {
-            return keys.raise_admin_kubeconfig(revoked_up_to.unwrap_or_default());
+            keys.raise_admin_kubeconfig(revoked_up_to.unwrap_or_default());
+            return;
         }
+
         if let Err(error) = write_public(&path, content.as_bytes()) {
             tracing::warn!(%error, "cannot publish the key generations; retrying");
         }
@@ -160,6 +170,7 @@ mod tests {
         let backend =
             LocalBackend::new(state.clone(), root.path().to_owned(), None, Vec::new(), None).unwrap();
         let open = || AuthorityKeys::open_or_create(&state, now, None).map(|(keys, _)| keys);
+
         for id in *KeySetId::ALL {
             for stage in [Stage::Introduced, Stage::Used, Stage::Retiring, Stage::Dropped, Stage::Settled] {
                 if stage == Stage::Dropped && matches!(id, KeySetId::Shared(_)) {
@@ -171,6 +182,7 @@ mod tests {
                 backend.store(id, &before, &after).await.unwrap();
                 assert_eq!(open().unwrap().stored(id), Some(after));
             }
+
             let path = state.join(format!("{}.json", id.name()));
             let good = String::from_utf8(read_limited(&path, MAX_FILE_SIZE * 4).unwrap()).unwrap();
             for corrupted in
@@ -183,6 +195,7 @@ mod tests {
             }
             base_fs::write_private(&path, good.as_bytes()).unwrap();
         }
+
         open().unwrap();
     }
 
@@ -201,6 +214,7 @@ mod tests {
             })
             .to_vec();
         let backend = LocalBackend::new(PathBuf::new(), PathBuf::new(), None, planned, None).unwrap();
+
         let polling = async {
             let statuses = backend.instances(RotationTarget::Encryption).await.unwrap();
             let confirmed: Vec<_> = statuses
@@ -220,11 +234,13 @@ mod tests {
         let file = root.path().join("wanted-keys.json");
         let backend =
             |desired| LocalBackend::new(PathBuf::new(), PathBuf::new(), desired, Vec::new(), None).unwrap();
+
         assert_eq!(backend(None).desired().unwrap(), DesiredKeys::default());
         assert_eq!(backend(Some(file.clone())).desired().unwrap(), DesiredKeys::default());
         base_fs::write_private(&file, br#"{"encryptionKey":2}"#).unwrap();
         let desired = DesiredKeys { encryption_key: 2, ..DesiredKeys::default() };
         assert_eq!(backend(Some(file.clone())).desired().unwrap(), desired);
+
         base_fs::write_private(&file, b"{").unwrap();
         assert!(backend(Some(file)).desired().unwrap_err().to_string().contains("wanted-keys.json"));
     }

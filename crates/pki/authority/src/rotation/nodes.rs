@@ -24,6 +24,7 @@ pub(crate) fn wait_for_nodes(step: Step, stage: Stage, nodes: &Nodes) -> Step {
     if !matches!(step, Step::Enter(Stage::Used | Stage::Dropped)) {
         return step;
     }
+
     match nodes {
         Nodes::Moved => step,
         Nodes::Unknown => Step::Wait("cluster-bootstrap to check the nodes".to_owned()),
@@ -53,6 +54,7 @@ mod tests {
                 assert_eq!(amended(nodes) != Step::Enter(to), [Stage::Used, Stage::Dropped].contains(&to));
             }
         }
+
         let amended = |stage| wait_for_nodes(Step::Enter(Stage::Used), stage, &remaining);
         assert_eq!(amended(Stage::Introduced), Step::Enter(Stage::Rejoining));
         assert!(matches!(amended(Stage::Rejoining), Step::Wait(text) if text.contains("worker-1")));

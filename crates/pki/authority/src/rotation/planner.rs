@@ -63,6 +63,13 @@ pub(crate) struct Position {
     pub(crate) generation: u64,
 }
 
+/// A stage of one particular rotation. Later milestones compare as greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Milestone {
+    key: u64,
+    pub(crate) stage: Stage,
+}
+
 /// An instance, and whether it uses the current generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Confirmation {
@@ -97,6 +104,13 @@ pub(crate) enum Unconfirmed {
     SignsWithOldAuthority,
 }
 
+impl Unconfirmed {
+    /// Whether the instance's status cannot be read at all.
+    fn is_unreadable(&self) -> bool {
+        matches!(self, Self::NoResponse | Self::OtherInstance { .. } | Self::UnknownVersion)
+    }
+}
+
 /// The minimum waits of a rotation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WaitTimes {
@@ -120,6 +134,17 @@ pub(crate) enum Step {
 }
 
 impl Position {
+    /// The rotation and its stage.
+    pub(crate) fn milestone(&self) -> Milestone {
+        Milestone { key: self.key, stage: self.stage }
+    }
+
+    /// Whether this position is in a later stage than `other`, or has come further in the same stage.
+    pub(crate) fn is_later_than(&self, other: &Self) -> bool {
+        let by_stage = self.milestone().cmp(&other.milestone());
+        by_stage.then(self.generation.cmp(&other.generation)).then(self.elapsed.cmp(&other.elapsed)).is_gt()
+    }
+
     /// Whether no rotation is in progress or requested.
     pub(crate) fn is_idle(&self, desired: u64) -> bool {
         self.stage == Stage::Settled && desired <= self.key
@@ -130,6 +155,21 @@ impl Position {
         match self.stage {
             Stage::Settled | Stage::Introduced | Stage::Rejoining => self.key,
             Stage::Used | Stage::Retiring | Stage::Dropped => self.key + 1,
+        }
+    }
+
+    /// Describes the stage for `/statusz`.
+    pub(crate) fn describe(&self, target: RotationTarget) -> String {
+        let noun = target.singular();
+        let old = self.key;
+        let new = self.key + 1;
+        match self.stage {
+            Stage::Settled => format!("{noun} {old} is in use"),
+            Stage::Introduced => format!("{noun} {new} is published, {noun} {old} is in use"),
+            Stage::Rejoining => format!("{noun} {new} signs for nodes, {noun} {old} is in use"),
+            Stage::Used => format!("switching to {noun} {new}, {noun} {old} is still trusted"),
+            Stage::Retiring => format!("{noun} {new} is in use, {noun} {old} is being retired"),
+            Stage::Dropped => format!("{noun} {new} is in use, {noun} {old} is dropped"),
         }
     }
 
@@ -175,20 +215,20 @@ pub(crate) fn step(
     if let Some(left) = position.remaining(wait_times.settle) {
         return Step::Wait(format!("other replicas to read the new stage, {}", until(now + left)));
     }
+
+    let once_confirmed = |next| wait_for_instances(target, position, confirmations).unwrap_or(next);
     match position.stage {
         Stage::Settled => Step::Enter(Stage::Introduced),
-        Stage::Introduced => confirmed(target, position, confirmations).unwrap_or_else(|| {
-            // Check instances before the timer, so that an operator learns of a stuck instance at
-            // once.
-            match position.remaining(wait_times.notice) {
-                Some(left) => Step::Wait(format!("{}, {}", notice_reason(target), until(now + left))),
-                None => Step::Enter(Stage::Used),
-            }
+        // The instances take precedence over the timer, so that an operator learns of a stuck
+        // instance at once.
+        Stage::Introduced => once_confirmed(match position.remaining(wait_times.notice) {
+            Some(left) => Step::Wait(format!("{}, {}", notice_reason(target), until(now + left))),
+            None => Step::Enter(Stage::Used),
         }),
-        Stage::Rejoining => confirmed(target, position, confirmations).unwrap_or(Step::Enter(Stage::Used)),
-        Stage::Used => confirmed(target, position, confirmations).unwrap_or(Step::Enter(Stage::Retiring)),
+        Stage::Rejoining => once_confirmed(Step::Enter(Stage::Used)),
+        Stage::Used => once_confirmed(Step::Enter(Stage::Retiring)),
         Stage::Retiring => retire(target, position, confirmations, rewritten, now, wait_times),
-        Stage::Dropped => confirmed(target, position, confirmations).unwrap_or(Step::Enter(Stage::Settled)),
+        Stage::Dropped => once_confirmed(Step::Enter(Stage::Settled)),
     }
 }
 
@@ -203,7 +243,7 @@ pub(crate) fn is_hidden(
     target == RotationTarget::ServiceAccount
         && position.stage == Stage::Introduced
         && position.remaining(wait_times.settle).is_none()
-        && confirmed(target, position, confirmations).is_some()
+        && wait_for_instances(target, position, confirmations).is_some()
 }
 
 /// Whether [`step`] waits only for time to pass.
@@ -213,21 +253,23 @@ pub(crate) fn waits_for_timer(
     confirmations: &[Confirmation],
     wait_times: WaitTimes,
 ) -> bool {
-    let stage_timer_runs = position.remaining(wait_times.at(position.stage)).is_some();
-    position.remaining(wait_times.settle).is_some()
-        || (stage_timer_runs
-            && (position.stage == Stage::Retiring || confirmed(target, position, confirmations).is_none()))
+    if position.remaining(wait_times.settle).is_some() {
+        return true;
+    }
+    if position.remaining(wait_times.at(position.stage)).is_none() {
+        return false;
+    }
+
+    // Only a retirement waits for its timer before it checks the instances.
+    position.stage == Stage::Retiring || wait_for_instances(target, position, confirmations).is_none()
 }
 
-/// Describes the first affected instance whose status cannot be read. An instance that responds reports its
-/// own faults, and may be waiting for its kubelet or for a restart.
+/// Describes the first affected instance whose status cannot be read. An instance that responds
+/// reports its own faults, and may be waiting for its kubelet or for a restart.
 pub(crate) fn unreachable_instance(target: RotationTarget, confirmations: &[Confirmation]) -> Option<String> {
     for instance in confirmations.iter().filter(|it| affects(target, it.component)) {
-        if let Err(
-            cause @ (Unconfirmed::NoResponse
-            | Unconfirmed::OtherInstance { .. }
-            | Unconfirmed::UnknownVersion),
-        ) = &instance.confirmed
+        if let Err(cause) = &instance.confirmed
+            && cause.is_unreadable()
         {
             return Some(format!("cannot read the status of {}: {cause}", instance.name));
         }
@@ -244,6 +286,7 @@ fn notice_reason(target: RotationTarget) -> &'static str {
     }
 }
 
+/// Decides the next step in [`Stage::Retiring`], whose end removes the old key.
 fn retire(
     target: RotationTarget,
     position: &Position,
@@ -260,15 +303,17 @@ fn retire(
         };
         return Step::Wait(format!("{awaited}, {}", until(now + left)));
     }
+
     if target == RotationTarget::Encryption && rewritten.is_none_or(|written| written < position.generation) {
         return Step::Wait("cluster-bootstrap to re-encrypt all Secrets".to_owned());
     }
+
     let next = match target {
         RotationTarget::CertificateAuthorities => Stage::Dropped,
         RotationTarget::ServiceAccount | RotationTarget::Encryption => Stage::Settled,
     };
     // Confirm again: an instance may have restarted with old keys from its previous run.
-    confirmed(target, position, confirmations).unwrap_or(Step::Enter(next))
+    wait_for_instances(target, position, confirmations).unwrap_or(Step::Enter(next))
 }
 
 /// Formats a deadline in whole seconds, so that the message is stable and logged only once.
@@ -278,12 +323,17 @@ fn until(end: OffsetDateTime) -> String {
 }
 
 /// Returns a wait for the instances that have not confirmed the current generation, if any.
-fn confirmed(target: RotationTarget, position: &Position, confirmations: &[Confirmation]) -> Option<Step> {
+fn wait_for_instances(
+    target: RotationTarget,
+    position: &Position,
+    confirmations: &[Confirmation],
+) -> Option<Step> {
     let affected = || confirmations.iter().filter(|instance| affects(target, instance.component));
     // An empty list is more likely a discovery problem than a control plane without API servers.
     if !affected().any(|instance| instance.component == Component::KubeApiserver) {
         return Some(Step::Wait("an API server to exist".to_owned()));
     }
+
     let late: Vec<String> = affected()
         .filter_map(|instance| Some(format!("{} ({})", instance.name, instance.confirmed.as_ref().err()?)))
         .collect();
@@ -303,21 +353,6 @@ fn affects(target: RotationTarget, component: Component) -> bool {
         RotationTarget::ServiceAccount => may_request_keys(component, SharedKeySet::ServiceAccount),
         RotationTarget::Encryption => may_request_keys(component, SharedKeySet::Encryption),
         RotationTarget::CertificateAuthorities => true,
-    }
-}
-
-impl Position {
-    /// Describes the stage for `/statusz`.
-    pub(crate) fn describe(&self, target: RotationTarget) -> String {
-        let (old, new, noun) = (self.key, self.key + 1, target.singular());
-        match self.stage {
-            Stage::Settled => format!("{noun} {old} is in use"),
-            Stage::Introduced => format!("{noun} {new} is published, {noun} {old} is in use"),
-            Stage::Rejoining => format!("{noun} {new} signs for nodes, {noun} {old} is in use"),
-            Stage::Used => format!("switching to {noun} {new}, {noun} {old} is still trusted"),
-            Stage::Retiring => format!("{noun} {new} is in use, {noun} {old} is being retired"),
-            Stage::Dropped => format!("{noun} {new} is in use, {noun} {old} is dropped"),
-        }
     }
 }
 

@@ -29,10 +29,16 @@ impl PollSchedule {
     /// Records what the rotation waits for after a poll.
     pub(super) fn polled(&mut self, awaited: Option<&str>, is_timer: bool, now: Duration) {
         if awaited != self.awaited.as_deref() {
-            (self.awaited, self.since) = (awaited.map(str::to_owned), now);
+            self.awaited = awaited.map(str::to_owned);
+            self.since = now;
         }
-        let pause = (now.saturating_sub(self.since) / FRACTION).min(LONGEST_PAUSE);
-        self.next_poll = now + if is_timer { TIMER_PAUSE } else { pause };
+
+        let pause = if is_timer {
+            TIMER_PAUSE
+        } else {
+            (now.saturating_sub(self.since) / FRACTION).min(LONGEST_PAUSE)
+        };
+        self.next_poll = now + pause;
     }
 }
 

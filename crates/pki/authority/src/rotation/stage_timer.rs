@@ -66,39 +66,46 @@ impl StageTimers {
     ) -> Option<Duration> {
         let Position { key, stage, elapsed, .. } = stored.position;
         let checkpoint = elapsed.unwrap_or_default();
-        let timer = |before| Timer { key, stage, first: now.monotonic, paused: None, before };
+
+        let start = |before| Timer { key, stage, first: now.monotonic, paused: None, before };
         let timer = match self.0.entry(id) {
             // This process has just started, so no process has observed the time since the
             // checkpoint.
-            Entry::Vacant(vacant) => vacant.insert(timer(checkpoint + unobserved(stored.at, wait, now.wall))),
+            Entry::Vacant(vacant) => vacant.insert(start(checkpoint + unobserved(stored.at, wait, now.wall))),
             Entry::Occupied(occupied) => {
                 let known = occupied.into_mut();
-                if (known.key, known.stage) != (key, stage) {
-                    *known = timer(checkpoint);
+                if known.key != key || known.stage != stage {
+                    *known = start(checkpoint);
                 }
                 known
             }
         };
+
         let since = now.monotonic.saturating_sub(timer.first);
         // Another replica may have observed more time.
         timer.before = timer.before.max(checkpoint.saturating_sub(since));
-        elapsed.map(|_| timer.before + since)
+        if elapsed.is_some() { Some(timer.before + since) } else { None }
     }
 
     /// Pauses or resumes a key set's timer.
     pub(crate) fn set_paused(&mut self, id: KeySetId, paused: bool, now: Moment) {
         let Some(timer) = self.0.get_mut(&id) else { return };
-        let since = now.monotonic.saturating_sub(timer.first);
-        timer.paused = paused.then(|| timer.paused.unwrap_or(since));
-        timer.first = now.monotonic.saturating_sub(timer.paused.unwrap_or(since));
+        let running = now.monotonic.saturating_sub(timer.first);
+        timer.paused = if paused { Some(timer.paused.unwrap_or(running)) } else { None };
+
+        // Moving the start forward takes the paused time out of the count.
+        timer.first = now.monotonic.saturating_sub(timer.paused.unwrap_or(running));
     }
 }
 
 /// Whether enough time has passed since the last checkpoint to store another checkpoint.
 pub(crate) fn is_checkpoint_due(elapsed: Duration, stored: Duration, wait: Duration) -> bool {
-    let over = elapsed >= wait;
-    stored < wait
-        && (over || elapsed.saturating_sub(stored) >= (wait / CHECKPOINTS).max(MIN_CHECKPOINT_INTERVAL))
+    if stored >= wait {
+        return false;
+    }
+
+    let interval = (wait / CHECKPOINTS).max(MIN_CHECKPOINT_INTERVAL);
+    elapsed >= wait || elapsed.saturating_sub(stored) >= interval
 }
 
 /// The wall-clock time since the last checkpoint, capped at one checkpoint interval.
@@ -110,17 +117,20 @@ fn unobserved(stored_at: Option<OffsetDateTime>, wait: Duration, wall: OffsetDat
 /// A wall clock for status messages. It follows the monotonic clock until the system clock jumps,
 /// so that drift does not change a deadline and cause it to be logged again.
 #[derive(Debug, Default)]
-pub(crate) struct DisplayClock(Option<OffsetDateTime>);
+pub(crate) struct DisplayClock {
+    /// The wall-clock time at which the monotonic clock was zero.
+    started: Option<OffsetDateTime>,
+}
 
 impl DisplayClock {
     /// Returns the time, and the size of a clock jump since the previous call.
     pub(crate) fn now(&mut self, now: Moment) -> (OffsetDateTime, Option<time::Duration>) {
         let started = now.wall - now.monotonic;
-        let jump = self.0.map(|known| started - known).filter(|jump| jump.abs() > JUMP);
+        let jump = self.started.map(|known| started - known).filter(|jump| jump.abs() > JUMP);
         if jump.is_some() {
-            self.0 = None;
+            self.started = None;
         }
-        (*self.0.get_or_insert(started) + now.monotonic, jump)
+        (*self.started.get_or_insert(started) + now.monotonic, jump)
     }
 }
 
@@ -191,6 +201,7 @@ mod tests {
             timers.set_paused(KEY_SET, paused, now);
             elapsed
         };
+
         assert_eq!([elapsed(0, false), elapsed(1, true)], [Duration::ZERO, MINUTE]);
         assert_eq!(
             [elapsed(30, true), elapsed(31, false)],
@@ -204,6 +215,7 @@ mod tests {
     fn frequent_restarts_do_not_extend_the_wait() {
         let (mut id, mut wall, mut writes) = (stored(Duration::ZERO, NOON), NOON, 0);
         let mut elapsed = Duration::ZERO;
+
         while elapsed < WAIT {
             let mut timers = StageTimers::default();
             for minute in 0..7 {
@@ -216,6 +228,7 @@ mod tests {
             }
             wall += 7 * MINUTE;
         }
+
         assert!(wall - NOON <= WAIT + 7 * MINUTE, "{}", wall - NOON);
         assert_eq!(writes, 25);
     }

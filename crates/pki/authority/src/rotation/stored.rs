@@ -86,6 +86,8 @@ impl StoredKeys {
     pub(crate) fn cluster_signing(&self) -> SharedKeys {
         let mut keys = self.keys.clone();
         keys.files.retain(|name, _| SharedKeySet::ClusterSigning.files().contains(&name.as_str()));
+
+        // While the nodes rejoin, their certificates already come from the new CA.
         let rejoining = self.rotation.as_ref().filter(|rotation| rotation.stage == Stage::Rejoining);
         let next_key = rejoining.and_then(|rotation| rotation.next_signing_key.clone());
         if let (Some(key), Some(certificate)) = (next_key, pem_blocks(&self.bundle(), "CERTIFICATE").pop()) {
@@ -109,9 +111,8 @@ impl StoredKeys {
 
     /// Whether the checksum is valid, or `None` if there is no checksum.
     pub(crate) fn verify_checksum(&self, id: KeySetId, manifest_hash: &str) -> Option<bool> {
-        self.checksum
-            .as_ref()
-            .map(|checksum| self.rotation.is_some() && *checksum == self.compute_checksum(id, manifest_hash))
+        let checksum = self.checksum.as_ref()?;
+        Some(self.rotation.is_some() && *checksum == self.compute_checksum(id, manifest_hash))
     }
 
     /// The position, with the elapsed time of the last checkpoint.

@@ -59,14 +59,17 @@ pub(crate) fn next_stage_with(
     if position.key.max(position.generation) == u64::MAX {
         return Err(TransitionError::Exhausted(id));
     }
+
     let next_signing_key = before.rotation.as_ref().and_then(|rotation| rotation.next_signing_key.clone());
     let mut keys = before.keys.clone();
     let mut rotation =
         Rotation { key: position.key, stage: to, since: now, checkpoint: None, next_signing_key };
+
     // The served keys do not change when entering Retiring or when leaving Dropped.
     if to != Stage::Retiring && position.stage != Stage::Dropped {
         keys.generation += 1;
     }
+
     match id {
         KeySetId::Authority(of) => authority(&mut keys, &mut rotation, of, to, &before.bundle(), now)?,
         KeySetId::Shared(SharedKeySet::Encryption) => {
@@ -74,12 +77,14 @@ pub(crate) fn next_stage_with(
         }
         KeySetId::Shared(_) => service_account(&mut keys, &mut rotation, to, policy.tokens)?,
     }
+
     if to == Stage::Settled {
         rotation.key += 1;
     }
     Ok(StoredKeys::with_checksum(id, keys, rotation, manifest_hash))
 }
 
+/// Advances the service account keys. The newest public key comes last.
 fn service_account(
     keys: &mut SharedKeys,
     rotation: &mut Rotation,
@@ -90,6 +95,7 @@ fn service_account(
         |target| TransitionError::Incomplete { id: KeySetId::Shared(SharedKeySet::ServiceAccount), target };
     let verify = keys.files.get(SharedKeySet::VERIFY).cloned().unwrap_or_default();
     let public_keys = public_keys(&verify);
+
     match to {
         Stage::Introduced => {
             let next =
@@ -122,10 +128,11 @@ fn authority(
 ) -> Result<(), TransitionError> {
     let missing = |target| TransitionError::Incomplete { id: KeySetId::Authority(authority), target };
     let newest = || certificates(bundle).pop().ok_or_else(|| missing("certificates"));
+
     match to {
         Stage::Introduced => {
-            let present = keys.files.get(SharedKeySet::CERTIFICATE).map_or("", String::as_str);
-            let present = CertificateInfo::parse(present.as_bytes(), None, None);
+            let pem = keys.files.get(SharedKeySet::CERTIFICATE).map_or("", String::as_str);
+            let present = CertificateInfo::parse(pem.as_bytes(), None, None);
             let valid_from = present.map_err(|_| missing("the signing certificate"))?.not_before;
             let (certificate, key) = next_authority(authority, rotation.key + 1, valid_from, now)?;
             keys.files.insert(StoredKeys::BUNDLE.to_owned(), format!("{bundle}{certificate}"));
@@ -152,6 +159,7 @@ fn certificates(bundle: &str) -> Vec<String> {
     pem_blocks(bundle, "CERTIFICATE")
 }
 
+/// Advances the encryption keys. `old` is the number of the key that is being replaced.
 fn encryption(
     keys: &mut SharedKeys,
     to: Stage,
@@ -163,6 +171,7 @@ fn encryption(
         |target| TransitionError::Incomplete { id: KeySetId::Shared(SharedKeySet::Encryption), target };
     let text = keys.files.get(SharedKeySet::ENCRYPTION).map_or("", String::as_str);
     let mut list: Vec<EncryptionKey> = serde_json::from_str(text).map_err(|_| missing("a list of keys"))?;
+
     match to {
         Stage::Introduced => {
             list.push(EncryptionKey {
@@ -177,6 +186,7 @@ fn encryption(
         Stage::Rejoining | Stage::Retiring | Stage::Dropped => {}
         Stage::Settled => remove_expired(&mut list, now, retention),
     }
+
     let content = String::from_utf8_lossy(&json(&list)).into_owned();
     keys.files = BTreeMap::from([(SharedKeySet::ENCRYPTION.to_owned(), content)]);
     Ok(())
@@ -186,9 +196,13 @@ fn encryption(
 /// because only the scan of a rotation shows that a restore of etcd has not put a key back into use.
 fn remove_expired(list: &mut Vec<EncryptionKey>, now: OffsetDateTime, retention: Duration) {
     let now = now.unix_timestamp();
-    for mut key in list.split_off(list.len().min(1)) {
-        let age = now.saturating_sub(*key.retired_at.get_or_insert(now));
-        if u64::try_from(age).unwrap_or(0) < retention.as_secs() {
+    let retired = list.split_off(list.len().min(1));
+
+    for mut key in retired {
+        let retired_at = *key.retired_at.get_or_insert(now);
+        // A time in the future counts as no time at all.
+        let age = u64::try_from(now.saturating_sub(retired_at)).unwrap_or(0);
+        if age < retention.as_secs() {
             list.push(key);
         }
     }
@@ -226,6 +240,7 @@ mod tests {
             KeyPair::from_pem(&stored.keys.files[SharedKeySet::SIGNING]).unwrap().public_key_pem()
         };
         let trusted = |stored: &StoredKeys| public_keys(&stored.keys.files[SharedKeySet::VERIFY]);
+
         let (old, new) = (signer(&history[0]), signer(&history[4]));
         assert_ne!(old, new);
         assert_eq!(
@@ -237,6 +252,7 @@ mod tests {
             history.iter().map(trusted).collect::<Vec<_>>(),
             [vec![old], both.clone(), both.clone(), both, vec![new]]
         );
+
         assert_eq!(history.iter().map(|it| it.keys.generation).collect::<Vec<_>>(), [1, 2, 3, 3, 4]);
         assert_eq!(history.iter().map(|it| it.position().in_use()).collect::<Vec<_>>(), [1, 1, 2, 2, 2]);
         let held_back =
@@ -273,6 +289,7 @@ mod tests {
             history.iter().map(names).collect::<Vec<_>>(),
             ["key1", "key1 key2", "key2 key1", "key2 key1", "key2"]
         );
+
         let again = next_stage(
             KeySetId::Shared(SharedKeySet::Encryption),
             &history[4],
@@ -321,6 +338,7 @@ mod tests {
             assert_eq!(next.verify_checksum(id, MANIFEST_HASH), Some(true));
             history.push(next);
         }
+
         let signing: Vec<_> = history.iter().map(|it| SigningAuthority::of(it).unwrap()).collect();
         let (old, new) = (signing[0].fingerprint.clone(), signing[5].fingerprint.clone());
         assert_ne!(old, new);
@@ -329,8 +347,10 @@ mod tests {
         let trusted: Vec<Vec<String>> = signing.iter().map(|it| it.trusted.clone()).collect();
         let both = vec![old.clone(), new.clone()];
         assert_eq!(trusted, [vec![old], both.clone(), both.clone(), both, vec![new.clone()], vec![new]]);
+
         assert_eq!(history.iter().map(|it| it.keys.generation).collect::<Vec<_>>(), [1, 2, 3, 3, 4, 4]);
         assert_eq!(history.iter().map(|it| it.position().in_use()).collect::<Vec<_>>(), [1, 1, 2, 2, 2, 2]);
+
         let again = next_stage(id, &history[5], Stage::Introduced, MANIFEST_HASH, NOW, None).unwrap();
         let names: Vec<String> = certificates(&again.bundle())
             .iter()
@@ -376,12 +396,14 @@ mod tests {
             stored.verify_checksum(KeySetId::Shared(SharedKeySet::ServiceAccount), "another"),
             Some(false)
         );
+
         let mut edited = stored.clone();
         edited.keys.generation += 1;
         assert_eq!(
             edited.verify_checksum(KeySetId::Shared(SharedKeySet::ServiceAccount), MANIFEST_HASH),
             Some(false)
         );
+
         let written: StoredKeys = serde_json::from_slice(&json(&stored)).unwrap();
         assert_eq!(written, stored);
         assert!(!format!("{stored:?}").contains("PRIVATE"));

@@ -63,6 +63,7 @@ fn a_certificate_has_the_contents_of_its_profile() {
         let api = Api::new().await;
         api.fixture.enroll(Component::KubeApiserver, 1);
         let client = api.running.client(&api.fixture, "kube-apiserver-1");
+
         let cert = client.issue(Profile::ApiserverServing).await.unwrap();
         let bundle = std::fs::read(api.fixture.trust().join("cluster.crt")).unwrap();
         let info = CertificateInfo::parse(
@@ -71,6 +72,7 @@ fn a_certificate_has_the_contents_of_its_profile() {
             Some(&bundle),
         )
         .unwrap();
+
         assert!(info.key_matches && info.issued_by.is_some());
         assert_eq!(info.contents.common_name, "kube-apiserver-1");
         assert_eq!(info.contents.usages, [Usage::Server]);
@@ -81,8 +83,10 @@ fn a_certificate_has_the_contents_of_its_profile() {
             assert!(names.iter().any(|known| known == name), "{name} not in {names:?}");
         }
         assert_eq!((info.not_before, info.not_after), (cert.not_before, cert.not_after));
+
         let preview = client.preview(Profile::ApiserverServing).await.unwrap();
         assert_eq!(preview, CertificatePreview { contents: info.contents, lifetime_seconds: 72 * 3600 });
+
         let kubelet = client.issue(Profile::ApiserverKubeletClient).await.unwrap();
         let kubelet =
             CertificateInfo::parse(kubelet.certificate_pem.as_bytes(), None, Some(&bundle)).unwrap();
@@ -102,21 +106,26 @@ fn shared_keys_are_served_only_to_authorized_components() {
             let (status, body) = api.send(&pki_certificates::shared_keys_path(set), token, None).await;
             (status, serde_json::from_str::<SharedKeys>(&body).ok())
         };
+
         let (_, one) = keys(SharedKeySet::ServiceAccount, &apiserver).await;
         let (_, other) = keys(SharedKeySet::ServiceAccount, &manager).await;
         assert!(one.is_some() && one == other, "all callers get the same keys");
+
         let path = format!("{}?known=1", pki_certificates::shared_keys_path(SharedKeySet::ServiceAccount));
         assert_eq!(api.send(&path, &manager, None).await, (StatusCode::NOT_MODIFIED, String::new()));
         let (_, older) = api.send(&path.replace("=1", "=0"), &manager, None).await;
         assert!(older.contains("PRIVATE KEY"), "a client with another generation gets the keys");
+
         for set in SharedKeySet::ALL {
             let (status, _) = keys(set, &scheduler).await;
             assert_eq!(status, StatusCode::FORBIDDEN, "{set}");
         }
+
         assert_eq!(keys(SharedKeySet::ClusterSigning, &apiserver).await.0, StatusCode::FORBIDDEN);
         let (_, signing) = keys(SharedKeySet::ClusterSigning, &manager).await;
         let signing = signing.unwrap();
         assert_eq!(signing.files["tls.crt"], fixture::read(&api.fixture.trust().join("cluster.crt")));
+
         let (_, encryption) = keys(SharedKeySet::Encryption, &apiserver).await;
         let listed: serde_json::Value =
             serde_json::from_str(&encryption.unwrap().files["keys.json"]).unwrap();
@@ -138,6 +147,7 @@ fn unauthenticated_requests_get_401() {
                 StatusCode::UNAUTHORIZED
             );
         }
+
         let url = format!("{}{path}", api.running.url);
         let without = api.http.get(&url).send().await.unwrap();
         assert_eq!(without.status(), StatusCode::UNAUTHORIZED);
@@ -178,6 +188,7 @@ fn a_csr_may_request_only_what_its_profile_allows() {
         let subject = |kind: DnType, value: &'static str| {
             request(move |parameters| parameters.distinguished_name.push(kind, value))
         };
+
         let more = [
             subject(DnType::CommonName, "system:kube-scheduler"),
             subject(DnType::OrganizationName, "system:masters"),
@@ -197,9 +208,11 @@ fn a_csr_may_request_only_what_its_profile_allows() {
                     CertificateParams::new(vec!["192.0.2.1".to_owned()]).unwrap().subject_alt_names;
             }),
         ];
+
         for csr in more {
             assert_eq!(api.issue(Profile::EtcdServer, &etcd, csr).await, StatusCode::FORBIDDEN);
         }
+
         let own = request(|parameters| {
             parameters.distinguished_name.push(DnType::CommonName, "etcd-0");
             parameters.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
@@ -225,6 +238,7 @@ fn malformed_and_oversized_requests_are_rejected() {
         let weak = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).unwrap();
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name = DistinguishedName::new();
+
         let bad = [
             String::new(),
             "garbage".to_owned(),
@@ -234,6 +248,7 @@ fn malformed_and_oversized_requests_are_rejected() {
             tampered.join("\n"),
             parameters.serialize_request(&weak).unwrap().pem().unwrap(),
         ];
+
         for csr in bad {
             assert_eq!(
                 api.issue(Profile::EtcdServer, &etcd, csr.clone()).await,
@@ -241,8 +256,10 @@ fn malformed_and_oversized_requests_are_rejected() {
                 "{csr}"
             );
         }
+
         let large = "x".repeat(64 * 1024 + 1);
         assert_eq!(api.issue(Profile::EtcdServer, &etcd, large).await, StatusCode::PAYLOAD_TOO_LARGE);
+
         let (status, body) = api.send("/v1/certificates/no-such", &etcd, None).await;
         assert!(status == StatusCode::NOT_FOUND && body.contains("etcd-server"), "{body}");
         let (status, _) = api.send("/", &etcd, None).await;
@@ -259,10 +276,12 @@ fn a_flood_gets_429() {
         let etcd = api.fixture.enroll(Component::Etcd, 0);
         let other = api.fixture.enroll(Component::Etcd, 1);
         let path = certificate_path(Profile::EtcdServer);
+
         let mut statuses = Vec::new();
         for _ in 0..200 {
             statuses.push(api.send(&path, &etcd, None).await.0);
         }
+
         assert_eq!(statuses[0], StatusCode::OK);
         assert!(statuses.contains(&StatusCode::TOO_MANY_REQUESTS));
         assert_eq!(api.send(&path, &other, None).await.0, StatusCode::OK);

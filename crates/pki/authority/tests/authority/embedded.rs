@@ -51,8 +51,10 @@ async fn a_caller_is_authenticated_by_its_token() {
     let fixture = Fixture::new();
     let (etcd, scheduler) = (caller(Component::Etcd, 0), caller(Component::KubeScheduler, 1));
     let (etcd_token, scheduler_token) = (fixture.enroll(&etcd, NOW), fixture.enroll(&scheduler, NOW));
+
     assert_eq!(fixture.authenticate(&etcd_token, NOW).await.unwrap(), etcd);
     assert_eq!(fixture.authenticate(&format!("{scheduler_token}\n"), NOW).await.unwrap(), scheduler);
+
     let mode = |path: PathBuf| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode(fixture.token_file("etcd-0")), 0o600);
     assert_eq!(mode(fixture.registry()), 0o700);
@@ -80,10 +82,12 @@ async fn a_token_is_rotated_at_half_life_and_the_old_token_stays_valid() {
     let old = fixture.enroll(&etcd, NOW);
     let rotate =
         |now| rotate_if_due(&fixture.registry(), "etcd-0", &fixture.token_file("etcd-0"), now, DAY).unwrap();
+
     assert!(!rotate(NOW + DAY / 2 - Duration::from_secs(1)).fresh_token);
     let later = NOW + DAY / 2;
     let rotated = rotate(later);
     assert!(rotated.fresh_token && rotated.rotate_at == later + DAY / 2);
+
     let new = fs::read_to_string(fixture.token_file("etcd-0")).unwrap();
     assert_ne!(old, new);
     for token in [&old, &new] {
@@ -91,6 +95,7 @@ async fn a_token_is_rotated_at_half_life_and_the_old_token_stays_valid() {
     }
     assert!(fixture.authenticate(&old, NOW + DAY).await.is_err());
     assert!(fixture.authenticate(&new, NOW + DAY).await.is_ok());
+
     rotate(later + DAY / 2);
     let registry = fs::read_to_string(fixture.registry().join("etcd-0.json")).unwrap();
     assert_eq!(registry.matches("sha256").count(), 2, "expired tokens are removed: {registry}");
@@ -114,12 +119,15 @@ async fn enrolling_again_keeps_the_token_and_updates_the_names() {
     let fixture = Fixture::new();
     let mut etcd = caller(Component::Etcd, 0);
     let token = fixture.enroll(&etcd, NOW);
+
     etcd.names.push("etcd.example.com".parse().unwrap());
     assert_eq!(fixture.enroll(&etcd, NOW), token);
     assert_eq!(fixture.authenticate(&token, NOW).await.unwrap(), etcd);
+
     fs::remove_file(fixture.token_file("etcd-0")).unwrap();
     let replacement = fixture.enroll(&etcd, NOW);
     assert_eq!(fixture.authenticate(&replacement, NOW).await.unwrap(), etcd);
+
     let other_component = Caller { component: Component::KubeApiserver, ..etcd };
     fixture.enroll(&other_component, NOW);
     assert!(
@@ -134,14 +142,17 @@ async fn insecure_and_corrupt_registry_files_are_skipped_individually() {
     let etcd = fixture.enroll(&caller(Component::Etcd, 0), NOW);
     let scheduler = fixture.enroll(&caller(Component::KubeScheduler, 0), NOW);
     let file = fixture.registry().join("etcd-0.json");
+
     fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
     let error = fixture.authenticate(&etcd, NOW).await.unwrap_err().to_string();
     assert!(error.contains("chmod 600") && error.contains("etcd-0.json"), "{error}");
+
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
     fs::write(&file, "{\"component\":").unwrap();
     let error = fixture.authenticate(&etcd, NOW).await.unwrap_err().to_string();
     assert!(error.contains("is not a valid registry file"), "{error}");
     assert!(fixture.authenticate(&scheduler, NOW).await.is_ok());
+
     fs::set_permissions(fixture.registry(), fs::Permissions::from_mode(0o755)).unwrap();
     assert!(matches!(fixture.authenticate(&scheduler, NOW).await.unwrap_err(), AuthnError::Unavailable(_)));
 }
@@ -153,6 +164,7 @@ async fn unenrolling_revokes_the_token_and_names_cannot_escape_the_directory() {
     unenroll(&fixture.registry(), "etcd-0").unwrap();
     unenroll(&fixture.registry(), "etcd-0").unwrap();
     assert!(fixture.authenticate(&token, NOW).await.is_err());
+
     let file = fixture.token_file("etcd-0");
     let missing = rotate_if_due(&fixture.registry(), "etcd-0", &file, NOW, DAY).unwrap_err();
     assert!(matches!(missing, RegistryError::NotEnrolled { .. }));

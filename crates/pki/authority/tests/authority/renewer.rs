@@ -58,6 +58,7 @@ async fn replaced(renewer: &CertificateRenewer, desired: Profile) -> Change {
             }
         }
     };
+
     within(TIMEOUT, async {
         tokio::select! {
             change = certificate_changed => change,
@@ -93,6 +94,7 @@ async fn waits_with(renewer: &CertificateRenewer, words: &[&str]) {
             tokio::task::yield_now().await;
         }
     };
+
     let waiting = async {
         tokio::select! {
             () = message => {}
@@ -111,6 +113,7 @@ fn startup_obtains_everything_and_a_restart_works_without_the_authority() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());
         let (first, message) = renewer(&fixture, &url);
+
         // The supervisor starts first, and the certificate-authority starts while it waits.
         let recorder = Recorder::default();
         let mut running = None;
@@ -128,6 +131,7 @@ fn startup_obtains_everything_and_a_restart_works_without_the_authority() {
             }
         })
         .await;
+
         let directory = first.directory();
         for profile in PROFILES {
             let Observed::Certificate(info) = directory.observe(profile) else { panic!("{profile}") };
@@ -138,6 +142,7 @@ fn startup_obtains_everything_and_a_restart_works_without_the_authority() {
         for authority in [Authority::Cluster, Authority::Etcd, Authority::FrontProxy] {
             assert_eq!(read(&directory.trust(authority)), read(&fixture.trust().join(authority.bundle())));
         }
+
         let key = read(&directory.shared_key(SharedKeySet::ServiceAccount, SharedKeySet::SIGNING));
         assert!(key.contains("PRIVATE KEY"));
         let document = message.document();
@@ -166,6 +171,7 @@ fn ten_second_certificates_are_renewed_before_they_expire() {
         within(TIMEOUT, renewer.obtain(&Silent)).await.unwrap();
         let files = renewer.directory().certificate(Profile::ApiserverServing);
         let (mut certificate, mut key) = (read(&files.certificate), read(&files.key));
+
         for _ in 0..2 {
             let before = message.document().certificates[0].clone();
             let change = replaced(&renewer, Profile::ApiserverServing).await;
@@ -181,6 +187,7 @@ fn ten_second_certificates_are_renewed_before_they_expire() {
             assert_ne!(read(&files.key), key, "each renewal uses a new key");
             (certificate, key) = (read(&files.certificate), read(&files.key));
         }
+
         let own = &running.registry.document().certificates[0];
         assert!(own.not_after > OffsetDateTime::now_utc(), "the serving certificate was renewed too");
     });
@@ -198,6 +205,7 @@ fn unusable_certificates_are_replaced() {
         obtain().await;
         let directory = renewer.directory();
         let files = directory.certificate(Profile::ApiserverServing);
+
         let corrupt: [Corruption; 5] = [
             ("missing key", Box::new(|| fs::remove_file(&files.key).unwrap())),
             ("truncated certificate", Box::new(|| fs::write(&files.certificate, "-----BEGIN CERT").unwrap())),
@@ -222,6 +230,7 @@ fn unusable_certificates_are_replaced() {
                 }),
             ),
         ];
+
         for (target, corrupt) in corrupt {
             let before = read(&files.certificate);
             corrupt();
@@ -266,10 +275,12 @@ fn a_new_name_reaches_a_running_api_server() {
         let running = fixture.run(fixture.settings(&[], &[])).await;
         let (renewer, _) = renewer(&fixture, &running.url);
         within(TIMEOUT, renewer.obtain(&Silent)).await.unwrap();
+
         let address = running.url.trim_start_matches("https://").to_owned();
         running.stop().await;
         let listener = TcpListener::bind(&address).await.unwrap();
         let _running = Fixture::run_on(listener, fixture.settings(&[], &["new.example.com"]));
+
         replaced(&renewer, Profile::ApiserverServing).await;
         let Observed::Certificate(info) = renewer.directory().observe(Profile::ApiserverServing) else {
             panic!()
@@ -319,10 +330,12 @@ fn a_truncated_bundle_is_ignored_and_a_new_bundle_is_copied() {
         let copy = RuntimeDirectory::new(fixture.runtime("kube-apiserver-0")).trust(Authority::FrontProxy);
         let published = fixture.trust().join("front-proxy.crt");
         let good = read(&published);
+
         running.stop().await;
         fs::write(&published, &good[..40]).unwrap();
         within(TIMEOUT, renewer.obtain(&Silent)).await.unwrap();
         assert_eq!(read(&copy), good);
+
         let both = format!("{good}{}", read(&fixture.trust().join("cluster.crt")));
         fs::write(&published, &both).unwrap();
         let (sender, mut changes) = mpsc::channel(4);
@@ -333,6 +346,7 @@ fn a_truncated_bundle_is_ignored_and_a_new_bundle_is_copied() {
             }
         })
         .await;
+
         assert_eq!(change.what, Changed::Bundle(Authority::FrontProxy));
         assert_eq!(read(&copy), both);
     });
@@ -352,10 +366,12 @@ async fn replicas_sign_by(fixture: &Fixture, clocks: &[fn() -> OffsetDateTime]) 
         AuthorityKeys::open_or_create(&fixture.authority(), OffsetDateTime::now_utc(), None).unwrap();
     publish_bundles(&keys, &fixture.trust()).unwrap();
     let ca = Rc::new(Signer::new(Rc::new(keys), settings.naming, settings.lifetimes));
+
     let service = |clock: &fn() -> OffsetDateTime| {
         SigningService::new(EmbeddedCallers::new(fixture.path("callers")), Rc::clone(&ca), *clock)
     };
     let replicas: Rc<[_]> = clocks.iter().map(service).collect();
+
     let listener = TcpListener::bind(settings.listen_address).await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let connections = Rc::new(RefCell::new(Vec::new()));
@@ -367,6 +383,7 @@ async fn replicas_sign_by(fixture: &Fixture, clocks: &[fn() -> OffsetDateTime]) 
         let number = known.iter().position(|peer| *peer == request.peer).unwrap();
         replicas[number.min(replicas.len() - 1)].clone().handle(request)
     };
+
     let limits = net::http::Limits::default();
     tokio::task::spawn_local(net::http::serve(listener, None, limits, handler, CancellationToken::new()));
     url
@@ -383,6 +400,7 @@ fn certificates_are_renewed_although_the_local_clock_is_behind() {
         within(TIMEOUT, renewer(&fixture, &url).0.obtain(&Silent)).await.unwrap();
         let url = signs_by(&fixture, || OffsetDateTime::now_utc() + BACKDATED + Duration::from_secs(2)).await;
         let (renewer, message) = renewer(&fixture, &url);
+
         replaced(&renewer, Profile::ApiserverServing).await;
         let now = OffsetDateTime::now_utc();
         let document = message.document();
@@ -428,6 +446,7 @@ fn a_stale_replica_does_not_downgrade_shared_keys() {
         let (fixture, set) = (Fixture::new(), SharedKeySet::ServiceAccount);
         fixture.enroll(Component::KubeApiserver, 0);
         let (renewer, _) = renewer(&fixture, &signs_by(&fixture, OffsetDateTime::now_utc).await);
+
         let published = |generation| {
             let key_sets = [(set.name().to_owned(), generation)].into();
             let published = PublishedGenerations { key_sets, ..PublishedGenerations::default() };
@@ -437,6 +456,7 @@ fn a_stale_replica_does_not_downgrade_shared_keys() {
             within(TIMEOUT, renewer.obtain(&Silent)).await.unwrap();
             renewer.directory().key_generation(set)
         };
+
         assert_eq!(held_after_a_start().await, Some(1));
         let files = set.files().iter().map(|file| ((*file).to_owned(), "of another replica".to_owned()));
         renewer.directory().write_keys(set, &SharedKeys { generation: 2, files: files.collect() }).unwrap();

@@ -43,10 +43,12 @@ fn keys_are_created_once_with_private_permissions() {
     assert_eq!(origin, Origin::Created);
     let (second, origin) = AuthorityKeys::open_or_create(&directory, NOW, None).unwrap();
     assert_eq!(origin, Origin::Existing);
+
     for authority in Authority::ALL {
         assert_eq!(first.bundle(authority), second.bundle(authority));
         assert!(!first.bundle(authority).contains("PRIVATE"));
     }
+
     assert_eq!(fs::metadata(&directory).unwrap().permissions().mode() & 0o777, 0o700);
     for name in file_names(&directory) {
         let mode = fs::metadata(directory.join(&name)).unwrap().permissions().mode() & 0o777;
@@ -60,6 +62,7 @@ fn concurrent_starts_agree_on_the_keys() {
     let directory = root.path().join("authority");
     fs::create_dir(&directory).unwrap();
     fs::set_permissions(&directory, fs::Permissions::from_mode(0o700)).unwrap();
+
     let outcomes: Vec<(String, Origin)> = std::thread::scope(|scope| {
         let starts: Vec<_> = (0..4)
             .map(|_| {
@@ -71,6 +74,7 @@ fn concurrent_starts_agree_on_the_keys() {
             .collect();
         starts.into_iter().map(|start| start.join().unwrap()).collect()
     });
+
     assert!(outcomes.iter().all(|(bundles, _)| *bundles == outcomes[0].0));
     assert_eq!(outcomes.iter().filter(|(_, origin)| *origin == Origin::Created).count(), 1);
     assert_eq!(file_names(root.path()), ["authority"], "no leftovers");
@@ -113,6 +117,7 @@ fn every_missing_truncated_or_insecure_file_is_named() {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         open(&directory).unwrap();
     }
+
     fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
     assert!(error_message(&directory).contains("chmod 700"));
 }
@@ -151,12 +156,15 @@ fn keys_of_another_control_plane_do_not_overwrite_the_published_bundles() {
     let (_other_root, other) = initial();
     let published = root.path().join("trust");
     let (own, foreign) = (open(&directory).unwrap(), open(&other).unwrap());
+
     assert!(publish_bundles(&own, &published).unwrap());
     assert!(!publish_bundles(&own, &published).unwrap(), "nothing changed");
     assert_eq!(fs::metadata(published.join("etcd.crt")).unwrap().permissions().mode() & 0o777, 0o644);
     own.check_published(&directory, &published).unwrap();
+
     let error = foreign.check_published(&other, &published).unwrap_err().to_string();
     assert!(error.contains("another control plane") && error.contains("trust/cluster.crt"), "{error}");
+
     fs::write(published.join("cluster.crt"), "half").unwrap();
     own.check_published(&directory, &published).unwrap();
 }
@@ -195,17 +203,20 @@ fn nothing_is_signed_outside_the_validity_of_the_ca() {
     let requester = Requester { instance: "etcd-0", names: &[] };
     let contents = ca.preview(Profile::EtcdServer, requester).unwrap().contents;
     let issue = |now| ca.issue(Profile::EtcdServer, &contents, &key, now);
+
     let behind = issue(NOW - time::Duration::hours(25)).unwrap_err();
     assert!(matches!(behind, IssueError::ClockIsBehind { .. }), "{behind}");
     for cause in ["correct the clock", "the CA was created while the clock was ahead"] {
         assert!(behind.to_string().contains(cause), "{behind}");
     }
     issue(NOW - time::Duration::hours(23)).unwrap();
+
     let ahead = issue(NOW + time::Duration::days(3651)).unwrap_err();
     assert!(
         matches!(ahead, IssueError::AuthorityExpired { .. }) && ahead.to_string().contains("clock"),
         "{ahead}"
     );
+
     let last = issue(NOW + time::Duration::days(3649)).unwrap();
     assert_eq!(last.not_after, NOW + time::Duration::days(3650), "a certificate never outlives its CA");
 }

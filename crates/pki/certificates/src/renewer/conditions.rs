@@ -64,8 +64,8 @@ impl Condition for KeysReceived<'_> {
     }
 }
 
-/// Reports that the certificate-authority does not accept this instance, or clears that problem. Any other
-/// failure is a normal wait, because the certificate-authority may still be starting.
+/// Reports that the certificate-authority does not accept this instance, or clears that problem.
+/// Any other failure is a normal wait, because the certificate-authority may still be starting.
 pub(super) fn report_rejection(registry: &StatusRegistry, error: Option<&RequestError>) {
     let problem = match error {
         Some(RequestError::Rejected { status: status @ (401 | 403), error, remedy }) => Some(Problem::new(

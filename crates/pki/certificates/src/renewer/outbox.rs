@@ -2,6 +2,7 @@
 
 use net::health::ReloadBehavior;
 use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TrySendError;
 
 use crate::{Authority, Profile, SharedKeySet};
 
@@ -48,17 +49,22 @@ impl Outbox {
                 change.reload = earlier.reload;
             }
         }
+
         self.waiting.push(change);
         self.deliver();
     }
 
     /// Sends the queued changes that fit into the channel.
     pub fn deliver(&mut self) {
-        // A closed channel means that the supervisor is shutting down.
-        self.waiting.retain(|change| {
-            matches!(self.changes.try_send(change.clone()), Err(mpsc::error::TrySendError::Full(_)))
-                && change.reload == ReloadBehavior::NeedsRestart
-        });
+        for change in std::mem::take(&mut self.waiting) {
+            match self.changes.try_send(change) {
+                Err(TrySendError::Full(change)) if change.reload == ReloadBehavior::NeedsRestart => {
+                    self.waiting.push(change);
+                }
+                // A closed channel means that the supervisor is shutting down.
+                Ok(()) | Err(TrySendError::Full(_) | TrySendError::Closed(_)) => {}
+            }
+        }
     }
 }
 
@@ -75,6 +81,7 @@ mod tests {
         outbox.put(Changed::Certificate(Profile::EtcdPeer), ReloadBehavior::Reloads);
         outbox.put(Changed::Bundle(Authority::Etcd), ReloadBehavior::NeedsRestart);
         outbox.put(Changed::Bundle(Authority::Etcd), ReloadBehavior::NeedsRestart);
+
         assert_eq!(receiver.try_recv().unwrap().what, Changed::Certificate(Profile::EtcdServer));
         outbox.deliver();
         assert_eq!(receiver.try_recv().unwrap().what, Changed::Bundle(Authority::Etcd));

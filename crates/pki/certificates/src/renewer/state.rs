@@ -59,9 +59,12 @@ impl CertificateState {
     }
 
     fn fault(&self, instance: &str, now: OffsetDateTime) -> Option<RenewalReason> {
-        let expected = expected(self.profile, instance, self.names.clone());
-        let (signer, organization) = (self.signer.clone(), self.organization.clone());
-        match evaluate(&self.observed, &Expected { organization, signer, ..expected }, now) {
+        let expected = Expected {
+            organization: self.organization.clone(),
+            signer: self.signer.clone(),
+            ..expected(self.profile, instance, self.names.clone())
+        };
+        match evaluate(&self.observed, &expected, now) {
             RenewalDecision::Valid { .. } => None,
             RenewalDecision::Due(reason) | RenewalDecision::Unusable(reason) => Some(reason),
         }
@@ -82,6 +85,7 @@ impl CertificateState {
         if self.last_failure.is_none() || self.fault(instance, now).is_some() {
             return false;
         }
+
         self.last_failure = None;
         self.failed_dependency = None;
         self.early = None;
@@ -178,6 +182,7 @@ mod tests {
     async fn renewal_backs_off_when_the_local_clock_is_far_ahead() {
         let observed = Observed::Certificate(issued(NOW - 40 * HOUR));
         let mut cert = CertificateState::new(Profile::EtcdServer, ReloadBehavior::Reloads, observed);
+
         let mut renewals = 0;
         for _second in 0..3600 {
             if cert.due("etcd-0", NOW).is_some() {
@@ -186,8 +191,10 @@ mod tests {
             }
             tokio::time::advance(Duration::from_secs(1)).await;
         }
+
         assert!((60..=130).contains(&renewals), "{renewals}");
         assert!(cert.status().unwrap().last_failure.unwrap().contains("clock"));
+
         // The clock is corrected.
         tokio::time::advance(2 * MAX_BACKOFF).await;
         assert!(cert.due("etcd-0", NOW).is_some());
@@ -202,6 +209,7 @@ mod tests {
             ReloadBehavior::Reloads,
             Observed::Certificate(issued(NOW)),
         );
+
         let ahead = NOW + 40 * HOUR;
         assert_eq!(cert.due("etcd-0", ahead), Some(RenewalReason::HalfLifePassed));
         cert.failed("no answer".to_owned(), Some(RenewalDependency::CertificateAuthority));

@@ -36,28 +36,36 @@ pub(super) fn check_claims<'a>(
     let now = now.unix_timestamp();
     let account = &claims.kubernetes.service_account;
     let namespace = &claims.kubernetes.namespace;
+
     if !expected.issuers.accepts(claims) {
-        let (found, expected) = (claims.issuer.clone(), expected.issuers.current().to_owned());
-        return Err(TokenError::Issuer { found, expected });
+        return Err(TokenError::Issuer {
+            found: claims.issuer.clone(),
+            expected: expected.issuers.current().to_owned(),
+        });
     }
     if !claims.audience.is_exactly(expected.audience) {
         return Err(TokenError::Audience { expected: expected.audience.to_owned() });
     }
+
     if now >= claims.expires.saturating_add(LEEWAY) {
         return Err(TokenError::Expired);
     }
     if now < claims.not_before.saturating_sub(LEEWAY) {
         return Err(TokenError::NotYetValid);
     }
+
     if namespace != expected.namespace {
         return Err(TokenError::Namespace { found: namespace.clone() });
     }
     if claims.subject != format!("system:serviceaccount:{namespace}:{}", account.name) {
         return Err(TokenError::Malformed("the subject does not match the ServiceAccount"));
     }
+
     let Some(component) = expected.objects.component_of_service_account(&account.name) else {
-        let (found, release) = (account.name.clone(), expected.objects.release().to_owned());
-        return Err(TokenError::ServiceAccount { found, release });
+        return Err(TokenError::ServiceAccount {
+            found: account.name.clone(),
+            release: expected.objects.release().to_owned(),
+        });
     };
     let pod = claims.kubernetes.pod.as_ref().ok_or(TokenError::NotBoundToPod)?;
     Ok(Claimed { component, pod, service_account: account })
@@ -70,6 +78,20 @@ pub(super) fn check_objects(
     service_account: Option<&ObservedServiceAccount>,
     now: OffsetDateTime,
 ) -> Result<(), TokenError> {
+    check_pod(claimed, pod, now)?;
+
+    let name = || claimed.service_account.name.clone();
+    let Some(account) = service_account else {
+        return Err(TokenError::ServiceAccountNotFound { name: name() });
+    };
+    if account.uid != claimed.service_account.uid {
+        return Err(TokenError::ServiceAccountReplaced { name: name() });
+    }
+    Ok(())
+}
+
+/// Checks that the token's Pod still runs, and runs as the token's `ServiceAccount`.
+fn check_pod(claimed: Claimed<'_>, pod: Option<&ObservedPod>, now: OffsetDateTime) -> Result<(), TokenError> {
     let name = || claimed.pod.name.clone();
     let Some(pod) = pod else { return Err(TokenError::PodNotFound { pod: name() }) };
     if pod.uid != claimed.pod.uid {
@@ -78,19 +100,13 @@ pub(super) fn check_objects(
     if pod.service_account != claimed.service_account.name {
         return Err(TokenError::PodAccountMismatch { pod: name() });
     }
+
     if pod.terminated {
         return Err(TokenError::PodTerminated { pod: name() });
     }
     // The deletion timestamp is the end of the grace period, so a terminating Pod can still renew.
     if pod.deleted_at.is_some_and(|at| now.unix_timestamp() > at.saturating_add(LEEWAY)) {
         return Err(TokenError::PodDeleted { pod: name() });
-    }
-    let name = || claimed.service_account.name.clone();
-    let Some(account) = service_account else {
-        return Err(TokenError::ServiceAccountNotFound { name: name() });
-    };
-    if account.uid != claimed.service_account.uid {
-        return Err(TokenError::ServiceAccountReplaced { name: name() });
     }
     Ok(())
 }

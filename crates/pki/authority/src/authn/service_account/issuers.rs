@@ -36,8 +36,10 @@ impl Issuers {
         if published == self.current {
             return self;
         }
+
         self.previous.retain(|(name, _)| *name != published && *name != self.current);
         self.previous.push((std::mem::replace(&mut self.current, published), now));
+
         let too_many = self.previous.len().saturating_sub(MAX_PREVIOUS);
         self.previous.drain(..too_many);
         self
@@ -80,12 +82,14 @@ mod tests {
     fn a_previous_issuer_is_accepted_for_tokens_from_before_its_replacement() {
         let issuers = Issuers::of("old".to_owned()).observe("old".to_owned(), at(500));
         assert!(accepts(&issuers, "old", 9_000) && !accepts(&issuers, "new", 9_000));
+
         let issuers = issuers.observe("new".to_owned(), at(1_000));
         assert_eq!(issuers.current(), "new");
         assert!(
             accepts(&issuers, "new", 900) && accepts(&issuers, "old", 900) && accepts(&issuers, "old", 1_060)
         );
         assert!(!accepts(&issuers, "old", 1_061) && !accepts(&issuers, "other", 900));
+
         // During a rollout, API servers with the old and the new issuer respond alternately.
         let issuers = issuers.observe("old".to_owned(), at(2_000)).observe("new".to_owned(), at(3_000));
         assert!(

@@ -69,10 +69,12 @@ impl<'a> UnverifiedToken<'a> {
     pub(super) fn parse(encoded: &'a str) -> Result<Self, TokenError> {
         let claims = Claims::unverified(encoded)?;
         let header = jsonwebtoken::decode_header(encoded).map_err(|_| TokenError::Algorithm)?;
+
         // RFC 7515, section 4.1.11: unknown critical extensions must be rejected.
         if header.crit.is_some() {
             return Err(TokenError::Malformed("the header has critical extensions"));
         }
+
         match (header.alg, header.kid) {
             (algorithm @ (Algorithm::RS256 | Algorithm::ES256), Some(key_id)) if !key_id.is_empty() => {
                 Ok(Self { algorithm, key_id, claims, encoded })
@@ -87,7 +89,9 @@ impl<'a> UnverifiedToken<'a> {
         // cannot express, and takes the time as an argument.
         let mut validation = Validation::new(self.algorithm);
         validation.required_spec_claims.clear();
-        (validation.validate_exp, validation.validate_aud) = (false, false);
+        validation.validate_exp = false;
+        validation.validate_aud = false;
+
         let verified = jsonwebtoken::decode::<IgnoredAny>(self.encoded, key, &validation);
         verified.map(drop).map_err(|_| TokenError::Signature)
     }
@@ -105,18 +109,23 @@ impl Audience {
 
 /// Finds the RSA or P-256 signing key with the given ID.
 pub(super) fn find_key(keys: &JwkSet, id: &str) -> Option<DecodingKey> {
-    // `DecodingKey::from_jwk` checks neither the key's use nor its curve, and accepts HMAC secrets.
-    let is_usable = |key: &&Jwk| {
-        let is_supported = match &key.algorithm {
-            AlgorithmParameters::RSA(_) => true,
-            AlgorithmParameters::EllipticCurve(key) => {
-                key.curve == EllipticCurve::P256 && [key.x.len(), key.y.len()] == [P256_COORDINATE_LENGTH; 2]
-            }
-            _ => false,
-        };
-        is_supported
-            && key.common.key_id.as_deref() == Some(id)
-            && matches!(key.common.public_key_use, None | Some(PublicKeyUse::Signature))
+    keys.keys
+        .iter()
+        .filter(|key| key.common.key_id.as_deref() == Some(id) && is_signing_key(key))
+        .find_map(|key| DecodingKey::from_jwk(key).ok())
+}
+
+/// Whether `key` is an RSA or P-256 key for signatures. `DecodingKey::from_jwk` checks neither the
+/// key's use nor its curve, and accepts HMAC secrets.
+fn is_signing_key(key: &Jwk) -> bool {
+    let is_supported = match &key.algorithm {
+        AlgorithmParameters::RSA(_) => true,
+        AlgorithmParameters::EllipticCurve(point) => {
+            point.curve == EllipticCurve::P256
+                && point.x.len() == P256_COORDINATE_LENGTH
+                && point.y.len() == P256_COORDINATE_LENGTH
+        }
+        _ => false,
     };
-    keys.keys.iter().filter(is_usable).find_map(|key| DecodingKey::from_jwk(key).ok())
+    is_supported && matches!(key.common.public_key_use, None | Some(PublicKeyUse::Signature))
 }

@@ -112,6 +112,7 @@ impl World {
                 change(pod);
             }
         };
+
         match fault {
             Fault::Issuer => claims["iss"] = json!("https://elsewhere.example.com"),
             Fault::Audience => claims["aud"] = json!(["pilothouse.tenants.other"]),
@@ -236,6 +237,7 @@ fn rs256_and_es256_are_accepted_only_with_a_matching_key() {
         "use": "sig", "kty": "EC", "kid": "one", "alg": "ES256", "crv": "P-256",
         "x": URL_SAFE_NO_PAD.encode(&point[1..33]), "y": URL_SAFE_NO_PAD.encode(&point[33..])
     }] });
+
     let by_rsa = |signed: &str| {
         let mut signature = vec![0; rsa.public_modulus_len()];
         rsa.sign(&RSA_PKCS1_SHA256, &random, signed.as_bytes(), &mut signature).unwrap();
@@ -246,6 +248,7 @@ fn rs256_and_es256_are_accepted_only_with_a_matching_key() {
     let plain = json!({});
     assert_eq!(verify(&rsa_keys, &by_rsa(&unsigned("RS256", &plain))), Ok(()));
     assert_eq!(verify(&curve_keys, &by_curve(&unsigned("ES256", &plain))), Ok(()));
+
     for (keys, token) in [
         (&rsa_keys, by_rsa(&unsigned("ES256", &plain))),
         (&curve_keys, by_curve(&unsigned("RS256", &plain))),
@@ -255,12 +258,14 @@ fn rs256_and_es256_are_accepted_only_with_a_matching_key() {
     ] {
         assert_eq!(verify(keys, &token), Err(TokenError::Signature));
     }
+
     let token = by_rsa(&unsigned("RS256", &plain));
     let other = valid(Component::KubeApiserver, NOW + 10, NOW - 10, None);
     let mut parts: Vec<&str> = token.split('.').collect();
     let claims = encode(&other.claims);
     parts[1] = &claims;
     assert_eq!(verify(&rsa_keys, &parts.join(".")), Err(TokenError::Signature), "tampered claims");
+
     for algorithm in ["none", "HS256", "RS512", "PS256", "EdDSA", "rs256", ""] {
         let error = verify(&rsa_keys, &by_rsa(&unsigned(algorithm, &plain)));
         assert_eq!(error, Err(TokenError::Algorithm), "{algorithm}");
@@ -268,15 +273,18 @@ fn rs256_and_es256_are_accepted_only_with_a_matching_key() {
     for header in [json!({ "kid": null }), json!({ "kid": "" })] {
         assert_eq!(verify(&rsa_keys, &by_rsa(&unsigned("RS256", &header))), Err(TokenError::Algorithm));
     }
+
     for kid in ["two", "zero", "future", "koblitz"] {
         let token = by_rsa(&unsigned("RS256", &json!({ "kid": kid })));
         assert_eq!(verify(&rsa_keys, &token), Err(TokenError::KeyUnknown), "{kid}");
     }
     let critical = by_rsa(&unsigned("RS256", &json!({ "crit": ["exp"] })));
     assert!(matches!(verify(&rsa_keys, &critical), Err(TokenError::Malformed(_))));
+
     let encryption =
         json!({ "keys": [{ "use": "enc", "kty": "RSA", "kid": "one", "n": modulus, "e": exponent }] });
     assert_eq!(verify(&encryption, &token), Err(TokenError::KeyUnknown));
+
     let token = by_curve(&unsigned("ES256", &plain));
     let mut other_curve = curve_keys.clone();
     other_curve["keys"][0]["crv"] = json!("P-384");
@@ -285,6 +293,7 @@ fn rs256_and_es256_are_accepted_only_with_a_matching_key() {
     uneven["keys"][0]["x"] = json!(URL_SAFE_NO_PAD.encode(&point[1..32]));
     uneven["keys"][0]["y"] = json!(URL_SAFE_NO_PAD.encode(&point[32..]));
     assert_eq!(verify(&uneven, &token), Err(TokenError::KeyUnknown));
+
     for suffix in ["=", ".", ".AAAA"] {
         assert!(verify(&curve_keys, &format!("{token}{suffix}")).is_err(), "{suffix}");
     }

@@ -58,6 +58,18 @@ struct Published {
     read_at: Instant,
 }
 
+impl Published {
+    /// The key that `token` names.
+    fn key(&self, token: Option<&UnverifiedToken<'_>>) -> Option<DecodingKey> {
+        find_key(&self.keys, &token?.key_id)
+    }
+
+    /// Whether both the key and the issuer of `token` are known.
+    fn covers(&self, token: Option<&UnverifiedToken<'_>>) -> bool {
+        token.is_none_or(|token| self.key(Some(token)).is_some() && self.issuers.accepts(&token.claims))
+    }
+}
+
 /// The known issuers, and the requested key if it is published.
 #[derive(Debug)]
 pub(super) struct FoundKey {
@@ -71,7 +83,10 @@ pub(super) struct FoundKey {
 pub enum PublishedKeysError {
     /// The request failed or was rejected.
     #[error(
-        "cannot read {path} from the management API at {server}: {cause} (ServiceAccounts need the ClusterRole system:service-account-issuer-discovery, and the API server's --service-account-issuer must be an HTTPS URL; otherwise set certificateAuthority.tokenReview.enabled)"
+        "cannot read {path} from the management API at {server}: {cause} (ServiceAccounts need the \
+         ClusterRole system:service-account-issuer-discovery, and the API server's \
+         --service-account-issuer must be an HTTPS URL; otherwise set \
+         certificateAuthority.tokenReview.enabled)"
     )]
     Unreadable {
         path: &'static str,
@@ -108,42 +123,45 @@ impl PublishedKeys {
         token: Option<&UnverifiedToken<'_>>,
         now: OffsetDateTime,
     ) -> Result<FoundKey, PublishedKeysError> {
-        let key = |published: &Published| find_key(&published.keys, &token?.key_id);
         let mut known = self.known.lock().await;
-        let covers = |published: &Published| {
-            token.is_none_or(|token| key(published).is_some() && published.issuers.accepts(&token.claims))
-        };
         let age_and_coverage =
-            known.published.as_ref().map(|published| (published.read_at.elapsed(), covers(published)));
+            known.published.as_ref().map(|published| (published.read_at.elapsed(), published.covers(token)));
         if must_refresh(age_and_coverage) {
-            if let Some((until, cause)) = &known.failure
-                && Instant::now() < *until
-            {
-                return Err(PublishedKeysError::RecentFailure(cause.clone()));
-            }
-            match self.fetch().await {
-                Ok((issuer, keys)) => {
-                    let issuers = match known.published.take() {
-                        Some(before) => before.issuers.observe(issuer, now),
-                        None => Issuers::of(issuer),
-                    };
-                    let published = Some(Published { issuers, keys, read_at: Instant::now() });
-                    *known = Cache { published, ..Cache::default() };
-                }
-                Err(error) => {
-                    let backoff =
-                        known.backoff.get_or_insert_with(|| Backoff::new(FAILURE_TTL, MAX_FAILURE_TTL));
-                    let until = Instant::now() + backoff.next_delay();
-                    known.failure = Some((until, Failure::caused_by(error.failure(), error.to_string())));
-                    return Err(error);
-                }
-            }
+            self.refresh(&mut known, now).await?;
         }
+
         let published = known.published.as_ref();
         Ok(FoundKey {
             issuers: published.map(|published| published.issuers.clone()).unwrap_or_default(),
-            key: published.and_then(key),
+            key: published.and_then(|published| published.key(token)),
         })
+    }
+
+    /// Fetches the issuer and the keys into `known`, unless a fetch has just failed.
+    async fn refresh(&self, known: &mut Cache, now: OffsetDateTime) -> Result<(), PublishedKeysError> {
+        if let Some((until, cause)) = &known.failure
+            && Instant::now() < *until
+        {
+            return Err(PublishedKeysError::RecentFailure(cause.clone()));
+        }
+
+        let (issuer, keys) = match self.fetch().await {
+            Ok(fetched) => fetched,
+            Err(error) => {
+                let backoff = known.backoff.get_or_insert_with(|| Backoff::new(FAILURE_TTL, MAX_FAILURE_TTL));
+                let until = Instant::now() + backoff.next_delay();
+                known.failure = Some((until, Failure::caused_by(error.failure(), error.to_string())));
+                return Err(error);
+            }
+        };
+
+        let issuers = match known.published.take() {
+            Some(before) => before.issuers.observe(issuer, now),
+            None => Issuers::of(issuer),
+        };
+        let published = Some(Published { issuers, keys, read_at: Instant::now() });
+        *known = Cache { published, ..Cache::default() };
+        Ok(())
     }
 
     async fn fetch(&self) -> Result<(String, JwkSet), PublishedKeysError> {
@@ -162,9 +180,11 @@ impl PublishedKeys {
             server: self.api.server().to_owned(),
             cause,
         };
+
         let request = http::Request::get(path)
             .body(Vec::new())
             .map_err(|error| failed(Failure::new(error.to_string())))?;
+
         let answer = tokio::time::timeout_at(until, self.api.client().request_text(request))
             .await
             .map_err(|_elapsed| failed(Failure::new(format!("no response within {FETCH_TIMEOUT:?}"))))?
@@ -237,12 +257,14 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let credentials = tempfile::tempdir().unwrap();
         let keys = keys_at(&listener, credentials.path());
+
         let caller = || tokio::time::timeout(AUTHN_TIMEOUT, keys.find(None, OffsetDateTime::now_utc()));
         let (first, second) = tokio::join!(caller(), caller());
         let cause = first.expect("fails before the timeout").unwrap_err();
         assert!(matches!(cause, PublishedKeysError::Unreadable { path: DISCOVERY, .. }), "{cause}");
         let cause = second.expect("fails before the timeout").unwrap_err();
         assert!(matches!(cause, PublishedKeysError::RecentFailure(_)), "{cause}");
+
         let started = Instant::now();
         let cause = caller().await.expect("fails immediately").unwrap_err();
         assert!(matches!(cause, PublishedKeysError::RecentFailure(_)), "{cause}");
@@ -259,6 +281,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let credentials = tempfile::tempdir().unwrap();
         let keys = keys_at(&listener, credentials.path());
+
         let handler = move |request: Request| {
             let body = if request.path == DISCOVERY {
                 requested.set(requested.get() + 1);
@@ -268,6 +291,7 @@ mod tests {
             };
             std::future::ready(respond(http::StatusCode::OK, "application/json", body.to_string()))
         };
+
         let stop = CancellationToken::new();
         let serving = serve(listener, None, Limits::default(), handler, stop.clone());
         let testing = async {
@@ -287,9 +311,12 @@ mod tests {
                 let found = keys.find(Some(&token), now).await.unwrap();
                 found.key.is_some() && found.issuers.accepts(&token.claims)
             };
+
             assert!(accepted(token("old", before)).await && requested.get() == 1);
+
             *issuer.borrow_mut() = "new";
             assert!(!accepted(token("new", after)).await && requested.get() == 1);
+
             tokio::time::pause();
             tokio::time::advance(UNKNOWN_KEY_TTL).await;
             tokio::time::resume();

@@ -15,8 +15,11 @@ pub(super) async fn review(
 ) -> Result<TokenReviewStatus, ManagementError> {
     let spec = TokenReviewSpec { token: Some(token.to_owned()), audiences: Some(vec![audience.to_owned()]) };
     let request = TokenReview { spec, ..TokenReview::default() };
-    let (action, object) = ("create", "a TokenReview".to_owned());
-    let (reviews, parameters) = (Api::<TokenReview>::all(api.client()), PostParams::default());
+    let reviews = Api::<TokenReview>::all(api.client());
+    let parameters = PostParams::default();
+
+    let action = "create";
+    let object = "a TokenReview".to_owned();
     match tokio::time::timeout(AUTHN_TIMEOUT, reviews.create(&parameters, &request)).await {
         Ok(Ok(review)) => Ok(review.status.unwrap_or_default()),
         Ok(Err(source)) => Err(ManagementError::Call { action, object, source: Box::new(source) }),
@@ -38,6 +41,7 @@ pub(super) fn check_review(
     if status.authenticated == Some(true) && user == Some(subject) && is_for_audience {
         return Ok(());
     }
+
     let reason = status.error.as_deref().unwrap_or("it is not a valid ServiceAccount token for this release");
     Err(TokenError::Review { reason: reason.to_owned() })
 }
@@ -54,6 +58,7 @@ mod tests {
             let status = json!({ "authenticated": authenticated, "user": { "username": user }, "audiences": audiences });
             check_review(&serde_json::from_value(status).unwrap(), "subject", "ours").is_ok()
         };
+
         assert!(accepts(true, "subject", &["ours"]));
         assert!(!accepts(false, "subject", &["ours"]));
         assert!(!accepts(true, "oidc:subject", &["ours"]));

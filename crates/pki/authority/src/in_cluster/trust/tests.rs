@@ -63,6 +63,7 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
         url: Some(format!("http://{}", listener.local_addr().unwrap())),
         credentials: credentials.path().to_owned(),
     };
+
     let (api, objects) = (arguments.connect().unwrap(), ReleaseObjects::of("demo"));
     let generations = KeySetId::ALL.iter().map(|id| (id.published_name(), 1)).collect();
     net::tls::install_provider();
@@ -88,6 +89,7 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
         api,
         objects,
     };
+
     let (stored, stop) = (Stored::default(), CancellationToken::new());
     let handler = {
         let stored = Rc::clone(&stored);
@@ -175,6 +177,7 @@ async fn a_new_signer_wakes_the_reconcilers_of_both_client_secrets() {
         let backend = backend(&release, &keys);
         let mut generations = release.published.borrow().clone();
         generations.signers.insert(Authority::Cluster.name().to_owned(), "new".to_owned());
+
         // Publishing is repeated every second, and only the first call has news.
         for is_woken in [true, false] {
             backend.publish(&keys, &generations);

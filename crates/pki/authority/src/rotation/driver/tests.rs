@@ -91,6 +91,7 @@ fn initial() -> Rc<AuthorityKeys> {
 async fn another_process_at_the_same_address_cannot_confirm_a_stage() {
     let (keys, writes) = (initial(), Rc::default());
     let rotations = new_run(&keys, &writes, "other-pod");
+
     timeout(Duration::from_secs(3600), rotations.run()).await.unwrap_err();
     assert_eq!(keys.stored(KEY_SET).unwrap().position().stage, Stage::Introduced);
     let status = &rotations.registry.document().rotations[0];
@@ -151,10 +152,12 @@ async fn a_new_key_signs_only_after_the_notice_period() {
     let stage = || keys.stored(KEY_SET).unwrap().position().stage;
     let mut rotations = new_run(&keys, &writes, API_SERVER);
     rotations.settings.token_notice = Duration::from_secs(3600);
+
     timeout(Duration::from_secs(3590), rotations.run()).await.unwrap_err();
     assert_eq!(stage(), Stage::Introduced);
     let waiting_for = rotations.registry.document().rotations[0].waiting_for.clone().unwrap();
     assert!(waiting_for.contains("/openid/v1/jwks"), "{waiting_for}");
+
     timeout(Duration::from_secs(20), rotations.run()).await.unwrap_err();
     assert_eq!(stage(), Stage::Used);
 }
@@ -186,6 +189,7 @@ async fn a_tenant_can_delay_the_end_of_a_ca_rotation_but_not_the_replacement_of_
     timeout(Duration::from_secs(600), rotations.run()).await.unwrap_err();
     assert_eq!(status(&rotations).waiting_for.as_deref(), Some("cluster-bootstrap to check the nodes"));
     assert_eq!(rotations.published().retired_authority, None);
+
     rotations.settings.wait_for_nodes = false;
     for desired in [2, 3] {
         rotations.settings.desired.certificate_authorities = desired;
@@ -193,6 +197,7 @@ async fn a_tenant_can_delay_the_end_of_a_ca_rotation_but_not_the_replacement_of_
         assert_eq!(status(&rotations).waiting_for.as_deref(), Some(AUTHORITY_REMOVAL));
         assert_eq!(rotations.published().retired_authority, Some(desired - 1));
     }
+
     rotations.backend.removed_authority = 2;
     timeout(Duration::from_secs(600), rotations.run()).await.unwrap_err();
     assert_eq!((status(&rotations).key, status(&rotations).in_progress), (3, false));
@@ -208,6 +213,7 @@ async fn an_expiring_ca_is_reported_90_days_ahead() {
     let keys = Rc::new(AuthorityKeys::assemble(stored, String::new()).unwrap());
     let rotations = new_run(&keys, &Rc::default(), API_SERVER);
     timeout(Duration::from_secs(1), rotations.run()).await.unwrap_err();
+
     let message = || rotations.registry.document().certificates.remove(0);
     let after = |days| made + time::Duration::days(days);
     assert_eq!((message().profile.as_str(), message().not_after), ("ca-etcd", after(3650)));

@@ -115,6 +115,7 @@ impl World {
             rewritten: None,
             seconds: 0,
         };
+
         for replica in 0..2 {
             world.position(replica);
         }
@@ -181,9 +182,11 @@ impl World {
             "{:?} ended after {elapsed} s, before all replicas could have read it",
             position.stage
         );
+
         if position.stage == Stage::Retiring {
             self.too_early = may_be_early;
         }
+
         let (key, mut set) = (position.key, self.of(position.generation).clone());
         match stage {
             Stage::Introduced => assert!(set.trusts.insert(key + 1)),
@@ -192,11 +195,13 @@ impl World {
             Stage::Settled if position.stage == Stage::Dropped => {}
             Stage::Dropped | Stage::Settled => assert!(set.trusts.remove(&key)),
         }
+
         if stage != Stage::Retiring && position.stage != Stage::Dropped {
             set.stored_at = self.seconds;
             self.sets.push(set);
             position.generation += 1;
         }
+
         position.key += u64::from(stage == Stage::Settled);
         position.stage = stage;
         (self.entered_at, self.starts) = (self.seconds, 0);
@@ -337,6 +342,7 @@ proptest! {
             world.apply(event, stale, desired);
             world.check();
         }
+
         for _round in 0..40 {
             for index in 0..3 {
                 world.apply(Event::Fetch(index), false, desired);
@@ -348,6 +354,7 @@ proptest! {
                 world.check();
             }
         }
+
         let Position { key, stage, .. } = world.stored.position;
         prop_assert_eq!((key, stage), (desired, Stage::Settled));
     }
@@ -379,16 +386,19 @@ fn wait_reasons_name_the_instances() {
     assert_eq!(world.next(0, 1), Step::Idle);
     assert_eq!(world.next(0, 2), Step::Enter(Stage::Introduced));
     world.enter(0, Stage::Introduced);
+
     assert_eq!(
         world.next(0, 2),
         Step::Wait("other replicas to read the new stage, until 2026-11-22T12:00:30Z".to_owned())
     );
+
     world.seconds += 31;
     world.instances[1].unresponsive = true;
     assert_eq!(
         world.next(0, 2),
         Step::Wait("0 (generation 1), 1 (no response), 2 (generation 1) to load generation 2".to_owned())
     );
+
     world.instances.clear();
     assert_eq!(world.next(0, 2), Step::Wait("an API server to exist".to_owned()));
 }
