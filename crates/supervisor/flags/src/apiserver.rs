@@ -217,10 +217,12 @@ pub fn kube_apiserver(
     serving(&mut arguments, flags);
     tokens(&mut arguments, flags);
     outbound(&mut arguments, flags);
+
     // kube-apiserver exits if a plugin is both enabled and disabled.
     if !entries(user, "disable-admission-plugins")?.iter().any(|plugin| plugin == "NodeRestriction") {
         arguments.set("enable-admission-plugins", "NodeRestriction");
     }
+
     arguments
         .set("authorization-mode", "Node,RBAC")
         .file("authentication-config", &flags.authentication_configuration)
@@ -231,6 +233,7 @@ pub fn kube_apiserver(
         .set("shutdown-send-retry-after", flags.send_retry_after)
         .set("shutdown-watch-termination-grace-period", go_duration(flags.watch_grace_period))
         .set("request-timeout", go_duration(REQUEST_TIMEOUT));
+
     if let Some(file) = &flags.egress_configuration {
         if !entries(user, EGRESS_FLAG)?.is_empty() {
             return Err(ArgumentError::Reserved {
@@ -244,6 +247,7 @@ pub fn kube_apiserver(
     if let Some(chance) = flags.goaway_chance {
         arguments.set("goaway-chance", chance);
     }
+
     let mut argv = arguments.emulate(version).join(user, &RULES)?;
     if flags.low_power {
         argv.extend(low_power_gate(version, &entries(user, "feature-gates")?));
@@ -269,11 +273,13 @@ fn tokens(arguments: &mut Arguments, flags: &ApiserverFlags) {
     for issuer in &flags.service_account_issuers {
         arguments.set("service-account-issuer", issuer);
     }
+
     // The default is the address of whichever replica answers. Other issuers have no discovery
     // document, and kube-apiserver accepts only an https URL here.
     if let Some(issuer) = flags.service_account_issuers.first().filter(|it| it.starts_with("https://")) {
         arguments.set("service-account-jwks-uri", format!("{}{JWKS_PATH}", issuer.trim_end_matches('/')));
     }
+
     arguments
         .file("service-account-key-file", &flags.service_account.verification_keys)
         .file("service-account-signing-key-file", &flags.service_account.signing_key);

@@ -61,10 +61,30 @@ pub(crate) struct Rules {
     pub(crate) supersedes: &'static [(&'static str, &'static str)],
 }
 
+impl Rules {
+    /// Returns the reservation of `flag`, from this component's tables or from the general one.
+    fn reservation(&self, flag: &str) -> Option<Reservation> {
+        let mut tables = self.reserved.iter().chain([&reserved::GENERAL]);
+        tables.find_map(|table| reserved::find(table, flag))
+    }
+
+    /// Returns whether one of the user's flags supersedes the supervisor's flag `name`.
+    fn is_superseded(&self, name: &str, given: &[Flag]) -> bool {
+        self.supersedes.iter().any(|(winner, dropped)| *dropped == name && contains(given, winner))
+    }
+}
+
+/// The name of a flag without dashes, and its value.
+type Flag = (String, Option<String>);
+
+fn contains(flags: &[Flag], name: &str) -> bool {
+    flags.iter().any(|(flag, _)| flag == name)
+}
+
 /// Flags in the order in which they are passed.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Arguments {
-    flags: Vec<(String, Option<String>)>,
+    flags: Vec<Flag>,
 }
 
 impl Arguments {
@@ -92,8 +112,7 @@ impl Arguments {
     pub(crate) fn join(mut self, user: &[String], rules: &Rules) -> Result<Vec<String>, ArgumentError> {
         let given = parse(user)?;
         for (flag, _value) in &given {
-            let mut tables = rules.reserved.iter().chain([&reserved::GENERAL]);
-            if let Some(reservation) = tables.find_map(|table| reserved::find(table, flag)) {
+            if let Some(reservation) = rules.reservation(flag) {
                 return Err(ArgumentError::Reserved {
                     flag: flag.clone(),
                     reservation,
@@ -101,30 +120,26 @@ impl Arguments {
                 });
             }
         }
-        let mut added: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        let mut rest = Vec::new();
+
+        // Each of the user's flags either extends one of the supervisor's lists, or stands by itself.
+        let mut added_entries: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        let mut standalone = Vec::new();
         for (flag, value) in &given {
-            let is_set = self.flags.iter().any(|(name, _)| name == flag);
-            if is_set && rules.extended.contains(&flag.as_str()) {
-                added.entry(flag).or_default().extend(value.as_deref().unwrap_or_default().split(','));
+            if contains(&self.flags, flag) && rules.extended.contains(&flag.as_str()) {
+                let entries = value.as_deref().unwrap_or_default().split(',');
+                added_entries.entry(flag).or_default().extend(entries);
             } else {
-                rest.push((flag.clone(), value.clone()));
+                standalone.push((flag.clone(), value.clone()));
             }
         }
-        self.flags.retain(|(name, _)| {
-            let replaced = rest.iter().any(|(flag, _)| flag == name);
-            let superseded = rules
-                .supersedes
-                .iter()
-                .any(|(winner, dropped)| dropped == name && given.iter().any(|(flag, _)| flag == winner));
-            !replaced && !superseded
-        });
+
+        self.flags.retain(|(name, _)| !contains(&standalone, name) && !rules.is_superseded(name, &given));
         for (name, value) in &mut self.flags {
-            if let (Some(entries), Some(value)) = (added.get(name.as_str()), value.as_mut()) {
+            if let (Some(entries), Some(value)) = (added_entries.get(name.as_str()), value.as_mut()) {
                 *value = union(value, entries);
             }
         }
-        self.flags.extend(rest);
+        self.flags.extend(standalone);
         Ok(self.render())
     }
 
@@ -163,7 +178,7 @@ pub fn flag_value(user: &[String], flag: &str) -> Option<String> {
 
 /// Parses `--flag=value`, `--flag value`, `--flag` and Go's single-dash forms into names and values.
 pub fn parse(user: &[String]) -> Result<Vec<(String, Option<String>)>, ArgumentError> {
-    let mut flags: Vec<(String, Option<String>)> = Vec::new();
+    let mut flags: Vec<Flag> = Vec::new();
     for argument in user {
         let Some(stripped) = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-')) else {
             // `--flag value`: a word without a dash belongs to the flag before it.
@@ -173,6 +188,7 @@ pub fn parse(user: &[String]) -> Result<Vec<(String, Option<String>)>, ArgumentE
             }
             continue;
         };
+
         let (name, value) = match stripped.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (stripped, None),
@@ -181,6 +197,7 @@ pub fn parse(user: &[String]) -> Result<Vec<(String, Option<String>)>, ArgumentE
         if !starts_like_a_name {
             return Err(ArgumentError::NotAFlag { argument: argument.clone() });
         }
+
         // Kubernetes binaries accept `_` for `-`, which must not bypass the reserved flags.
         flags.push((name.replace('_', "-"), value));
     }

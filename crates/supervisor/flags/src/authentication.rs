@@ -18,8 +18,12 @@ const ISSUER_DISCOVERY_PATHS: [&str; 2] = ["/.well-known/openid-configuration", 
 /// also read the documents that describe the ServiceAccount issuer. All supported Kubernetes
 /// versions accept v1.
 pub fn authentication_configuration(jwt: &[Value], issuer_discovery: bool) -> Value {
-    let paths = ANONYMOUS_PATHS.iter().chain(ISSUER_DISCOVERY_PATHS.iter().filter(|_| issuer_discovery));
-    let conditions: Vec<Value> = paths.map(|path| json!({ "path": path })).collect();
+    let mut paths = ANONYMOUS_PATHS.to_vec();
+    if issuer_discovery {
+        paths.extend(ISSUER_DISCOVERY_PATHS);
+    }
+    let conditions: Vec<Value> = paths.iter().map(|path| json!({ "path": path })).collect();
+
     let mut configuration = json!({
         "apiVersion": "apiserver.config.k8s.io/v1",
         "kind": "AuthenticationConfiguration",

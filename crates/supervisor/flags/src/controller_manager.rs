@@ -65,6 +65,7 @@ pub fn kube_controller_manager(
         .file("cluster-signing-cert-file", &flags.cluster_signing_certificate)
         .file("cluster-signing-key-file", &flags.cluster_signing_key)
         .set("controllers", "*,bootstrapsigner,tokencleaner");
+
     if !flags.pod_subnets.is_empty() {
         arguments.set("allocate-node-cidrs", true).set("cluster-cidr", flags.pod_subnets.join(","));
         if !flags.service_subnets.is_empty() {
@@ -74,6 +75,7 @@ pub fn kube_controller_manager(
     if let Some(name) = &flags.cluster_name {
         arguments.set("cluster-name", name);
     }
+
     arguments.emulate(version).join(user, &RULES)
 }
 

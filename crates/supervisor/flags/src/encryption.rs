@@ -85,6 +85,7 @@ pub fn encryption_keys(bytes: &[u8]) -> Result<Vec<EncryptionKey>, EncryptionKey
     if keys.is_empty() {
         return Err(EncryptionKeyError::Empty);
     }
+
     let mut names = BTreeSet::new();
     for key in &keys {
         if key.name.is_empty() || key.name.contains(':') || !names.insert(&key.name) {
@@ -105,7 +106,9 @@ pub fn encryption_keys(bytes: &[u8]) -> Result<Vec<EncryptionKey>, EncryptionKey
 /// all replicas after a removal. kube-apiserver does not accept a KMS plugin in a second entry.
 pub fn encryption_configuration(keys: &[EncryptionKey], settings: &EncryptionSettings) -> Value {
     let keys: Vec<Value> = keys.iter().map(|key| json!({ "name": key.name, "secret": key.secret })).collect();
-    let (secretbox, identity) = (json!({ "secretbox": { "keys": keys } }), json!({ "identity": {} }));
+    let secretbox = json!({ "secretbox": { "keys": keys } });
+    let identity = json!({ "identity": {} });
+
     let mut providers = vec![secretbox.clone(), identity.clone()];
     if let Some(kms) = &settings.kms {
         let plugin = json!({
@@ -114,8 +117,11 @@ pub fn encryption_configuration(keys: &[EncryptionKey], settings: &EncryptionSet
             "endpoint": format!("unix://{}", kms.socket.display()),
             "timeout": crate::apiserver::go_duration(kms.timeout),
         });
-        providers.insert(usize::from(kms.decrypt_only), json!({ "kms": plugin }));
+        // A plugin that only decrypts comes after secretbox.
+        let position = usize::from(kms.decrypt_only);
+        providers.insert(position, json!({ "kms": plugin }));
     }
+
     let resources: BTreeSet<&str> =
         settings.resources.iter().map(String::as_str).chain(["secrets"]).collect();
     json!({

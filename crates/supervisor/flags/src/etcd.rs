@@ -137,6 +137,11 @@ pub(crate) const RULES: Rules =
 pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentError> {
     let initial_cluster: Vec<String> =
         flags.initial_cluster.iter().map(|(name, peer_url)| format!("{name}={peer_url}")).collect();
+    let initial_cluster_state = match flags.initial_cluster_state {
+        InitialClusterState::New => "new",
+        InitialClusterState::Existing => "existing",
+    };
+
     let mut arguments = Arguments::default();
     arguments
         .set("name", &flags.name)
@@ -149,13 +154,9 @@ pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentE
         .set("enable-grpc-gateway", false)
         .set("initial-cluster", initial_cluster.join(","))
         .set("initial-cluster-token", &flags.initial_cluster_token)
-        .set(
-            "initial-cluster-state",
-            match flags.initial_cluster_state {
-                InitialClusterState::New => "new",
-                InitialClusterState::Existing => "existing",
-            },
-        )
+        .set("initial-cluster-state", initial_cluster_state);
+
+    arguments
         .set("client-cert-auth", true)
         .file("trusted-ca-file", &flags.client_tls.trusted_authority)
         .file("cert-file", &flags.client_tls.certificate)
@@ -165,7 +166,9 @@ pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentE
         .file("peer-cert-file", &flags.peer_tls.certificate)
         .file("peer-key-file", &flags.peer_tls.key)
         .set("peer-skip-client-san-verification", true)
-        .set("tls-min-version", "TLS1.2")
+        .set("tls-min-version", "TLS1.2");
+
+    arguments
         // These notifications keep the API server's watch cache current. The interval must be well
         // below the 5 minutes between compactions. kubeadm's 5 s cost a tenth of the idle CPU
         // (`docs/design/supervisors.md#polling`).
@@ -175,6 +178,7 @@ pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentE
         .set("feature-gates", "CompactHashCheck=true")
         .set("logger", "zap")
         .set("log-format", "json");
+
     if let Some(bytes) = flags.quota_backend_bytes {
         // etcd keeps `snapshot-catchup-entries` writes in memory, and loads up to `snapshot-count` at
         // a start. It ignores their size, so updates of one large ConfigMap can exceed any limit. One
@@ -186,5 +190,6 @@ pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentE
             .set("snapshot-catchup-entries", entries.min(5_000))
             .set("snapshot-count", entries.min(10_000));
     }
+
     arguments.join(user, &RULES)
 }

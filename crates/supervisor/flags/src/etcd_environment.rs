@@ -29,19 +29,22 @@ pub fn with_etcd_environment(
     let given = parse(user)?;
     let mut environment = BTreeMap::new();
     for (name, value) in inherited {
-        let Some(flag) = name.strip_prefix(ETCD_PREFIX) else { continue };
-        let flag = flag.to_ascii_lowercase().replace('_', "-");
+        let Some(suffix) = name.strip_prefix(ETCD_PREFIX) else { continue };
+        let flag = suffix.to_ascii_lowercase().replace('_', "-");
         if let Some(reservation) = reserved::find(etcd::RESERVED, &flag) {
             return Err(ArgumentError::ReservedVariable { name, reservation });
         }
         if given.iter().any(|(other, _)| *other == flag) {
             return Err(ArgumentError::Conflict { name, flag });
         }
+
         let prefix = format!("--{flag}=");
         let Some(index) = arguments.iter().position(|argument| argument.starts_with(&prefix)) else {
             continue;
         };
         let default = arguments.remove(index).split_off(prefix.len());
+
+        // etcd no longer gets the default as a flag, so the variable must carry it where it applies.
         if value.is_empty() {
             environment.insert(name, default);
         } else if etcd::RULES.extended.contains(&flag.as_str()) {

@@ -29,8 +29,10 @@ pub fn check_extra_arguments(
     launcher: Launcher,
 ) -> Result<(), ArgumentError> {
     let reserved: Vec<_> = reserved_flags(component).into_iter().collect();
-    parse(user)?.into_iter().try_for_each(|(flag, _value)| match find(&reserved, &flag) {
-        Some(reservation) => Err(ArgumentError::Reserved { flag, reservation, launcher }),
-        None => Ok(()),
-    })
+    for (flag, _value) in parse(user)? {
+        if let Some(reservation) = find(&reserved, &flag) {
+            return Err(ArgumentError::Reserved { flag, reservation, launcher });
+        }
+    }
+    Ok(())
 }

@@ -74,14 +74,18 @@ pub fn konnectivity_server(flags: &KonnectivityFlags, user: &[String]) -> Result
         .set("server-port", ports::KONNECTIVITY_TUNNEL)
         .file("server-cert", &flags.tunnel.certificate)
         .file("server-key", &flags.tunnel.key)
-        .file("server-ca-cert", &flags.tunnel.trusted_authority)
+        .file("server-ca-cert", &flags.tunnel.trusted_authority);
+
+    arguments
         .set("agent-bind-address", flags.bind_address)
         .set("agent-port", ports::KONNECTIVITY_AGENT)
         .file("cluster-cert", &flags.agent_certificate)
         .file("cluster-key", &flags.agent_key)
         .set("health-bind-address", flags.bind_address)
         .set("health-port", ports::KONNECTIVITY_HTTP)
-        .set("admin-bind-address", flags.admin_address)
+        .set("admin-bind-address", flags.admin_address);
+
+    arguments
         .set("agent-namespace", "kube-system")
         .set("agent-service-account", "konnectivity-agent")
         .set("authentication-audience", "system:konnectivity-server")
@@ -90,7 +94,9 @@ pub fn konnectivity_server(flags: &KonnectivityFlags, user: &[String]) -> Result
         .set("kubeconfig-qps", 50)
         .set("kubeconfig-burst", 100)
         .set("server-count", flags.replicas)
-        .set("enable-lease-controller", true)
+        .set("enable-lease-controller", true);
+
+    arguments
         // A kubelet is reached through the agent on its own node, and anything else through any agent.
         .set("proxy-strategies", "destHost,default")
         // By default, the agent of a dead node would be chosen for an hour. gRPC waits another 20 s
@@ -101,5 +107,6 @@ pub fn konnectivity_server(flags: &KonnectivityFlags, user: &[String]) -> Result
         .set("backend-dial-timeout", "10s")
         // The default of 4 logs several lines for each connection.
         .set("v", 1);
+
     arguments.join(user, &RULES)
 }

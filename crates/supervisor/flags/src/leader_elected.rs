@@ -87,6 +87,7 @@ impl LeaderElectedFlags {
         let lease = if self.low_power { LeaseTimings::LOW_POWER } else { LeaseTimings::UPSTREAM };
         let [duration, deadline, retry] =
             [lease.duration, lease.renew_deadline, lease.retry_period].map(|it| format!("{}s", it.as_secs()));
+
         let mut arguments = Arguments::default();
         arguments
             .file("kubeconfig", &self.kubeconfig)

@@ -81,7 +81,12 @@ pub(crate) const EMULATION: (&str, Reservation) = (
 
 /// Returns the reservation of a flag.
 pub(crate) fn find(table: &[(&str, Reservation)], flag: &str) -> Option<Reservation> {
-    let matches =
-        |pattern: &str| pattern.strip_suffix('*').map_or(pattern == flag, |it| flag.starts_with(it));
-    table.iter().find(|(pattern, _)| matches(pattern)).map(|(_, reservation)| *reservation)
+    table.iter().find(|(pattern, _)| matches(pattern, flag)).map(|(_, reservation)| *reservation)
+}
+
+fn matches(pattern: &str, flag: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => flag.starts_with(prefix),
+        None => pattern == flag,
+    }
 }

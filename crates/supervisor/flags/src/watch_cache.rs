@@ -13,8 +13,11 @@ const STALL_RESUME_MINORS: &[u32] = &[38];
 /// kube-apiserver merges repeated `--feature-gates`.
 pub(crate) fn low_power_gate(version: KubernetesVersion, user_gates: &[String]) -> Option<String> {
     let has_gate = STALL_RESUME_MINORS.contains(&version.effective().minor());
+    if !has_gate || beta_gate(STALL_RESUME, user_gates).is_some() {
+        return None;
+    }
+
     // kube-apiserver rejects a mix of gates with and without the prefix.
     let prefix = if user_gates.iter().any(|it| it.starts_with("kube:")) { "kube:" } else { "" };
-    (has_gate && beta_gate(STALL_RESUME, user_gates).is_none())
-        .then(|| format!("--feature-gates={prefix}{STALL_RESUME}=false"))
+    Some(format!("--feature-gates={prefix}{STALL_RESUME}=false"))
 }

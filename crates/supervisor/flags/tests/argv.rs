@@ -111,10 +111,12 @@ fn etcd_bootstrapping_and_joining() {
         quota_backend_bytes: None,
     };
     insta::assert_snapshot!("etcd-new", supervisor_flags::etcd(&flags, &[]).unwrap().join("\n"));
+
     flags.initial_cluster_state = InitialClusterState::Existing;
     flags.quota_backend_bytes = Some(8 << 30);
     let user = ["--snapshot-count=5000".to_owned(), "-log-level=debug".to_owned()];
     insta::assert_snapshot!("etcd-existing", supervisor_flags::etcd(&flags, &user).unwrap().join("\n"));
+
     let gates = "--feature-gates=InitialCorruptCheck=true,CompactHashCheck=false".to_owned();
     let argv = supervisor_flags::etcd(&flags, &[gates]).unwrap();
     // etcd uses the last value.
@@ -180,6 +182,7 @@ fn the_emulated_version_is_passed_on_and_is_no_extra_argument() {
             supervisor_flags::kube_scheduler(version, &SchedulerFlags { common: common("scheduler") }, user),
         ]
     };
+
     for argv in all(&[]).map(|it| it.unwrap().join(" ")) {
         assert!(argv.ends_with("--emulated-version=1.35"), "{argv}");
     }
@@ -258,6 +261,7 @@ fn configuration_files() {
         serde_json::json!({ "issuer": { "url": "https://login.example.com", "audiences": ["kubernetes"] } });
     let authentication = supervisor_flags::authentication_configuration(&[jwt], true);
     insta::assert_snapshot!("authentication", serde_json::to_string_pretty(&authentication).unwrap());
+
     let keys = br#"[{"name":"key1","secret":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}]"#;
     let keys = supervisor_flags::encryption_keys(keys).unwrap();
     let encryption = supervisor_flags::encryption_configuration(&keys, &EncryptionSettings::default());

@@ -85,7 +85,9 @@ impl Channel {
 
     /// Receives a message and its data.
     pub async fn receive<T: DeserializeOwned>(&mut self) -> Result<(T, Vec<u8>), ChannelError> {
-        let (json, data) = (self.read_part().await?, self.read_part().await?);
+        let json = self.read_part().await?;
+        let data = self.read_part().await?;
+
         match serde_json::from_slice(&json).map_err(|_| ChannelError::Unexpected)? {
             Envelope::Message(message) => Ok((message, data)),
             Envelope::Failed(text) => Err(ChannelError::Failed(text)),
@@ -110,6 +112,7 @@ impl Channel {
             bytes.extend(u32::try_from(part.len()).unwrap_or(u32::MAX).to_be_bytes());
             bytes.extend_from_slice(part);
         }
+
         let written = timeout(self.timeout, self.stream.write_all(&bytes)).await;
         Ok(written.map_err(|_| ChannelError::Timeout(self.timeout))??)
     }
@@ -176,6 +179,7 @@ pub async fn serve_concurrently<E: std::error::Error>(
             let _has_left = channel.write(&Envelope::<()>::Failed(error_chain(&error)), &[]).await;
         }
     };
+
     let mut clients = FuturesUnordered::<LocalBoxFuture<'_, ()>>::new();
     loop {
         tokio::select! {
@@ -217,7 +221,8 @@ impl Connect {
 
 /// Flushes each chunk, because stdout is line-buffered.
 async fn copy_to_stdout(source: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
-    let (mut stdout, mut chunk) = (tokio::io::stdout(), Vec::with_capacity(RELAY_BUFFER_BYTES));
+    let mut stdout = tokio::io::stdout();
+    let mut chunk = Vec::with_capacity(RELAY_BUFFER_BYTES);
     while source.read_buf(&mut chunk).await? > 0 {
         stdout.write_all(&chunk).await?;
         stdout.flush().await?;
@@ -241,6 +246,7 @@ mod tests {
             channel.receive::<u8>().await.map(drop)
         };
         let open = async || Channel::new(connect(directory.path()).await.unwrap(), TIMEOUT);
+
         let clients = async {
             let mut first = open().await;
             assert_eq!(first.receive().await.unwrap(), (7, b"data".to_vec()));
@@ -252,6 +258,7 @@ mod tests {
             let error = third.receive::<()>().await.unwrap_err().to_string();
             assert_eq!(error, ChannelError::Unexpected.to_string());
         };
+
         tokio::select! {
             () = clients => {}
             never = serve(&listener, TIMEOUT, session) => match never {},

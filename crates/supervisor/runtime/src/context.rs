@@ -39,9 +39,8 @@ impl Credentials {
     pub(crate) fn items(&self) -> impl Iterator<Item = (Changed, ReloadBehavior)> {
         let certificates = self.certificates.iter().map(|(it, reload)| (Changed::Certificate(*it), *reload));
         let bundles = self.bundles.iter().map(|(it, reload)| (Changed::Bundle(*it), *reload));
-        certificates
-            .chain(bundles)
-            .chain(self.shared_keys.iter().map(|it| (Changed::Keys(it.set), it.reload)))
+        let keys = self.shared_keys.iter().map(|it| (Changed::Keys(it.set), it.reload));
+        certificates.chain(bundles).chain(keys)
     }
 }
 

@@ -35,10 +35,10 @@ pub use credentials::files::inputs::FileInput;
 pub use lifecycle::memory_limit::container_memory_limit;
 pub use probes::skew::report_skew;
 pub use process::command_line::{
-    ExtraCommand, FatalError, NoExtraCommand, block_on, load_config, process_main, service_main,
-    supervisor_main,
+    ExtraCommand, FatalError, NoExtraCommand, block_on, process_main, service_main, supervisor_main,
 };
 pub use process::component::{Service, SupervisedComponent};
+pub use process::configuration::load_config;
 pub use process::identity::instance_name;
 pub use records::fence::{Fence, FenceCheck, StoredState, Switch, fence_file};
 pub use records::settings::check::{NotAccepted, SettingsCheck};

@@ -2,6 +2,8 @@
 
 pub(crate) mod command_line;
 pub(crate) mod component;
+pub(crate) mod configuration;
 mod fatal;
 pub(crate) mod identity;
+mod install;
 pub(crate) mod run;

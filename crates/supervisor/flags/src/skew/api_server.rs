@@ -23,30 +23,13 @@ pub fn declared_version(binary: KubernetesVersion, declared: Option<Release>) ->
 /// `record` is the last version that all API servers have run together. Without a record, the
 /// version of the `serving` API servers takes its place if they agree.
 pub fn api_server(binary: KubernetesVersion, record: Option<Release>, serving: &[Serving]) -> SkewCheck {
-    let own = binary.effective();
-    if let Some(ran) = record.or_else(|| common(serving)) {
-        if own.minor() < ran.minor() && binary.minor() == ran.minor() {
-            return SkewCheck::Rejected(format!(
-                "cannot emulate Kubernetes {own}: all API servers have run {ran}, so the upgrade is finished; \
-                 remove emulatedVersion"
-            ));
-        }
-        if own.minor() < ran.minor() {
-            return SkewCheck::Rejected(format!(
-                "cannot downgrade to Kubernetes {own}: all API servers have run {ran}, and an older version may not \
-                 be able to read their data; set {} again",
-                ran.series()
-            ));
-        }
-        let next = ran.next_minor();
-        if own.minor() > next.minor() {
-            return SkewCheck::Rejected(format!(
-                "cannot upgrade to Kubernetes {own}: the API servers have run {ran} so far, and no minor version \
-                 can be skipped; set {} first",
-                next.series()
-            ));
-        }
+    if let Some(ran) = record.or_else(|| common(serving))
+        && let Some(why) = rejected_step(binary, ran)
+    {
+        return SkewCheck::Rejected(why);
     }
+
+    let own = binary.effective();
     let apart = serving.iter().filter(|(_, peer)| peer.minor().abs_diff(own.minor()) > MAX_MINOR_SKEW);
     // Pick the same server regardless of order, so that the message is stable and is reported once.
     match apart.min() {
@@ -58,6 +41,35 @@ pub fn api_server(binary: KubernetesVersion, record: Option<Release>, serving: &
     }
 }
 
+/// Returns why `binary` cannot follow the version that all API servers `ran`, if it cannot.
+fn rejected_step(binary: KubernetesVersion, ran: Release) -> Option<String> {
+    let own = binary.effective();
+    if own.minor() < ran.minor() && binary.minor() == ran.minor() {
+        return Some(format!(
+            "cannot emulate Kubernetes {own}: all API servers have run {ran}, so the upgrade is finished; \
+             remove emulatedVersion"
+        ));
+    }
+
+    if own.minor() < ran.minor() {
+        return Some(format!(
+            "cannot downgrade to Kubernetes {own}: all API servers have run {ran}, and an older version \
+             may not be able to read their data; set {} again",
+            ran.series()
+        ));
+    }
+
+    let next = ran.next_minor();
+    if own.minor() > next.minor() {
+        return Some(format!(
+            "cannot upgrade to Kubernetes {own}: the API servers have run {ran} so far, and no minor \
+             version can be skipped; set {} first",
+            next.series()
+        ));
+    }
+    None
+}
+
 /// Returns the version to write to the version record, if any. `serving` must list all serving API
 /// servers, and they must all run the effective minor version of `own`.
 pub fn version_to_record(
@@ -66,18 +78,23 @@ pub fn version_to_record(
     serving: &[Serving],
 ) -> Option<Release> {
     let lowest = common(serving).filter(|common| common.minor() == own.effective().minor())?;
-    match own.emulated() {
-        // No binary proves that this patch version exists, and kube-proxy's image follows the record.
-        Some(emulated) => record.is_none_or(|it| it.minor() < emulated.minor()).then_some(emulated),
-        None if record < Some(lowest) => Some(lowest),
-        // The patch version falls only after a complete rollout. If a partial one is undone, no API server
-        // starts that would raise the record again.
-        None => {
-            let is_complete = serving.iter().all(|(_, version)| *version == own.effective());
-            let has_later_patch = record.is_some_and(|it| it > lowest && it.minor() == lowest.minor());
-            (is_complete && has_later_patch).then_some(lowest)
-        }
+
+    // No binary proves that this patch version exists, and kube-proxy's image follows the record.
+    if let Some(emulated) = own.emulated() {
+        let raises_minor = record.is_none_or(|it| it.minor() < emulated.minor());
+        return raises_minor.then_some(emulated);
     }
+
+    let Some(recorded) = record else { return Some(lowest) };
+    if recorded < lowest {
+        return Some(lowest);
+    }
+
+    // The patch version falls only after a complete rollout. If a partial one is undone, no API
+    // server starts that would raise the record again.
+    let is_complete = serving.iter().all(|(_, version)| *version == own.effective());
+    let has_later_patch = recorded > lowest && recorded.minor() == lowest.minor();
+    (is_complete && has_later_patch).then_some(lowest)
 }
 
 /// Returns the lowest serving version if all have the same minor version.

@@ -11,30 +11,34 @@ const MAX_MINOR_SKEW: u32 = 1;
 /// Checks whether a component of version `own` may start with these API servers.
 pub fn controller(own: Release, serving: &[Serving]) -> SkewCheck {
     // Break ties by name, so that the message is stable and is reported once.
-    let by_age = |one: &&Serving, other: &&Serving| (one.1, &one.0).cmp(&(other.1, &other.0));
-    let (Some((older, oldest)), Some((newer, newest))) =
-        (serving.iter().min_by(by_age), serving.iter().max_by(by_age))
+    let mut by_version: Vec<(Release, &str)> =
+        serving.iter().map(|(name, version)| (*version, name.as_str())).collect();
+    by_version.sort_unstable();
+    let (Some((oldest, oldest_name)), Some((newest, newest_name))) = (by_version.first(), by_version.last())
     else {
         return SkewCheck::Wait("no API server has reported its version".to_owned());
     };
+
     let next = oldest.next_minor();
     if own.minor() > next.minor() {
         return SkewCheck::Rejected(format!(
-            "cannot upgrade to version {own}: the API server at {older} is {oldest}, and no minor version can be \
-             skipped; set {} first",
+            "cannot upgrade to version {own}: the API server at {oldest_name} is {oldest}, and no minor \
+             version can be skipped; set {} first",
             next.series()
         ));
     }
+
     if own.minor() > oldest.minor() {
         return SkewCheck::Wait(format!(
-            "the API server at {older} is {oldest}, older than this component ({own}); upgrade all API \
-             servers first"
+            "the API server at {oldest_name} is {oldest}, older than this component ({own}); upgrade all \
+             API servers first"
         ));
     }
+
     if newest.minor() > own.minor() + MAX_MINOR_SKEW {
         return SkewCheck::Rejected(format!(
-            "cannot start version {own}: the API server at {newer} is {newest}, more than one minor version \
-             newer; use the same version as the API servers"
+            "cannot start version {own}: the API server at {newest_name} is {newest}, more than one minor \
+             version newer; use the same version as the API servers"
         ));
     }
     SkewCheck::Allowed
@@ -57,6 +61,7 @@ mod tests {
         for early in [&[][..], &["v1.35.9"], &["v1.37.0", "v1.35.9"]] {
             assert!(matches!(controller(own, &serving(early)), SkewCheck::Wait(_)), "{early:?}");
         }
+
         let oldest = Release::parse("v1.35.0").unwrap();
         let SkewCheck::Rejected(why) = controller(oldest, &serving(&["v1.37.0"])) else {
             panic!("not rejected")

@@ -7,6 +7,7 @@ use crate::skew::SkewCheck;
 /// members agreed on, or `None` if there is no cluster yet.
 pub fn etcd_member(own: Release, cluster: Option<Release>) -> SkewCheck {
     let Some(cluster) = cluster else { return SkewCheck::Allowed };
+
     if own.minor() < cluster.minor() {
         return SkewCheck::Rejected(format!(
             "cannot downgrade to etcd {own}: the cluster version is {0}, and an older member cannot read its \
@@ -14,10 +15,12 @@ pub fn etcd_member(own: Release, cluster: Option<Release>) -> SkewCheck {
             cluster.series()
         ));
     }
+
     let next = cluster.next_minor();
     if own.minor() > next.minor() {
         return SkewCheck::Rejected(format!(
-            "cannot upgrade to etcd {own}: the cluster version is {}, and no minor version can be skipped; set {} first",
+            "cannot upgrade to etcd {own}: the cluster version is {}, and no minor version can be \
+             skipped; set {} first",
             cluster.series(),
             next.series()
         ));

@@ -89,10 +89,12 @@ proptest! {
             let before = plane.record;
             plane.apply(event);
             prop_assert!(before <= plane.record, "the record only rises: {plane:?}");
+
             let serving = plane.serving();
             let minors = || serving.iter().map(|(_, version)| version.minor());
             let (lowest, highest) = (minors().min().unwrap_or(0), minors().max().unwrap_or(0));
             prop_assert!(highest - lowest <= 1, "more than one minor version apart: {plane:?}");
+
             if let Some(record) = plane.record {
                 prop_assert!(serving.is_empty() || (lowest >= record.minor() && highest <= record.minor() + 1), "{plane:?}");
                 // The recorded version may always start again. An older version may not.
@@ -100,6 +102,7 @@ proptest! {
                 prop_assert!(!plane.may_start(release(record.minor() - 1)), "downgraded below the record: {plane:?}");
                 prop_assert!(!plane.may_start(release(record.minor() + 2)), "skipped: {plane:?}");
             }
+
             for minor in FIRST..FIRST + 5 {
                 if controller(release(minor).effective(), &serving) == SkewCheck::Allowed {
                     prop_assert!(minors().all(|peer| peer == minor || peer == minor + 1), "{minor}: {plane:?}");
@@ -125,6 +128,7 @@ proptest! {
             prop_assert_eq!(api_server(next, record, &[]), SkewCheck::Allowed);
             prop_assert!(next.minor() <= ran.max(wanted));
         }
+
         let etcd = |minor| Release::parse(&format!("3.{minor}.0")).unwrap();
         if let Some(next) = suggested(etcd_member(etcd(wanted), Some(etcd(ran)))) {
             let next = Release::parse(&next).unwrap();

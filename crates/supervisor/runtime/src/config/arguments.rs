@@ -33,8 +33,10 @@ impl ValueArguments {
         let defaults = Document::defaults()?;
         let files = self.values.iter().map(|path| read(path, &defaults));
         let json = self.set_json.iter().map(|text| parse_set_json(text));
+        let set = self.set.iter().map(|text| parse_set(text, &defaults));
+
         let mut document = Document::default();
-        for later in files.chain(json).chain(self.set.iter().map(|text| parse_set(text, &defaults))) {
+        for later in files.chain(json).chain(set) {
             document.add(later?, &defaults)?;
         }
         Ok(document)
@@ -62,18 +64,24 @@ impl ContainerArguments {
                 None => return None,
             }
         }
+        if values.0.is_empty() {
+            return None;
+        }
+
         // The first word is the path of the upstream binary.
-        (!values.0.is_empty()).then(|| Self { values, child: words.skip(1).cloned().collect() })
+        Some(Self { values, child: words.skip(1).cloned().collect() })
     }
 }
 
 /// Also reads pipes, such as `/dev/stdin`.
 fn read(path: &Path, defaults: &Document) -> Result<Document, ConfigError> {
-    let (name, mut text) = (path.display().to_string(), String::new());
+    let name = path.display().to_string();
+    let mut text = String::new();
     let size = File::open(path)
         .and_then(|file| file.take(MAX_FILE_SIZE + 1).read_to_string(&mut text))
         .map_err(|error| ConfigError::new(&name, format!("cannot read the values file: {error}")))?;
     ensure(size as u64 <= MAX_FILE_SIZE, &name, "a values file can have at most 1 MiB")?;
+
     let document = Document::parse(&text, &name)?;
     // A heading whose keys are all commented out is null, and would erase what `pilothouse up` has saved.
     match document.reset_sections(defaults).first() {

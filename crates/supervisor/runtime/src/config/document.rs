@@ -101,8 +101,13 @@ impl Document {
     /// Returns the document with defaults, and without the keys that apply only to Pods.
     pub(crate) fn resolved(&self) -> Result<Value, ConfigError> {
         reject_private_keys(&self.0, "")?;
-        let (mut keys, defaults, mut pod_only) = (self.0.clone(), Self::defaults()?, Vec::new());
+
+        let defaults = Self::defaults()?;
+        let mut keys = self.0.clone();
+        let mut pod_only = Vec::new();
         resolve(&mut keys, &defaults.0, "", &mut pod_only);
+
+        // These keys have no field in `Config`, so deserialization cannot find a misspelling in them.
         for key in pod_only {
             reject_unknown_keys(self.get(&key), defaults.get(&key), &key)?;
         }
@@ -119,6 +124,8 @@ fn merge(base: &mut Map<String, Value>, later: Map<String, Value>) {
     }
 }
 
+/// Fills the defaults into the section `parent`, and removes the keys that apply only to Pods.
+/// Those that differ from their defaults are added to `pod_only`.
 fn resolve(
     given: &mut Map<String, Value>,
     defaults: &Map<String, Value>,
@@ -129,13 +136,17 @@ fn resolve(
     if defaults.is_empty() && !parent.to_lowercase().ends_with("configuration") {
         given.retain(|_, value| !value.is_null());
     }
+
     for (name, default) in defaults {
         let key = join(parent, name);
         let value = given.remove(name);
         if is_pod_only(parent, name) {
-            pod_only.extend(value.is_some_and(|it| it != *default && !it.is_null()).then_some(key));
+            if value.is_some_and(|it| it != *default && !it.is_null()) {
+                pod_only.push(key);
+            }
             continue;
         }
+
         let mut value = match value {
             Some(Value::Null) if default.is_array() => Value::Array(Vec::new()),
             Some(Value::Null) if key.contains(".resources") => continue,
@@ -149,24 +160,36 @@ fn resolve(
         }
         given.insert(name.clone(), value);
     }
+
     if parent.contains(".resources") {
-        let is_set = |_: &String, value: &mut Value| !value.is_null() && *value != "";
-        given.values_mut().filter_map(Value::as_object_mut).for_each(|it| it.retain(is_set));
-        given.retain(is_set);
+        remove_unset_resources(given);
     }
 }
 
+/// Removes the entries that are `null` or an empty string, here and one level below.
+fn remove_unset_resources(resources: &mut Map<String, Value>) {
+    let is_set = |_: &String, value: &mut Value| !value.is_null() && *value != "";
+    for amounts in resources.values_mut().filter_map(Value::as_object_mut) {
+        amounts.retain(is_set);
+    }
+    resources.retain(is_set);
+}
+
 fn reset_sections(given: &Map<String, Value>, defaults: &Map<String, Value>, parent: &str) -> Vec<String> {
-    let sections = given.iter().filter(|(name, _)| *name != "resources" && !is_pod_only(parent, name));
-    sections
-        .flat_map(|(name, value)| match (value, defaults.get(name)) {
-            (Value::Null, Some(Value::Object(keys))) if !keys.is_empty() => vec![join(parent, name)],
-            (Value::Object(inner), Some(Value::Object(keys))) => {
-                reset_sections(inner, keys, &join(parent, name))
-            }
-            _ => Vec::new(),
-        })
-        .collect()
+    let mut found = Vec::new();
+    for (name, value) in given {
+        if name == "resources" || is_pod_only(parent, name) {
+            continue;
+        }
+        let Some(Value::Object(known)) = defaults.get(name) else { continue };
+
+        match value {
+            Value::Null if !known.is_empty() => found.push(join(parent, name)),
+            Value::Object(inner) => found.extend(reset_sections(inner, known, &join(parent, name))),
+            _ => {}
+        }
+    }
+    found
 }
 
 fn key_outside(keys: &Map<String, Value>, parent: &str, scope: Scope) -> Option<String> {
@@ -180,14 +203,18 @@ fn key_outside(keys: &Map<String, Value>, parent: &str, scope: Scope) -> Option<
 /// Finds misspelled keys in a value that has no type. Maps that take any key are not checked.
 fn reject_unknown_keys(given: Option<&Value>, default: Option<&Value>, key: &str) -> Result<(), ConfigError> {
     let (Some(Value::Object(given)), Some(Value::Object(known))) = (given, default) else { return Ok(()) };
-    if known.is_empty() || ["global", "resources", "labels", "annotations"].iter().any(|it| key.ends_with(it))
-    {
+    let takes_any_key = known.is_empty()
+        || ["global", "resources", "labels", "annotations"].iter().any(|it| key.ends_with(it));
+    if takes_any_key {
         return Ok(());
     }
-    given.iter().try_for_each(|(name, value)| {
-        ensure(known.contains_key(name), join(key, name), "unknown key; see docs/reference/values.md")?;
-        reject_unknown_keys(Some(value), known.get(name), &join(key, name))
-    })
+
+    for (name, value) in given {
+        let inner_key = join(key, name);
+        ensure(known.contains_key(name), &inner_key, "unknown key; see docs/reference/values.md")?;
+        reject_unknown_keys(Some(value), known.get(name), &inner_key)?;
+    }
+    Ok(())
 }
 
 /// Rejects any value that contains an age identity. An identity is easily mistaken for a recipient

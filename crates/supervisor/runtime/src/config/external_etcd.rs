@@ -12,24 +12,40 @@ const MAX_PREFIX_LENGTH: usize = 128;
 
 /// Checks any subset of the keys.
 pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
-    let Config { etcd, backup, restore, import, .. } = config;
-    let (external, key) = (&etcd.external, "etcd.external.endpoints");
+    let external = &config.etcd.external;
+    let key = "etcd.external.endpoints";
     if !external.is_enabled() {
         let is_unset = external.prefix.is_none() && external.secret_name.is_none();
         return ensure(is_unset, key, "missing; set it, or remove the other keys of this section");
     }
+
     let is_https = |url: &String| HostPort::from_https_url(url).is_some();
     let is_valid = external.endpoints.len() <= MAX_ENDPOINTS && external.endpoints.iter().all(is_https);
     ensure(is_valid, key, format_args!("list at most {MAX_ENDPOINTS} URLs, each as https://HOST:PORT"))?;
-    // With one segment each, the keys of one control plane never lie within the prefix of another.
-    let is_segment = |name: &str| {
-        (1..MAX_PREFIX_LENGTH).contains(&name.len())
-            && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
-    };
+
     let problem = "use one slash followed by letters, digits, hyphens and underscores, such as /tenant-a";
-    ensure(external.prefix().strip_prefix('/').is_some_and(is_segment), "etcd.external.prefix", problem)?;
-    // The values that only size etcd are allowed, because the chart's presets set them.
+    ensure(is_valid_prefix(external.prefix()), "etcd.external.prefix", problem)?;
+
+    reject_keys_of_own_etcd(config)?;
+
+    let problem =
+        "an uninstall would delete the keys but leave their data in the external etcd; set it to true";
+    ensure(config.keep_state_on_uninstall, "keepStateOnUninstall", problem)
+}
+
+/// With one segment each, the keys of one control plane never lie within the prefix of another.
+fn is_valid_prefix(prefix: &str) -> bool {
+    let Some(segment) = prefix.strip_prefix('/') else { return false };
+    (1..MAX_PREFIX_LENGTH).contains(&segment.len())
+        && segment.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
+}
+
+/// Rejects the keys that need an etcd that Pilothouse runs. The values that only size etcd are
+/// allowed, because the chart's presets set them.
+fn reject_keys_of_own_etcd(config: &Config) -> Result<(), ConfigError> {
+    let Config { etcd, backup, restore, import, .. } = config;
     let default = Config::new(&Document::default())?.etcd;
+
     for (is_unset, key) in [
         (backup.url.is_none(), "backup.url"),
         (restore.url.is_none(), "restore.url"),
@@ -41,13 +57,11 @@ pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
         (etcd.supervision == default.supervision, "etcd.supervision"),
         (etcd.extra_args.is_empty(), "etcd.extraArgs"),
     ] {
-        let problem = "this needs an etcd that Pilothouse runs, but etcd.external.endpoints is set; remove the \
-                       key, and use the tools of the external etcd";
+        let problem = "this needs an etcd that Pilothouse runs, but etcd.external.endpoints is set; \
+                       remove the key, and use the tools of the external etcd";
         ensure(is_unset, key, problem)?;
     }
-    let problem =
-        "an uninstall would delete the keys but leave their data in the external etcd; set it to true";
-    ensure(config.keep_state_on_uninstall, "keepStateOnUninstall", problem)
+    Ok(())
 }
 
 /// Checks the keys of the API servers. `arguments` are all extra arguments of kube-apiserver.
@@ -55,15 +69,14 @@ pub(crate) fn check_client(config: &Config, arguments: &[String]) -> Result<(), 
     if !config.etcd.external.is_enabled() {
         return Ok(());
     }
+
     for flag in ["etcd-prefix", "etcd-servers-overrides"] {
         let problem = format!("--{flag} would store data outside etcd.external.prefix; remove the flag");
         ensure(flag_value(arguments, flag).is_none(), "apiServer.extraArgs", problem)?;
     }
-    let problem = "missing; outside the chart, set credentials.files.apiserver-etcd-client to a directory with \
-                   tls.crt, tls.key and ca.crt instead";
-    ensure(
-        config.etcd.external.secret_name.is_some() || config.has_etcd_client_files(),
-        "etcd.external.secretName",
-        problem,
-    )
+
+    let has_certificate = config.etcd.external.secret_name.is_some() || config.has_etcd_client_files();
+    let problem = "missing; outside the chart, set credentials.files.apiserver-etcd-client to a \
+                   directory with tls.crt, tls.key and ca.crt instead";
+    ensure(has_certificate, "etcd.external.secretName", problem)
 }

@@ -26,9 +26,10 @@ impl Document {
     /// This is not part of `Config::new`, so that a control plane with a saved mistake can be stopped.
     pub fn check_upstream_fields(&self) -> Checked {
         let types = Types::new()?;
-        let mut values = types.values.iter();
-        values
-            .try_for_each(|(key, expected)| types.check(self.get(key).unwrap_or(&Value::Null), expected, key))
+        for (key, expected) in &types.values {
+            types.check(self.get(key).unwrap_or(&Value::Null), expected, key)?;
+        }
+        Ok(())
     }
 
     /// Checks this document as an audit policy. The key of an error starts with `policy`.
@@ -53,12 +54,15 @@ impl Types {
         if value.is_null() {
             return Ok(());
         }
-        if let Some(expected) = expected.strip_prefix("[]") {
+
+        if let Some(item_type) = expected.strip_prefix("[]") {
             let items = value.as_array().ok_or_else(|| ConfigError::new(key, "use a list"))?;
-            let mut items = items.iter().enumerate();
-            return items
-                .try_for_each(|(index, item)| self.check(item, expected, &format!("{key}[{index}]")));
+            for (index, item) in items.iter().enumerate() {
+                self.check(item, item_type, &format!("{key}[{index}]"))?;
+            }
+            return Ok(());
         }
+
         match expected {
             "any" => Ok(()),
             "string" => ensure(value.is_string(), key, "use a string, and put a number in quotes"),
@@ -78,26 +82,36 @@ impl Types {
     /// Checks a struct, or a map that takes any key.
     fn check_map(&self, fields: &Map<String, Value>, expected: &str, key: &str) -> Checked {
         for (name, value) in fields {
-            let key = format!("{key}.{name}");
-            let in_struct = || self.structs.get(expected)?.get(name.as_str()).copied();
-            match expected.strip_prefix("map[string]").or_else(in_struct) {
-                Some(expected) => self.check(value, expected, &key)?,
-                None => return Err(ConfigError::new(key, UNKNOWN_FIELD)),
-            }
+            let field_key = format!("{key}.{name}");
+            let Some(field_type) = self.field_type(expected, name) else {
+                return Err(ConfigError::new(field_key, UNKNOWN_FIELD));
+            };
+            self.check(value, field_type, &field_key)?;
         }
         Ok(())
+    }
+
+    /// Returns the type of the field `name`, or `None` if the type `parent` has no such field.
+    fn field_type<'a>(&self, parent: &'a str, name: &str) -> Option<&'a str> {
+        if let Some(value_type) = parent.strip_prefix("map[string]") {
+            return Some(value_type);
+        }
+        self.structs.get(parent)?.get(name).copied()
     }
 }
 
 fn is_go_duration(text: &str) -> bool {
+    if text == "0" {
+        return true;
+    }
+
     let is_numeric = |it: char| it.is_ascii_digit() || it == '.';
     let mut units = text.split(is_numeric).filter(|it| !it.is_empty());
     let mut numbers = text.split(|it| !is_numeric(it)).filter(|it| !it.is_empty());
-    text == "0"
-        || text.starts_with(is_numeric)
-            && !text.ends_with(is_numeric)
-            && units.all(|unit| ["ns", "us", "ms", "s", "m", "h"].contains(&unit))
-            && numbers.all(|number| number.parse::<f32>().is_ok())
+    text.starts_with(is_numeric)
+        && !text.ends_with(is_numeric)
+        && units.all(|unit| ["ns", "us", "ms", "s", "m", "h"].contains(&unit))
+        && numbers.all(|number| number.parse::<f32>().is_ok())
 }
 
 #[cfg(test)]
@@ -129,6 +143,7 @@ mod tests {
         if let Some(reference) = schema["$ref"].as_str().filter(|_| !is_upstream) {
             return open_values(root, root.pointer(reference.trim_start_matches('#')).unwrap(), key);
         }
+
         let may_be_map = match &schema["type"] {
             Value::Null => schema["enum"].is_null() && schema["if"].is_null() && *schema != false,
             Value::Array(types) => types.contains(&json!("object")),
@@ -137,6 +152,7 @@ mod tests {
         if is_upstream || may_be_map && schema["additionalProperties"] != false {
             return BTreeSet::from([key.trim_start_matches('.').to_owned()]);
         }
+
         let maps = ["properties", "patternProperties"].into_iter().filter_map(|it| schema[it].as_object());
         let fields = maps.flatten().flat_map(|(name, it)| open_values(root, it, &format!("{key}.{name}")));
         let items = schema.get("items").into_iter().flat_map(|it| open_values(root, it, key));
@@ -151,6 +167,7 @@ mod tests {
             let exempt = open.extract_if(.., |key| key.rsplit('.').next() == Some(name));
             assert!(exempt.count() > 0, "no value needs the exemption {name}");
         }
+
         let checked = Types::new().unwrap().values.into_keys().map(str::to_owned).collect();
         let different: Vec<_> = open.symmetric_difference(&checked).collect();
         assert!(

@@ -18,8 +18,12 @@ impl Config {
         &self,
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(), ConfigError> {
-        let mut found = variables.into_iter().filter(|(name, _)| name == ETCD_METRICS_VARIABLE);
-        found.try_for_each(|(name, urls)| self.check_ports(Component::Etcd, "extraEnv", &name, &urls))
+        for (name, urls) in variables {
+            if name == ETCD_METRICS_VARIABLE {
+                self.check_ports(Component::Etcd, "extraEnv", &name, &urls)?;
+            }
+        }
+        Ok(())
     }
 
     /// Rejects an extra argument that takes a port that Pilothouse uses.
@@ -47,15 +51,14 @@ impl Config {
         listeners: &str,
     ) -> Result<(), ConfigError> {
         let used = self.used_ports(component);
-        let mut given =
-            listeners.split(',').filter_map(|it| it.rsplit(':').next()?.trim().parse::<u16>().ok());
-        given.try_for_each(|port| {
+        for port in listeners.split(',').filter_map(port_of) {
             ensure(
                 !used.contains(&port),
                 format_args!("{}.{key}", component.descriptor().values_key),
                 format_args!("{name} cannot take port {port}, which Pilothouse uses; choose another port"),
-            )
-        })
+            )?;
+        }
+        Ok(())
     }
 
     fn used_ports(&self, component: Component) -> Vec<u16> {
@@ -69,6 +72,7 @@ impl Config {
             _ => Vec::new(),
         };
         used.push(own.health);
+
         // Listed replicas have their own ports, and can share this machine.
         for replica in self.peers.values().flat_map(|peer| &peer.replicas) {
             let urls = [&replica.url, &replica.peer_url].into_iter().flatten();
@@ -78,4 +82,9 @@ impl Config {
         }
         used
     }
+}
+
+/// Returns the port of a URL, or parses a bare port.
+fn port_of(listener: &str) -> Option<u16> {
+    listener.rsplit(':').next()?.trim().parse().ok()
 }

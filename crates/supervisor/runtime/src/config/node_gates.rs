@@ -25,14 +25,17 @@ impl Config {
             object: "kubelet-config",
             gates: gates_in(&self.nodes.kubelet_configuration),
         }];
+
         let proxy = &self.addons.kube_proxy;
-        if proxy.enabled && proxy.image.tag.is_none() && proxy.image.digest.is_none() {
+        let follows_api_servers = proxy.image.tag.is_none() && proxy.image.digest.is_none();
+        if proxy.enabled && follows_api_servers {
             all.push(NodeGates {
                 key: "addons.kubeProxy.configuration.featureGates",
                 object: "kube-proxy",
                 gates: gates_in(&proxy.configuration),
             });
         }
+
         all.retain(|it| !it.gates.is_empty());
         all
     }

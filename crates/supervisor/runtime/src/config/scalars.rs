@@ -15,7 +15,21 @@ use serde::{Deserialize, Deserializer};
 
 /// The units of a duration, with their seconds and the most digits of their number. The longest duration
 /// is under 3,000 years, because X.509 dates end with the year 9999.
-const UNITS: [(char, u64, usize); 4] = [('d', 86_400, 6), ('h', 3600, 6), ('m', 60, 6), ('s', 1, 9)];
+const DURATION_UNITS: [(char, u64, usize); 4] = [('d', 86_400, 6), ('h', 3600, 6), ('m', 60, 6), ('s', 1, 9)];
+
+/// The units of a size, with their bytes and the most digits of their number. With these lengths,
+/// every size fits the 63 bits of the chart's numbers.
+const SIZE_UNITS: [(&str, u64, usize); 9] = [
+    ("", 1, 18),
+    ("k", 1_000, 9),
+    ("M", 1_000_000, 9),
+    ("G", 1_000_000_000, 9),
+    ("T", 1_000_000_000_000, 6),
+    ("Ki", 1 << 10, 9),
+    ("Mi", 1 << 20, 9),
+    ("Gi", 1 << 30, 9),
+    ("Ti", 1 << 40, 6),
+];
 
 /// A string does not have the expected form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -46,6 +60,7 @@ where
             K::deserialize(String::deserialize(deserializer)?.into_deserializer()).map(Self)
         }
     }
+
     Ok(BTreeMap::deserialize(deserializer)?.into_iter().map(|(Name(key), value)| (key, value)).collect())
 }
 
@@ -61,14 +76,19 @@ impl Period {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let (mut rest, mut seconds) = (text, 0);
-        for (unit, factor, digits) in UNITS {
+        if text.is_empty() {
+            return None;
+        }
+
+        let mut rest = text;
+        let mut seconds = 0;
+        for (unit, factor, digits) in DURATION_UNITS {
             if let Some((number, after)) = rest.split_once(unit) {
                 seconds += factor * whole_number(number, digits)?;
                 rest = after;
             }
         }
-        (rest.is_empty() && !text.is_empty()).then_some(Self(Duration::from_secs(seconds)))
+        rest.is_empty().then_some(Self(Duration::from_secs(seconds)))
     }
 }
 
@@ -91,20 +111,30 @@ pub(crate) fn short_period<'de, D: Deserializer<'de>>(deserializer: D) -> Result
 }
 
 fn whole_number(text: &str, max_digits: usize) -> Option<u64> {
-    text.parse().ok().filter(|_| text.len() <= max_digits && !text.starts_with('+'))
+    if text.len() > max_digits || text.starts_with('+') {
+        return None;
+    }
+    text.parse().ok()
 }
 
 /// Deserializes CIDRs. `IpNet` alone accepts leading zeros and IPv4 notation inside an IPv6 address, which
 /// other programs read in different ways.
 pub(crate) fn cidrs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
-    let parse = |text: &String| {
-        let (address, prefix) = text.split_once('/')?;
-        let cidr = IpNet::new(address.parse().ok()?, prefix.parse().ok()?).ok()?;
-        let is_mixed = address.contains(':') && address.contains('.');
-        (!is_mixed && cidr.prefix_len().to_string() == prefix).then_some(cidr)
-    };
-    let parsed: Option<_> = Vec::<String>::deserialize(deserializer)?.iter().map(parse).collect();
+    let texts = Vec::<String>::deserialize(deserializer)?;
+    let parsed: Option<Vec<IpNet>> = texts.iter().map(|text| parse_cidr(text)).collect();
     parsed.ok_or_else(|| D::Error::custom(InvalidScalar("CIDRs such as 10.96.0.0/16 or fd00:96::/112")))
+}
+
+fn parse_cidr(text: &str) -> Option<IpNet> {
+    let (address, prefix) = text.split_once('/')?;
+    let mixes_notations = address.contains(':') && address.contains('.');
+    if mixes_notations {
+        return None;
+    }
+
+    let cidr = IpNet::new(address.parse().ok()?, prefix.parse().ok()?).ok()?;
+    let is_canonical = cidr.prefix_len().to_string() == prefix;
+    is_canonical.then_some(cidr)
 }
 
 /// A number of bytes, written like a Kubernetes quantity: `2Gi` or `500M`.
@@ -112,24 +142,20 @@ pub(crate) fn cidrs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Ip
 #[serde(try_from = "String")]
 pub struct Bytes(pub u64);
 
+impl Bytes {
+    fn parse(text: &str) -> Option<Self> {
+        let unit_start = text.find(|it: char| !it.is_ascii_digit()).unwrap_or(text.len());
+        let (number, unit) = text.split_at(unit_start);
+        let (_, factor, digits) = SIZE_UNITS.into_iter().find(|(name, ..)| *name == unit)?;
+        factor.checked_mul(whole_number(number, digits)?).map(Self)
+    }
+}
+
 impl TryFrom<String> for Bytes {
     type Error = InvalidScalar;
 
     fn try_from(text: String) -> Result<Self, InvalidScalar> {
-        let (number, unit) = text.split_at(text.find(|it: char| !it.is_ascii_digit()).unwrap_or(text.len()));
-        let power =
-            |units: [&str; 5], base: u64| Some(base.pow(units.iter().position(|it| *it == unit)? as u32));
-        let factor = power(["", "k", "M", "G", "T"], 1000).or(power(["", "Ki", "Mi", "Gi", "Ti"], 1024));
-        // With these lengths, every size fits the 63 bits of the chart's numbers.
-        let digits = if unit.starts_with('T') {
-            6
-        } else if unit.is_empty() {
-            18
-        } else {
-            9
-        };
-        let bytes = factor.and_then(|factor| factor.checked_mul(whole_number(number, digits)?));
-        bytes.map(Self).ok_or(InvalidScalar("a size without decimals, such as 2Gi or 500M"))
+        Self::parse(&text).ok_or(InvalidScalar("a size without decimals, such as 2Gi or 500M"))
     }
 }
 
@@ -161,20 +187,23 @@ impl HostPort {
     pub(crate) fn from_https_url(url: &str) -> Option<Self> {
         url.strip_prefix("https://")?.parse().ok()
     }
+
+    /// Also accepts the port 0.
+    fn parse(text: &str) -> Option<Self> {
+        if let Ok(address) = text.parse::<SocketAddr>() {
+            return Some(Self { host: SubjectAltName::Ip(address.ip()), port: address.port() });
+        }
+        let (host, port) = text.split_once(':')?;
+        Some(Self { host: host.parse().ok()?, port: port.parse().ok()? })
+    }
 }
 
 impl FromStr for HostPort {
     type Err = InvalidScalar;
 
     fn from_str(text: &str) -> Result<Self, InvalidScalar> {
-        let by_address = text.parse::<SocketAddr>().ok().map(|it| (SubjectAltName::Ip(it.ip()), it.port()));
-        let by_name = || {
-            let (host, port) = text.split_once(':')?;
-            Some((host.parse().ok()?, port.parse().ok()?))
-        };
-        let parsed = by_address.or_else(by_name).filter(|(_, port)| *port != 0);
         let expected = InvalidScalar("HOST:PORT, such as api.example.com:6443 or [2001:db8::9]:6443");
-        parsed.map(|(host, port)| Self { host, port }).ok_or(expected)
+        Self::parse(text).filter(|it| it.port != 0).ok_or(expected)
     }
 }
 

@@ -11,20 +11,9 @@ use crate::config::error::{ConfigError, ensure};
 pub(crate) fn parse_set(mut rest: &str, defaults: &Document) -> Result<Document, ConfigError> {
     let mut document = Document::default();
     loop {
-        let path = path(&mut rest, "--set")?;
+        let path = take_path(&mut rest, "--set")?;
         let key = path.join(".");
-        let value = if let Some(entries) = rest.strip_prefix('{') {
-            rest = entries;
-            let problem = "write a list as {a,b}, or use --set-json";
-            let entries = list(&mut rest).ok_or_else(|| ConfigError::new(&key, problem))?;
-            ensure(until(&mut rest, &[',']).0.is_empty(), &key, problem)?;
-            entries
-        } else {
-            match until(&mut rest, &[',']).0 {
-                text if text != "null" && defaults.get(&key).is_some_and(Value::is_string) => text.into(),
-                text => scalar(text),
-            }
-        };
+        let value = take_value(&mut rest, &key, defaults)?;
         document.add(nested(path, value), defaults)?;
         if rest.is_empty() {
             return Ok(document);
@@ -32,21 +21,42 @@ pub(crate) fn parse_set(mut rest: &str, defaults: &Document) -> Result<Document,
     }
 }
 
+/// Consumes the value of `key`, and the comma after it.
+fn take_value(rest: &mut &str, key: &str, defaults: &Document) -> Result<Value, ConfigError> {
+    if let Some(after_brace) = rest.strip_prefix('{') {
+        *rest = after_brace;
+        let problem = "write a list as {a,b}, or use --set-json";
+        let entries = take_list(rest).ok_or_else(|| ConfigError::new(key, problem))?;
+        let (trailing, _) = take_until(rest, &[',']);
+        ensure(trailing.is_empty(), key, problem)?;
+        return Ok(entries);
+    }
+
+    let (text, _) = take_until(rest, &[',']);
+    if text != "null" && defaults.get(key).is_some_and(Value::is_string) {
+        return Ok(text.into());
+    }
+    Ok(scalar(text))
+}
+
 /// Parses `a.b=JSON`, or a JSON object.
 pub(crate) fn parse_set_json(mut rest: &str) -> Result<Document, ConfigError> {
-    let path = if rest.trim_start().starts_with('{') { Vec::new() } else { path(&mut rest, "--set-json")? };
+    let is_object = rest.trim_start().starts_with('{');
+    let path = if is_object { Vec::new() } else { take_path(&mut rest, "--set-json")? };
     let key = if path.is_empty() { "--set-json".to_owned() } else { path.join(".") };
     let value = serde_json::from_str(rest)
         .map_err(|error| ConfigError::new(key, format!("invalid JSON: {error}")))?;
     Ok(nested(path, value))
 }
 
-fn path(rest: &mut &str, flag: &str) -> Result<Vec<String>, ConfigError> {
+/// Consumes a key and its `=`. Returns the names between the dots.
+fn take_path(rest: &mut &str, flag: &str) -> Result<Vec<String>, ConfigError> {
     let mut path = Vec::new();
     loop {
-        let (name, end) = until(rest, &['.', '=', '[', ',']);
+        let (name, end) = take_until(rest, &['.', '=', '[', ',']);
         let is_named = !name.is_empty();
         path.push(name);
+
         ensure(
             end != Some('['),
             path.join("."),
@@ -57,18 +67,21 @@ fn path(rest: &mut &str, flag: &str) -> Result<Vec<String>, ConfigError> {
             flag,
             r"expected KEY=VALUE; write a comma in a value as \,",
         )?;
+
         if end == Some('=') {
             return Ok(path);
         }
     }
 }
 
-fn list(rest: &mut &str) -> Option<Value> {
+/// Consumes the entries of a list and its `}`. Returns `None` if that brace is missing.
+fn take_list(rest: &mut &str) -> Option<Value> {
     let mut entries = Vec::new();
     loop {
-        let (text, end) = until(rest, &[',', '}']);
+        let (text, end) = take_until(rest, &[',', '}']);
         let is_last = end? == '}';
-        if !(is_last && text.is_empty() && entries.is_empty()) {
+        let is_empty_list = is_last && text.is_empty() && entries.is_empty();
+        if !is_empty_list {
             entries.push(scalar(text));
         }
         if is_last {
@@ -78,8 +91,9 @@ fn list(rest: &mut &str) -> Option<Value> {
 }
 
 /// Consumes the text up to and including one of `ends`. Returns that text and the end, if any.
-fn until(rest: &mut &str, ends: &[char]) -> (String, Option<char>) {
-    let (mut characters, mut text) = (rest.chars(), String::new());
+fn take_until(rest: &mut &str, ends: &[char]) -> (String, Option<char>) {
+    let mut characters = rest.chars();
+    let mut text = String::new();
     let end = loop {
         match characters.next() {
             Some('\\') => text.push(characters.next().unwrap_or('\\')),
@@ -98,6 +112,7 @@ fn scalar(text: String) -> Value {
     }
 }
 
+/// Returns the document that has only `value`, at `path`.
 fn nested(path: Vec<String>, value: Value) -> Document {
     match path.into_iter().rfold(value, |inner, name| Map::from_iter([(name, inner)]).into()) {
         Value::Object(keys) => Document(keys),

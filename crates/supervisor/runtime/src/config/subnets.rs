@@ -13,11 +13,13 @@ const PODS: &str = "network.podSubnets";
 pub(crate) fn service_subnets(network: &Network) -> Result<(), ConfigError> {
     let subnets = &network.service_subnets;
     ranges(SERVICES, subnets)?;
+
     for subnet in subnets {
         let shortest = if is_v4(subnet) { 2 } else { 64 };
         let problem = format!("{subnet} is too large for kube-apiserver; use /{shortest} or a longer prefix");
         ensure(subnet.prefix_len() >= shortest, SERVICES, problem)?;
     }
+
     let has_room = subnets.first().is_some_and(|it| it.max_prefix_len() - it.prefix_len() >= 3);
     ensure(has_room, SERVICES, "the first range needs at least 8 addresses; use a range such as 10.96.0.0/16")
 }
@@ -26,33 +28,43 @@ pub(crate) fn service_subnets(network: &Network) -> Result<(), ConfigError> {
 pub(crate) fn pod_subnets(network: &Network, arguments: &[String]) -> Result<(), ConfigError> {
     let Network { service_subnets: services, pod_subnets: pods, .. } = network;
     ranges(PODS, pods)?;
+
     for pod in pods {
         // The reverse works: no node gets a Pod CIDR from a Service range inside the Pod range.
         let problem =
             format!("{SERVICES} contains {pod}, so no node would get a Pod CIDR; use separate ranges");
         ensure(!services.iter().any(|service| service.contains(pod)), PODS, problem)?;
-        let (flag, default) =
-            if is_v4(pod) { ("node-cidr-mask-size-ipv4", 24) } else { ("node-cidr-mask-size-ipv6", 64) };
-        let size = |flag| flag_value(arguments, flag)?.parse::<u8>().ok().filter(|size| *size != 0);
-        let node = size(flag).or(size("node-cidr-mask-size")).unwrap_or(default);
-        // kube-controller-manager allows at most 2^16 IPv6 node CIDRs.
-        let shortest = if is_v4(pod) { 0 } else { node.saturating_sub(16) };
-        let problem = format!(
-            "{pod} cannot be split into /{node} node CIDRs; use a prefix from /{shortest} to /{node}, or add \
-             --{flag} to controllerManager.extraArgs"
-        );
-        ensure((shortest..=node).contains(&pod.prefix_len()), PODS, problem)?;
+        check_node_cidrs(pod, arguments)?;
     }
-    ensure(
-        pods.is_empty() || pods.iter().any(|pod| Some(is_v4(pod)) == services.first().map(is_v4)),
-        PODS,
-        "Pods could not reach the `kubernetes` Service; add a range with the IP family of the first Service subnet",
-    )
+
+    let service_family = services.first().map(is_v4);
+    let reaches_services = pods.iter().any(|pod| Some(is_v4(pod)) == service_family);
+    let problem = "Pods could not reach the `kubernetes` Service; add a range with the IP family of the \
+                   first Service subnet";
+    ensure(pods.is_empty() || reaches_services, PODS, problem)
 }
 
+/// Checks that kube-controller-manager can split the range `pod` among the nodes.
+fn check_node_cidrs(pod: &IpNet, arguments: &[String]) -> Result<(), ConfigError> {
+    let (flag, default) =
+        if is_v4(pod) { ("node-cidr-mask-size-ipv4", 24) } else { ("node-cidr-mask-size-ipv6", 64) };
+    let size = |flag| flag_value(arguments, flag)?.parse::<u8>().ok().filter(|size| *size != 0);
+    let node = size(flag).or(size("node-cidr-mask-size")).unwrap_or(default);
+
+    // kube-controller-manager allows at most 2^16 IPv6 node CIDRs.
+    let shortest = if is_v4(pod) { 0 } else { node.saturating_sub(16) };
+    let problem = format!(
+        "{pod} cannot be split into /{node} node CIDRs; use a prefix from /{shortest} to /{node}, or add \
+         --{flag} to controllerManager.extraArgs"
+    );
+    ensure((shortest..=node).contains(&pod.prefix_len()), PODS, problem)
+}
+
+/// Applies the rules that Service and Pod subnets share.
 fn ranges(key: &str, subnets: &[IpNet]) -> Result<(), ConfigError> {
     let ipv4 = subnets.iter().filter(|it| is_v4(it)).count();
     ensure(ipv4 <= 1 && subnets.len() - ipv4 <= 1, key, "use at most one IPv4 range and one IPv6 range")?;
+
     for subnet in subnets {
         let first = subnet.network();
         ensure(subnet.addr() == first, key, format!("{subnet} has host bits set; use {}", subnet.trunc()))?;

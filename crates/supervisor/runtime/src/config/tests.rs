@@ -65,6 +65,7 @@ fn errors_name_the_key_and_do_not_quote_the_value() {
         let error = config(set).unwrap_err().to_string();
         assert!(error.starts_with(expected) && !error.contains("hunter2"), "{set}: {error}");
     }
+
     let error = Document::parse("password: hunter2\n- a", "my.yaml").unwrap_err().to_string();
     assert!(error.starts_with("my.yaml: invalid YAML") && !error.contains("hunter2"), "{error}");
 }
@@ -80,6 +81,7 @@ fn null_empties_lists_removes_entries_and_resets_other_values() {
         "nodes.kubeletConfiguration.clusterDNS",
     ];
     let config = config(&keys.map(|key| format!("{key}=null")).join(",")).unwrap();
+
     assert!(config.network.pod_subnets.is_empty() && config.feature_gates.is_empty());
     assert_eq!((config.etcd.replicas, config.backup.retention.0), (3, Duration::from_hours(7 * 24)));
     assert_eq!(config.addons.core_dns.resources.unwrap().keys().collect::<Vec<_>>(), ["requests"]);
@@ -99,6 +101,7 @@ fn a_file_has_octal_numbers_and_no_empty_sections() {
         file.write_all(text.as_bytes()).unwrap();
         ValueArguments { values: vec![file.path().into()], ..ValueArguments::default() }.document()
     };
+
     assert_eq!(read("mode: 0644").unwrap().0["mode"], 0o644);
     assert_eq!(
         read("apiServer:\n  encryption:\n    # resources: []").unwrap_err().key,

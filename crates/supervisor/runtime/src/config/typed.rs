@@ -79,18 +79,8 @@ impl Config {
     /// Rules about ranges and combinations are in [`Self::validate`] and [`Self::validate_for`].
     /// [`Document::check_upstream_fields`] checks the values that have an upstream format.
     pub fn new(document: &Document) -> Result<Self, ConfigError> {
-        serde_path_to_error::deserialize(document.resolved()?).map_err(|error| {
-            let message = error.inner().to_string();
-            let problem = match message.rsplit_once(", expected ") {
-                Some((start, known)) if start.starts_with("unknown field") => {
-                    format!("unknown key; use {known}")
-                }
-                // The first part quotes the value, which could be a misplaced secret.
-                Some((_, expected)) => format!("expected {}", in_yaml_terms(expected)),
-                None => message,
-            };
-            ConfigError::new(error.path(), problem)
-        })
+        serde_path_to_error::deserialize(document.resolved()?)
+            .map_err(|error| ConfigError::new(error.path(), reword(error.inner().to_string())))
     }
 
     /// Returns `emulatedVersion`.
@@ -176,11 +166,20 @@ impl Config {
 
     /// Returns `featureGates` and `extraArgs` as arguments of a component's upstream binary.
     pub fn child_arguments(&self, component: Component) -> Vec<String> {
-        let gates: Vec<_> = self.feature_gates.iter().map(|(name, on)| format!("{name}={on}")).collect();
-        let readers = [Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler];
-        let flag = (readers.contains(&component) && !gates.is_empty())
-            .then(|| format!("--feature-gates={}", gates.join(",")));
-        flag.iter().chain(self.section(component).iter().flat_map(|(_, extra, _)| *extra)).cloned().collect()
+        let has_gates = matches!(
+            component,
+            Component::KubeApiserver | Component::KubeControllerManager | Component::KubeScheduler
+        );
+
+        let mut arguments = Vec::new();
+        if has_gates && !self.feature_gates.is_empty() {
+            let gates: Vec<_> = self.feature_gates.iter().map(|(name, on)| format!("{name}={on}")).collect();
+            arguments.push(format!("--feature-gates={}", gates.join(",")));
+        }
+        if let Some((_, extra_args, _)) = self.section(component) {
+            arguments.extend_from_slice(extra_args);
+        }
+        arguments
     }
 
     /// Returns the minimum time for which a retired encryption key still decrypts.
@@ -195,6 +194,16 @@ impl Config {
             self.api_server.service_account_issuers.first().is_some_and(|it| it == INTERNAL_ISSUER);
         let default = if is_internal { Duration::ZERO } else { EXTERNAL_KEY_NOTICE };
         self.certificate_authority.rotation.service_account_key_notice.map_or(default, |it| it.0)
+    }
+}
+
+/// Rewords one of serde's messages for the operator.
+fn reword(message: String) -> String {
+    match message.rsplit_once(", expected ") {
+        Some((start, known)) if start.starts_with("unknown field") => format!("unknown key; use {known}"),
+        // The first part quotes the value, which could be a misplaced secret.
+        Some((_, expected)) => format!("expected {}", in_yaml_terms(expected)),
+        None => message,
     }
 }
 

@@ -16,6 +16,7 @@ use crate::config::error::{ConfigError, ensure};
 use crate::config::process::Peer;
 use crate::config::scalars::{HostPort, Period};
 use crate::config::typed::Config;
+use crate::config::values::{Grant, Supervision};
 use crate::config::{external_etcd, subnets};
 
 /// Smallest `etcd.quota`, in bytes, that leaves a Kubernetes cluster room for its history.
@@ -33,17 +34,21 @@ impl Config {
             self.reject_reserved_flags(component, &arguments, Launcher::Up)?;
             self.validate_listeners(component, &arguments)?;
         }
+
         let has_policy = flag_value(&self.api_server.extra_args, "audit-policy-file").is_some();
         let problem = "--audit-policy-file would override apiServer.audit.enabled; remove one of them";
         ensure(!(has_policy && self.api_server.audit.enabled), "apiServer.extraArgs", problem)?;
+
         ensure(
             self.etcd.quota.0 >= MIN_QUOTA,
             "etcd.quota",
             "too small for a working cluster; use at least 100Mi",
         )?;
+
         let cloud = &self.cloud_controller_manager;
         let problem = "missing; set it to the path of your provider's binary";
         ensure(!cloud.enabled || cloud.command.is_some(), "cloudControllerManager.command", problem)?;
+
         external_etcd::check_client(self, &self.api_server.extra_args)?;
         data_sources(self)
     }
@@ -69,63 +74,74 @@ impl Config {
     pub fn validate_for(&self, component: Component, arguments: &[String]) -> Checked {
         sections(self)?;
         self.validate_listeners(component, arguments)?;
-        if component == Component::KubeControllerManager {
-            subnets::pod_subnets(&self.network, arguments)?;
-        }
-        if component == Component::Etcd {
-            let expects_data = self.restore.url.is_some()
-                || self.import.await_snapshot
-                || self.import.snapshot_file.is_some();
-            let problem = "etcd would start empty; set it to true, and provide the data with `etcd-backup restore` or \
-                           `etcd-supervisor recover`";
-            ensure(self.restore.required || !expects_data, "restore.required", problem)?;
-        }
-        if component == Component::KubeApiserver {
-            external_etcd::check_client(self, arguments)?;
-            let problem = "missing; set it, or remove peers.kube-apiserver.hibernates";
-            ensure(self.hibernates() == self.hibernation.after.is_some(), "hibernation.after", problem)?;
-        }
-        let needs_own_etcd = matches!(component, Component::Etcd | Component::EtcdBackup);
-        let problem = "this process works only with an etcd that Pilothouse runs; remove the key";
-        ensure(!(needs_own_etcd && self.etcd.external.is_enabled()), "etcd.external", problem)?;
-        // The chart and `pilothouse up` turn these values into files.
-        let Self { api_server: api, backup, restore, .. } = self;
-        for (is_set, key, remedy) in [
-            (api.audit.enabled, "apiServer.audit", "pass it to kube-apiserver with --audit-policy-file"),
-            (
-                !api.jwt_authenticators.is_empty(),
-                "apiServer.jwtAuthenticators",
-                "set apiServer.jwtAuthenticatorsFile",
-            ),
-            (backup.ca_bundle.is_some(), "backup.caBundle", "set backup.caFile"),
-            (
-                backup.credentials_secret.is_some(),
-                "backup.credentialsSecret",
-                "set backup.credentialsDirectory",
-            ),
-            (restore.ca_bundle.is_some(), "restore.caBundle", "set restore.caFile"),
-            (
-                restore.credentials_secret.is_some(),
-                "restore.credentialsSecret",
-                "set restore.credentialsDirectory",
-            ),
-        ] {
-            ensure(
-                !is_set,
-                key,
-                format_args!("this process reads only files; mount the content, and {remedy}"),
-            )?;
-        }
+        self.validate_component(component, arguments)?;
+        reject_file_contents(self)?;
+
         let fits = |name: &String| name.len() <= MAX_RELEASE_NAME_LENGTH && is_dns_label(name);
         let problem = format!("use at most {MAX_RELEASE_NAME_LENGTH} lowercase letters, digits and hyphens");
         ensure(self.management.release.iter().all(fits), "management.release", problem)?;
-        let problem = "hibernation.after needs the API servers' supervisors; set `service` or `replicas`";
-        let sleeps =
+
+        let can_sleep =
             !matches!(component, Component::Etcd | Component::EtcdBackup | Component::CertificateAuthority);
-        let is_blind = self.peer(Component::KubeApiserver).supervisors().is_empty();
-        ensure(!(sleeps && self.hibernates() && is_blind), "peers.kube-apiserver", problem)?;
+        if can_sleep && self.hibernates() {
+            let knows_supervisors = !self.peer(Component::KubeApiserver).supervisors().is_empty();
+            let problem = "hibernation.after needs the API servers' supervisors; set `service` or `replicas`";
+            ensure(knows_supervisors, "peers.kube-apiserver", problem)?;
+        }
+
         self.peers.iter().try_for_each(|(component, addresses)| peer(*component, addresses))
     }
+
+    /// Applies the rules that hold only for the process of `component`.
+    fn validate_component(&self, component: Component, arguments: &[String]) -> Checked {
+        match component {
+            Component::KubeControllerManager => subnets::pod_subnets(&self.network, arguments),
+            Component::KubeApiserver => {
+                external_etcd::check_client(self, arguments)?;
+                let problem = "missing; set it, or remove peers.kube-apiserver.hibernates";
+                ensure(self.hibernates() == self.hibernation.after.is_some(), "hibernation.after", problem)
+            }
+            Component::Etcd => {
+                let expects_data = self.restore.url.is_some()
+                    || self.import.await_snapshot
+                    || self.import.snapshot_file.is_some();
+                let problem = "etcd would start empty; set it to true, and provide the data with \
+                               `etcd-backup restore` or `etcd-supervisor recover`";
+                ensure(self.restore.required || !expects_data, "restore.required", problem)?;
+                reject_external_etcd(self)
+            }
+            Component::EtcdBackup => reject_external_etcd(self),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn reject_external_etcd(config: &Config) -> Checked {
+    let problem = "this process works only with an etcd that Pilothouse runs; remove the key";
+    ensure(!config.etcd.external.is_enabled(), "etcd.external", problem)
+}
+
+/// Rejects the values that the chart and `pilothouse up` turn into files.
+fn reject_file_contents(Config { api_server: api, backup, restore, .. }: &Config) -> Checked {
+    for (is_set, key, remedy) in [
+        (api.audit.enabled, "apiServer.audit", "pass it to kube-apiserver with --audit-policy-file"),
+        (
+            !api.jwt_authenticators.is_empty(),
+            "apiServer.jwtAuthenticators",
+            "set apiServer.jwtAuthenticatorsFile",
+        ),
+        (backup.ca_bundle.is_some(), "backup.caBundle", "set backup.caFile"),
+        (backup.credentials_secret.is_some(), "backup.credentialsSecret", "set backup.credentialsDirectory"),
+        (restore.ca_bundle.is_some(), "restore.caBundle", "set restore.caFile"),
+        (
+            restore.credentials_secret.is_some(),
+            "restore.credentialsSecret",
+            "set restore.credentialsDirectory",
+        ),
+    ] {
+        ensure(!is_set, key, format_args!("this process reads only files; mount the content, and {remedy}"))?;
+    }
+    Ok(())
 }
 
 /// The rules that hold for any subset of the keys, because the defaults satisfy them.
@@ -133,8 +149,10 @@ fn sections(config: &Config) -> Checked {
     config.logging.check().map_err(|error| ConfigError::new("logging.level", error))?;
     let problem = "copy each entry from the message of the rejected change, such as end-backup/1798737068";
     ensure(config.accepted_changes.are_valid(), "acceptedChanges", problem)?;
+
     subnets::service_subnets(&config.network)?;
     domain(&config.network.dns_domain, "network.dnsDomain")?;
+
     ensure([1, 3, 5].contains(&config.etcd.replicas), "etcd.replicas", "use 1, 3 or 5")?;
     within(&config.api_server.replicas, 1..=16, "apiServer.replicas")?;
     within(&config.controller_manager.replicas, 1..=8, "controllerManager.replicas")?;
@@ -144,23 +162,12 @@ fn sections(config: &Config) -> Checked {
     let problem = "use names of ServiceAccounts, such as cloud-provider";
     ensure(labels.all(is_dns_label), "cloudControllerManager.serviceAccounts", problem)?;
     within(&config.konnectivity.replicas, 1..=8, "konnectivity.replicas")?;
-    for (section, _, supervision) in Component::ALL.into_iter().filter_map(|it| config.section(it)) {
-        ensure(
-            supervision.max_crashes != Some(0),
-            format_args!("{section}.supervision.maxCrashes"),
-            "use at least 1",
-        )?;
-        ensure(
-            supervision.leader_shutdown_delay.is_none()
-                || !["etcd", "apiServer", "konnectivity"].contains(&section),
-            format_args!("{section}.supervision.leaderShutdownDelay"),
-            "only the controller managers and the scheduler have this key; remove it",
-        )?;
-        positive(supervision.liveness_timeout, format_args!("{section}.supervision.livenessTimeout"))?;
-        positive(supervision.startup_timeout, format_args!("{section}.supervision.startupTimeout"))?;
-        positive(supervision.crash_window, format_args!("{section}.supervision.crashWindow"))?;
+
+    for (section, _, given) in Component::ALL.into_iter().filter_map(|it| config.section(it)) {
+        supervision(section, given)?;
     }
     positive(config.hibernation.after, "hibernation.after")?;
+
     clients(config)?;
     etcd(config)?;
     external_etcd::check(config)?;
@@ -170,28 +177,41 @@ fn sections(config: &Config) -> Checked {
     backup(config)
 }
 
+fn supervision(section: &str, given: &Supervision) -> Checked {
+    let key = |name: &str| format!("{section}.supervision.{name}");
+    ensure(given.max_crashes != Some(0), key("maxCrashes"), "use at least 1")?;
+
+    if ["etcd", "apiServer", "konnectivity"].contains(&section) {
+        let problem = "only the controller managers and the scheduler have this key; remove it";
+        ensure(given.leader_shutdown_delay.is_none(), key("leaderShutdownDelay"), problem)?;
+    }
+
+    positive(given.liveness_timeout, key("livenessTimeout"))?;
+    positive(given.startup_timeout, key("startupTimeout"))?;
+    positive(given.crash_window, key("crashWindow"))
+}
+
 fn clients(config: &Config) -> Checked {
     let problem =
         "Cluster API stays connected, so the control plane would never sleep; remove hibernation.after";
     ensure(!(config.cluster_api.enabled && config.hibernates()), "clusterAPI.enabled", problem)?;
+
     ensure(config.kubeconfigs.len() <= 16, "kubeconfigs", "use at most 16 entries")?;
     for (name, grants) in &config.kubeconfigs {
         // The user name must fit into the 64 characters of a certificate's common name.
         let problem = "use names that are DNS labels of at most 30 characters";
         ensure(is_dns_label(name) && name.len() <= 30, "kubeconfigs", problem)?;
-        let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.:".contains(it);
-        let are_valid = grants.iter().all(|it| {
-            (1..=200).contains(&it.cluster_role.len())
-                && it.cluster_role.chars().all(is_plain)
-                && it.namespace.as_deref().is_none_or(is_dns_label)
-        });
-        ensure(
-            are_valid,
-            format_args!("kubeconfigs.{name}"),
-            "use valid names for clusterRole and namespace",
-        )?;
+
+        let problem = "use valid names for clusterRole and namespace";
+        ensure(grants.iter().all(has_valid_names), format_args!("kubeconfigs.{name}"), problem)?;
     }
     Ok(())
+}
+
+fn has_valid_names(grant: &Grant) -> bool {
+    (1..=200).contains(&grant.cluster_role.len())
+        && grant.cluster_role.chars().all(|it| it.is_ascii_alphanumeric() || "-_.:".contains(it))
+        && grant.namespace.as_deref().is_none_or(is_dns_label)
 }
 
 fn etcd(Config { etcd, .. }: &Config) -> Checked {
@@ -208,10 +228,12 @@ fn etcd(Config { etcd, .. }: &Config) -> Checked {
 fn api_server(Config { api_server: api, .. }: &Config) -> Checked {
     within(&api.service.port, 1..=u16::MAX, "apiServer.service.port")?;
     within(&api.goaway_chance, 0.0..=0.02, "apiServer.goawayChance")?;
+
     let issuers = &api.service_account_issuers;
     let usable: BTreeSet<_> = issuers.iter().filter(|it| !it.is_empty() && !it.contains(',')).collect();
     let problem = "list at least one issuer, without commas or duplicates";
     ensure(!issuers.is_empty() && usable.len() == issuers.len(), "apiServer.serviceAccountIssuers", problem)?;
+
     let kms = &api.encryption.kms;
     ensure(
         !kms.name.is_empty() && !kms.name.contains(':'),
@@ -230,14 +252,15 @@ fn certificate_authority(Config { certificate_authority: authority, .. }: &Confi
             &format!("certificateAuthority.lifetimes.{profile}"),
         )?;
     }
-    let (rotation, key) = (&authority.rotation, |name| format!("certificateAuthority.rotation.{name}"));
+
+    let rotation = &authority.rotation;
     for (number, name) in [
         (rotation.service_account_key, "serviceAccountKey"),
         (rotation.encryption_key, "encryptionKey"),
         (rotation.certificate_authorities, "certificateAuthorities"),
         (rotation.admin_kubeconfig, "adminKubeconfig"),
     ] {
-        within(&number, 1..=1_000_000, &key(name))?;
+        within(&number, 1..=1_000_000, &format!("certificateAuthority.rotation.{name}"))?;
     }
     Ok(())
 }
@@ -246,6 +269,7 @@ fn nodes(Config { nodes, addons, .. }: &Config) -> Checked {
     for suffix in &nodes.serving_certificates.allowed_dns_suffixes {
         domain(suffix, "nodes.servingCertificates.allowedDNSSuffixes")?;
     }
+
     for (fields, key) in [
         (&nodes.kubelet_configuration, "nodes.kubeletConfiguration"),
         (&addons.kube_proxy.configuration, "addons.kubeProxy.configuration"),
@@ -253,6 +277,7 @@ fn nodes(Config { nodes, addons, .. }: &Config) -> Checked {
         let has_type = fields.contains_key("apiVersion") || fields.contains_key("kind");
         ensure(!has_type, key, "remove apiVersion and kind, which cannot be changed")?;
     }
+
     within(&addons.core_dns.replicas.unwrap_or(1), 1..=1000, "addons.coreDNS.replicas")
 }
 
@@ -261,6 +286,7 @@ fn backup(Config { backup, restore, .. }: &Config) -> Checked {
     positive(backup.base_interval, "backup.baseInterval")?;
     positive(backup.verify_interval, "backup.verifyInterval")?;
     positive(backup.max_upload_delay, "backup.maxUploadDelay")?;
+
     ensure(restore.revision >= 0, "restore.revision", "use a positive revision, or 0 for none")?;
     let problem = "a restore has one target; remove restore.time or restore.revision";
     ensure(restore.parsed_time()?.is_none() || restore.revision == 0, "restore.revision", problem)
@@ -271,6 +297,7 @@ fn backup(Config { backup, restore, .. }: &Config) -> Checked {
 fn data_sources(Config { backup, restore, import, .. }: &Config) -> Checked {
     let problem = "a backup needs a key; run `age-keygen`, keep its output safe, and list the public key";
     ensure(backup.url.is_none() || !backup.recipients.is_empty(), "backup.recipients", problem)?;
+
     let has_credentials = backup.credentials_secret.is_some() || backup.credentials_directory.is_some();
     let problem = "missing; set it, or remove the other keys of this section";
     ensure(
@@ -278,12 +305,14 @@ fn data_sources(Config { backup, restore, import, .. }: &Config) -> Checked {
         "backup.url",
         problem,
     )?;
+
     let has_identity = restore.identity_secret.is_some() || restore.identity_file.is_some();
     let has_target = restore.revision != 0 || restore.time.is_some() || restore.cluster.is_some();
     ensure(restore.url.is_some() || !(has_identity || has_target), "restore.url", problem)?;
     let problem =
         "a restore needs the age identity; set restore.identityFile, or restore.identitySecret in the chart";
     ensure(restore.url.is_none() || has_identity, "restore", problem)?;
+
     let problem =
         "a snapshot needs the keys of its cluster; set import.directory, or import.secretName in the chart";
     let has_snapshot = import.await_snapshot || import.snapshot_file.is_some();
@@ -297,6 +326,7 @@ fn peer(component: Component, peer: &Peer) -> Checked {
     let is_api = component == Component::KubeApiserver;
     ensure(peer.ready_service.is_none() || is_api, &key, "only kube-apiserver has `readyService`")?;
     ensure(!peer.hibernates || is_api, &key, "only kube-apiserver has `hibernates`")?;
+
     let names: BTreeSet<_> = peer.replicas.iter().map(|it| &it.name).collect();
     ensure(names.len() == peer.replicas.len(), &key, "give each of the `replicas` its own name")?;
     let mut urls = peer.replicas.iter().flat_map(|it| [&it.url, &it.peer_url]).chain([&peer.url]).flatten();

@@ -291,9 +291,15 @@ impl Restore {
     /// value is rejected instead of ignored. The query of the URL only says how to reach the store.
     pub fn request(&self) -> Option<String> {
         let mut words = vec![self.url.as_ref()?.split('?').next()?.to_owned()];
-        words.extend(self.cluster.iter().map(|cluster| format!("({cluster})")));
-        words.extend(self.time.iter().map(|time| format!("at {time}")));
-        words.extend((self.revision != 0).then(|| format!("at revision {}", self.revision)));
+        if let Some(cluster) = &self.cluster {
+            words.push(format!("({cluster})"));
+        }
+        if let Some(time) = &self.time {
+            words.push(format!("at {time}"));
+        }
+        if self.revision != 0 {
+            words.push(format!("at revision {}", self.revision));
+        }
         Some(words.join(" "))
     }
 }

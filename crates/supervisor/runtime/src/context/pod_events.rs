@@ -59,18 +59,16 @@ impl PodEvents {
     /// rejection lasts, inside a `LocalSet`.
     pub fn report_rejection(&self, why: &str) {
         let Some((management, pod)) = &self.target else { return };
+
         // A poisoned lock still holds a valid previous value.
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if last.as_ref().is_some_and(|event| event.is_current(why)) {
             return;
         }
         *last = Some(LastEvent { why: why.to_owned(), at: Instant::now() });
-        drop(tokio::task::spawn_local(write_event(
-            management.clone(),
-            pod.clone(),
-            self.component,
-            why.to_owned(),
-        )));
+
+        let write = write_event(management.clone(), pod.clone(), self.component, why.to_owned());
+        drop(tokio::task::spawn_local(write));
     }
 }
 
@@ -84,6 +82,7 @@ async fn write_event(management: Management, pod: PodReference, component: Compo
                 return;
             }
         };
+
         match event {
             Ok(_) => return,
             // The Role of a custom chart may not allow Events. A retry would not help.

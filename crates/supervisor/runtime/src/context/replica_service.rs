@@ -39,12 +39,12 @@ impl FromStr for ReplicaService {
     type Err = InvalidReplicaService;
 
     fn from_str(text: &str) -> Result<Self, InvalidReplicaService> {
-        let parts = text.rsplit_once(':').filter(|(host, _)| !host.is_empty());
-        let parts = parts.and_then(|(host, port)| Some((host, port.parse().ok()?)));
-        match parts {
-            Some((host, port)) if port > 0 && !host.contains('/') => Ok(Self { host: host.to_owned(), port }),
-            _ => Err(InvalidReplicaService),
+        let (host, port) = text.rsplit_once(':').ok_or(InvalidReplicaService)?;
+        let port: u16 = port.parse().map_err(|_| InvalidReplicaService)?;
+        if host.is_empty() || host.contains('/') || port == 0 {
+            return Err(InvalidReplicaService);
         }
+        Ok(Self { host: host.to_owned(), port })
     }
 }
 
@@ -72,13 +72,16 @@ impl ReplicaService {
         let host = self.host.trim_start_matches('[').trim_end_matches(']');
         let hints = net::address_hints::of(host);
         let limit = if hints.is_empty() { DNS_TIMEOUT } else { DNS_TIMEOUT_WITH_HINTS };
+
         let mut addresses: Vec<_> = hints.into_iter().map(|it| SocketAddr::new(it, self.port)).collect();
         match tokio::time::timeout(limit, tokio::net::lookup_host((host, self.port))).await {
             Ok(Ok(found)) => addresses.extend(found),
+            // The hints take the place of a failed lookup.
             _ if !addresses.is_empty() => {}
             Ok(Err(error)) => return Err(ResolveError::NoAddress(host.to_owned(), Some(error))),
             Err(_elapsed) => return Err(ResolveError::Timeout(host.to_owned())),
         }
+
         addresses.sort();
         addresses.dedup();
         if addresses.is_empty() { Err(ResolveError::NoAddress(host.to_owned(), None)) } else { Ok(addresses) }

@@ -42,7 +42,11 @@ async fn resolve(service: &ReplicaService, own: &[IpAddr]) -> Option<Vec<String>
             Some(others.map(|address| format!("http://{address}")).collect())
         }
         Err(error) => {
-            tracing::debug!(%service, error = base_telemetry::error_chain(&error), "cannot resolve the replicas");
+            tracing::debug!(
+                %service,
+                error = base_telemetry::error_chain(&error),
+                "cannot resolve the replicas"
+            );
             None
         }
     }

@@ -92,7 +92,9 @@ impl FileSource {
             Some(Watched { input, reload, seen: None, is_copied: false })
         };
         let mut inputs: Vec<_> = inputs.into_iter().filter_map(watched).collect();
+        // `false` sorts first, which puts the trust bundles at the front.
         inputs.sort_by_key(|it| !matches!(it.input.item, Changed::Bundle(_)));
+
         let was_ready = root.join(WAS_READY);
         let last_ready = was_ready.exists().then(Instant::now);
         Self {
@@ -119,7 +121,8 @@ impl FileSource {
 
     /// Keeps the copies current, and sends each change after it is on disk. Runs until dropped.
     pub(crate) async fn run(&mut self, changes: mpsc::Sender<Change>) -> Infallible {
-        let (mut outbox, mut files) = (Outbox::new(changes), FileChanges::default());
+        let mut outbox = Outbox::new(changes);
+        let mut files = FileChanges::default();
         while !self.inputs.is_empty() {
             // A rejected file or a switch of CAs also depends on the time and on the child.
             let is_settled = self.load_by.is_empty() && self.inputs.iter().all(|it| it.is_copied);
@@ -128,6 +131,7 @@ impl FileSource {
             } else {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
+
             if files.take() || !is_settled {
                 for Change { what, reload } in self.poll(true) {
                     outbox.put(what, reload);
@@ -140,11 +144,15 @@ impl FileSource {
         std::future::pending().await
     }
 
+    /// Records that the child works with the copies. The first time, also tells the next container.
     fn record_readiness(&mut self) {
-        if self.registry.summary().ready
-            && self.last_ready.replace(Instant::now()).is_none()
-            && let Err(error) = write_private(&self.was_ready, b"")
-        {
+        if !self.registry.summary().ready {
+            return;
+        }
+
+        let is_first_time = self.last_ready.is_none();
+        self.last_ready = Some(Instant::now());
+        if is_first_time && let Err(error) = write_private(&self.was_ready, b"") {
             tracing::warn!(error = error_chain(&error), "cannot record that the credentials work");
         }
     }
@@ -152,30 +160,50 @@ impl FileSource {
     /// With `debounce`, content counts only when two polls agree, because it may be written in parts.
     fn poll(&mut self, debounce: bool) -> Vec<Change> {
         self.record_readiness();
+
         let mut changes = Vec::new();
         for index in 0..self.inputs.len() {
-            let watched = &mut self.inputs[index];
-            let (what, reload, texts) = (watched.input.item, watched.reload, read_input(&watched.input));
-            let is_new = watched.seen.as_ref() != texts.as_ref().ok();
-            if is_new {
-                (watched.seen, watched.is_copied) = (texts.as_ref().ok().cloned(), false);
-            }
-            if watched.is_copied || (is_new && debounce) {
-                continue;
-            }
-            let before = self.copies(what);
-            let copied = texts.map_err(CopyError::Read).and_then(|it| self.copy(index, &it));
-            if self.copies(what) != before {
-                tracing::info!(name = name(what), "credentials copied from files");
-                changes.push(Change { what, reload });
-                self.inputs.iter_mut().for_each(|it| it.is_copied = false);
-            }
-            self.inputs[index].is_copied = copied.is_ok() && self.switch(what).is_none();
-            self.report(what, reload, copied.err().map(|error| error_chain(&error)));
+            changes.extend(self.poll_input(index, debounce));
         }
+
         self.load_by.retain(|authority, _| !is_loaded(*authority, &self.registry, &self.paths));
         self.restart_is_overdue.set(self.load_by.values().any(|at| *at <= Instant::now()));
         changes
+    }
+
+    /// Reads and copies the files of one input. Returns a change if that has altered the copies.
+    fn poll_input(&mut self, index: usize, debounce: bool) -> Option<Change> {
+        let watched = &mut self.inputs[index];
+        let item = watched.input.item;
+        let reload = watched.reload;
+
+        let texts = read_input(&watched.input);
+        let is_new = watched.seen.as_ref() != texts.as_ref().ok();
+        if is_new {
+            watched.seen = texts.as_ref().ok().cloned();
+            watched.is_copied = false;
+        }
+        if watched.is_copied || (is_new && debounce) {
+            return None;
+        }
+
+        let before = self.copies(item);
+        let copied = match texts {
+            Ok(texts) => self.copy(index, &texts),
+            Err(error) => Err(CopyError::Read(error)),
+        };
+        let has_changed = self.copies(item) != before;
+        if has_changed {
+            tracing::info!(name = name(item), "credentials copied from files");
+            // Bundles and certificates are checked against each other's copies.
+            for other in &mut self.inputs {
+                other.is_copied = false;
+            }
+        }
+
+        self.inputs[index].is_copied = copied.is_ok() && self.switch(item).is_none();
+        self.report(item, reload, copied.err().map(|error| error_chain(&error)));
+        has_changed.then_some(Change { what: item, reload })
     }
 
     fn switch_file(&self, authority: Authority) -> PathBuf {
@@ -184,30 +212,34 @@ impl FileSource {
 
     /// Returns the scheduled switch of an item's CA.
     fn switch(&self, item: Changed) -> Option<Switch> {
-        serde_json::from_str(&read(&self.switch_file(authority_of(item)?)).ok()?).ok()
+        let file = self.switch_file(authority_of(item)?);
+        serde_json::from_str(&read(&file).ok()?).ok()
     }
 
     /// Starts, keeps or ends the switch to the bundle `new`.
     fn schedule(&self, authority: Authority, new: &str) -> Result<(), FileError> {
         let Current { in_use, certificates, switch: stored, now, .. } =
             self.current(Changed::Bundle(authority));
-        let (old, file) = (in_use.concat(), self.switch_file(authority));
-        let running = stored.clone().filter(|it| it.leads_to(new) && !only_in(&old, new).is_empty());
-        let next = running.or_else(|| Switch::plan(&old, new, &certificates, self.overlap, now));
-        let steps = next.as_ref().map_or_else(String::new, |it| {
-            format!(
-                "trusts both CAs from {} to {}; changes certificates at {}",
-                it.start,
-                it.end,
-                it.midpoint()
-            )
-        });
+        let old = in_use.concat();
+        let next = match &stored {
+            // The switch goes on for as long as the copy has a CA that `new` drops.
+            Some(running) if running.leads_to(new) && !only_in(&old, new).is_empty() => Some(running.clone()),
+            _ => Switch::plan(&old, new, &certificates, self.overlap, now),
+        };
+
+        let steps = next.as_ref().map_or_else(String::new, Switch::describe);
         self.registry.detail(&format!("switch of ca-{authority}"), &steps);
         if next == stored {
             return Ok(());
         }
+
+        let file = self.switch_file(authority);
         let Some(next) = next else { return remove_file(&file) };
-        tracing::warn!(%authority, steps, "the files have replaced a CA; give all clients the new CA and certificates");
+        tracing::warn!(
+            %authority,
+            steps,
+            "the files have replaced a CA; give all clients the new CA and certificates"
+        );
         write_private(&file, serde_json::json!(next).to_string().as_bytes())
     }
 
@@ -219,25 +251,37 @@ impl FileSource {
         {
             self.schedule(authority, &texts[0])?;
         }
+
         let current = self.current(input.item);
         let (new, result) = match accept(input, texts, &current) {
             Ok(new) => (new, Ok(())),
-            Err(why) if why.is_survivable(input) && !matches!(self.check_copies(input), Some(Ok(()))) => {
+            Err(why) if why.is_survivable(input) && !self.has_valid_copy(input) => {
                 (texts.to_vec(), Err(why.into()))
             }
             Err(why) => return Err(why.into()),
         };
-        if new == self.copies(input.item) {
-            return result;
+
+        let item = input.item;
+        if new != self.copies(item) {
+            self.write_copies(item, new, current.switch.as_ref())?;
         }
-        match input.item {
+        result
+    }
+
+    fn write_copies(
+        &mut self,
+        item: Changed,
+        new: Vec<String>,
+        switch: Option<&Switch>,
+    ) -> Result<(), FileError> {
+        match item {
             Changed::Certificate(profile) => self.store.write_certificate(profile, &new[0], &new[1])?,
             Changed::Bundle(authority) => {
                 if authority == Authority::Cluster {
                     write_public(&self.store.cluster_chain(), new[0].as_bytes())?;
                 }
                 write_public(&self.store.trust(authority), new[0].as_bytes())?;
-                if let Some(switch) = &current.switch {
+                if let Some(switch) = switch {
                     // This leaves another quarter for the restarts, before the certificates change.
                     let delay = switch.length() / 4;
                     self.load_by.entry(authority).or_insert_with(|| Instant::now() + delay);
@@ -249,7 +293,7 @@ impl FileSource {
                 self.store.write_keys(set, &SharedKeys { generation, files })?;
             }
         }
-        result
+        Ok(())
     }
 
     /// Returns the content of all files of an item, or nothing if one is missing.
@@ -263,9 +307,11 @@ impl FileSource {
         let items = self.inputs.iter().map(|it| it.input.item);
         let signed =
             items.filter(|it| matches!(it, Changed::Certificate(_)) && authority_of(*it) == authority);
+
         // An outage of etcd also makes a child unready, and the copy of a key may be the last one.
         let is_key = matches!(item, Changed::Keys(_));
         let is_protected = self.last_ready.is_some_and(|at| is_key || at.elapsed() < PROTECTED_FOR);
+
         Current {
             in_use: if is_protected { self.copies(item) } else { Vec::new() },
             bundle,
@@ -282,12 +328,11 @@ impl FileSource {
         if let Changed::Certificate(_) = item
             && let Some(Ok((not_before, not_after))) = self.copies(item).first().map(|it| validity(it))
         {
-            let (profile, renew_at) = (name(item), not_before + (not_after - not_before) * DUE_AFTER);
             self.registry.certificate(CertificateStatus {
-                profile,
+                profile: name(item),
                 not_before,
                 not_after,
-                renew_at,
+                renew_at: not_before + (not_after - not_before) * DUE_AFTER,
                 reload,
                 last_failure,
                 failed_dependency: None,
@@ -295,14 +340,28 @@ impl FileSource {
         }
     }
 
-    fn has_usable_copy(&self, Watched { input, is_copied, .. }: &Watched) -> bool {
-        *is_copied
-            || self.check_copies(input).is_some_and(|it| it.err().is_none_or(|it| it.is_survivable(input)))
+    /// Returns whether the child can start with the copies.
+    fn has_usable_copy(&self, watched: &Watched) -> bool {
+        if watched.is_copied {
+            return true;
+        }
+        match self.check_copies(&watched.input) {
+            Some(Ok(())) => true,
+            Some(Err(rejection)) => rejection.is_survivable(&watched.input),
+            None => false,
+        }
+    }
+
+    fn has_valid_copy(&self, input: &FileInput) -> bool {
+        matches!(self.check_copies(input), Some(Ok(())))
     }
 
     /// Returns `None` if there are no copies. Copies of keys are always valid.
     fn check_copies(&self, input: &FileInput) -> Option<Result<(), Rejection>> {
-        let copies = Some(self.copies(input.item)).filter(|it| !it.is_empty())?;
+        let copies = self.copies(input.item);
+        if copies.is_empty() {
+            return None;
+        }
         Some(match input.item {
             Changed::Keys(_) => Ok(()),
             _ => accept(input, &copies, &self.current(input.item)).map(drop),
@@ -322,9 +381,8 @@ impl Condition for FileSource {
         let Some(missing) = self.inputs.iter().find(|it| !self.has_usable_copy(it)) else {
             return CheckResult::Met(());
         };
-        CheckResult::NotYet(
-            self.registry.document().rejected_files.remove(&name(missing.input.item)).unwrap_or_default(),
-        )
+        let rejection = self.registry.document().rejected_files.remove(&name(missing.input.item));
+        CheckResult::NotYet(rejection.unwrap_or_default())
     }
 }
 
@@ -342,12 +400,8 @@ fn is_loaded(authority: Authority, registry: &StatusRegistry, paths: &Paths) -> 
 }
 
 fn read_input(input: &FileInput) -> Result<Vec<String>, FileError> {
-    input
-        .paths
-        .iter()
-        .chain(input.optional.iter().filter(|path| path.exists()))
-        .map(|path| read(path))
-        .collect()
+    let optional = input.optional.iter().filter(|path| path.exists());
+    input.paths.iter().chain(optional).map(|path| read(path)).collect()
 }
 
 /// Any mode is accepted, because the kubelet mounts Secrets with 0644 by default.

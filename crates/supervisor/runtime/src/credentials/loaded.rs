@@ -61,10 +61,11 @@ impl Loaded {
 
     /// Reads the files after each change of them or of the child, forever.
     pub(crate) async fn follow(&self) {
-        let (mut files, mut known) = (FileChanges::default(), None);
+        let mut files = FileChanges::default();
+        let mut previous_child = None;
         loop {
             let child = self.registry.child_pid();
-            if files.take() || child != known || self.authorities.awaits_reload() {
+            if files.take() || child != previous_child || self.authorities.awaits_reload() {
                 if child.is_none() {
                     self.child_starts();
                 } else {
@@ -72,7 +73,8 @@ impl Loaded {
                     self.authorities.poll();
                 }
             }
-            known = child;
+
+            previous_child = child;
             files.wait_or(self.registry.next_check(POLL_INTERVAL)).await;
         }
     }

@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_fs::{read_limited, write_public};
+use base_fs::{FileError, read_limited, write_public};
 use base_names::files;
 use base_wait::{CheckResult, Condition, jitter};
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -63,28 +63,38 @@ impl TrustMirror {
         registry: StatusRegistry,
     ) -> Self {
         let object = format!("ConfigMap {}/{name}", api.namespace());
-        let (sender, seen) = watch::channel(Seen { status: "not read yet".to_owned(), ..Seen::default() });
-        let (name, into, describe) = (name.to_owned(), directory.clone(), object.clone());
+
         let (report, version) = watch::channel(TrustVersion::default());
-        let (mut reported, may_poll) = (version.clone(), CancellationToken::new());
+        let may_poll = CancellationToken::new();
         let until_allowed = may_poll.clone().cancelled_owned();
         let polling = tokio::task::spawn_local(async move {
             until_allowed.await;
             updates::follow(&authority, &report).await
         });
-        let following = tokio::task::spawn_local(async move {
-            loop {
-                let watching = follow::<ConfigMap>(&api, &name, |followed| {
-                    apply_update(followed, &describe, &into, &sender);
-                    registry.detail("trustBundles", &format!("{describe}: {}", sender.borrow().status));
-                });
-                let version = tokio::select! {
-                    never = watching => match never {},
-                    version = until_confirmed(&reported, &sender) => version,
-                };
-                let _resync = timeout(jitter(RESYNC_INTERVAL), until_in_doubt(&mut reported, &version)).await;
+
+        let (sender, seen) = watch::channel(Seen { status: "not read yet".to_owned(), ..Seen::default() });
+        let following = tokio::task::spawn_local({
+            let name = name.to_owned();
+            let object = object.clone();
+            let directory = directory.clone();
+            let mut reported = version.clone();
+            async move {
+                loop {
+                    let watching = follow::<ConfigMap>(&api, &name, |followed| {
+                        apply_update(followed, &object, &directory, &sender);
+                        registry.detail("trustBundles", &format!("{object}: {}", sender.borrow().status));
+                    });
+                    let confirmed = tokio::select! {
+                        never = watching => match never {},
+                        confirmed = until_confirmed(&reported, &sender) => confirmed,
+                    };
+
+                    let doubt = until_in_doubt(&mut reported, &confirmed);
+                    let _resync = timeout(jitter(RESYNC_INTERVAL), doubt).await;
+                }
             }
         });
+
         Self {
             object,
             directory,
@@ -121,7 +131,8 @@ pub(crate) struct Owners(watch::Receiver<Seen>);
 impl Owners {
     /// Returns `None` if the ConfigMap has no owners or was never read.
     pub(crate) fn now(&self) -> Option<Vec<OwnerReference>> {
-        Some(self.0.borrow().owners.clone()).filter(|owners| !owners.is_empty())
+        let owners = self.0.borrow().owners.clone();
+        if owners.is_empty() { None } else { Some(owners) }
     }
 }
 
@@ -139,11 +150,11 @@ impl Condition for Mirrored<'_> {
     }
 
     async fn check(&mut self) -> CheckResult<()> {
-        let missing = |authority: &&Authority| !self.mirror.directory.join(authority.bundle()).exists();
-        match self.bundles.iter().find(missing) {
-            None => CheckResult::Met(()),
-            Some(_) => CheckResult::NotYet(self.mirror.seen.borrow().status.clone()),
+        let directory = &self.mirror.directory;
+        if self.bundles.iter().all(|authority| directory.join(authority.bundle()).exists()) {
+            return CheckResult::Met(());
         }
+        CheckResult::NotYet(self.mirror.seen.borrow().status.clone())
     }
 }
 
@@ -171,12 +182,14 @@ async fn until_in_doubt(reported: &mut watch::Receiver<TrustVersion>, version: &
     drop(reported.wait_for(is_in_doubt).await);
 }
 
+/// Writes the files of the ConfigMap, and publishes what was seen.
 fn apply_update(followed: Followed<ConfigMap>, object: &str, directory: &Path, sender: &watch::Sender<Seen>) {
     let (status, owners, version) = match followed {
         Followed::Present(map) => match write_bundles(&map, directory) {
             Ok(status) => {
-                let version = write_generations(&map, directory).then_some(map.metadata.resource_version);
-                (status, map.metadata.owner_references, version.flatten())
+                let is_complete = write_generations(&map, directory);
+                let version = if is_complete { map.metadata.resource_version } else { None };
+                (status, map.metadata.owner_references, version)
             }
             Err(status) => (status, map.metadata.owner_references, None),
         },
@@ -185,12 +198,14 @@ fn apply_update(followed: Followed<ConfigMap>, object: &str, directory: &Path, s
         }
         Followed::Unavailable(error) => (error.summary(), None, None),
     };
+
     sender.send_if_modified(|seen| {
         let changed = seen.status != status;
         if changed {
             tracing::debug!(object, status, "trust bundles");
         }
-        (seen.status, seen.version) = (status, version);
+        seen.status = status;
+        seen.version = version;
         if let Some(owners) = owners {
             seen.owners = owners;
         }
@@ -200,22 +215,17 @@ fn apply_update(followed: Followed<ConfigMap>, object: &str, directory: &Path, s
 
 /// Writes changed bundles and returns a status line.
 fn write_bundles(map: &ConfigMap, directory: &Path) -> Result<String, String> {
-    let data = map.data.iter().flatten();
     let mut present = Vec::new();
     for authority in Authority::ALL {
-        let Some((_, bundle)) = data.clone().find(|(key, _)| key.as_str() == authority.bundle()) else {
-            continue;
-        };
-        let path = directory.join(authority.bundle());
-        if !read_limited(&path, MAX_BUNDLE_SIZE).is_ok_and(|known| known == bundle.as_bytes())
-            && let Err(error) = write_public(&path, bundle.as_bytes())
-        {
+        let Some(bundle) = entry(map, authority.bundle()) else { continue };
+        if let Err(error) = write_if_changed(&directory.join(authority.bundle()), bundle) {
             let error = base_telemetry::error_chain(&error);
             tracing::warn!(error, "cannot write a trust bundle; retrying at the next read of the ConfigMap");
             return Err(error);
         }
         present.push(authority.bundle());
     }
+
     Ok(match present.as_slice() {
         [] => "contains no bundles yet".to_owned(),
         some => format!("contains {}", some.join(", ")),
@@ -225,13 +235,8 @@ fn write_bundles(map: &ConfigMap, directory: &Path) -> Result<String, String> {
 /// Returns whether the file is current. A failure is not fatal: without this file, the supervisor
 /// learns of new shared keys later, and cluster-bootstrap becomes ready later.
 fn write_generations(map: &ConfigMap, directory: &Path) -> bool {
-    let Some(generations) = map.data.as_ref().and_then(|data| data.get(files::GENERATIONS)) else {
-        return true;
-    };
-    let path = directory.join(files::GENERATIONS);
-    if !read_limited(&path, MAX_BUNDLE_SIZE).is_ok_and(|known| known == generations.as_bytes())
-        && let Err(error) = write_public(&path, generations.as_bytes())
-    {
+    let Some(generations) = entry(map, files::GENERATIONS) else { return true };
+    if let Err(error) = write_if_changed(&directory.join(files::GENERATIONS), generations) {
         tracing::warn!(
             error = base_telemetry::error_chain(&error),
             "cannot write the published key generations"
@@ -239,6 +244,17 @@ fn write_generations(map: &ConfigMap, directory: &Path) -> bool {
         return false;
     }
     true
+}
+
+fn entry<'a>(map: &'a ConfigMap, key: &str) -> Option<&'a str> {
+    map.data.as_ref()?.get(key).map(String::as_str)
+}
+
+fn write_if_changed(path: &Path, content: &str) -> Result<(), FileError> {
+    if read_limited(path, MAX_BUNDLE_SIZE).is_ok_and(|known| known == content.as_bytes()) {
+        return Ok(());
+    }
+    write_public(path, content.as_bytes())
 }
 
 #[cfg(test)]

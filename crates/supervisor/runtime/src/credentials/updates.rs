@@ -31,31 +31,33 @@ pub(super) enum TrustVersion {
 /// Polls `authority` until dropped.
 pub(super) async fn follow(authority: &AuthorityClient, version: &watch::Sender<TrustVersion>) -> Infallible {
     let mut backoff = Backoff::growing(Duration::from_millis(250), LONGEST_RETRY, 1.5);
-    let (mut known, mut confirmed) = (None, Instant::now());
+    let mut known_tag = None;
+    let mut confirmed_at = Instant::now();
+
     loop {
-        match authority.next_update(known).await {
+        match authority.next_update(known_tag).await {
             Ok(update) => {
                 if let Some(update) = update {
-                    known = Some(update.tag);
+                    known_tag = Some(update.tag);
                     address_hints::set(update.addresses);
                     version.send_replace(TrustVersion::Known(update.trust_version));
                 }
                 backoff.reset();
             }
             Err(error) => {
-                let is_withheld = matches!(error, RequestError::Rejected { status: 503, .. });
-                version.send_replace(if is_withheld {
-                    TrustVersion::Withheld
-                } else {
-                    TrustVersion::Unreachable
+                version.send_replace(match error {
+                    RequestError::Rejected { status: 503, .. } => TrustVersion::Withheld,
+                    _ => TrustVersion::Unreachable,
                 });
+
                 // A poll that was waiting has confirmed the hints until now.
-                if known.take().is_some() {
-                    confirmed = Instant::now();
+                if known_tag.take().is_some() {
+                    confirmed_at = Instant::now();
                 }
-                if confirmed.elapsed() >= HINTS_EXPIRE_AFTER {
+                if confirmed_at.elapsed() >= HINTS_EXPIRE_AFTER {
                     address_hints::set(AddressHints::new());
                 }
+
                 sleep(backoff.next_delay()).await;
             }
         }

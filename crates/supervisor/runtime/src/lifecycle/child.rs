@@ -37,6 +37,7 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
 
     async fn health(&self) -> Health {
         let Health { alive, ready } = self.component.health().await;
+
         // Probes reuse a connection whose certificate was verified when it opened. If the
         // certificate is no longer valid, new clients reject it, or the clock is wrong and the
         // child rejects their certificates (`docs/design/supervisors.md#wrong-clocks`).

@@ -1,6 +1,7 @@
 //! Executes the state machine's actions: spawns, probes and signals the child, and reports status.
 
 use std::cell::Cell;
+use std::collections::VecDeque;
 use std::fs::OpenOptions;
 use std::future::{Future, pending};
 use std::hash::{BuildHasher, RandomState};
@@ -94,7 +95,10 @@ pub async fn run<S: Supervised>(
     let reporter = Reporter { registry, state: Cell::new(State::Bootstrapping) };
     let driver = Driver::new(supervised, &configuration, &reporter);
     let report = driver.drive(signals, restarts).await;
-    if let Some(path) = configuration.termination_message.as_ref().filter(|_| report.code != 0) {
+
+    if report.code != 0
+        && let Some(path) = &configuration.termination_message
+    {
         let message =
             format!("exit code {} after {} restarts: {}\n", report.code, report.restarts, report.reason);
         if let Err(error) = write_termination_message(path, &message) {
@@ -122,7 +126,10 @@ impl Reporter<'_> {
         self.state.set(state);
         if state == State::Running {
             self.registry.detail(LAST_CRASH_DETAIL, "");
-            self.registry.signal(|it| (it.crashed, it.lost_lease) = (false, false));
+            self.registry.signal(|signals| {
+                signals.crashed = false;
+                signals.lost_lease = false;
+            });
         }
         if is_fault {
             self.registry.enter_after_fault(state, reason);
@@ -137,7 +144,10 @@ impl Reporter<'_> {
 
     fn crashed(&self, description: &str, lost_lease: bool) {
         self.registry.detail(LAST_CRASH_DETAIL, description);
-        self.registry.signal(|it| (it.crashed, it.lost_lease) = (true, lost_lease));
+        self.registry.signal(|signals| {
+            signals.crashed = true;
+            signals.lost_lease = lost_lease;
+        });
     }
 }
 
@@ -230,37 +240,43 @@ impl<'a, S: Supervised> Driver<'a, S> {
         let mut stop_seen = signals.stop().is_some();
         let mut actions =
             if stop_seen { self.observe(Observation::StopRequested) } else { self.machine.begin() };
-        let mut ready = None;
+        let mut readiness = None;
+
         loop {
             if let Some(report) = self.execute(actions) {
                 return report;
             }
             // Report readiness after the actions, because a state change clears it.
-            if let Some(ready) = ready.take() {
-                let ready = self.explain_start(ready);
-                self.report_readiness(ready);
+            if let Some(outcome) = readiness.take() {
+                let explained = self.explain_start(outcome);
+                self.report_readiness(explained);
             }
+
             let observation = self.next(signals, stop_seen, &mut restarts).await;
             stop_seen |= observation == Observation::StopRequested;
-            ready = match &observation {
-                Observation::Probed(health) => Some(health.ready.clone()),
-                Observation::ProbeTimedOut => {
-                    let limit = self.configuration.timings.probe_timeout;
-                    Some(ProbeOutcome::Failed(format!("no answer within {limit:?}")))
-                }
-                _ => None,
-            };
+            readiness = self.readiness_in(&observation);
             self.probe_passed = observation == Observation::Probed(Health::PASSED);
-            if self.probe_passed
-                && self.survived_kills.is_some_and(|(_, at)| at.elapsed() >= KILL_COUNT_INTERVAL)
-            {
+            if self.probe_passed && self.is_kill_count_due() {
                 self.count_kills();
             }
+
             actions = self.observe(observation);
             if std::mem::take(&mut self.was_busy) {
                 actions.extend(self.observe(Observation::Busy));
             }
             self.reporter.registry.signal(|it| it.busy = self.machine.is_busy());
+        }
+    }
+
+    /// Returns the child's readiness if `observation` is the end of a probe.
+    fn readiness_in(&self, observation: &Observation) -> Option<ProbeOutcome> {
+        match observation {
+            Observation::Probed(health) => Some(health.ready.clone()),
+            Observation::ProbeTimedOut => {
+                let limit = self.configuration.timings.probe_timeout;
+                Some(ProbeOutcome::Failed(format!("no answer within {limit:?}")))
+            }
+            _ => None,
         }
     }
 
@@ -285,6 +301,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
         self.until_sleep.keep_while(self.machine.may_sleep(), || supervised.until_sleep());
         self.until_wake.keep_while(self.machine.may_wake(), || supervised.until_wake());
         let wakes_at = self.machine.wakes_at().map(|moment| self.began + moment);
+
         tokio::select! {
             biased;
             _signal = signals.stop_requested(), if !stop_seen => Observation::StopRequested,
@@ -296,7 +313,9 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 self.draining.cancel();
                 self.child_exited(exit, was_delayed).await
             }
-            () = sleep_until(wakes_at.unwrap_or(self.began)), if wakes_at.is_some() => Observation::TimePassed,
+            () = sleep_until(wakes_at.unwrap_or(self.began)), if wakes_at.is_some() => {
+                Observation::TimePassed
+            }
             prepared = self.preparing.result() => match prepared {
                 Ok(command) => {
                     self.command = Some(command);
@@ -327,9 +346,11 @@ impl<'a, S: Supervised> Driver<'a, S> {
 
     /// Returns the report if one of the actions is [`Action::Exit`].
     fn execute(&mut self, actions: Vec<Action>) -> Option<ExitReport> {
-        self.is_fault |= actions.contains(&Action::SendKill)
-            && !(self.machine.is_kill_planned() || self.supervised.is_kill_planned());
-        let mut queue = std::collections::VecDeque::from(actions);
+        if actions.contains(&Action::SendKill) && !self.is_kill_planned() {
+            self.is_fault = true;
+        }
+
+        let mut queue = VecDeque::from(actions);
         while let Some(action) = queue.pop_front() {
             match action {
                 Action::Prepare => self.preparing.begin(self.supervised.prepare(self.reporter)),
@@ -363,7 +384,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 Action::Thaw => {
                     self.send(Signal::SIGCONT);
                     // The same child runs again, so an exit is a crash and the next spawn a restart.
-                    (self.signaled, self.spawned_before) = (false, true);
+                    self.signaled = false;
+                    self.spawned_before = true;
                 }
                 Action::CleanUp { exit, stopping } => {
                     self.cleanup.begin(self.supervised.on_exit(exit, stopping));
@@ -378,12 +400,20 @@ impl<'a, S: Supervised> Driver<'a, S> {
                     self.reporter.enter(state, &reason, std::mem::take(&mut self.is_fault));
                 }
                 Action::Exit { code, reason } => {
-                    let (restarts, last_exit) = (self.restarts, self.last_exit);
-                    return Some(ExitReport { code, reason, restarts, last_exit });
+                    return Some(ExitReport {
+                        code,
+                        reason,
+                        restarts: self.restarts,
+                        last_exit: self.last_exit,
+                    });
                 }
             }
         }
         None
+    }
+
+    fn is_kill_planned(&self) -> bool {
+        self.machine.is_kill_planned() || self.supervised.is_kill_planned()
     }
 
     fn spawn(&mut self) -> Observation {
@@ -395,6 +425,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 reason,
             });
         };
+
         let mut spawn = Spawn::new(command.program)
             .arguments(&command.arguments)
             .withhold_environment(environment::PREFIX)
@@ -405,6 +436,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
         if self.configuration.any_thread {
             spawn = spawn.allow_any_thread();
         }
+
         let last_error = Arc::<Mutex<LastError>>::default();
         let observer = Arc::clone(&last_error);
         let observe = move |line: &[u8]| {
@@ -412,40 +444,47 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 last_error.observe(line);
             }
         };
+
         self.count_kills();
-        match spawn.start_observed(observe) {
-            Ok((child, relay)) => {
-                (self.stderr, self.signaled) = (Some((relay, last_error)), false);
-                self.reporter.registry.child(Some(child.pid()));
-                if std::mem::replace(&mut self.spawned_before, true) {
-                    self.reporter.registry.restarted();
-                    self.restarts += 1;
-                }
-                self.last_probe = Instant::now();
-                self.starting_since = Some(self.last_probe);
-                self.child = Some(child);
-                Observation::Spawned
-            }
-            Err(error) => Observation::SpawnFailed(spawn_failure(&error)),
+        let (child, relay) = match spawn.start_observed(observe) {
+            Ok(started) => started,
+            Err(error) => return Observation::SpawnFailed(spawn_failure(&error)),
+        };
+
+        self.reporter.registry.child(Some(child.pid()));
+        if self.spawned_before {
+            self.reporter.registry.restarted();
+            self.restarts += 1;
         }
+
+        self.spawned_before = true;
+        self.signaled = false;
+        self.stderr = Some((relay, last_error));
+        self.last_probe = Instant::now();
+        self.starting_since = Some(self.last_probe);
+        self.child = Some(child);
+        Observation::Spawned
     }
 
     async fn child_exited(&mut self, exit: ChildExit, was_delayed: bool) -> Observation {
         self.reporter.registry.child(None);
         self.reporter.registry.signal(|it| it.frozen = false);
         self.last_exit = Some(exit);
+
         match kill_orphans() {
             Ok(0) => {}
             Ok(orphans) => tracing::info!(orphans, "killed the child's orphaned processes"),
             Err(error) => tracing::warn!(%error, "cannot list the child's orphaned processes"),
         }
-        // The last logged error explains the exit only if the child failed by itself. The error is
-        // unrelated if a signal killed the child, or if the child stopped cleanly on request.
-        let has_failed = matches!(exit, ChildExit::Exited(_))
-            && !(self.signaled && self.configuration.clean_exits.contain(exit));
-        let error = self.last_error().await.filter(|_| has_failed);
-        let error = self.report_out_of_memory(exit).map(|kill| kill.to_string()).or(error);
+
+        let logged_error = self.last_error().await;
+        let error = match self.report_out_of_memory(exit) {
+            Some(kill) => Some(kill.to_string()),
+            None if self.has_failed_by_itself(exit) => logged_error,
+            None => None,
+        };
         let description = describe(exit, error.as_deref());
+
         if self.signaled {
             self.supervised.record_exit(&format!("stopped by the supervisor, {description}"));
         } else {
@@ -453,11 +492,23 @@ impl<'a, S: Supervised> Driver<'a, S> {
             self.reporter.crashed(&description, error.as_deref().is_some_and(is_lost_lease));
             self.is_fault = true;
         }
+
         self.machine.explain_exit(error);
         if was_delayed && self.supervised.restart_after_crash(exit) {
             return Observation::CrashedDuringDelay(exit);
         }
         Observation::ChildExited(exit)
+    }
+
+    /// Returns whether the last logged error explains `exit`. That error is unrelated if a signal
+    /// killed the child, or if the child stopped cleanly on request.
+    fn has_failed_by_itself(&self, exit: ChildExit) -> bool {
+        let is_clean_stop = self.signaled && self.configuration.clean_exits.contain(exit);
+        matches!(exit, ChildExit::Exited(_)) && !is_clean_stop
+    }
+
+    fn is_kill_count_due(&self) -> bool {
+        self.survived_kills.is_some_and(|(_, at)| at.elapsed() >= KILL_COUNT_INTERVAL)
     }
 
     fn count_kills(&mut self) {
@@ -479,17 +530,24 @@ impl<'a, S: Supervised> Driver<'a, S> {
     /// Says that a failed probe belongs to a start. Adds the last logged error if the child does not get
     /// ready, because a failed check has only a name.
     fn explain_start(&mut self, ready: ProbeOutcome) -> ProbeOutcome {
-        self.starting_since.take_if(|_| ready.passed());
-        let stderr = self.starting_since.filter(|it| it.elapsed() >= LONG_START).and(self.stderr.as_ref());
-        match (ready, stderr.and_then(|(_, error)| error.lock().ok()?.message())) {
-            (ProbeOutcome::Failed(why), Some(error)) => {
-                ProbeOutcome::Failed(format!("{why}; its last error: {error}"))
-            }
-            (ProbeOutcome::Failed(why), None) if self.starting_since.is_some() => {
-                ProbeOutcome::Failed(format!("waiting for its first successful probe ({why})"))
-            }
-            (ready, _) => ready,
+        let ProbeOutcome::Failed(why) = &ready else {
+            self.starting_since = None;
+            return ready;
+        };
+        let Some(since) = self.starting_since else { return ready };
+
+        if since.elapsed() >= LONG_START
+            && let Some(error) = self.error_so_far()
+        {
+            return ProbeOutcome::Failed(format!("{why}; its last error: {error}"));
         }
+        ProbeOutcome::Failed(format!("waiting for its first successful probe ({why})"))
+    }
+
+    /// Returns the error that the running child has logged.
+    fn error_so_far(&self) -> Option<String> {
+        let (_, last_error) = self.stderr.as_ref()?;
+        last_error.lock().ok()?.message()
     }
 
     /// Waits until the exited child's last lines are in the log, and returns its error.
@@ -513,7 +571,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
     fn fail_liveness(&self, after: Duration) {
         let pid = self.child.as_ref().map_or(0, Child::pid);
         let why = format!(
-            "the child (pid {pid}) is still running {}s after SIGKILL: it is stuck in the kernel, probably on disk I/O",
+            "the child (pid {pid}) is still running {}s after SIGKILL: it is stuck in the kernel, \
+             probably on disk I/O",
             after.as_secs_f32()
         );
         tracing::error!(pid, ?after, "the child survived SIGKILL; failing /livez");
@@ -526,24 +585,28 @@ impl<'a, S: Supervised> Driver<'a, S> {
             self.probing.cancel();
             return;
         };
-        if !self.probing.is_pending() {
-            let registry = self.reporter.registry.clone();
-            // A child that is ready although its probe is still open must not wait for the next tick.
-            let passed = self.probe_passed && !registry.signals().is_slow();
-            let begins = if passed { Instant::now() } else { (self.last_probe + every).max(Instant::now()) };
-            self.last_probe = begins;
-            let (supervised, limit) = (self.supervised, self.configuration.timings.probe_timeout);
-            let pid = self.child.as_ref().map(Child::pid);
-            self.probing.begin(async move {
-                // A healthy child is probed together with the process's other checks.
-                if passed {
-                    registry.next_check(every).await;
-                } else {
-                    sleep_until(begins).await;
-                }
-                probe(supervised, pid, limit).await
-            });
+        if self.probing.is_pending() {
+            return;
         }
+
+        let registry = self.reporter.registry.clone();
+        // A child that is ready although its probe is still open must not wait for the next tick.
+        let passed = self.probe_passed && !registry.signals().is_slow();
+        let begins = if passed { Instant::now() } else { (self.last_probe + every).max(Instant::now()) };
+        self.last_probe = begins;
+
+        let supervised = self.supervised;
+        let limit = self.configuration.timings.probe_timeout;
+        let pid = self.child.as_ref().map(Child::pid);
+        self.probing.begin(async move {
+            // A healthy child is probed together with the process's other checks.
+            if passed {
+                registry.next_check(every).await;
+            } else {
+                sleep_until(begins).await;
+            }
+            probe(supervised, pid, limit).await
+        });
     }
 
     fn report_readiness(&self, ready: ProbeOutcome) {

@@ -35,7 +35,7 @@ impl LastError {
         let line = String::from_utf8_lossy(line);
         let line = line.trim_end();
         self.lines_since = self.lines_since.saturating_add(1);
-        let best = self.best.as_ref().map(|(severity, _)| *severity);
+
         // The first fatal line is the cause. Stack traces and further panics follow it.
         if let Some((Severity::Fatal, fatal)) = &self.best {
             if self.faulting_function.is_none() && FAULTS.iter().any(|fault| fatal.starts_with(fault)) {
@@ -43,11 +43,15 @@ impl LastError {
             }
             return;
         }
+
         if self.lines_since > MAX_LINES_AFTER_ERROR {
             self.best = None;
         }
-        if let Some(severity) = severity(line).filter(|it| self.best.is_none() || Some(*it) >= best) {
-            (self.best, self.lines_since) = (Some((severity, line.to_owned())), 0);
+
+        let Some(severity) = severity(line) else { return };
+        if self.best.as_ref().is_none_or(|(best, _)| severity >= *best) {
+            self.best = Some((severity, line.to_owned()));
+            self.lines_since = 0;
         }
     }
 
@@ -83,6 +87,7 @@ fn severity(line: &str) -> Option<Severity> {
     if FATAL.iter().any(|prefix| line.starts_with(prefix)) {
         return Some(Severity::Fatal);
     }
+
     let is_error = match klog_level(line) {
         Some(b'F') => return Some(Severity::Fatal),
         Some(level) => level == b'E',
@@ -92,9 +97,14 @@ fn severity(line: &str) -> Option<Severity> {
         // In Kubernetes' JSON format, only errors have no verbosity.
         None if line.starts_with(r#"{"ts":"#) => !line.contains(r#","v":"#),
         // An indented line continues the previous one.
-        None => return line.starts_with(|first: char| !first.is_whitespace()).then_some(Severity::Unknown),
+        None if line.is_empty() || line.starts_with(char::is_whitespace) => false,
+        None => return Some(Severity::Unknown),
     };
-    is_error.then(|| if line.contains(r#""command failed""#) { Severity::Fatal } else { Severity::Error })
+    if !is_error {
+        return None;
+    }
+
+    Some(if line.contains(r#""command failed""#) { Severity::Fatal } else { Severity::Error })
 }
 
 /// Returns the function in a line of a Go stack trace, unless it is in the standard library.
@@ -119,7 +129,10 @@ fn from_json(line: &str) -> Option<String> {
 }
 
 fn from_text(line: &str) -> String {
-    let text = klog_level(line).and_then(|_| line.split_once("] ")).map_or(line, |(_, text)| text);
+    let text = match line.split_once("] ") {
+        Some((_header, text)) if klog_level(line).is_some() => text,
+        _ => line,
+    };
     match text.strip_prefix(r#""command failed" err=""#) {
         Some(quoted) => quoted.strip_suffix('"').unwrap_or(quoted).replace("\\\"", "\""),
         None => text.trim_start_matches("Error: ").to_owned(),

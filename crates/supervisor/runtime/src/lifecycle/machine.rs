@@ -366,9 +366,11 @@ impl Machine {
     }
 
     fn stop(&mut self, now: Duration) {
-        if std::mem::replace(&mut self.stop_requested, true) {
+        if self.stop_requested {
             return;
         }
+        self.stop_requested = true;
+
         match &mut self.phase {
             Phase::Fresh => self.exit(0, "stop requested before the child started"),
             Phase::Preparing => {
@@ -428,12 +430,14 @@ impl Machine {
         if self.phase != Phase::Spawning {
             return;
         }
+
         // This child replaces one that crashed while a stop was delayed, so the delay continues.
         if let Some(until) = self.delay_deadline.take() {
             self.phase = Phase::Delaying { spawned: now, was_ready: false, failing: None, until };
             self.enter(State::Draining, "the child was restarted; delaying SIGTERM");
             return self.act(Action::BeginDelay);
         }
+
         self.phase = Phase::Starting { spawned: now, last_alive: now };
         self.enter(State::Starting, "started the child; waiting for its readiness probe to pass");
         if self.stop_requested {
@@ -446,6 +450,7 @@ impl Machine {
         if self.phase != Phase::Spawning {
             return;
         }
+
         if self.stop_requested {
             self.exit(0, "stop requested before the child started");
         } else if failure.permanent {
@@ -465,8 +470,11 @@ impl Machine {
                     *last_alive = now;
                 }
                 if health.ready.passed() {
-                    let failing =
-                        (!health.alive.passed()).then_some(Failing { since: now, times: 1, busy: 0 });
+                    let failing = if health.alive.passed() {
+                        None
+                    } else {
+                        Some(Failing { since: now, times: 1, busy: 0 })
+                    };
                     self.phase = Phase::Running { spawned: *spawned, failing };
                     self.enter(State::Running, READY);
                 }
@@ -485,11 +493,13 @@ impl Machine {
                 };
                 let failing = failing.get_or_insert(Failing { since: now, times: 0, busy: 0 });
                 failing.times += 1;
-                let (spawned, Failing { since, times, .. }) = (*spawned, *failing);
+
                 if failing.is_hung(now, &self.timings) {
-                    let why =
-                        format!("{times} liveness probes failed in {:.0?}: {why}", now.saturating_sub(since));
-                    self.hung(now, spawned, why);
+                    let spawned = *spawned;
+                    let times = failing.times;
+                    let elapsed = now.saturating_sub(failing.since);
+                    let reason = format!("{times} liveness probes failed in {elapsed:.0?}: {why}");
+                    self.hung(now, spawned, reason);
                 }
             }
             _ => {}
@@ -537,6 +547,7 @@ impl Machine {
         if !self.may_sleep() {
             return;
         }
+
         if self.phase == Phase::Preparing {
             self.phase = Phase::Asleep;
             self.act(Action::CancelPrepare);
@@ -554,12 +565,14 @@ impl Machine {
         if !self.may_wake() {
             return;
         }
+
         if let Phase::Frozen { spawned } = self.phase {
             self.phase = Phase::Thawing { spawned, since: now };
             self.replacement = None;
             self.act(Action::Thaw);
             return self.enter(State::Starting, format!("thawing: {why}"));
         }
+
         self.replacement = Some(Replacement::Wake(why));
         match self.phase {
             Phase::Asleep => self.start_next(),
@@ -577,23 +590,26 @@ impl Machine {
     }
 
     fn delay_shutdown(&mut self, now: Duration) {
-        if let Phase::Starting { spawned, .. } | Phase::Running { spawned, .. } = self.phase {
-            let was_ready = matches!(self.phase, Phase::Running { .. });
-            let failing = if let Phase::Running { failing, .. } = self.phase { failing } else { None };
-            self.phase =
-                Phase::Delaying { spawned, was_ready, failing, until: now + self.timings.max_shutdown_delay };
-            self.act(Action::BeginDelay);
-        }
+        let (spawned, was_ready, failing) = match self.phase {
+            Phase::Starting { spawned, .. } => (spawned, false, None),
+            Phase::Running { spawned, failing } => (spawned, true, failing),
+            _ => return,
+        };
+
+        let until = now + self.timings.max_shutdown_delay;
+        self.phase = Phase::Delaying { spawned, was_ready, failing, until };
+        self.act(Action::BeginDelay);
     }
 
     /// A stop proceeds, because its grace period is limited. A restart is postponed until it is
     /// requested again, and the child is supervised as before.
     fn delay_expired(&mut self, now: Duration) {
         let Phase::Delaying { spawned, was_ready, failing, .. } = self.phase else { return };
-        let (false, Some(Replacement::Requested(why))) = (self.stop_requested, self.replacement.take())
-        else {
-            return self.delay_finished(now);
+        let why = match self.replacement.take() {
+            Some(Replacement::Requested(why)) if !self.stop_requested => why,
+            _ => return self.delay_finished(now),
         };
+
         let delay = self.timings.max_shutdown_delay;
         let reason = format!("restart postponed after waiting {delay:?}: {why}");
         self.act(Action::CancelDelay);
@@ -637,65 +653,79 @@ impl Machine {
     }
 
     fn exited(&mut self, now: Duration, exit: ChildExit) {
-        let (spawned, terminate_sent) = match self.phase {
+        let spawned = match self.phase {
             Phase::Starting { spawned, .. }
             | Phase::Running { spawned, .. }
             | Phase::Frozen { spawned }
             | Phase::Thawing { spawned, .. }
-            | Phase::Delaying { spawned, .. } => (spawned, false),
-            Phase::Draining { .. } => (now, true),
+            | Phase::Delaying { spawned, .. } => spawned,
+            Phase::Draining { .. } => now,
             Phase::Killed { spawned, fail_liveness_at } => {
                 if fail_liveness_at.is_none() {
                     self.act(Action::RestoreLiveness);
                 }
-                (spawned, true)
+                spawned
             }
             _ => return,
         };
         let how = describe(exit, self.child_error.take().as_deref());
+
         // A stop makes this exit the last one, unless the component asked for another child and the
         // shutdown delay has time left.
         let stopping = self.stop_requested && self.delay_deadline.is_none_or(|until| now >= until);
         let then = if stopping {
             self.after_stop(exit, &how)
-        } else if self.stop_requested {
-            self.enter(
-                State::Draining,
-                format!("the child exited ({how}) during the shutdown delay; restarting it"),
-            );
-            Then::Start { not_before: now }
-        } else if matches!(self.phase, Phase::Frozen { .. }) {
-            // The usual cause is a lack of memory, so no child follows before the wake.
-            // `replacement` is still `Sleep`, which makes `start_next` wait for it.
-            self.enter(State::Asleep, format!("the frozen child exited ({how}); a wake starts another"));
-            Then::Start { not_before: now }
-        } else if let Some(Replacement::Sleep(why) | Replacement::Wake(why)) = self.replacement.clone() {
-            self.enter(State::Asleep, why);
-            Then::Start { not_before: now }
         } else {
-            match self.replacement.take() {
-                // An exit before SIGTERM is a crash, even if a restart was pending.
-                Some(Replacement::Requested(why)) if terminate_sent => {
-                    let cause = format!("planned restart: {why}");
-                    self.enter(State::Restarting, cause.clone());
-                    self.restart_cause = Some(cause);
-                    Then::Start { not_before: now }
-                }
-                Some(Replacement::Hung(why)) => {
-                    self.after_crash(now, spawned, exit, &format!("the child hung ({why}) and was killed"))
-                }
-                _ => self.after_crash(now, spawned, exit, &format!("the child exited unexpectedly: {how}")),
-            }
+            self.plan_next_child(now, spawned, exit, &how)
         };
-        let until = now + self.timings.cleanup_timeout;
+
         // At a stop, the cleanup may also use what the child has left of the shutdown timeout.
-        let until = match self.phase {
-            Phase::Draining { until: deadline } if stopping => until.max(deadline),
-            _ => until,
-        };
+        let mut until = now + self.timings.cleanup_timeout;
+        if stopping && let Phase::Draining { until: shutdown_deadline } = self.phase {
+            until = until.max(shutdown_deadline);
+        }
+
         self.phase = Phase::CleaningUp { until, then };
         self.discarded = false;
         self.act(Action::CleanUp { exit, stopping });
+    }
+
+    /// Decides what follows an exit that does not finish a stop. The phase must still be the one in
+    /// which the child exited.
+    fn plan_next_child(&mut self, now: Duration, spawned: Duration, exit: ChildExit, how: &str) -> Then {
+        if self.stop_requested {
+            let reason = format!("the child exited ({how}) during the shutdown delay; restarting it");
+            self.enter(State::Draining, reason);
+            return Then::Start { not_before: now };
+        }
+
+        // The usual cause is a lack of memory, so no child follows before the wake.
+        // `replacement` is still `Sleep`, which makes `start_next` wait for it.
+        if matches!(self.phase, Phase::Frozen { .. }) {
+            self.enter(State::Asleep, format!("the frozen child exited ({how}); a wake starts another"));
+            return Then::Start { not_before: now };
+        }
+
+        // This `replacement` stays too, because `start_next` reads it.
+        if let Some(Replacement::Sleep(why) | Replacement::Wake(why)) = self.replacement.clone() {
+            self.enter(State::Asleep, why);
+            return Then::Start { not_before: now };
+        }
+
+        // An exit before SIGTERM is a crash, even if a restart was pending.
+        let was_signaled = matches!(self.phase, Phase::Draining { .. } | Phase::Killed { .. });
+        match self.replacement.take() {
+            Some(Replacement::Requested(why)) if was_signaled => {
+                let cause = format!("planned restart: {why}");
+                self.enter(State::Restarting, cause.clone());
+                self.restart_cause = Some(cause);
+                Then::Start { not_before: now }
+            }
+            Some(Replacement::Hung(why)) => {
+                self.after_crash(now, spawned, exit, &format!("the child hung ({why}) and was killed"))
+            }
+            _ => self.after_crash(now, spawned, exit, &format!("the child exited unexpectedly: {how}")),
+        }
     }
 
     fn after_stop(&mut self, exit: ChildExit, how: &str) -> Then {
@@ -738,6 +768,7 @@ impl Machine {
         if self.wakes_at().is_none_or(|moment| now < moment) {
             return;
         }
+
         match &mut self.phase {
             Phase::Starting { spawned, .. } => {
                 let spawned = *spawned;

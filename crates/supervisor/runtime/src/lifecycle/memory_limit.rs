@@ -38,8 +38,10 @@ impl MemoryLimit {
     fn apply(&self, environment: &mut BTreeMap<String, String>, inherited: bool, limit: Option<u64>) {
         self.is_derived.set(!inherited && !environment.contains_key(GOMEMLIMIT));
         self.bytes.set(limit);
-        if self.is_derived.get() {
-            environment.extend(limit.map(|it| (GOMEMLIMIT.to_owned(), it.to_string())));
+        if self.is_derived.get()
+            && let Some(limit) = limit
+        {
+            environment.insert(GOMEMLIMIT.to_owned(), limit.to_string());
         }
     }
 
@@ -50,10 +52,13 @@ impl MemoryLimit {
 
     /// A resize cannot remove a limit, so `None` after a limit is a failed read.
     fn differs_from(&self, limit: Option<u64>) -> bool {
-        let fits = |new| {
-            self.bytes.get().is_some_and(|old| (old..old + old / 100 * MIN_INCREASE_PERCENT).contains(&new))
-        };
-        self.is_derived.get() && limit.is_some_and(|new| !fits(new))
+        if !self.is_derived.get() {
+            return false;
+        }
+        let Some(new) = limit else { return false };
+        let Some(old) = self.bytes.get() else { return true };
+
+        new < old || new >= old + old / 100 * MIN_INCREASE_PERCENT
     }
 
     /// Resolves at the next poll that finds a changed limit.
@@ -103,6 +108,7 @@ fn limit_files(groups: &str) -> Vec<PathBuf> {
         PathBuf::from("/sys/fs/cgroup/memory.max"),
         PathBuf::from("/sys/fs/cgroup/memory/memory.limit_in_bytes"),
     ];
+
     for line in groups.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else { continue };
@@ -138,6 +144,7 @@ mod tests {
                 by_component.map(|it| (GOMEMLIMIT.to_owned(), it.to_owned())).into_iter().collect();
             let memory = MemoryLimit::default();
             memory.apply(&mut environment, inherited, limit);
+
             assert_eq!(environment.remove(GOMEMLIMIT).as_deref(), expected);
             let differs = [limit, None, Some(899), Some(990)].map(|it| memory.differs_from(it));
             assert_eq!(differs, [false, false, follows, follows]);

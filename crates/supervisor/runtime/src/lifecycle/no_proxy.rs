@@ -24,6 +24,7 @@ pub(crate) fn bypass_proxy(
     if PROXIES.iter().all(|name| inherited(name).is_none()) {
         return;
     }
+
     let operators = inherited(NO_PROXY).or_else(|| inherited(LOWERCASE_NO_PROXY));
     let lists = [operators, Some(SERVICES.to_owned()), own].into_iter().flatten();
     let hosts = lists.filter(|list| !list.is_empty()).collect::<Vec<_>>().join(",");

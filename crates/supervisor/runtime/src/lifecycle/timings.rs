@@ -34,7 +34,7 @@ pub struct Timings {
     /// How long liveness may fail for a child that was never ready. The default of 240s matches
     /// kubeadm's startup probe.
     pub startup_timeout: Duration,
-    /// The shortest probe interval during startup. The default is 100ms. After about 6s, the
+    /// The shortest probe interval during startup. The default is 100ms. After about 3s, the
     /// interval grows to 1/32 of the elapsed time, which bounds the delay that it adds to a start.
     pub startup_probe_interval: Duration,
     /// The probe interval after startup. The default is 500ms. Together with the probe timeout, it

@@ -50,7 +50,8 @@ impl ServingApiServers {
             Some(name) => Ok(Self::Service { replicas, server_name: name.to_owned() }),
             None => Err(RuntimeError::setting(
                 format!(
-                    "peers.kube-apiserver.url {api_server} has no DNS name to verify the replicas' certificates for"
+                    "peers.kube-apiserver.url {api_server} has no DNS name to verify the replicas' \
+                     certificates for"
                 ),
                 "use the form https://NAME:PORT, or list the API servers in peers.kube-apiserver.replicas",
             )),
@@ -101,10 +102,16 @@ impl ApiServer {
             Self::At(url) => url,
         };
         let missing = |cause| ResolveError::NoAddress(text.clone(), cause);
+
         let url = reqwest::Url::parse(text).map_err(|error| missing(Some(std::io::Error::other(error))))?;
-        let (host, port) = url.host_str().zip(url.port_or_known_default()).ok_or_else(|| missing(None))?;
-        let found = tokio::net::lookup_host((host.trim_matches(['[', ']']), port)).await;
-        found.map_err(|error| missing(Some(error)))?.next().ok_or_else(|| missing(None))
+        let (Some(host), Some(port)) = (url.host_str(), url.port_or_known_default()) else {
+            return Err(missing(None));
+        };
+
+        match tokio::net::lookup_host((host.trim_matches(['[', ']']), port)).await {
+            Ok(mut found) => found.next().ok_or_else(|| missing(None)),
+            Err(error) => Err(missing(Some(error))),
+        }
     }
 
     /// Returns the URL to dial. Unlike [`Self::url`], it contains the address.
@@ -174,6 +181,7 @@ mod tests {
         };
         assert_eq!(found, [expected]);
         assert_eq!(found[0].url(), "https://demo.n.svc:6443");
+
         let error =
             ServingApiServers::service(replicas("a:1"), "https://10.0.0.1:443").unwrap_err().to_string();
         assert!(error.contains("10.0.0.1") && error.contains("NAME"), "{error}");

@@ -3,10 +3,12 @@
 mod response;
 
 use std::cell::{Cell, RefCell};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use net::tls::{CachedClient, TlsFiles, http_client, is_certificate_rejection, unverified_probe_client};
+use net::tls::{
+    CachedClient, TlsError, TlsFiles, http_client, is_certificate_rejection, unverified_probe_client,
+};
 use reqwest::RequestBuilder;
 pub use response::HealthResponse;
 use tokio_util::task::AbortOnDropHandle;
@@ -46,6 +48,35 @@ enum Caller {
     },
 }
 
+impl Caller {
+    /// Returns the files from which a client is built.
+    fn files(&self) -> Vec<&Path> {
+        match self {
+            Self::Anonymous { authority } => vec![authority.as_path()],
+            Self::Adopted { identities, .. } => identities.iter().flat_map(TlsFiles::paths).collect(),
+            Self::Privileged(files) | Self::Client { files, .. } => files.paths().to_vec(),
+        }
+    }
+
+    fn new_client(&self) -> Result<reqwest::Client, TlsError> {
+        match self {
+            Self::Anonymous { authority } => http_client(authority, None, REQUEST_TIMEOUT),
+            Self::Adopted { identities, next } => {
+                // kube-apiserver also starts with certificates that this client cannot load, such
+                // as X.509 v1.
+                for identity in identities.iter().skip(next.get()) {
+                    if let Ok(client) = unverified_probe_client(Some(identity), REQUEST_TIMEOUT) {
+                        return Ok(client);
+                    }
+                }
+                unverified_probe_client(None, REQUEST_TIMEOUT)
+            }
+            Self::Privileged(files) => http_client(&files.authority, Some(files), REQUEST_TIMEOUT),
+            Self::Client { files, server, timeout } => server.client(files, *timeout),
+        }
+    }
+}
+
 impl HealthProbe {
     /// Returns an anonymous probe of `url` that verifies the server with the trust bundle
     /// `authority`.
@@ -79,6 +110,7 @@ impl HealthProbe {
             Ok(request) => send(request).await,
             Err(response) => response,
         };
+
         // A server can allow anonymous health checks and reject all other requests.
         if let Caller::Adopted { identities, next } = &self.caller
             && response == HealthResponse::Other(401)
@@ -109,6 +141,7 @@ impl HealthProbe {
                 Err(response) => return Some(response),
             },
         };
+
         match tokio::time::timeout(wait, &mut in_progress).await {
             Ok(Ok(response)) => Some(response),
             Ok(Err(_canceled)) => Some(HealthResponse::Unreachable("the request was canceled".to_owned())),
@@ -125,28 +158,14 @@ impl HealthProbe {
         self.client.borrow_mut().take();
     }
 
+    /// Returns the cached client, or a new one if the caller's files have changed.
     async fn client(&self) -> Result<reqwest::Client, HealthResponse> {
-        let cached = self.client.take();
-        let files = match &self.caller {
-            Caller::Anonymous { authority } => vec![authority.as_path()],
-            Caller::Adopted { identities, .. } => identities.iter().flat_map(TlsFiles::paths).collect(),
-            Caller::Privileged(files) | Caller::Client { files, .. } => files.paths().to_vec(),
-        };
-        let make = async || match &self.caller {
-            Caller::Anonymous { authority } => http_client(authority, None, REQUEST_TIMEOUT),
-            Caller::Adopted { identities, next } => {
-                // kube-apiserver also starts with certificates that this client cannot load, such as X.509 v1.
-                let client = |identity| unverified_probe_client(identity, REQUEST_TIMEOUT);
-                let loaded = identities.iter().skip(next.get()).find_map(|it| client(Some(it)).ok());
-                loaded.map_or_else(|| client(None), Ok)
-            }
-            Caller::Privileged(files) => http_client(&files.authority, Some(files), REQUEST_TIMEOUT),
-            Caller::Client { files, server, timeout } => server.client(files, *timeout),
-        };
-        let cached = CachedClient::or_new(cached, &files, make).await;
-        let cached =
-            cached.map_err(|error| HealthResponse::BadCertificate(base_telemetry::error_chain(&error)))?;
-        Ok(self.client.borrow_mut().insert(cached).client.clone())
+        let previous = self.client.take();
+        let files = self.caller.files();
+        let current = CachedClient::or_new(previous, &files, async || self.caller.new_client())
+            .await
+            .map_err(|error| HealthResponse::BadCertificate(base_telemetry::error_chain(&error)))?;
+        Ok(self.client.borrow_mut().insert(current).client.clone())
     }
 }
 

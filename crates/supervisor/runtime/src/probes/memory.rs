@@ -33,8 +33,10 @@ pub async fn monitor(
     metrics: impl AsyncFn() -> Option<String>,
     largest_resources: impl AsyncFn() -> Option<String>,
 ) {
-    let (mut pressure, mut next_scan) = (Pressure::default(), Instant::now());
+    let mut pressure = Pressure::default();
+    let mut next_scan = Instant::now();
     let mut largest: Option<String> = None;
+
     loop {
         base_wait::next_tick(INTERVAL).await;
         if registry.document().state == State::Asleep {
@@ -42,21 +44,26 @@ pub async fn monitor(
             registry.problem(CHECK, None);
             registry.until_awake().await;
         }
-        let Some((resident, limit)) = resident_and_limit(&registry) else { continue };
+
+        let Some((resident, container_limit)) = resident_and_limit(&registry) else { continue };
         // A limit can exceed the node's memory, because it reserves nothing.
-        let node = read_size("/proc/meminfo", "MemTotal:").filter(|total| *total < limit);
-        let limit = node.unwrap_or(limit);
+        let node_memory = read_size("/proc/meminfo", "MemTotal:");
+        let limit = node_memory.map_or(container_limit, |total| total.min(container_limit));
+        let is_node_smaller = limit < container_limit;
+
         if !pressure.is_high(resident, limit) {
             pressure = Pressure::default();
         } else if let Some(heap) = metrics().await.as_deref().and_then(Heap::parse) {
             pressure.observe(heap, limit);
         }
+
         let share = pressure.warning(limit);
-        registry.signal(|it| it.near_memory_limit = share.is_some() && node.is_none());
+        registry.signal(|it| it.near_memory_limit = share.is_some() && !is_node_smaller);
         let report = |largest: Option<&str>| {
-            registry.problem(CHECK, share.map(|it| problem(it, limit, node.is_some(), largest)));
+            registry.problem(CHECK, share.map(|it| problem(it, limit, is_node_smaller, largest)));
         };
         report(largest.as_deref());
+
         let now = Instant::now();
         if share.is_some() && now >= next_scan {
             largest = largest_resources().await;
@@ -83,8 +90,13 @@ fn problem(percent: u64, limit: u64, is_node_smaller: bool, largest: Option<&str
 fn resident_and_limit(registry: &StatusRegistry) -> Option<(u64, u64)> {
     let limit = container_memory_limit()?;
     let document = registry.document();
-    let pid = document.pid.filter(|_| document.state == State::Running)?;
-    Some((read_size(&format!("/proc/{pid}/status"), "RssAnon:")?, limit))
+    if document.state != State::Running {
+        return None;
+    }
+
+    let pid = document.pid?;
+    let resident = read_size(&format!("/proc/{pid}/status"), "RssAnon:")?;
+    Some((resident, limit))
 }
 
 /// Reads a line such as `MemTotal: 1024 kB`, and returns bytes.

@@ -8,9 +8,7 @@ mod port;
 mod stderr;
 mod validate;
 
-pub use binary::{UpstreamBinary, VersionOutput};
+pub use binary::{UpstreamBinary, Validated, VersionOutput};
 pub use disk_space::retry_while_disk_full;
 pub use error::BinaryError;
 pub use port::{local_address, wait_for_port};
-
-pub use self::binary::Validated;

@@ -1,7 +1,7 @@
 //! The `main` function of every supervisor and service, with the subcommands `run`, `check` and `install`.
 
 use std::future::Future;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +11,15 @@ use base_process::{InstalledSignals, Signals};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use tokio::task::LocalSet;
 
-use crate::config::{Config, ConfigError, Scope, ValueArguments};
+use crate::config::{Config, ConfigError, ValueArguments};
 use crate::context::ChildBinary;
 use crate::context::error::RuntimeError;
 use crate::lifecycle::EXIT_CODE_INTERRUPTED;
 use crate::process::component::{Service, SupervisedComponent};
+use crate::process::configuration::load_config;
 use crate::process::fatal;
 use crate::process::identity::Settings;
+use crate::process::install::install;
 use crate::process::run::{run_service, run_supervisor};
 
 /// Time that blocking threads get at exit. Long enough to write a small file.
@@ -74,15 +76,14 @@ struct SupervisorArguments {
     values: ValueArguments,
 }
 
-/// Runs a supervisor. Call this from `main`. `about` is the first line of `--help`.
-pub fn supervisor_main<A: SupervisedComponent, C: ExtraCommand>(
-    component: Component,
-    about: &'static str,
-) -> ExitCode {
-    let check = |SupervisorArguments { child, values }, will_run: bool| {
-        let mut words = child.into_iter();
-        let (program, given): (_, Vec<_>) = (words.next().unwrap_or_default().into(), words.collect());
-        let mut config = load_config(component, &values, &given)?;
+impl SupervisorArguments {
+    /// Returns the validated configuration, and the child with all of its extra arguments.
+    fn load(self, component: Component, will_run: bool) -> Result<(Arc<Config>, ChildBinary), ConfigError> {
+        let mut words = self.child.into_iter();
+        let program = PathBuf::from(words.next().unwrap_or_default());
+        let given: Vec<String> = words.collect();
+
+        let mut config = load_config(component, &self.values, &given)?;
         let extra_arguments = [config.child_arguments(component), given].concat();
         if config.adopts(component, &extra_arguments) {
             Arc::make_mut(&mut config).api_server.extra_args.clone_from(&extra_arguments);
@@ -90,9 +91,20 @@ pub fn supervisor_main<A: SupervisedComponent, C: ExtraCommand>(
             // `run` rejects these arguments later, when it can report them on /statusz and in an Event.
             config.validate_arguments(component, &extra_arguments)?;
         }
+        Ok((config, ChildBinary { program, extra_arguments }))
+    }
+}
+
+/// Runs a supervisor. Call this from `main`. `about` is the first line of `--help`.
+pub fn supervisor_main<A: SupervisedComponent, C: ExtraCommand>(
+    component: Component,
+    about: &'static str,
+) -> ExitCode {
+    let check = |arguments: SupervisorArguments, will_run: bool| {
+        let (config, child) = arguments.load(component, will_run)?;
         let own = A::new(component, &config)?;
         let settings = Settings::new(component, &config, &own.credentials(), own.files())?;
-        Ok((own, config, settings, ChildBinary { program, extra_arguments }))
+        Ok((own, config, settings, child))
     };
     process_main::<_, C, _, RuntimeError>(
         component,
@@ -121,32 +133,6 @@ pub fn service_main<A: Service, C: ExtraCommand>(component: Component, about: &'
     )
 }
 
-/// Reads and validates the configuration of a process. `arguments` are those after its child's path.
-pub fn load_config(
-    component: Component,
-    values: &ValueArguments,
-    arguments: &[String],
-) -> Result<Arc<Config>, ConfigError> {
-    let document = values.document()?;
-    if let Some(key) = document.pod_only_keys()?.first() {
-        return Err(ConfigError::new(key, "only the Pilothouse chart can apply this key; remove it"));
-    }
-    let config = Config::new(&document)?;
-    let arguments = [&config.child_arguments(component), arguments].concat();
-    if let Some(key) = document.key_outside(Scope::Adopted).filter(|_| config.adopts(component, &arguments)) {
-        return Err(ConfigError::new(
-            key,
-            "an API server with --etcd-servers keeps its own flags; use a flag instead",
-        ));
-    }
-    config.validate_for(component, &arguments)?;
-    if component == Component::Etcd {
-        config.validate_etcd_environment(base_process::environment_variables())?;
-    }
-    document.check_upstream_fields()?;
-    Ok(Arc::new(config))
-}
-
 /// Runs a binary. `check` turns its arguments into settings, and is told whether `run` will follow.
 /// `run` returns the exit code after a requested stop. Any other exit must be an error, which is logged here.
 pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<FatalError>>(
@@ -160,6 +146,7 @@ pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<Fa
         Ok(signals) => signals,
         Err(error) => return fatal::report(component, &error),
     };
+
     let command = CommandLine::<R, C>::command().name(component.supervisor()).about(about);
     let matches = command.try_get_matches();
     let parsed = matches.and_then(|matches| CommandLine::<R, C>::from_arg_matches(&matches));
@@ -171,6 +158,7 @@ pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<Fa
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
+
     net::tls::install_provider();
     let result: Result<u8, FatalError> = match action {
         Action::Install { directory } => install(component, &directory).map(|()| 0).map_err(Into::into),
@@ -182,15 +170,6 @@ pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<Fa
         Action::Extra(command) => block_on(signals, async |signals| execute(command, signals).await),
     };
     result.map_or_else(|error| fatal::report(component, error.as_ref()), ExitCode::from)
-}
-
-/// For etcd, also copies the kubelet's hosts file, which only root can write. The Pod mounts the copy in its place.
-fn install(component: Component, directory: &Path) -> Result<(), base_fs::FileError> {
-    if component == Component::Etcd {
-        let hosts = base_fs::read_limited(Path::new("/etc/hosts"), 1 << 20).unwrap_or_default();
-        base_fs::write_public(&directory.join("hosts"), &hosts)?;
-    }
-    base_fs::install_running_binary(directory, component.supervisor()).map(drop)
 }
 
 async fn execute<C: ExtraCommand>(command: C, signals: Signals) -> Result<u8, FatalError> {
@@ -216,6 +195,7 @@ where
         let signals = signals.listen().map_err(RuntimeError::Signals)?;
         run(signals).await
     });
+
     // A thread that is blocked on a disk or on DNS must not delay the exit.
     runtime.shutdown_timeout(THREAD_SHUTDOWN_TIMEOUT);
     result

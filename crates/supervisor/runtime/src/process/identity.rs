@@ -3,7 +3,7 @@
 use base_names::{Component, is_dns_label, ports};
 
 use crate::config::process::{Location, Replica};
-use crate::config::{Config, ensure, required};
+use crate::config::{Config, ConfigError, ensure, required};
 use crate::context::Credentials;
 use crate::context::error::RuntimeError;
 use crate::context::replicas::Replicas;
@@ -29,29 +29,45 @@ impl Settings {
         files: Option<Vec<FileInput>>,
     ) -> Result<Self, RuntimeError> {
         let instance = instance_name(config)?;
-        let peer = config.peer(component);
-        let replicas = if let Some(service) = peer.service_at(ports::HEALTH).filter(|_| !peer.single) {
-            let own = config.instance.addresses.clone();
-            ensure(!own.is_empty(), "instance.addresses", "missing; set it to the Pod's status.podIPs")?;
-            Replicas::Service { service: service.into(), own }
-        } else if peer.replicas.is_empty() {
-            Replicas::Discovered(tokio::sync::watch::Sender::new(Some(Vec::new())))
-        } else {
-            let others = peer.replicas.iter().filter(|it| it.name != instance);
-            Replicas::Listed(others.filter_map(Replica::health_url).collect())
+        let replicas = other_replicas(component, config, &instance)?;
+        let authority = certificate_authority(config)?;
+        let files = match files {
+            Some(files) => files,
+            None => inputs::from_config(config, credentials, &instance)?,
         };
-        let authority = if config.has_authority() || config.state.trust.is_some() {
-            let url = config.url_of(Component::CertificateAuthority)?;
-            Some((
-                url,
-                required(config.state.trust.clone(), "state.trust", "the location of the trust bundles")?,
-            ))
-        } else {
-            None
-        };
-        let files = files.map_or_else(|| inputs::from_config(config, credentials, &instance), Ok)?;
         Ok(Self { component, instance, authority, files, replicas })
     }
+}
+
+/// Returns where `instance` finds the other replicas of its component.
+fn other_replicas(component: Component, config: &Config, instance: &str) -> Result<Replicas, ConfigError> {
+    let peer = config.peer(component);
+    if !peer.single
+        && let Some(service) = peer.service_at(ports::HEALTH)
+    {
+        let own = config.instance.addresses.clone();
+        ensure(!own.is_empty(), "instance.addresses", "missing; set it to the Pod's status.podIPs")?;
+        return Ok(Replicas::Service { service: service.into(), own });
+    }
+
+    if peer.replicas.is_empty() {
+        return Ok(Replicas::Discovered(tokio::sync::watch::Sender::new(Some(Vec::new()))));
+    }
+
+    let others = peer.replicas.iter().filter(|it| it.name != instance);
+    Ok(Replicas::Listed(others.filter_map(Replica::health_url).collect()))
+}
+
+/// Returns the URL of the certificate authority and the location of its trust bundles. Each of the
+/// two keys needs the other.
+fn certificate_authority(config: &Config) -> Result<Option<(String, Location)>, ConfigError> {
+    if !config.has_authority() && config.state.trust.is_none() {
+        return Ok(None);
+    }
+
+    let url = config.url_of(Component::CertificateAuthority)?;
+    let trust = required(config.state.trust.clone(), "state.trust", "the location of the trust bundles")?;
+    Ok(Some((url, trust)))
 }
 
 /// Returns `instance.name` or the hostname. It must be a DNS label, because it appears in
@@ -72,17 +88,21 @@ pub fn instance_name(config: &Config) -> Result<String, RuntimeError> {
 
 /// Overrides a component's default timings with its `supervision` keys.
 pub(crate) fn lifecycle(mut policy: Configuration, component: Component, config: &Config) -> Configuration {
-    let (timings, given) = (&mut policy.timings, config.supervision(component));
-    for (timing, given) in [
+    let given = config.supervision(component);
+    let timings = &mut policy.timings;
+    for (timing, period) in [
         (&mut timings.shutdown_timeout, given.shutdown_timeout),
         (&mut timings.max_shutdown_delay, given.max_shutdown_delay),
         (&mut timings.liveness_timeout, given.liveness_timeout),
         (&mut timings.startup_timeout, given.startup_timeout),
         (&mut timings.crash_window, given.crash_window),
     ] {
-        *timing = given.map_or(*timing, |it| it.0);
+        if let Some(period) = period {
+            *timing = period.0;
+        }
     }
     timings.max_crashes = given.max_crashes.unwrap_or(timings.max_crashes);
+
     policy.termination_message = Some(config.instance.termination_message_path.clone());
     policy
 }

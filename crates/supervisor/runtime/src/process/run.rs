@@ -2,6 +2,7 @@
 //! certificates, run the child or the service, return the exit code.
 
 use std::convert::Infallible;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +71,7 @@ struct Process {
 impl Process {
     async fn set_up(
         config: Arc<Config>,
-        Settings { component, instance, authority, files, replicas }: Settings,
+        Settings { component, instance, authority, files: file_inputs, replicas }: Settings,
         credentials: Credentials,
         child: ChildBinary,
         max_shutdown_delay: Duration,
@@ -81,56 +82,52 @@ impl Process {
         registry.set_low_power(config.low_power && component != Component::Etcd);
         registry.signal(|it| it.has_extra_arguments = !child.extra_arguments.is_empty());
         tracing::info!(%component, instance, version = base_telemetry::VERSION, "started");
+
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
         let health = HealthServer::bind(config.health_address()).await?;
         tasks.spawn_local(health.serve(registry.clone(), stop.clone()));
+
         let root = &config.instance.runtime_directory;
         base_fs::prepare_volume_directory(root)?;
         for directory in [&root.join(base_names::files::CONFIGURATION), &root.join(PUBLISHED)] {
             base_fs::create_private_directory(directory)?;
         }
+
+        // The trust bundles are in a shared directory, or are mirrored from a ConfigMap.
         let management = Management::new(management_access(&config));
-        let (mut published, mut mirror) = (root.join(PUBLISHED), None);
-        match &authority {
-            Some((url, Location::Object(name))) => {
-                let bundle = published.join(Authority::Internal.bundle());
-                let client = AuthorityClient::new(url, &config.credentials.token_file, bundle);
-                mirror = Some(TrustMirror::start(
-                    management.api()?,
-                    name,
-                    published.clone(),
-                    client,
-                    registry.clone(),
-                ));
-            }
-            Some((_, Location::Path(directory))) => published.clone_from(directory),
-            None => {}
-        }
+        let published = match &authority {
+            Some((_, Location::Path(directory))) => directory.clone(),
+            _ => root.join(PUBLISHED),
+        };
+        let mirror = if let Some((url, Location::Object(name))) = &authority {
+            let bundle = published.join(Authority::Internal.bundle());
+            let client = AuthorityClient::new(url, &config.credentials.token_file, bundle);
+            Some(TrustMirror::start(management.api()?, name, published.clone(), client, registry.clone()))
+        } else {
+            None
+        };
+
+        // Each credential comes either from the operator's files or from the certificate authority.
         RuntimeDirectory::new(root).create()?;
-        let files =
-            FileSource::new(files, &credentials, root, config.credentials.ca_overlap.0, registry.clone());
-        let renewer = authority.map(|(authority_url, _)| {
-            let mut settings = RenewerConfig {
-                instance: instance.clone(),
-                authority_url,
-                caller_token_file: config.credentials.token_file.clone(),
-                published_trust: published.clone(),
-                runtime_directory: root.clone(),
-                certificates: credentials.certificates.to_vec(),
-                shared_keys: credentials.shared_keys.to_vec(),
-                bundles: credentials.bundles.to_vec(),
-            };
-            settings.certificates.retain(|(profile, _)| !files.provides(Changed::Certificate(*profile)));
-            settings.bundles.retain(|(authority, _)| !files.provides(Changed::Bundle(*authority)));
+        let files = FileSource::new(
+            file_inputs,
+            &credentials,
+            root,
+            config.credentials.ca_overlap.0,
+            registry.clone(),
+        );
+        let renewer = authority.map(|(url, _)| {
+            let settings = renewer_config(&config, &instance, url, &published, &credentials, &files);
             CertificateRenewer::new(settings, registry.clone())
         });
-        let file_watch = watch_files(&files, renewer.as_ref().filter(|_| mirror.is_none()), registry.clone());
+        let unmirrored_renewer = if mirror.is_none() { renewer.as_ref() } else { None };
+        let file_watch = watch_files(&files, unmirrored_renewer, registry.clone());
+
         let paths = Paths::new(root.clone());
         let pod = config.instance.pod_uid.clone().map(|uid| PodReference { name: instance.clone(), uid });
         let events = PodEvents::new(pod.map(|pod| (management.clone(), pod)), component);
-        let (restart_requester, restart_requests) = mpsc::channel(4);
-        let restart_requester = RestartRequester(restart_requester);
+        let (restart_sender, restart_requests) = mpsc::channel(4);
         let context = Context {
             config,
             authority: renewer.as_ref().map(CertificateRenewer::client),
@@ -143,7 +140,7 @@ impl Process {
             child,
             replicas,
             max_shutdown_delay,
-            restart_requester,
+            restart_requester: RestartRequester(restart_sender),
         };
         Ok(Self { context, restart_requests, renewer, files, _file_watch: file_watch, mirror, tasks, stop })
     }
@@ -164,6 +161,7 @@ impl Process {
             }
             Ok(true)
         };
+
         tokio::select! {
             obtained = obtain => obtained,
             signal = signals.stop_requested() => {
@@ -199,10 +197,12 @@ pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     let max_shutdown_delay = configuration.timings.max_shutdown_delay;
     let mut process =
         Process::set_up(config, settings, component.credentials(), child, max_shutdown_delay).await?;
+
     if !process.bootstrap(&signals).await? {
         process.shut_down().await;
         return Ok(0);
     }
+
     let code = supervise(component, &mut process, name, configuration, &signals).await;
 
     let stop_requested = match &code {
@@ -236,7 +236,8 @@ async fn supervise<A: SupervisedComponent>(
     signals: &Signals,
 ) -> Result<u8, RuntimeError> {
     let context = &process.context;
-    let (credentials, registry) = (component.credentials(), context.registry.clone());
+    let credentials = component.credentials();
+    let registry = context.registry.clone();
     let in_use =
         Rc::new(Loaded::for_child(&credentials, &context.paths, &registry).with_issued(process.issued()));
     let supervised = ManagedChild {
@@ -247,9 +248,11 @@ async fn supervise<A: SupervisedComponent>(
         credentials,
         registry,
     };
+
     let (changes, receiver) = mpsc::channel(16);
-    let restart = process.context.restart_requester.0.clone();
-    let restarts = std::mem::replace(&mut process.restart_requests, mpsc::channel(1).1);
+    let restart_sender = process.context.restart_requester.0.clone();
+    // The lifecycle takes over the receiver. A closed one stays in its place.
+    let restart_requests = std::mem::replace(&mut process.restart_requests, mpsc::channel(1).1);
     let restarter = Restarter {
         component: &supervised,
         memory: Rc::clone(&supervised.memory),
@@ -260,13 +263,15 @@ async fn supervise<A: SupervisedComponent>(
         registry: process.context.registry.clone(),
         health: HealthClient::new(Duration::from_secs(1))?,
     };
-    let run = crate::lifecycle::run(&supervised, configuration, &process.context.registry, signals, restarts);
+
+    let registry = &process.context.registry;
+    let run = crate::lifecycle::run(&supervised, configuration, registry, signals, restart_requests);
     let task_ended =
         |task| RuntimeError::Supervision { code: 1, reason: format!("the task that {task} has ended") };
     let report = tokio::select! {
         report = run => report,
         never = renew(process.renewer.as_ref(), &mut process.files, changes) => match never {},
-        () = restarter.follow(receiver, restart) => return Err(task_ended("restarts the child")),
+        () = restarter.follow(receiver, restart_sender) => return Err(task_ended("restarts the child")),
         () = in_use.follow() => return Err(task_ended("reads the credentials")),
     };
 
@@ -275,6 +280,32 @@ async fn supervise<A: SupervisedComponent>(
         return Ok(report.code);
     }
     Err(RuntimeError::Supervision { code: report.code, reason: report.reason })
+}
+
+/// Returns the settings for renewing all `credentials` that do not come from `files`.
+fn renewer_config(
+    config: &Config,
+    instance: &str,
+    authority_url: String,
+    published: &Path,
+    credentials: &Credentials,
+    files: &FileSource,
+) -> RenewerConfig {
+    let mut certificates = credentials.certificates.to_vec();
+    certificates.retain(|(profile, _)| !files.provides(Changed::Certificate(*profile)));
+    let mut bundles = credentials.bundles.to_vec();
+    bundles.retain(|(authority, _)| !files.provides(Changed::Bundle(*authority)));
+
+    RenewerConfig {
+        instance: instance.to_owned(),
+        authority_url,
+        caller_token_file: config.credentials.token_file.clone(),
+        published_trust: published.to_owned(),
+        runtime_directory: config.instance.runtime_directory.clone(),
+        certificates,
+        shared_keys: credentials.shared_keys.to_vec(),
+        bundles,
+    }
 }
 
 /// Watches the files that other processes write. With a trust mirror, those are only the operator's.
@@ -335,6 +366,7 @@ pub(crate) async fn run_service<S: Service>(
         process.shut_down().await;
         return Ok(0);
     }
+
     process.context.registry.enter(State::Waiting, "certificates obtained; starting the service");
     let stop = process.stop.child_token();
     let cancel = stop.clone();
@@ -343,6 +375,7 @@ pub(crate) async fn run_service<S: Service>(
     let in_use =
         Loaded::for_service(&credentials, &process.context.paths, &registry).with_issued(process.issued());
     let serve = service.serve(process.context.clone(), stop);
+
     let watch = async {
         let signal = signals.stop_requested().await;
         registry.enter(State::Draining, &format!("received {signal}"));
@@ -351,6 +384,7 @@ pub(crate) async fn run_service<S: Service>(
     };
     // A service creates new clients for each pass, so it can ignore changes.
     let discard = async { while receiver.recv().await.is_some() {} };
+
     let served = tokio::select! {
         served = serve => served,
         () = watch => Ok(()),
@@ -358,6 +392,7 @@ pub(crate) async fn run_service<S: Service>(
         () = discard => Ok(()),
         () = in_use.follow() => Ok(()),
     };
+
     process.context.registry.enter(State::Stopped, "the service has stopped");
     process.shut_down().await;
     served.map(|()| 0)

@@ -77,7 +77,8 @@ impl Fence {
     /// Reads the fence on the ConfigMap `record`. A missing ConfigMap has no fence.
     pub async fn read(api: &ManagementApi, record: &str) -> Result<Option<Self>, ManagementError> {
         let found = find::<ConfigMap>(api, record).await?;
-        Ok(found.and_then(|map| map.metadata.annotations?.remove(FENCE)).as_deref().map(Self::parse))
+        let value = found.and_then(|map| map.metadata.annotations?.remove(FENCE));
+        Ok(value.as_deref().map(Self::parse))
     }
 }
 

@@ -28,8 +28,10 @@ impl Gate {
         if self.marker.as_ref().is_some_and(|file| file.exists()) {
             return;
         }
+
         let progress = StatusProgress { registry, state: State::Waiting };
         Box::pin(wait_for(&mut condition, pace, &progress)).await;
+
         if let Some(file) = &self.marker
             && let Err(error) = base_fs::write_private(file, b"")
         {

@@ -188,6 +188,7 @@ impl<R: Record> Store<R> {
                 let stored = found.as_ref().map(|map| self.parse_map(map)).transpose()?;
                 let Some(record) = next(stored) else { return Ok(Update::Skipped) };
                 let text = record.render().map_err(|reason| self.invalid(reason))?;
+
                 let exists = found.is_some();
                 let mut map = found.unwrap_or_else(|| Self::empty_map(api, name));
                 map.data.get_or_insert_default().insert(R::KEY.to_owned(), text);
@@ -197,6 +198,7 @@ impl<R: Record> Store<R> {
                 } else {
                     create_only(api, creator, &map).await.map(|creation| creation == Creation::Created)
                 };
+
                 match written {
                     Ok(true) => Ok(Update::Written),
                     Err(error) if !error.is_conflict() => Err(Self::api_error(error)),

@@ -56,8 +56,13 @@ impl VersionRecord {
         next: impl Fn(Option<Release>) -> Option<Release>,
     ) -> Result<bool, StoreError> {
         let change = |stored: Option<Release>| {
-            next(stored).filter(|new| stored.is_none_or(|old| old != *new && old.minor() <= new.minor()))
+            let new = next(stored)?;
+            match stored {
+                Some(old) if new == old || new.minor() < old.minor() => None,
+                _ => Some(new),
+            }
         };
+
         match self.try_update(change).await {
             Ok(Update::Written | Update::Skipped) => Ok(true),
             Ok(Update::Conflict) | Err(StoreError::Contended { .. }) => Ok(false),
@@ -87,6 +92,7 @@ mod tests {
             assert!(record.raise(release(version)).await.unwrap());
             assert_eq!(record.read().await.unwrap(), Some(release(expected)), "{version}");
         }
+
         for version in ["1.37.2", "1.36.9"] {
             assert!(record.set_with(|_| Some(release(version))).await.unwrap());
             assert_eq!(record.read().await.unwrap(), Some(release("1.37.2")), "{version}");

@@ -40,16 +40,25 @@ type Responses = Vec<(SocketAddr, Option<StatusDocument>)>;
 
 impl Activity {
     fn of(responses: &Responses) -> Self {
-        // In every other state the signal may be outdated.
-        let is_idle = |document: &StatusDocument| {
-            matches!(document.state, State::Running | State::Asleep) && document.signals.idle
-        };
-        match responses.iter().filter_map(|(_, it)| it.as_ref()).find(|it| !is_idle(it)) {
-            Some(busy) => Self::Busy(busy.name.clone()),
-            None if responses.is_empty() || responses.iter().any(|(_, it)| it.is_none()) => Self::Unknown,
-            None => Self::Idle,
+        if let Some(busy) = documents(responses).find(|it| !is_idle(it)) {
+            return Self::Busy(busy.name.clone());
         }
+        if !responses.is_empty() && have_all_responded(responses) { Self::Idle } else { Self::Unknown }
     }
+}
+
+/// Returns the status of each supervisor that has responded.
+fn documents(responses: &Responses) -> impl Iterator<Item = &StatusDocument> {
+    responses.iter().filter_map(|(_, document)| document.as_ref())
+}
+
+fn have_all_responded(responses: &Responses) -> bool {
+    responses.iter().all(|(_, document)| document.is_some())
+}
+
+fn is_idle(document: &StatusDocument) -> bool {
+    // In every other state the signal may be outdated.
+    matches!(document.state, State::Running | State::Asleep) && document.signals.idle
 }
 
 /// An instance's view of the API servers' supervisors.
@@ -67,9 +76,13 @@ impl Hibernation {
     /// Returns the view of this instance. Without hibernation, it sends no requests, and
     /// the instance never sleeps.
     pub fn new(Context { config, registry, .. }: &Context) -> Result<Self, RuntimeError> {
-        let supervisors = config.hibernates().then(|| config.peer(Component::KubeApiserver).supervisors());
+        let supervisors = if config.hibernates() {
+            config.peer(Component::KubeApiserver).supervisors()
+        } else {
+            Vec::new()
+        };
         Ok(Self {
-            supervisors: supervisors.into_iter().flatten().map(Into::into).collect(),
+            supervisors: supervisors.into_iter().map(Into::into).collect(),
             client: HealthClient::new(REQUEST_TIMEOUT)?,
             registry: registry.clone(),
             addresses: RefCell::default(),
@@ -91,6 +104,7 @@ impl Hibernation {
         if self.supervisors.is_empty() {
             return pending().await;
         }
+
         loop {
             let responses = self.ask().await;
             self.has_run.set(self.has_run.get() || self.registry.document().state == State::Running);
@@ -114,10 +128,14 @@ impl Hibernation {
             } else {
                 self.wait_while_asleep(&responses, &has_work).await;
             }
-            let serves = responses.iter().any(|(_, it)| it.as_ref().is_some_and(StatusDocument::is_serving));
+
+            let serves = documents(&responses).any(StatusDocument::is_serving);
             // An API server that only renews its freeze stays idle.
-            let is_used = responses.iter().any(|(_, it)| it.as_ref().is_some_and(|it| !it.signals.idle));
-            if let (Activity::Busy(name), true) = (Activity::of(&responses), serves && is_used) {
+            let is_used = documents(&responses).any(|it| !it.signals.idle);
+            if serves
+                && is_used
+                && let Activity::Busy(name) = Activity::of(&responses)
+            {
                 return format!("{name} is awake");
             }
         }
@@ -125,11 +143,15 @@ impl Hibernation {
 
     /// Saves the polls while all API servers sleep. Returns when that may have changed.
     async fn wait_while_asleep(&self, responses: &Responses, has_work: impl Fn() -> bool) {
-        if !responses.iter().all(|(_, it)| it.as_ref().is_some_and(|it| it.state == State::Asleep)) {
+        let all_sleep =
+            have_all_responded(responses) && documents(responses).all(|it| it.state == State::Asleep);
+        if !all_sleep {
             return;
         }
+
         let wait = |(address, _): &(SocketAddr, _)| {
-            let (url, client) = (format!("http://{address}"), self.client.clone());
+            let url = format!("http://{address}");
+            let client = self.client.clone();
             async move { client.wait_while_asleep(&url).await }
         };
         let mut requests: JoinSet<_> = responses.iter().map(wait).collect();
@@ -145,14 +167,18 @@ impl Hibernation {
         if self.resolved_at.get().is_none_or(|at| at.elapsed() >= RESOLVE_INTERVAL) {
             self.resolve().await;
         }
+
         let ask = |address: &SocketAddr| {
-            let (address, client) = (*address, self.client.clone());
+            let address = *address;
+            let client = self.client.clone();
             async move { (address, client.status(&format!("http://{address}")).await.ok()) }
         };
         let requests: JoinSet<_> = self.addresses.borrow().iter().map(ask).collect();
         let responses = requests.join_all().await;
-        if responses.iter().any(|(_, document)| document.is_none()) {
-            self.resolved_at.take();
+
+        // A supervisor that does not respond may have a new address.
+        if !have_all_responded(&responses) {
+            self.resolved_at.set(None);
         }
         responses
     }
@@ -171,9 +197,9 @@ impl Hibernation {
 
 /// Counts as a client of every API server, because one of them may be unable to start.
 async fn wake(responses: &Responses) {
-    for (address, document) in responses {
-        let port = document.as_ref().and_then(|it| it.signals.wake_port);
-        let Some(address) = port.map(|port| SocketAddr::new(address.ip(), port)) else { continue };
+    for (supervisor, document) in responses {
+        let Some(port) = document.as_ref().and_then(|it| it.signals.wake_port) else { continue };
+        let address = SocketAddr::new(supervisor.ip(), port);
         if !matches!(timeout(REQUEST_TIMEOUT, net::proxy::wake(address)).await, Ok(Ok(()))) {
             tracing::warn!(%address, "cannot wake the API server; check the NetworkPolicies");
         }

@@ -52,18 +52,19 @@ impl PauseOrder {
         let Some(release) = record.as_deref().and_then(ReleaseObjects::of_cluster_record) else {
             return false;
         };
+
         let selector = labels::selector(&release, self.predecessors());
         let is_paused = async || match Box::pin(self.workload(api, &release)).await {
-            Ok(found) => {
-                Some(found.and_then(|it| it.labels).is_some_and(|it| it.contains_key(labels::PAUSED)))
-            }
+            Ok(workload) => Some(workload.is_some_and(|it| has_paused_label(&it))),
             // An uninstall removes the permission, and a custom chart may not grant it.
-            Err(error) => (error.is_forbidden() || error.is_unauthorized()).then_some(false),
+            Err(error) if error.is_forbidden() || error.is_unauthorized() => Some(false),
+            Err(_) => None,
         };
         let blocker = async || match Box::pin(list::<Pod>(api, &selector)).await {
             Ok(pods) => pods.into_iter().find(|pod| !pod.is_finished()).and_then(|pod| pod.metadata.name),
             Err(error) => Some(error.summary()),
         };
+
         Box::pin(wait_in_pause(self.timeout(), is_paused, blocker, progress)).await
     }
 
@@ -87,6 +88,10 @@ impl PauseOrder {
     }
 }
 
+fn has_paused_label(workload: &ObjectMeta) -> bool {
+    workload.labels.as_ref().is_some_and(|it| it.contains_key(labels::PAUSED))
+}
+
 /// Waits while the release is paused and there is a `blocker`. `is_paused` returns `None` if it cannot tell.
 async fn wait_in_pause(
     limit: Duration,
@@ -106,6 +111,7 @@ async fn wait_in_pause(
     if !timeout(DETECTION_TIMEOUT, detect).await.unwrap_or(false) {
         return false;
     }
+
     let wait = async {
         while let Some(seen) = blocker().await {
             progress.waiting("the Pods that stop first in a pause", Some(&seen));

@@ -143,14 +143,18 @@ impl<S: Supervised> Restarter<'_, S> {
             if changes.is_empty() {
                 self.registry.signal(|it| it.restart_pending = false);
             }
+
             let pending = tokio::select! {
                 change = changes.recv() => match change {
                     Some(change) => PendingRestart::by(&change),
                     None => return,
                 },
-                () = self.memory.until_outdated(&self.registry) => Some(PendingRestart::by_resize(&self.memory)),
+                () = self.memory.until_outdated(&self.registry) => {
+                    Some(PendingRestart::by_resize(&self.memory))
+                }
             };
             let Some(mut pending) = pending else { continue };
+
             let mut monitor = PeerMonitor::new(self.replicas.clone(), self.health.clone());
             // A child that has restarted in the meantime, for any reason, already has the new
             // files.
@@ -162,18 +166,21 @@ impl<S: Supervised> Restarter<'_, S> {
                 if self.is_loaded(&pending) {
                     break;
                 }
+
                 let mut lock = ReportedLock { lock: &mut self.lock, status: &status };
                 let guard = acquire_restart_lock(&mut lock, &status).await;
                 drop(status);
                 while let Ok(further) = changes.try_recv() {
                     pending.add(&further);
                 }
+
                 // `is_loaded` comes last, because the child can hibernate during the other check.
                 if self.allowed(&pending, &mut monitor).await.is_err() || self.is_loaded(&pending) {
                     // The replica that this one waits for may need the lock to become ready.
                     release(guard).await;
                     continue;
                 }
+
                 let mut tracker = RestartTracker { before: self.registry.document().pid, began: false };
                 let reason = format!("to load {}", pending.describe());
                 if restarts.send(RestartReason(reason)).await.is_err() {
@@ -181,6 +188,7 @@ impl<S: Supervised> Restarter<'_, S> {
                 }
                 let outcome = self.outcome(&mut tracker).await;
                 release(guard).await;
+
                 if outcome == Outcome::Restarted {
                     break;
                 }
@@ -201,7 +209,11 @@ impl<S: Supervised> Restarter<'_, S> {
         if let Ok(outcome) = tokio::time::timeout(RESTART_TIMEOUT, known).await {
             return outcome;
         }
-        tracing::warn!(timeout = ?RESTART_TIMEOUT, "the child is not ready after a restart; releasing the restart lock");
+
+        tracing::warn!(
+            timeout = ?RESTART_TIMEOUT,
+            "the child is not ready after a restart; releasing the restart lock"
+        );
         tracker.after_timeout(&self.registry.document())
     }
 
@@ -234,11 +246,13 @@ impl<S: Supervised> Restarter<'_, S> {
         if self.is_overdue.get() {
             return Ok(());
         }
+
         let document = self.registry.document();
         let defers_to_peers =
             document.signals.leader == Some(true) && pending.since.elapsed() < MAX_LEADER_WAIT;
         // Only a waiting leader needs to know which peers are outdated.
         let expected = if defers_to_peers { pending.trusted(&self.paths) } else { Trusted::new() };
+
         let is_controller = matches!(
             document.component,
             Component::KubeControllerManager | Component::KubeScheduler | Component::CloudControllerManager
@@ -249,13 +263,12 @@ impl<S: Supervised> Restarter<'_, S> {
             }
             others => others,
         };
+
         let in_leader_delay =
             defers_to_peers && pending.since.elapsed() < self.component.leader_restart_delay();
         let can_restart = self.component.can_restart().await;
-        may_restart(
-            LocalState { can_restart, ready: document.ready, defers_to_peers, in_leader_delay },
-            others,
-        )
+        let own = LocalState { can_restart, ready: document.ready, defers_to_peers, in_leader_delay };
+        may_restart(own, others)
     }
 }
 
@@ -464,6 +477,7 @@ mod tests {
         let restarter = restarter(directory.path(), lock_file.clone(), &registry);
         let (sender, changed) = mpsc::channel(1);
         let (restarts, mut requests) = mpsc::channel::<RestartReason>(1);
+
         let status = async |readiness: ProbeOutcome, pending: &str| {
             let status = async {
                 while registry.document().details.get(RESTART_DETAIL).map(String::as_str) != Some(pending) {
@@ -474,6 +488,7 @@ mod tests {
             let limit = Duration::from_secs(10);
             tokio::time::timeout(limit, status).await.unwrap_or_else(|_| panic!("{:?}", registry.document()));
         };
+
         let test = async {
             let guard = FileLock::acquire(&lock_file).unwrap();
             sender.send(BUNDLE).await.unwrap();
@@ -482,6 +497,7 @@ mod tests {
                 "to load the trust bundle etcd.crt, waiting: no other replica is ready",
             )
             .await;
+
             // The child is unready, so only the lock delays the restart.
             let waiting_for_lock = format!(
                 "to load the trust bundle etcd.crt, waiting: the restart lock {}: process {} is restarting its child",
@@ -489,11 +505,13 @@ mod tests {
                 std::process::id()
             );
             status(ProbeOutcome::Failed("test".to_owned()), &waiting_for_lock).await;
+
             drop(guard);
             let restart = requests.recv().await.unwrap();
             assert_eq!(restart.0, "to load the trust bundle etcd.crt");
             assert!(!registry.document().details.contains_key(RESTART_DETAIL), "{:?}", registry.document());
         };
+
         tokio::select! {
             () = restarter.follow(changed, restarts) => panic!("the restarter returned"),
             () = test => {}
@@ -509,6 +527,7 @@ mod tests {
         restarter.replicas = Replicas::Listed(Vec::new());
         let (sender, changed) = mpsc::channel(2);
         let (restarts, mut requests) = mpsc::channel(1);
+
         // Returns the signal after the restarter has polled the new state. The clock is simulated.
         let is_pending = async |state, pid| {
             registry.enter(state, "test");
@@ -517,6 +536,7 @@ mod tests {
             tokio::time::sleep(2 * POLL_INTERVAL).await;
             registry.document().signals.restart_pending
         };
+
         let test = async {
             assert!(!is_pending(State::Running, 1).await);
             sender.send(BUNDLE).await.unwrap();
@@ -532,6 +552,7 @@ mod tests {
             sender.send(Change { reload: ReloadBehavior::Reloads, ..BUNDLE }).await.unwrap();
             assert!(!is_pending(State::Running, 3).await);
         };
+
         tokio::select! {
             () = restarter.follow(changed, restarts) => panic!("the restarter returned"),
             done = tokio::time::timeout(RESTART_TIMEOUT, test) => done.unwrap(),
@@ -549,11 +570,13 @@ mod tests {
         let component = Restartable { check_duration: 4 * POLL_INTERVAL };
         restarter.component = &component;
         restarter.replicas = Replicas::Listed(Vec::new());
+
         let (sender, changed) = mpsc::channel(1);
         let (restarts, mut requests) = mpsc::channel(1);
         sender.send(BUNDLE).await.unwrap();
         // The restarter returns after this change.
         drop(sender);
+
         let hibernate = async {
             while !lock_file.exists() {
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -561,6 +584,7 @@ mod tests {
             registry.enter(State::Asleep, "test");
             registry.child(None);
         };
+
         let both = async { tokio::join!(restarter.follow(changed, restarts), hibernate) };
         tokio::time::timeout(RESTART_TIMEOUT, both).await.expect("the lock is released before the timeout");
         assert!(requests.try_recv().is_err() && !registry.document().signals.restart_pending);
@@ -575,6 +599,7 @@ mod tests {
         let restarter = restarter(directory.path(), lock_file.clone(), &registry);
         let (sender, changed) = mpsc::channel(1);
         let (restarts, mut requests) = mpsc::channel(1);
+
         let all_taken = async {
             // More changes than the channel holds, so a blocked restarter fails the test.
             for _ in 0..5 {

@@ -38,7 +38,8 @@ enum Problem {
     #[error("drops a CA that is in use for one with another name; if that is a mistake, undo it before {0}")]
     UnrelatedAuthority(OffsetDateTime),
     #[error(
-        "would invalidate all tokens; keep the previous public key in verify.pub or --service-account-key-file"
+        "would invalidate all tokens; keep the previous public key in verify.pub or \
+         --service-account-key-file"
     )]
     DropsTokenKey,
     #[error("would make data unreadable; add the new key last, and list it first in a second step")]
@@ -48,7 +49,14 @@ enum Problem {
 }
 
 impl Rejection {
-    /// Returns whether the child would start and serve with the file (`docs/design/supervisors.md#conditions-for-a-start`).
+    /// Rejects the file that has this `index` among the files of `input`.
+    fn new(input: &FileInput, index: usize, problem: impl Into<Problem>) -> Self {
+        let path = input.paths.iter().chain(&input.optional).nth(index).cloned().unwrap_or_default();
+        Self { path, problem: problem.into() }
+    }
+
+    /// Returns whether the child would start and serve with the file
+    /// (`docs/design/supervisors.md#conditions-for-a-start`).
     pub(super) fn is_survivable(&self, input: &FileInput) -> bool {
         let (Changed::Certificate(profile), Problem::Defect(defect)) = (input.item, &self.problem) else {
             return false;
@@ -85,81 +93,96 @@ pub(super) fn accept(
     texts: &[String],
     current: &Current,
 ) -> Result<Vec<String>, Rejection> {
-    let reject = |index: usize, problem| Rejection {
-        path: input.paths.iter().chain(&input.optional).nth(index).cloned().unwrap_or_default(),
-        problem,
-    };
-    let check_pair = || {
-        let checked = input.requirements.check(&texts[0], &texts[1], current.now);
-        checked.map_err(|it| reject(usize::from(matches!(it, Defect::Key | Defect::KeyMismatch)), it.into()))
-    };
-    let certificates = pem_blocks(&texts[0], "CERTIFICATE");
-    let accepted = match input.item {
-        Changed::Bundle(_) => bundle(&texts[0], current).map(|kept| vec![certificates.concat() + &kept]),
+    // Most problems are in the first file, which has the bundle, the certificate or the keys.
+    let reject = |problem: Problem| Rejection::new(input, 0, problem);
+
+    match input.item {
+        Changed::Bundle(_) => bundle(&texts[0], current).map_err(reject),
         Changed::Certificate(profile) => {
-            check_pair()?;
-            // The supervisor's own clients use these. Go accepts any version.
-            if input.must_be_trusted
-                || profile.authority() == Authority::Etcd
-                || profile.is_apiserver_client()
-            {
-                check_version(&texts[0]).map_err(|it| reject(0, it.into()))?;
-            }
-            certificate(input, texts, current)
+            check_pair(input, texts, current.now)?;
+            certificate(profile, input, texts, current).map_err(reject)
         }
         Changed::Keys(SharedKeySet::ClusterSigning) => {
-            check_pair()?;
-            check_cluster_ca(&texts[0], &input.accepted_changes).map_err(|it| reject(0, it.into()))?;
-            // kube-controller-manager rejects a chain.
-            Ok(vec![certificates.into_iter().take(1).collect(), texts[1].clone()])
+            check_pair(input, texts, current.now)?;
+            cluster_signing(input, texts).map_err(reject)
         }
-        Changed::Keys(SharedKeySet::Encryption) => encryption(&texts[0], current).map(|()| texts.to_vec()),
-        Changed::Keys(SharedKeySet::ServiceAccount) => {
-            // Only keys are copied, so a renewed certificate with the same key causes no restart.
-            let mut keys = BTreeSet::from([token_public_key(&texts[0]).map_err(|it| reject(0, it.into()))?]);
-            for (index, text) in texts.iter().enumerate().skip(1) {
-                keys.extend(public_keys(text).map_err(|it| reject(index, it.into()))?);
-            }
-            let previous = current.in_use.last().and_then(|key| token_public_key(key).ok());
-            require(previous.is_none_or(|key| keys.contains(&key)), Problem::DropsTokenKey)
-                .map(|()| vec![keys.into_iter().collect(), texts[0].clone()])
-        }
-    };
-    accepted.map_err(|problem| reject(0, problem))
+        Changed::Keys(SharedKeySet::Encryption) => encryption(texts, current).map_err(reject),
+        Changed::Keys(SharedKeySet::ServiceAccount) => service_account(input, texts, current),
+    }
 }
 
-/// Returns the old CAs that stay trusted next to those in `new`.
-fn bundle(new: &str, current: &Current) -> Result<String, Problem> {
+/// Checks a certificate and its key. A rejection names the one of the two files that has the defect.
+fn check_pair(input: &FileInput, texts: &[String], now: OffsetDateTime) -> Result<(), Rejection> {
+    match input.requirements.check(&texts[0], &texts[1], now) {
+        Ok(()) => Ok(()),
+        Err(defect @ (Defect::Key | Defect::KeyMismatch)) => Err(Rejection::new(input, 1, defect)),
+        Err(defect) => Err(Rejection::new(input, 0, defect)),
+    }
+}
+
+/// Returns the bundle to use now: the CAs in `new`, and the old CAs that stay trusted.
+fn bundle(new: &str, current: &Current) -> Result<Vec<String>, Problem> {
     validity(new)?;
     public_keys(new)?;
-    let Some(old) = current.in_use.first().filter(|it| validity(it).is_ok()) else {
-        return Ok(String::new());
-    };
-    let is_unused = keeps_all(old, new, &current.certificates, current.now);
+
+    let mut cas = pem_blocks(new, "CERTIFICATE");
+    if let Some(old) = current.in_use.first().filter(|it| validity(it).is_ok()) {
+        cas.extend(still_trusted(old, new, current)?);
+    }
+    Ok(vec![cas.concat()])
+}
+
+/// Returns the CAs of the bundle `old` that stay trusted next to those in `new`.
+fn still_trusted(old: &str, new: &str, current: &Current) -> Result<Vec<String>, Problem> {
+    let drops_only_unused = keeps_all(old, new, &current.certificates, current.now);
     let Some(switch) = current.switch.as_ref().filter(|it| it.leads_to(new)) else {
-        return require(is_unused && shares_a_ca(old, new), Problem::DropsAuthority).map(|()| String::new());
+        require(drops_only_unused && shares_a_ca(old, new), Problem::DropsAuthority)?;
+        return Ok(Vec::new());
     };
     require(current.now >= switch.start, Problem::UnrelatedAuthority(switch.start))?;
-    // Even after the end, the certificates can change only once the new CA is trusted.
-    if current.now < switch.end || !(is_unused || only_in(new, old).is_empty()) {
-        return Ok(only_in(old, new).concat());
+    if current.now < switch.end {
+        return Ok(only_in(old, new));
     }
-    require(is_unused, Problem::DropsAuthority).map(|()| String::new())
+
+    // The switch has ended.
+    if drops_only_unused {
+        return Ok(Vec::new());
+    }
+
+    // Even after the end, the certificates can change only once the new CA is trusted.
+    let is_new_ca_trusted = only_in(new, old).is_empty();
+    if is_new_ca_trusted { Err(Problem::DropsAuthority) } else { Ok(only_in(old, new)) }
 }
 
 /// Returns the certificate and key to use now.
-fn certificate(input: &FileInput, texts: &[String], current: &Current) -> Result<Vec<String>, Problem> {
+fn certificate(
+    profile: Profile,
+    input: &FileInput,
+    texts: &[String],
+    current: &Current,
+) -> Result<Vec<String>, Problem> {
     let chain = texts[0].as_str();
+
+    // The supervisor's own clients use these. Go accepts any version.
+    if input.must_be_trusted || profile.authority() == Authority::Etcd || profile.is_apiserver_client() {
+        check_version(chain)?;
+    }
+
     let in_use = current.in_use.first().filter(|it| validity(it).is_ok_and(|(_, end)| current.now < end));
-    let anchor = |chain: &str| trust_anchor(chain, &current.bundle, current.now);
-    let (old, new) = (in_use.and_then(|it| anchor(it)), anchor(chain));
-    require(new.is_some() || (old.is_none() && !input.must_be_trusted), Problem::Untrusted)?;
+    let old_ca = in_use.and_then(|it| trust_anchor(it, &current.bundle, current.now));
+    let new_ca = trust_anchor(chain, &current.bundle, current.now);
+    if input.must_be_trusted || old_ca.is_some() {
+        require(new_ca.is_some(), Problem::Untrusted)?;
+    }
+
     if input.must_be_trusted && input.requirements.usages.contains(&Usage::Server) {
         // Otherwise the supervisor's probes would fail, and it would kill a working child.
         net::tls::verify_server(chain.as_bytes(), current.bundle.as_bytes(), current.now.into())
             .map_err(|error| Problem::Tls(base_telemetry::error_chain(&error)))?;
     }
-    if old.is_some() && old != new {
+
+    if old_ca.is_some() && old_ca != new_ca {
+        // Before the midpoint of a switch, the peers may not trust the new CA yet.
         if current.switch.as_ref().is_some_and(|it| current.now < it.midpoint()) {
             return Ok(current.in_use.clone());
         }
@@ -168,12 +191,38 @@ fn certificate(input: &FileInput, texts: &[String], current: &Current) -> Result
     Ok(texts.to_vec())
 }
 
-fn encryption(new: &str, current: &Current) -> Result<(), Problem> {
-    let new = encryption_keys(new.as_bytes())?;
-    let Some(Ok(old)) = current.in_use.first().map(|it| encryption_keys(it.as_bytes())) else {
-        return Ok(());
-    };
-    require(new.contains(&old[0]) && old.contains(&new[0]), Problem::DropsEncryptionKey)
+/// Returns the certificate and key with which kube-controller-manager signs.
+fn cluster_signing(input: &FileInput, texts: &[String]) -> Result<Vec<String>, Problem> {
+    check_cluster_ca(&texts[0], &input.accepted_changes)?;
+
+    // kube-controller-manager rejects a chain.
+    let first = pem_blocks(&texts[0], "CERTIFICATE").into_iter().next().unwrap_or_default();
+    Ok(vec![first, texts[1].clone()])
+}
+
+/// The first key encrypts, so the old list and the new list must each have the other's first key.
+fn encryption(texts: &[String], current: &Current) -> Result<Vec<String>, Problem> {
+    let new = encryption_keys(texts[0].as_bytes())?;
+    if let Some(Ok(old)) = current.in_use.first().map(|it| encryption_keys(it.as_bytes())) {
+        require(new.contains(&old[0]) && old.contains(&new[0]), Problem::DropsEncryptionKey)?;
+    }
+    Ok(texts.to_vec())
+}
+
+/// Returns the public keys that verify tokens, and the key that signs them.
+fn service_account(input: &FileInput, texts: &[String], current: &Current) -> Result<Vec<String>, Rejection> {
+    // Only keys are copied, so a renewed certificate with the same key causes no restart.
+    let signing = token_public_key(&texts[0]).map_err(|defect| Rejection::new(input, 0, defect))?;
+    let mut keys = BTreeSet::from([signing]);
+    for (index, text) in texts.iter().enumerate().skip(1) {
+        keys.extend(public_keys(text).map_err(|defect| Rejection::new(input, index, defect))?);
+    }
+
+    let previous = current.in_use.last().and_then(|key| token_public_key(key).ok());
+    if previous.is_some_and(|key| !keys.contains(&key)) {
+        return Err(Rejection::new(input, 0, Problem::DropsTokenKey));
+    }
+    Ok(vec![keys.into_iter().collect(), texts[0].clone()])
 }
 
 fn require(is_met: bool, problem: Problem) -> Result<(), Problem> {

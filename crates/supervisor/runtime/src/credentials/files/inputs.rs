@@ -1,12 +1,12 @@
 //! Decides which credentials of a component come from files, and what they must contain. No I/O.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base_names::Component;
 use base_names::files::{LEAF_CERTIFICATE, LEAF_KEY};
 use pki_certificates::provided::Requirements;
-use pki_certificates::{Changed, Profile, SharedKeySet, SubjectAltName, Usage, identities};
+use pki_certificates::{Authority, Changed, Profile, SharedKeySet, SubjectAltName, Usage, identities};
 
 use crate::config::{Config, ConfigError, HostPort, ensure};
 use crate::context::Credentials;
@@ -62,65 +62,100 @@ pub(crate) fn from_config(
     credentials: &Credentials,
     instance: &str,
 ) -> Result<Vec<FileInput>, ConfigError> {
-    let (given, has_authority) = (&config.credentials.files, config.has_authority());
+    reject_unknown_names(config, credentials)?;
+
+    let mut inputs = Vec::new();
+    for (item, _) in credentials.items() {
+        if let Some(directory) = source_directory(item, config, credentials)? {
+            inputs.push(input_in(directory, item, config, instance));
+        }
+    }
+    Ok(inputs)
+}
+
+fn reject_unknown_names(config: &Config, credentials: &Credentials) -> Result<(), ConfigError> {
     let known: Vec<_> = credentials.items().map(|(item, _)| name(item)).collect();
-    for name in given.keys() {
+    for name in config.credentials.files.keys() {
         ensure(
             known.contains(name),
             format_args!("{KEY}.{name}"),
             format_args!("unknown name; use {}", known.join(", ")),
         )?;
     }
-    let bundle_directory = |authority| {
-        let mut signed = credentials.certificates.iter().filter(|(it, _)| it.authority() == authority);
-        given
-            .get(&name(Changed::Bundle(authority)))
-            .or_else(|| signed.find_map(|(it, _)| given.get(it.name())))
+    Ok(())
+}
+
+/// Returns the directory of an item, or `None` if it comes from the certificate authority.
+fn source_directory<'a>(
+    item: Changed,
+    config: &'a Config,
+    credentials: &Credentials,
+) -> Result<Option<&'a PathBuf>, ConfigError> {
+    let key = format!("{KEY}.{}", name(item));
+    let directory = match item {
+        Changed::Bundle(authority) => bundle_directory(authority, config, credentials),
+        Changed::Certificate(_) | Changed::Keys(_) => config.credentials.files.get(&name(item)),
     };
-    let mut inputs = Vec::new();
-    for (item, _) in credentials.items() {
-        let key = format!("{KEY}.{}", name(item));
-        let directory =
-            if let Changed::Bundle(it) = item { bundle_directory(it) } else { given.get(&name(item)) };
-        let Some(directory) = directory else {
-            ensure(
-                has_authority,
-                &key,
-                "missing; set it to a directory, or set peers.certificate-authority.url",
-            )?;
-            let is_split =
-                matches!(item, Changed::Certificate(it) if bundle_directory(it.authority()).is_some());
-            ensure(!is_split, &key, "missing; its CA comes from files, so set it to a directory too")?;
-            continue;
-        };
+
+    if directory.is_some() {
+        let is_rotated = config.has_authority() && matches!(item, Changed::Keys(_));
         let problem =
             "the certificate authority rotates these keys; remove this key, and import them instead";
-        ensure(!(has_authority && matches!(item, Changed::Keys(_))), &key, problem)?;
-        let files: &[&str] = match item {
-            Changed::Bundle(_) => &["ca.crt"],
-            Changed::Keys(SharedKeySet::ServiceAccount) => &[LEAF_KEY],
-            Changed::Keys(set) => set.files(),
-            Changed::Certificate(_) => &[LEAF_CERTIFICATE, LEAF_KEY],
-        };
-        let mut input = FileInput::new(item, files.iter().map(|file| directory.join(file)).collect());
-        input.accepted_changes.clone_from(&config.accepted_changes.0);
-        input.optional = (item == Changed::Keys(SharedKeySet::ServiceAccount))
-            .then(|| directory.join(SharedKeySet::VERIFY));
-        if let Changed::Certificate(profile) = item {
-            input.requirements.names = verified_names(profile, config, instance);
-            let is_front_proxy = profile == Profile::ApiserverFrontProxyClient;
-            input
-                .requirements
-                .common_names
-                .extend(is_front_proxy.then(|| identities::FRONT_PROXY_USER.to_owned()));
-            // The supervisor's probes use these. A remote server may have another CA for its clients.
-            input.must_be_trusted = is_front_proxy
-                || profile == Profile::EtcdMemberClient
-                || profile.row().usages.contains(&Usage::Server);
-        }
-        inputs.push(input);
+        ensure(!is_rotated, &key, problem)?;
+        return Ok(directory);
     }
-    Ok(inputs)
+
+    let problem = "missing; set it to a directory, or set peers.certificate-authority.url";
+    ensure(config.has_authority(), &key, problem)?;
+    if let Changed::Certificate(profile) = item {
+        let has_ca_files = bundle_directory(profile.authority(), config, credentials).is_some();
+        ensure(!has_ca_files, &key, "missing; its CA comes from files, so set it to a directory too")?;
+    }
+    Ok(None)
+}
+
+/// Returns the directory of a trust bundle: its own, or else that of a certificate from its CA.
+fn bundle_directory<'a>(
+    authority: Authority,
+    config: &'a Config,
+    credentials: &Credentials,
+) -> Option<&'a PathBuf> {
+    let given = &config.credentials.files;
+    if let Some(own) = given.get(&name(Changed::Bundle(authority))) {
+        return Some(own);
+    }
+
+    let profiles = credentials.certificates.iter().map(|(profile, _)| *profile);
+    profiles.filter(|it| it.authority() == authority).find_map(|it| given.get(it.name()))
+}
+
+/// Returns the files of an item in `directory`, and what they must contain.
+fn input_in(directory: &Path, item: Changed, config: &Config, instance: &str) -> FileInput {
+    let files: &[&str] = match item {
+        Changed::Bundle(_) => &["ca.crt"],
+        Changed::Keys(SharedKeySet::ServiceAccount) => &[LEAF_KEY],
+        Changed::Keys(set) => set.files(),
+        Changed::Certificate(_) => &[LEAF_CERTIFICATE, LEAF_KEY],
+    };
+    let mut input = FileInput::new(item, files.iter().map(|file| directory.join(file)).collect());
+    input.accepted_changes.clone_from(&config.accepted_changes.0);
+    if item == Changed::Keys(SharedKeySet::ServiceAccount) {
+        input.optional = Some(directory.join(SharedKeySet::VERIFY));
+    }
+
+    if let Changed::Certificate(profile) = item {
+        input.requirements.names = verified_names(profile, config, instance);
+        let is_front_proxy = profile == Profile::ApiserverFrontProxyClient;
+        if is_front_proxy {
+            input.requirements.common_names.push(identities::FRONT_PROXY_USER.to_owned());
+        }
+
+        // The supervisor's probes use these. A remote server may have another CA for its clients.
+        input.must_be_trusted = is_front_proxy
+            || profile == Profile::EtcdMemberClient
+            || profile.row().usages.contains(&Usage::Server);
+    }
+    input
 }
 
 /// Returns the names for which the supervisor and its peers verify a certificate.
@@ -129,6 +164,7 @@ fn verified_names(profile: Profile, config: &Config, instance: &str) -> Vec<Subj
     let etcd = config.peer(Component::Etcd);
     let pod = etcd.service.map(|service| SubjectAltName::Dns(format!("{instance}.{}", service.0)));
     let member = etcd.replicas.into_iter().find(|it| it.name == instance);
+
     let mut names: Vec<_> = match profile {
         Profile::EtcdServer => {
             pod.or(host(member.and_then(|it| it.url))).into_iter().chain(host(etcd.url)).collect()
@@ -144,6 +180,8 @@ fn verified_names(profile: Profile, config: &Config, instance: &str) -> Vec<Subj
         Profile::KonnectivityTunnelServing => return vec![SubjectAltName::Dns("localhost".to_owned())],
         _ => return Vec::new(),
     };
+
+    // The supervisor probes its child at this address.
     names.push(SubjectAltName::Ip(match config.listen_address {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),

@@ -27,22 +27,35 @@ impl Switch {
         overlap: Duration,
         now: OffsetDateTime,
     ) -> Option<Self> {
-        let (dropped, added) = (only_in(old, new), only_in(new, old));
+        let dropped = only_in(old, new);
+        let added = only_in(new, old);
         if added.is_empty() || (shares_a_ca(old, new) && keeps_all(old, new, certificates, now)) {
             return None;
         }
+
         let expiry = |pem: &String| validity(pem).ok().map(|(_, end)| end);
         let last_ca = dropped.iter().filter_map(expiry).max()?;
         let expires = certificates.iter().filter_map(expiry).fold(last_ca, Ord::min);
         // Whole seconds are easier to read in messages.
         let now = now.replace_nanosecond(0).ok()?;
         let remaining = Duration::try_from(expires - now).unwrap_or_default();
+
         // A renewed CA keeps its name. Any other may be a mistake, so the operator gets time to undo it.
         let is_renewal = added.iter().all(|ca| dropped.iter().any(|it| subject(it) == subject(ca)));
         let delay = if is_renewal { Duration::ZERO } else { overlap.min(remaining / 2) };
         let start = now + delay;
         let end = start + overlap.min(remaining.saturating_sub(delay));
         Some(Self { target: bundle_fingerprints(new.as_bytes()).ok()?, start, end })
+    }
+
+    /// Returns the schedule, for the status and the log.
+    pub(super) fn describe(&self) -> String {
+        format!(
+            "trusts both CAs from {} to {}; changes certificates at {}",
+            self.start,
+            self.end,
+            self.midpoint()
+        )
     }
 
     pub(super) fn leads_to(&self, bundle: &str) -> bool {

@@ -78,19 +78,24 @@ async fn a_replaced_ca_is_trusted_for_one_overlap() {
         let mut source = start(root.path());
         offer(&mut source, &old);
         become_ready(&source);
+
         if issuer == "other" {
             assert_eq!(offer(&mut source, &new), old);
             elapse(&source, OVERLAP);
         }
+
         assert_eq!(offer(&mut source, &new), with_both(&old));
         assert!(source.registry.document().rejected_files.is_empty() && !source.restart_is_overdue.get());
+
         tokio::time::advance(OVERLAP / 4).await;
         source.registry.readiness(ProbeOutcome::Passed);
         source.poll(false);
         assert!(source.restart_is_overdue.get());
+
         become_ready(&source);
         assert_eq!(offer(&mut source, &new), with_both(&old), "the peers may not trust the new CA yet");
         assert!(!source.restart_is_overdue.get());
+
         elapse(&source, OVERLAP / 2);
         assert_eq!(offer(&mut source, &new), with_both(&new));
 
@@ -134,13 +139,16 @@ fn a_switch_ends_before_the_old_certificates_expire() {
 async fn an_unrelated_ca_is_accepted_at_once_only_while_no_child_works() {
     let (root, first, second) = (tempfile::tempdir().unwrap(), secret(), secret_from("other"));
     let mut source = start(root.path());
+
     assert_eq!(offer(&mut source, &first), first);
     assert_eq!(offer(&mut source, &second), second);
     become_ready(&source);
     assert_eq!(offer(&mut source, &first), second);
+
     let mut source = start(root.path());
     assert!(matches!(source.check().await, CheckResult::Met(())));
     assert_eq!(offer(&mut source, &first), second, "the next container has the same protection");
+
     tokio::time::advance(PROTECTED_FOR).await;
     assert_eq!(offer(&mut source, &first), first);
     assert!(source.registry.document().rejected_files.is_empty());
@@ -164,8 +172,10 @@ async fn an_unrelated_key_stays_rejected_during_a_long_outage() {
         OVERLAP,
         StatusRegistry::new("a", Component::KubeApiserver, "1"),
     );
+
     source.registry.readiness(ProbeOutcome::Passed);
     assert!(offer(&mut source, &first).contains(&first[2]));
+
     source.registry.readiness(ProbeOutcome::Failed("etcd is down".to_owned()));
     tokio::time::advance(PROTECTED_FOR).await;
     assert!(offer(&mut source, &second).contains(&first[2]));
@@ -183,12 +193,14 @@ async fn a_survivable_defect_is_reported_and_replaces_only_an_invalid_copy() {
         parameters.not_after = rcgen::date_time_ymd(2001, 1, 1);
         [String::new(), parameters.self_signed(&key).unwrap().pem(), key.serialize_pem()]
     };
+
     let (root, first, second, valid) = (tempfile::tempdir().unwrap(), expired(), expired(), secret());
     RuntimeDirectory::new(root.path()).create().unwrap();
     let set = format!("credentials.files.apiserver-kubelet-client={}", root.path().display());
     let registry = StatusRegistry::new("a", Component::KubeApiserver, "1");
     let mut source =
         FileSource::new(configured(&set, &CLIENT).unwrap(), &CLIENT, root.path(), OVERLAP, registry);
+
     let mismatched = [String::new(), first[1].clone(), second[2].clone()];
     // The files, the copies after them, and whether the files are reported.
     for (files, copies, is_reported) in [
@@ -219,11 +231,13 @@ fn new_shared_keys_must_keep_old_data_readable() {
         };
         accept(&FileInput::new(Changed::Keys(set), Vec::new()), texts, &current).is_ok()
     };
+
     let ([_, certificate, old], [_, other, new]) = (secret(), secret());
     for public in [certificate, token_public_key(&old).unwrap(), old.clone()] {
         assert!(accepts(SharedKeySet::ServiceAccount, &old, &[new.clone(), public]));
     }
     assert!(!accepts(SharedKeySet::ServiceAccount, &old, &[new, other]));
+
     let keys = |names: &str| {
         let keys: Vec<_> =
             names.chars().map(|it| format!(r#"{{"name":"{it}","secret":"{}="}}"#, "A".repeat(43))).collect();
@@ -253,10 +267,12 @@ fn every_credential_has_exactly_one_source() {
             &NEEDED,
         )
     };
+
     assert_eq!(
         mixed("etcd-peer").unwrap().iter().map(|it| name(it.item)).collect::<Vec<_>>(),
         ["etcd-peer", "ca-etcd-peer"]
     );
+
     for (result, expected) in [
         (mixed("scheduler-client"), "scheduler-client: unknown name; use etcd-peer, "),
         (mixed("etcd-server"), "etcd-member-client: missing; its CA"),
@@ -279,6 +295,7 @@ proptest! {
         let mut source = start(root.path());
         offer(&mut source, &secrets[0]);
         let mut loaded = become_ready(&source);
+
         for ([one, other, leaf, key], damaged, length, restarts) in steps {
             let mut files = [secrets[one][0].clone() + &secrets[other][0], secrets[leaf][1].clone(), secrets[key][2].clone()];
             if let Some(file) = files.get_mut(damaged) {

@@ -31,16 +31,84 @@ pub(crate) struct LoadedAuthorities {
     paths: Paths,
     registry: StatusRegistry,
     trusted: RefCell<BTreeMap<Authority, Vec<String>>>,
-    issuers: RefCell<BTreeMap<Profile, Issuers>>,
+    signers: RefCell<BTreeMap<Profile, Signers>>,
 }
 
-/// The issuers of one certificate.
+/// The CA that signed a certificate.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Signer {
+    /// No CA in the trust bundle signed the certificate, or a file is unreadable.
+    Untrusted,
+    /// The CA with this fingerprint.
+    Trusted(String),
+}
+
+impl Signer {
+    /// Returns the entry for `/statusz`. The empty string matches no CA, so a rotation waits.
+    fn reported(&self) -> String {
+        match self {
+            Self::Untrusted => String::new(),
+            Self::Trusted(fingerprint) => fingerprint.clone(),
+        }
+    }
+}
+
+/// The content of a certificate and of its CA's trust bundle. An unreadable file is empty.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Contents {
+    certificate: Vec<u8>,
+    bundle: Vec<u8>,
+}
+
+impl Contents {
+    fn read(paths: &Paths, profile: Profile) -> Self {
+        let files = paths.tls_files(profile, profile.authority());
+        Self {
+            certificate: read_limited(&files.certificate, MAX_FILE_SIZE).unwrap_or_default(),
+            bundle: read_limited(&files.authority, MAX_FILE_SIZE).unwrap_or_default(),
+        }
+    }
+
+    fn signer(&self) -> Signer {
+        let info = CertificateInfo::parse(&self.certificate, None, Some(&self.bundle));
+        info.ok().and_then(|it| it.issued_by).map_or(Signer::Untrusted, Signer::Trusted)
+    }
+}
+
+/// The signers of one profile's certificates.
 #[derive(Debug, Default)]
-struct Issuers {
-    /// The certificate and bundle from which `on_disk` was computed.
-    read: (Vec<u8>, Vec<u8>),
-    on_disk: Option<(String, Instant)>,
-    in_use: BTreeSet<String>,
+struct Signers {
+    /// The files from which `on_disk` was computed.
+    contents: Contents,
+    /// The signer of the certificate on disk, and when it first appeared there.
+    on_disk: Option<(Signer, Instant)>,
+    /// The signers of all certificates that the child may still present.
+    in_use: BTreeSet<Signer>,
+}
+
+impl Signers {
+    /// Records the files on disk. A new signer is in use next to the earlier ones.
+    fn record(&mut self, contents: Contents) {
+        if contents == self.contents {
+            return;
+        }
+
+        let signer = contents.signer();
+        self.contents = contents;
+        if self.on_disk.as_ref().is_none_or(|(known, _)| *known != signer) {
+            self.in_use.insert(signer.clone());
+            self.on_disk = Some((signer, Instant::now()));
+        }
+    }
+
+    /// Forgets the earlier signers if the current one has been on disk for `delay`.
+    fn expire_after(&mut self, delay: Duration) {
+        if let Some((signer, since)) = &self.on_disk
+            && since.elapsed() >= delay
+        {
+            self.in_use = BTreeSet::from([signer.clone()]);
+        }
+    }
 }
 
 impl LoadedAuthorities {
@@ -48,33 +116,33 @@ impl LoadedAuthorities {
     pub(crate) fn new(credentials: &Credentials, paths: Paths, registry: StatusRegistry) -> Self {
         let mut bundles = credentials.bundles.to_vec();
         // The supervisor itself reads these on every change, to verify and to request certificates.
-        let own = credentials
-            .certificates
-            .iter()
-            .map(|(profile, _)| profile.authority())
-            .chain([Authority::Internal]);
-        for authority in own {
+        let own = credentials.certificates.iter().map(|(profile, _)| profile.authority());
+        for authority in own.chain([Authority::Internal]) {
             if !bundles.iter().any(|(known, _)| *known == authority) {
                 bundles.push((authority, ReloadBehavior::OwnClient));
             }
         }
-        let certificates = credentials.certificates.to_vec();
+
         Self {
-            certificates,
+            certificates: credentials.certificates.to_vec(),
             bundles,
             issued: Authority::ALL.to_vec(),
             paths,
             registry,
             trusted: RefCell::default(),
-            issuers: RefCell::default(),
+            signers: RefCell::default(),
         }
     }
 
     /// Returns a tracker for a service. A service reads every file itself.
     pub(crate) fn for_service(credentials: &Credentials, paths: Paths, registry: StatusRegistry) -> Self {
         let mut all = Self::new(credentials, paths, registry);
-        all.bundles.iter_mut().for_each(|(_, reload)| *reload = ReloadBehavior::OwnClient);
-        all.certificates.iter_mut().for_each(|(_, reload)| *reload = ReloadBehavior::OwnClient);
+        for (_, reload) in &mut all.bundles {
+            *reload = ReloadBehavior::OwnClient;
+        }
+        for (_, reload) in &mut all.certificates {
+            *reload = ReloadBehavior::OwnClient;
+        }
         all
     }
 
@@ -89,6 +157,7 @@ impl LoadedAuthorities {
         self.publish();
     }
 
+    /// Marks the files as loaded that the running process must have read again.
     pub(crate) fn poll(&self) {
         for (authority, reload) in &self.bundles {
             if *reload == ReloadBehavior::OwnClient {
@@ -103,7 +172,7 @@ impl LoadedAuthorities {
 
     /// Returns whether the child may still present a certificate from a previous issuer.
     pub(crate) fn awaits_reload(&self) -> bool {
-        self.issuers.borrow().values().any(|it| it.in_use.len() > 1)
+        self.signers.borrow().values().any(|it| it.in_use.len() > 1)
     }
 
     fn trust(&self, authority: Authority) {
@@ -112,47 +181,38 @@ impl LoadedAuthorities {
         }
     }
 
-    /// Reads the issuer of the certificate on disk. Both the old and the new issuer count as in use
-    /// until `within` has passed.
-    fn observe(&self, profile: Profile, within: Option<Duration>) {
-        let files = self.paths.tls_files(profile, profile.authority());
-        let read = |path| read_limited(path, MAX_FILE_SIZE).unwrap_or_default();
-        let read = (read(&files.certificate), read(&files.authority));
-        let mut issuers = self.issuers.borrow_mut();
-        let issuers = issuers.entry(profile).or_default();
-        if issuers.read != read {
-            let info = CertificateInfo::parse(&read.0, None, Some(&read.1));
-            // An untrusted issuer becomes the empty string, which matches no CA.
-            let signer = info.map(|info| info.issued_by.unwrap_or_default()).unwrap_or_default();
-            if issuers.on_disk.as_ref().is_none_or(|(known, _)| *known != signer) {
-                issuers.in_use.insert(signer.clone());
-                issuers.on_disk = Some((signer, Instant::now()));
-            }
-            issuers.read = read;
-        }
-        if let Some((signer, since)) = &issuers.on_disk
-            && within.is_some_and(|within| since.elapsed() >= within)
-        {
-            issuers.in_use = BTreeSet::from([signer.clone()]);
+    /// Reads the signer of the certificate on disk. Both the old and the new signer count as in use
+    /// until `delay` has passed. With `None`, they do until a restart.
+    fn observe(&self, profile: Profile, delay: Option<Duration>) {
+        let contents = Contents::read(&self.paths, profile);
+
+        let mut by_profile = self.signers.borrow_mut();
+        let signers = by_profile.entry(profile).or_default();
+        signers.record(contents);
+        if let Some(delay) = delay {
+            signers.expire_after(delay);
         }
     }
 
     fn publish(&self) {
-        let issuers = self.issuers.borrow();
         for (authority, _) in &self.bundles {
-            let certificates = issuers.iter().filter(|(profile, _)| profile.authority() == *authority);
-            let signers: BTreeSet<&String> = certificates.flat_map(|(_, issuers)| &issuers.in_use).collect();
-            let in_use = AuthorityInUse {
-                trusted: self.trusted.borrow().get(authority).cloned().unwrap_or_default(),
-                signed_by: signers.into_iter().cloned().collect(),
-            };
+            let trusted = self.trusted.borrow().get(authority).cloned().unwrap_or_default();
             if self.issued.contains(authority) {
+                let in_use = AuthorityInUse { trusted, signed_by: self.signed_by(*authority) };
                 self.registry.authority(authority.name(), in_use);
-            } else if !in_use.trusted.is_empty() {
-                let in_use = AuthorityInUse { signed_by: Vec::new(), ..in_use };
+            } else if !trusted.is_empty() {
+                let in_use = AuthorityInUse { trusted, signed_by: Vec::new() };
                 self.registry.authority(&format!("files/{authority}"), in_use);
             }
         }
+    }
+
+    /// Returns the signers of the certificates from `authority` that the child may present.
+    fn signed_by(&self, authority: Authority) -> Vec<String> {
+        let by_profile = self.signers.borrow();
+        let certificates = by_profile.iter().filter(|(profile, _)| profile.authority() == authority);
+        let in_use: BTreeSet<&Signer> = certificates.flat_map(|(_, signers)| &signers.in_use).collect();
+        in_use.into_iter().map(Signer::reported).collect()
     }
 }
 

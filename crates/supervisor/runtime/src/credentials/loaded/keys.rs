@@ -39,9 +39,8 @@ impl LoadedKeys {
     /// Marks the keys on disk as loaded.
     pub(crate) fn child_starts(&self) {
         for required in &self.required {
-            if let Some(taken) = self.on_disk(required) {
-                self.started_with.borrow_mut().insert(required.set, taken);
-                self.registry.key_generation(required.set.name(), taken.generation);
+            if let Some(version) = self.on_disk(required) {
+                self.mark_loaded(required.set, version);
             }
         }
     }
@@ -53,22 +52,31 @@ impl LoadedKeys {
             if self.generation(required.set) == Some(known.generation) {
                 continue;
             }
-            if let Some(taken) = self.on_disk(required).filter(|taken| taken.content == known.content) {
-                self.started_with.borrow_mut().insert(required.set, taken);
-                self.registry.key_generation(required.set.name(), taken.generation);
+            if let Some(version) = self.on_disk(required)
+                && version.content == known.content
+            {
+                self.mark_loaded(required.set, version);
             }
         }
     }
 
+    fn mark_loaded(&self, set: SharedKeySet, version: KeyVersion) {
+        self.started_with.borrow_mut().insert(set, version);
+        self.registry.key_generation(set.name(), version.generation);
+    }
+
     /// Returns `None` if the key set is missing or was replaced during the read.
     fn on_disk(&self, required: &RequiredKeys) -> Option<KeyVersion> {
-        let before = self.generation(required.set)?;
+        let generation = self.generation(required.set)?;
         let mut hasher = DefaultHasher::new();
         for file in required.files {
             self.read(required.set, file)?.hash(&mut hasher);
         }
-        let taken = KeyVersion { generation: before, content: hasher.finish() };
-        (self.generation(required.set) == Some(before)).then_some(taken)
+
+        if self.generation(required.set) != Some(generation) {
+            return None;
+        }
+        Some(KeyVersion { generation, content: hasher.finish() })
     }
 
     fn generation(&self, set: SharedKeySet) -> Option<u64> {
@@ -105,16 +113,20 @@ mod tests {
         };
         let keys = LoadedKeys::new(&[required], Paths::new(root.path().to_owned()), registry.clone());
         let reported = || registry.document().key_generations.get("service-account").copied();
+
         keys.poll();
         assert_eq!(reported(), None);
+
         write(1, "a", "a");
         keys.poll();
         assert_eq!(reported(), None, "no child was started");
         keys.child_starts();
         assert_eq!(reported(), Some(1));
+
         write(2, "ab", "a");
         keys.poll();
         assert_eq!(reported(), Some(2), "the child reads only the signing key, which is unchanged");
+
         write(3, "ab", "b");
         keys.poll();
         assert_eq!(reported(), Some(2));

@@ -33,6 +33,7 @@ impl Crashes {
         if self.within_window.len() >= timings.max_crashes {
             return None;
         }
+
         if lived.is_some_and(|lived| lived >= timings.crash_window) {
             self.consecutive = 0;
         }

@@ -69,6 +69,7 @@ impl World {
             exit: None,
             prompt,
         };
+
         let actions = world.machine.begin();
         world.check(actions, clean_exits);
         world
@@ -100,9 +101,11 @@ impl World {
             }
             _ => {}
         }
+
         self.observed = Some(observation.clone());
         let actions = self.machine.observe(self.now, observation);
         self.check(actions, clean_exits);
+
         assert!(self.child_lives || self.fails_liveness_since.is_none(), "liveness fails without a child");
         if self.freeze == Freeze::Frozen && self.kills == 0 {
             assert!(self.state == State::Asleep && self.machine.may_wake(), "frozen without a way back");
@@ -141,6 +144,7 @@ impl World {
         for action in actions {
             assert_eq!(self.exit, None, "{action:?} after the exit");
             self.check_freeze(&action);
+
             match action {
                 Action::Spawn => {
                     let is_owed = self.restart_requested_at.take().is_some();
@@ -334,8 +338,10 @@ proptest! {
                 world.settle(clean_exits);
             }
         }
+
         world.observe(Observation::StopRequested, clean_exits);
         world.run_to_the_end(clean_exits);
+
         let timings = Timings::default();
         let budget = timings.max_shutdown_delay + timings.shutdown_timeout + timings.cleanup_timeout;
         if let (true, Some((ended, _)), Some(asked)) = (prompt, world.exit, world.stop_requested_at) {

@@ -99,12 +99,14 @@ fn a_restart_during_the_shutdown_delay_keeps_the_deadline() {
     let mut machine = delaying();
     let mut actions = crash_and_restart(&mut machine, 2 * SECOND);
     assert_eq!(actions.last(), Some(&Action::Prepare));
+
     actions.extend(machine.observe(3 * SECOND, Observation::Prepared));
     actions.extend(machine.observe(3 * SECOND, Observation::Spawned));
     assert_eq!(actions.last(), Some(&Action::BeginDelay));
     actions.extend(machine.observe(4 * SECOND, healthy()));
     assert!(states(&actions).iter().all(|state| *state == State::Draining), "{actions:?}");
     assert_eq!(machine.wakes_at(), Some(SECOND + Timings::default().max_shutdown_delay));
+
     machine.observe(5 * SECOND, Observation::DelayFinished);
     assert_eq!(exit_code(&exit_child(&mut machine, 5 * SECOND, ChildExit::Exited(0))), Some(0));
 }
@@ -163,6 +165,7 @@ fn only_a_clean_exit_after_a_stop_gives_exit_code_zero() {
         let mut machine = draining(SECOND);
         assert_eq!(exit_code(&exit_child(&mut machine, 2 * SECOND, exit)), Some(code), "{exit:?}");
     }
+
     let mut etcd = Machine::new(Timings::default(), CleanExits::EXIT_ZERO_OR_SIGTERM, 1);
     etcd.begin();
     for observation in
@@ -220,6 +223,7 @@ fn a_restart_is_postponed_after_the_maximum_delay_and_can_be_requested_again() {
     for second in 31..61 {
         assert_eq!(machine.observe(second * SECOND, Observation::ProbeTimedOut), [], "not hung yet");
     }
+
     machine.observe(61 * SECOND, healthy());
     let actions = machine.observe(62 * SECOND, Observation::RestartRequested("new trust".into()));
     assert_eq!(actions.last(), Some(&Action::BeginDelay));
@@ -243,6 +247,7 @@ fn a_hung_child_is_killed_during_a_delayed_restart_but_not_during_a_delayed_stop
         }
         machine
     };
+
     let restart = || Observation::RestartRequested("new trust".into());
     let mut delayed = delaying(restart());
     for second in 2..32 {
@@ -306,6 +311,7 @@ fn an_unexpected_exit_with_code_zero_is_a_crash() {
             assert_eq!(exit_code(&actions), Some(1));
             return;
         }
+
         assert_eq!(states(&actions), [State::Restarting]);
         now = machine.wakes_at().unwrap();
         let actions = machine.observe(now, Observation::TimePassed);
@@ -332,6 +338,7 @@ fn cleanup_at_a_stop_may_use_the_rest_of_the_shutdown_timeout() {
         assert_eq!(actions[0], Action::CancelCleanup);
         actions
     };
+
     assert_eq!(exit_code(&abandoned(draining(SECOND), 2, 61)), Some(0));
     assert_eq!(exit_code(&abandoned(draining(SECOND), 60, 65)), Some(0));
     assert_eq!(
@@ -458,6 +465,7 @@ fn only_invalid_settings_and_permanent_spawn_failures_exit_immediately() {
 
     let failure =
         |permanent| SpawnFailure { code: 127, permanent, reason: "cannot execute /bin/etcd".into() };
+
     for (permanent, code) in [(true, Some(127)), (false, None)] {
         let mut machine = machine();
         machine.begin();

@@ -64,14 +64,15 @@ impl ApiServerSupervisors {
     }
 
     async fn url(&self, server: &ApiServer) -> Option<String> {
-        let port = match (&self.servers, server) {
+        let index = match (&self.servers, server) {
             (ServingApiServers::Listed(urls), ApiServer::At(url)) if self.ports.len() > 1 => {
-                self.ports.get(urls.iter().position(|listed| listed == url)?)
+                urls.iter().position(|listed| listed == url)?
             }
-            _ => self.ports.first(),
+            _ => 0,
         };
-        let port = *port?;
-        Some(format!("http://{}", SocketAddr::new(server.address().await.ok()?.ip(), port)))
+        let port = *self.ports.get(index)?;
+        let ip = server.address().await.ok()?.ip();
+        Some(format!("http://{}", SocketAddr::new(ip, port)))
     }
 }
 

@@ -79,11 +79,14 @@ impl ServingApiServers {
         let mut servers = self.list().await?;
         let total = servers.len();
         servers.retain(|server| !server.known_address().is_some_and(|address| lost.contains(&address)));
+
         let mut queries = JoinSet::new();
         for server in servers {
-            let (name, version) = (server.describe(), query(server));
+            let name = server.describe();
+            let version = query(server);
             queries.spawn(async move { Some((name, version.await?)) });
         }
+
         let mut versions = Vec::new();
         while let Some(finished) = queries.join_next().await {
             if let Ok(Some((server, version_result))) = finished {
@@ -104,10 +107,14 @@ async fn version_if_ready(
     files: TlsFiles,
     timeout: Duration,
 ) -> Option<Queried> {
-    let ready = supervisors.status(&server).await.filter(|document| document.ready);
-    if let Some(version) = ready.and_then(|it| Release::parse(&it.signals.kubernetes_version?).ok()) {
+    if let Some(status) = supervisors.status(&server).await
+        && status.ready
+        && let Some(reported) = &status.signals.kubernetes_version
+        && let Ok(version) = Release::parse(reported)
+    {
         return Some(Ok(version));
     }
+
     let client = server.client(&files, timeout).ok()?;
     let get = |path: &str| client.get(format!("{}{path}", server.url()));
     succeed(get("/readyz")).await?;
@@ -122,8 +129,8 @@ async fn succeed(request: RequestBuilder) -> Option<reqwest::Response> {
 /// Returns `None` if the API server does not respond.
 async fn version(request: RequestBuilder, server: &ApiServer) -> Option<Queried> {
     let response = succeed(request).await?;
-    let document: VersionDocument =
-        serde_json::from_str(&crate::probes::body::beginning(response).await.ok()?).ok()?;
+    let body = crate::probes::body::beginning(response).await.ok()?;
+    let document: VersionDocument = serde_json::from_str(&body).ok()?;
     let version = Release::served(&document.git_version, document.emulation_minor.as_deref());
     Some(version.map_err(|source| VersionQueryError::Invalid(server.describe(), source)))
 }
@@ -155,6 +162,7 @@ mod tests {
         let timeout = Duration::from_secs(2);
         net::tls::install_provider();
         let supervisors = ApiServerSupervisors::new(starting.clone(), Vec::new()).unwrap();
+
         for (lost, is_waited_for) in [(&[][..], true), (&[address], false)] {
             let began = Instant::now();
             let versions = starting.versions_of_ready(lost, &supervisors, &files, timeout).await.unwrap();

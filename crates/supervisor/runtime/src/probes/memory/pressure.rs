@@ -24,9 +24,8 @@ pub(super) struct Heap {
 
 impl Heap {
     pub(super) fn parse(metrics: &str) -> Option<Self> {
-        let [collection, live, allocated, goal] = METRICS.map(|name| {
-            metrics.lines().find_map(|line| line.strip_prefix(name)?.parse::<f64>().ok()).map(|it| it as u64)
-        });
+        let [collection, live, allocated, goal] = METRICS.map(|prefix| value_of(prefix, metrics));
+
         // etcd and konnectivity do not export their live heap. Go's goal is 1.25 to 2 times that heap
         // with the presets' GOGC, and does not grow with garbage.
         let live_bytes = live.or_else(|| Some(allocated?.min(goal? / 3 * 2)))?;
@@ -62,6 +61,11 @@ impl Pressure {
         let share = percent(self.latest.live_bytes, limit).saturating_add(5) / 10 * 10;
         (self.high_collections >= CONFIRMATIONS).then_some(share)
     }
+}
+
+fn value_of(prefix: &str, metrics: &str) -> Option<u64> {
+    let value = metrics.lines().find_map(|line| line.strip_prefix(prefix)?.parse::<f64>().ok())?;
+    Some(value as u64)
 }
 
 fn percent(bytes: u64, limit: u64) -> u64 {

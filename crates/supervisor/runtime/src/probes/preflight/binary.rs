@@ -108,26 +108,28 @@ impl Condition for VersionRun<'_> {
             .withhold_environment(environment::PREFIX)
             // The process exits by itself. A parent-death signal would tie it to the main thread.
             .death_signal(None);
-        match capture(&spawn, RUN_TIMEOUT).await {
-            Ok(captured) if captured.exit == ChildExit::Exited(0) => {
+        let captured = match capture(&spawn, RUN_TIMEOUT).await {
+            Ok(captured) => captured,
+            Err(source) if is_permanent(&source) => {
+                return CheckResult::Met(Err(BinaryError::Run { program: self.program.to_owned(), source }));
+            }
+            Err(temporary) => return CheckResult::NotYet(temporary.to_string()),
+        };
+
+        match captured.exit {
+            ChildExit::Exited(0) => {
                 let printed = String::from_utf8_lossy(&captured.stdout).trim().to_owned();
                 CheckResult::Met(Ok(VersionOutput::Version(printed)))
             }
-            Ok(captured) => match captured.exit {
-                ChildExit::Exited(_) => {
-                    let printed = String::from_utf8_lossy(&captured.stderr);
-                    match runtime_failure(&printed) {
-                        Some(failure) => CheckResult::NotYet(failure.to_owned()),
-                        None => CheckResult::Met(Ok(VersionOutput::Rejected(error_message(&printed)))),
-                    }
+            ChildExit::Exited(_) => {
+                let printed = String::from_utf8_lossy(&captured.stderr);
+                match runtime_failure(&printed) {
+                    Some(failure) => CheckResult::NotYet(failure.to_owned()),
+                    None => CheckResult::Met(Ok(VersionOutput::Rejected(error_message(&printed)))),
                 }
-                // A kill, for example by the OOM killer, says nothing about the flags.
-                ChildExit::Signaled(number) => CheckResult::NotYet(format!("killed by signal {number}")),
-            },
-            Err(source @ CaptureError::Spawn(_)) if is_permanent(&source) => {
-                CheckResult::Met(Err(BinaryError::Run { program: self.program.to_owned(), source }))
             }
-            Err(temporary) => CheckResult::NotYet(temporary.to_string()),
+            // A kill, for example by the OOM killer, says nothing about the flags.
+            ChildExit::Signaled(number) => CheckResult::NotYet(format!("killed by signal {number}")),
         }
     }
 }

@@ -69,7 +69,8 @@ impl BinaryError {
     fn remedy(&self) -> &'static str {
         match self {
             Self::Run { .. } => {
-                "check that the image or directory has the upstream binary at this path, and that this user can run it"
+                "check that the image or directory has the upstream binary at this path, and that this \
+                 user can run it"
             }
             Self::NoVersion { .. } => "use an image or directory that has the upstream binary at this path",
             Self::Version { .. } => "use a supported release",

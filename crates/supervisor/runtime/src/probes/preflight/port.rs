@@ -101,6 +101,7 @@ mod tests {
             tokio::task::yield_now().await;
             drop(holder);
         };
+
         let (outcome, ()) = tokio::join!(wait_for_port(address, &recorder), release);
         outcome.unwrap();
         assert_eq!(

@@ -17,6 +17,7 @@ pub(crate) fn error_message(stderr: &str) -> String {
     let marked = stderr.lines().find(|line| ERROR_PHRASES.iter().any(|mark| line.contains(mark)));
     let line =
         marked.or_else(|| stderr.lines().rfind(|line| !line.trim().is_empty())).unwrap_or("no message");
+
     // klog: E1122 19:30:11.101268   19717 run.go:72] "command failed" err="unrecognized feature gate: Bla"
     let text = match line.split_once("err=\"") {
         Some((_, quoted)) => quoted.trim_end().trim_end_matches('"'),
@@ -36,19 +37,18 @@ pub(crate) fn rejected_flag<'a>(message: &str, argv: &'a [String]) -> Option<&'a
     let words: Vec<&str> = message
         .split(|separator: char| !(separator.is_ascii_alphanumeric() || "-_".contains(separator)))
         .collect();
-    argv.iter()
-        .filter_map(|argument| {
-            let name = argument.split('=').next()?;
-            let bare = name.trim_start_matches('-');
-            words.iter().any(|word| word.trim_start_matches('-') == bare).then_some(name)
-        })
-        .max_by_key(|name| name.len())
-        .or_else(|| {
-            // A message about gates names only the gates, which can be unknown, locked or too new.
-            let entries = supervisor_flags::flag_entries(argv, "feature-gates").ok()?;
-            let mut gates = entries.iter().filter_map(|it| it.trim_start_matches("kube:").split_once('='));
-            gates.any(|(gate, _)| words.contains(&gate)).then_some("--feature-gates")
-        })
+
+    let is_named =
+        |flag: &&str| words.iter().any(|word| word.trim_start_matches('-') == flag.trim_start_matches('-'));
+    let flags = argv.iter().filter_map(|argument| argument.split('=').next());
+    if let Some(flag) = flags.filter(is_named).max_by_key(|flag| flag.len()) {
+        return Some(flag);
+    }
+
+    // A message about gates names only the gates, which can be unknown, locked or too new.
+    let entries = supervisor_flags::flag_entries(argv, "feature-gates").ok()?;
+    let mut gates = entries.iter().filter_map(|it| it.trim_start_matches("kube:").split_once('='));
+    gates.any(|(gate, _)| words.contains(&gate)).then_some("--feature-gates")
 }
 
 #[cfg(test)]

@@ -25,27 +25,27 @@ impl UpstreamBinary {
         if let Some(validated) = self.cached(&guess) {
             return Ok(validated);
         }
-        let answer = self.run_version(&guess, progress).await?;
-        let version = match &answer {
+
+        let answer_to_guess = self.run_version(&guess, progress).await?;
+        let binary_version = match &answer_to_guess {
             VersionOutput::Version(printed) => self.parse(printed)?,
+            // The binary may have rejected only the flags of the wrong version.
             VersionOutput::Rejected(_) => self.version(progress).await?,
         };
-        let version = version.emulating(emulated).map_err(BinaryError::Emulation)?;
+        let version = binary_version.emulating(emulated).map_err(BinaryError::Emulation)?;
+
         let argv = render(version).map_err(BinaryError::Argument)?;
-        let answer = if argv == guess { answer } else { self.run_version(&argv, progress).await? };
-        match answer {
-            VersionOutput::Version(_) => {
-                if !version.is_tested() {
-                    tracing::warn!(%version, "Pilothouse has not been tested with this Kubernetes version");
-                }
-                let validated = Validated { version, argv };
-                self.cache(guess, validated.clone());
-                Ok(validated)
-            }
-            VersionOutput::Rejected(message) => {
-                Err(self.flags_error(Some(version), message, extra_arguments))
-            }
+        let answer = if argv == guess { answer_to_guess } else { self.run_version(&argv, progress).await? };
+        if let VersionOutput::Rejected(message) = answer {
+            return Err(self.flags_error(Some(version), message, extra_arguments));
         }
+
+        if !version.is_tested() {
+            tracing::warn!(%version, "Pilothouse has not been tested with this Kubernetes version");
+        }
+        let validated = Validated { version, argv };
+        self.cache(guess, validated.clone());
+        Ok(validated)
     }
 
     /// Checks that this kube-apiserver, which has `version`, accepts the gates for the nodes. The kubelet
@@ -77,7 +77,11 @@ impl UpstreamBinary {
         match self.run_version(argv, progress).await? {
             VersionOutput::Version(_) => Ok(()),
             VersionOutput::Rejected(message) if message.contains("--version") => {
-                tracing::debug!(program = %self.program().display(), message, "the binary has no --version; skipping flag validation");
+                tracing::debug!(
+                    program = %self.program().display(),
+                    message,
+                    "the binary has no --version; skipping flag validation"
+                );
                 Ok(())
             }
             VersionOutput::Rejected(message) => Err(self.flags_error(None, message, extra_arguments)),

@@ -25,6 +25,7 @@ pub fn check_authorizers(arguments: &[String], file: Option<&[u8]>) -> Result<()
         Some(Ok(parsed)) => ("config", parsed.authorizers.into_iter().map(|it| it.r#type).collect()),
         _ => ("mode", flag_entries(arguments, "authorization-mode").unwrap_or_default()),
     };
+
     if authorizers.is_empty() || authorizers.iter().any(|it| it == "Node" || it == "AlwaysAllow") {
         return Ok(());
     }
@@ -49,6 +50,7 @@ mod tests {
             let flag = |mode: &str| format!("--authorization-mode={mode}");
             let entries: Vec<_> = modes.iter().map(|it| json!({"type": it, "name": "node"})).collect();
             let file = format!("kind: AuthorizationConfiguration\nauthorizers: {}", json!(entries));
+
             for result in [
                 check_authorizers(&[flag(&modes.join(","))], None),
                 check_authorizers(&modes.iter().copied().map(flag).collect::<Vec<_>>(), None),

@@ -56,13 +56,16 @@ impl SettingsCheck {
     pub fn new(context: &Context) -> Result<Option<Self>, RuntimeError> {
         let location = context.config.state.settings_record.as_ref();
         let record: Option<SettingsRecord> = context.management.store(location)?;
-        Ok(record.map(|record| Self {
-            // On one machine, the directory outlives a change of the values.
-            gate: Gate {
-                marker: record
-                    .is_remote()
-                    .then(|| context.paths.runtime_directory().join("settings-accepted")),
-            },
+        let Some(record) = record else { return Ok(None) };
+
+        // On one machine, the directory outlives a change of the values.
+        let marker = if record.is_remote() {
+            Some(context.paths.runtime_directory().join("settings-accepted"))
+        } else {
+            None
+        };
+        Ok(Some(Self {
+            gate: Gate { marker },
             record: SettingsWriter::new(record, context.registry.clone()),
             registry: context.registry.clone(),
             events: context.events.clone(),
@@ -115,6 +118,7 @@ impl<F: AsyncFnMut(RecordedSettings) -> Result<(), NotAccepted>> Condition for A
             }
             Err(error) => return CheckResult::NotYet(error_chain(&error)),
         };
+
         match (self.check)(recorded).await {
             Ok(()) => CheckResult::Met(()),
             Err(NotAccepted::Unknown(why)) => CheckResult::NotYet(why),

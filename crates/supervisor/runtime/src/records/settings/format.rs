@@ -147,11 +147,14 @@ impl ApiServerSettings {
     pub fn of(config: &Config, arguments: &[String]) -> Self {
         let issuers = &config.api_server.service_account_issuers;
         let audiences = flag_entries(arguments, "api-audiences").unwrap_or_default();
+
         // Each entry has the form GROUP/RESOURCE#URLS. The URLs may change.
         let overrides = flag_entries(arguments, "etcd-servers-overrides").unwrap_or_default();
         let overridden = overrides.iter().filter_map(|entry| entry.split('#').next());
+
         let encryption = &config.api_server.encryption;
         let encrypted = encryption.resources.iter().map(|resource| resource.0.to_string());
+
         Self {
             service_subnets: config.network.service_subnets.clone(),
             unverified: false,
@@ -186,12 +189,14 @@ impl RecordedSettings {
     /// Stores the settings of an API server that has become ready.
     pub fn record_api_server(&mut self, mut settings: ApiServerSettings, now: OffsetDateTime) {
         // Without nodes, no Pod has a token.
-        if let (Some(previous), Some(_)) = (&self.api_server, &self.nodes) {
-            let retiring = &mut settings.retiring_issuers;
-            retiring.clone_from(&previous.retiring_issuers);
+        if self.nodes.is_some()
+            && let Some(previous) = &self.api_server
+        {
+            let mut retiring = previous.retiring_issuers.clone();
             retiring.insert(previous.token_issuer.clone(), (now + TOKEN_RENEWAL).unix_timestamp());
-            retiring
-                .retain(|issuer, until| *issuer != settings.token_issuer && *until > now.unix_timestamp());
+            retiring.remove(&settings.token_issuer);
+            retiring.retain(|_, until| *until > now.unix_timestamp());
+            settings.retiring_issuers = retiring;
         }
         self.api_server = Some(settings);
     }
@@ -199,13 +204,18 @@ impl RecordedSettings {
     /// Returns the record with a backup, or `None` if it already has one. The ID is the time, so the
     /// consent to end an earlier backup does not match it.
     pub fn with_backup(self, now: OffsetDateTime) -> Option<Self> {
-        self.backup_id.is_none().then(|| Self { backup_id: Some(now.unix_timestamp().to_string()), ..self })
+        if self.backup_id.is_some() {
+            return None;
+        }
+        Some(Self { backup_id: Some(now.unix_timestamp().to_string()), ..self })
     }
 
     /// Returns the record without its backup, or `None` unless `accepted` allows that backup to end.
     pub(crate) fn without_backup(&self, accepted: &AcceptedChanges) -> Option<Self> {
-        let may_end = accepted.allows(Loss::Backup, self.backup_id.as_ref()?);
-        may_end.then(|| Self { backup_id: None, ..self.clone() })
+        if !accepted.allows(Loss::Backup, self.backup_id.as_ref()?) {
+            return None;
+        }
+        Some(Self { backup_id: None, ..self.clone() })
     }
 
     /// Adds the settings with which an API server has run.

@@ -61,11 +61,11 @@ impl SettingsOwner {
             Some(name) => Some((management.api()?, ReleaseObjects::of(name))),
             None => None,
         };
-        let (config, registry) = (Box::new(config.clone()), registry.clone());
+
         Ok(Some(Self {
             record,
-            config,
-            registry,
+            config: Box::new(config.clone()),
+            registry: registry.clone(),
             release,
             node_hosts: watch::Sender::default(),
             last_read: RefCell::default(),
@@ -83,6 +83,7 @@ impl SettingsOwner {
         let component = Component::CertificateAuthority;
         let progress = StatusProgress { registry, state: State::Waiting };
         wait_for(&mut &*self, PACE, &progress).await;
+
         let events = PodEvents::disabled(component);
         let settings = SettingsCheck::stateless(self.record.clone(), registry.clone(), events);
         settings.until_accepted(component, config, &[]).await;
@@ -103,6 +104,8 @@ impl SettingsOwner {
     }
 
     /// Records the protections once. An old replica must not add again what a new one has removed.
+    ///
+    /// In a release, the values count as having worked once an API server with them is ready.
     async fn record_protections(&self) {
         let mut backoff = Backoff::growing(Duration::from_secs(1), Duration::from_secs(20), 1.2);
         if let Some((api, objects)) = &self.release {
@@ -120,13 +123,18 @@ impl SettingsOwner {
         let Config { restore, import, .. } = &*self.config;
         let may_lack_keys = !have_worked && (restore.url.is_some() || import.secret_name.is_some());
         let update = |stored: Option<RecordedSettings>| {
+            let stored = stored?;
             // A restore fills only an empty record.
-            let stored = stored.filter(|it| !may_lack_keys || *it != RecordedSettings::default())?;
+            if may_lack_keys && stored == RecordedSettings::default() {
+                return None;
+            }
+
             self.report_protections(&stored);
             let mut updated = stored.clone();
             updated.record_protections(&self.config, have_worked, OffsetDateTime::now_utc());
             (updated != stored).then_some(updated)
         };
+
         let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
         // The writer reports a failure as a problem.
         while let Err(_) | Ok(Update::Conflict) = self.record.try_update(update).await {
@@ -146,6 +154,7 @@ impl SettingsOwner {
         let ended = recorded.check_backup(&self.config).err();
         let problem = ended.map(|it| Problem::new(Reason::BackupEnded, it.message, it.remedy));
         self.registry.problem("backupEnded", problem);
+
         let accepted = &self.config.accepted_changes;
         if recorded.without_backup(accepted).is_some() {
             // The writer reports a failure, and the next poll tries again.
@@ -155,9 +164,13 @@ impl SettingsOwner {
 
     /// Follows the record, and creates it again if it is deleted.
     pub async fn maintain(&self) -> Infallible {
+        let record_once = async {
+            Box::pin(self.record_protections()).await;
+            std::future::pending().await
+        };
         tokio::select! {
             never = self.poll() => never,
-            never = async { Box::pin(self.record_protections()).await; std::future::pending().await } => never,
+            never = record_once => never,
         }
     }
 
@@ -180,18 +193,24 @@ impl SettingsOwner {
             self.last_read.replace(recorded);
             return Ok(());
         }
+
         let Some((api, objects)) = &self.release else { return Ok(()) };
-        let found = list::<Pod>(api, &selector(objects, &SOURCES)).await;
-        if let Err(error) = &found {
-            self.record.report_problem(&error.failure());
-        }
-        let found = found.map_err(|error| error.summary())?;
+        let pods = match list::<Pod>(api, &selector(objects, &SOURCES)).await {
+            Ok(pods) => pods,
+            Err(error) => {
+                self.record.report_problem(&error.failure());
+                return Err(error.summary());
+            }
+        };
+
+        // The Pods' arguments do not have these parts, so they come from the deleted record.
         let RecordedSettings { protections, admin_kubeconfig, .. } = self.last_read.borrow().clone();
-        let mut running = RecordedSettings { protections, admin_kubeconfig, ..running_settings(found) };
+        let mut running = RecordedSettings { protections, admin_kubeconfig, ..running_settings(pods) };
         if running.api_server.is_some() {
             running.record_protections(&self.config, true, OffsetDateTime::now_utc());
         }
         self.publish_hosts(&running);
+
         let created = self.record.try_update(|stored| stored.is_none().then(|| running.clone())).await;
         if created.map_err(|error| error_chain(&error))? == Update::Written {
             tracing::info!(record = self.record.origin(), "created the settings record");
@@ -212,46 +231,59 @@ impl Condition for &SettingsOwner {
     }
 }
 
-/// The creation time and template hash of the newest Pod that was ever seen. It outlasts that Pod, because
-/// a rollback deletes an unready API server before it replaces this process.
+/// The Pod template of one Pod. Templates are ordered by the age of their Pods, the newest last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Template {
+    created: Option<Time>,
+    hash: Option<String>,
+}
+
+impl Template {
+    fn of(pod: &Pod) -> Self {
+        let hash = label(pod, "pod-template-hash").map(str::to_owned);
+        Self { created: pod.metadata.creation_timestamp.clone(), hash }
+    }
+}
+
+/// The template of the newest Pod that was ever seen. It outlasts that Pod, because a rollback
+/// deletes an unready API server before it replaces this process.
 #[derive(Default)]
-struct NewestTemplate(Option<(Option<Time>, Option<String>)>);
+struct NewestTemplate(Option<Template>);
 
 impl NewestTemplate {
     /// Returns whether a Pod with that template is ready.
     fn works(&mut self, pods: &[Pod]) -> bool {
-        let template = |pod: &Pod| pod.metadata.labels.as_ref()?.get("pod-template-hash").cloned();
-        let seen = pods.iter().map(|pod| (pod.metadata.creation_timestamp.clone(), template(pod)));
-        self.0 = seen.chain(self.0.take()).max();
-        let Some((_, newest)) = &self.0 else { return false };
-        pods.iter().any(|pod| pod.is_ready() && template(pod) == *newest)
+        self.0 = pods.iter().map(Template::of).chain(self.0.take()).max();
+        let Some(newest) = &self.0 else { return false };
+        pods.iter().any(|pod| pod.is_ready() && Template::of(pod).hash == newest.hash)
     }
+}
+
+fn label<'a>(pod: &'a Pod, key: &str) -> Option<&'a str> {
+    pod.metadata.labels.as_ref()?.get(key).map(String::as_str)
+}
+
+/// Returns the values of the first Pod of `component`, and the extra arguments of its child.
+fn settings_of(component: Component, pods: &[Pod]) -> Option<(Config, Vec<String>)> {
+    let pod = pods.iter().find(|pod| label(pod, COMPONENT) == Some(component.name()))?;
+    let containers = &pod.spec.as_ref()?.containers;
+    let arguments = containers.iter().find_map(|it| ContainerArguments::parse(it.args.as_ref()?))?;
+    Some((Config::new(&arguments.values).ok()?, arguments.child))
 }
 
 /// Returns the settings of each component's oldest ready Pod.
 fn running_settings(mut pods: Vec<Pod>) -> RecordedSettings {
     pods.retain(Pod::is_ready);
     pods.sort_by(|one, other| one.metadata.creation_timestamp.cmp(&other.metadata.creation_timestamp));
-    let settings_of = |component: Component| {
-        let runs = |pod: &&Pod| {
-            pod.metadata
-                .labels
-                .iter()
-                .any(|labels| labels.get(COMPONENT).is_some_and(|name| name == component.name()))
-        };
-        let containers = &pods.iter().find(runs)?.spec.as_ref()?.containers;
-        let arguments =
-            containers.iter().find_map(|container| ContainerArguments::parse(container.args.as_ref()?))?;
-        Some((Config::new(&arguments.values).ok()?, arguments.child))
-    };
+
     let mut record = RecordedSettings::default();
-    if let Some((config, arguments)) = settings_of(Component::KubeApiserver) {
+    if let Some((config, arguments)) = settings_of(Component::KubeApiserver, &pods) {
         record.assume_api_server(&config, &arguments);
     }
-    if let Some((config, _)) = settings_of(Component::ClusterBootstrap) {
+    if let Some((config, _)) = settings_of(Component::ClusterBootstrap, &pods) {
         record.assume_nodes(&config);
     }
-    if let Some((config, arguments)) = settings_of(Component::CloudControllerManager) {
+    if let Some((config, arguments)) = settings_of(Component::CloudControllerManager, &pods) {
         record.cloud_cluster_name = cloud_cluster_name(&config, &arguments);
     }
     record

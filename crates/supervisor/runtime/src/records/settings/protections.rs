@@ -35,15 +35,20 @@ pub(super) fn given(config: &Config) -> BTreeMap<&str, Protection> {
     all
 }
 
+/// Formats a retention time in seconds, as days if it is a whole number of them.
+fn describe_retention(seconds: u64) -> String {
+    match seconds % 86_400 {
+        0 => format!("{}d", seconds / 86_400),
+        _ => format!("{}h{}m{}s", seconds / 3600, seconds / 60 % 60, seconds % 60),
+    }
+}
+
 impl RecordedSettings {
     /// Describes how `new` protects less than the recorded value of `key`, if it does.
     pub(super) fn lost_protection(&self, key: &str, new: Protection) -> Option<String> {
         match (self.protections.get(key)?.value, new) {
             (Seconds(old), Seconds(new)) if new < old => {
-                let [old, new] = [old, new].map(|it| match it % 86_400 {
-                    0 => format!("{}d", it / 86_400),
-                    _ => format!("{}h{}m{}s", it / 3600, it / 60 % 60, it % 60),
-                });
+                let [old, new] = [old, new].map(describe_retention);
                 Some(format!("{key} falls from {old} to {new}"))
             }
             (Enabled(true), Enabled(false)) if key == KEEP_STATE => {
@@ -54,6 +59,7 @@ impl RecordedSettings {
         }
     }
 
+    /// Returns the rejection of the value `new`, if it is a loss that needs a missing consent.
     fn rejection(
         &self,
         key: &str,
@@ -63,15 +69,23 @@ impl RecordedSettings {
     ) -> Option<RejectedChange> {
         let loss = self.lost_protection(key, new)?;
         let RecordedProtection { since, previous, .. } = *self.protections.get(key)?;
-        if previous == Some(new) && now.unix_timestamp().saturating_sub(since) < REVERT_PERIOD {
+
+        let is_timely_revert =
+            previous == Some(new) && now.unix_timestamp().saturating_sub(since) < REVERT_PERIOD;
+        if is_timely_revert {
             return None;
         }
+
         // The chart calculates the same ID.
         let change = json!([since, new]).to_string();
         let id = format!("{key}-{:.8}", sha256_hex(change.as_bytes()));
+        if config.accepted_changes.allows(Loss::Protection, &id) {
+            return None;
+        }
+
         let undo = if key == KEEP_STATE { format!("set {key} to true") } else { format!("revert {key}") };
         let effect = if ENFORCED.contains(&key) { ". The earlier value still applies" } else { "" };
-        (!config.accepted_changes.allows(Loss::Protection, &id)).then(|| RejectedChange {
+        Some(RejectedChange {
             message: format!("the values remove a protection of the existing cluster: {loss}{effect}"),
             remedy: format!(
                 "{undo}. To accept the loss instead, add {} to acceptedChanges",
@@ -98,21 +112,12 @@ impl RecordedSettings {
     /// invalid rules therefore needs no consent.
     pub fn record_protections(&mut self, config: &Config, have_worked: bool, now: OffsetDateTime) {
         for (key, value) in given(config) {
-            let old = self.protections.get(key);
             let is_due = have_worked || ENFORCED.contains(&key) || self.lost_protection(key, value).is_some();
-            if !is_due
-                || old.is_some_and(|it| it.value == value)
-                || self.rejection(key, value, config, now).is_some()
-            {
-                continue;
+            if is_due && self.rejection(key, value, config, now).is_none() {
+                self.store_protection(key, value, now);
             }
-            let since = now.unix_timestamp().max(old.map_or(0, |it| it.since.wrapping_add(1)));
-            let previous = old.map(|it| it.value);
-            match value {
-                Seconds(0) | Enabled(false) => self.protections.remove(key),
-                _ => self.protections.insert(key.to_owned(), RecordedProtection { value, since, previous }),
-            };
         }
+
         // The trust ConfigMap also has this number, but an uninstall deletes it.
         let number = config.certificate_authority.rotation.admin_kubeconfig;
         if config.management.release.is_some() && number > self.admin_kubeconfig.unwrap_or(1) {
@@ -120,11 +125,28 @@ impl RecordedSettings {
         }
     }
 
+    fn store_protection(&mut self, key: &str, value: Protection, now: OffsetDateTime) {
+        let old = self.protections.get(key);
+        if old.is_some_and(|it| it.value == value) {
+            return;
+        }
+
+        // The ID of a consent depends on this time, so every change gets a later one.
+        let since = now.unix_timestamp().max(old.map_or(0, |it| it.since.wrapping_add(1)));
+        let previous = old.map(|it| it.value);
+        match value {
+            Seconds(0) | Enabled(false) => self.protections.remove(key),
+            _ => self.protections.insert(key.to_owned(), RecordedProtection { value, since, previous }),
+        };
+    }
+
     /// Returns the values with which the certificate authority runs: those of `config`, unless they reduce a
     /// protection without consent.
     pub(super) fn enforce(&self, config: &Config, now: OffsetDateTime) -> Config {
-        let (mut enforced, removed) = (config.clone(), self.removed_protections(config, now));
+        let removed = self.removed_protections(config, now);
+        let mut enforced = config.clone();
         enforced.keep_state_on_uninstall |= removed.contains_key(KEEP_STATE);
+
         let rotation = &mut enforced.certificate_authority.rotation;
         if removed.contains_key(KEY_RETENTION) {
             rotation.encryption_key_retention = Some(Period(self.duration(KEY_RETENTION)));
@@ -206,6 +228,7 @@ mod tests {
         let mut values = config(&format!("{NO_RANGES}\nkeepStateOnUninstall: false"));
         let rejected = record.clone().check_restore(&values, NOW).unwrap_err();
         assert!(rejected.message.ends_with("backup: ranges is no longer set"), "{rejected}");
+
         values.accepted_changes.0.push(entry(&rejected));
         let restored = record.check_restore(&values, NOW).unwrap();
         assert_eq!(restored.backup_retention(), Duration::from_hours(90 * 24));
@@ -232,6 +255,7 @@ mod tests {
                     let entries: Vec<_> = record.removed_protections(&values, now).values().map(entry).collect();
                     values.accepted_changes.0.extend(entries);
                 }
+
                 (longest, is_kept) = if consents { (time, keeps) } else { (longest.max(time), is_kept || keeps) };
                 let enforced = record.enforce(&values, now);
                 prop_assert_eq!((enforced.encryption_key_retention(), enforced.keep_state_on_uninstall), (longest, is_kept));

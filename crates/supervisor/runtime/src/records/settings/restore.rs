@@ -27,6 +27,7 @@ impl RecordedSettings {
             (None, Some(_)) => newest = at_target,
             (_, None) => {}
         }
+
         if let Some(api_server) = &mut newest.api_server {
             api_server.restored = true;
         }
@@ -45,6 +46,7 @@ impl RecordedSettings {
             values: Document::default(),
             remedies: Vec::new(),
         };
+
         // Together, these components receive all settings.
         for component in [Component::KubeApiserver, Component::ClusterBootstrap] {
             for setting in Setting::of(component, config) {
@@ -78,12 +80,14 @@ impl Review {
             _ => &self.config.api_server.extra_args,
         };
         let Err(rejected) = self.record.check_setting(setting, &self.config, arguments, now) else { return };
+
         // The message has the recorded value, so an entry that stays in a values file ignores no other value.
         let id = format!("{}-{:.8}", name(setting), sha256_hex(rejected.message.as_bytes()));
         if self.config.accepted_changes.allows(Loss::RecordedSetting, &id) {
             self.ignore(setting);
             return;
         }
+
         self.entries.push(Loss::RecordedSetting.entry(&id));
         match self.correct(setting) {
             Some((key, value)) => {
@@ -96,8 +100,10 @@ impl Review {
 
     /// Returns a key and a value that the record accepts, or `None` if the operator has to supply it.
     fn correct(&mut self, setting: Setting) -> Option<(&'static str, Value)> {
-        let (api_server, nodes) = (self.record.api_server.as_ref(), self.record.nodes.as_ref());
+        let api_server = self.record.api_server.as_ref();
+        let nodes = self.record.nodes.as_ref();
         let given = &mut self.config.api_server;
+
         Some(match setting {
             Setting::ServiceSubnets => {
                 let subnets = &api_server?.service_subnets;
@@ -171,18 +177,20 @@ impl Review {
     /// Service or route for it.
     fn check_addresses(&mut self) {
         let Some(nodes) = &mut self.record.nodes else { return };
-        let (given, offered) = (&self.config.api_server, self.config.api_addresses());
+        let given = &self.config.api_server;
+        let offered = self.config.api_addresses();
         let names: Vec<String> = given.cert_sans.iter().map(|name| name.0.to_string()).collect();
         let is_lost = |address: &String| !offered.contains(address) && !is_configured(address, &names);
+
         // cluster-bootstrap would give this address to each Node without an annotation.
-        nodes.join_address = nodes.join_address.take().filter(|address| !is_lost(address));
+        nodes.join_address.take_if(|address| is_lost(address));
 
         let mut external = given.external_addresses.clone();
         for address in nodes.addresses.clone().into_iter().filter(is_lost) {
             if self.config.accepted_changes.allows(Loss::RecordedSetting, &address) {
                 nodes.addresses.remove(&address);
                 for used in nodes.inventory.joined.values_mut().chain(nodes.inventory.awaited.values_mut()) {
-                    *used = used.take().filter(|used| *used != address);
+                    used.take_if(|it| *it == address);
                 }
             } else {
                 self.differences
@@ -201,12 +209,14 @@ impl Review {
         let mut given = protections::given(&self.config);
         // etcd-backup keeps the longer time, so this value need not delay the restore.
         given.remove(BACKUP_RETENTION);
+
         let (keys, losses): (Vec<_>, Vec<_>) = given
             .iter()
             .filter_map(|(key, new)| Some((*key, self.record.lost_protection(key, *new)?)))
             .unzip();
         let times: Vec<_> = keys.iter().map(|key| self.record.protections[*key].since).collect();
         let id = format!("protections-{:.8}", sha256_hex(json!([losses, times]).to_string().as_bytes()));
+
         if self.config.accepted_changes.allows(Loss::RecordedSetting, &id) {
             self.record.protections.retain(|key, _| !keys.contains(&key.as_str()));
         } else if !keys.is_empty() {
@@ -220,6 +230,7 @@ impl Review {
         if self.differences.is_empty() {
             return Ok(self.record);
         }
+
         // JSON is valid YAML, and stays valid in a status or log that has only one line.
         if !self.values.0.is_empty() {
             self.remedies.push(format!(
@@ -227,12 +238,13 @@ impl Review {
                 json!(self.values)
             ));
         }
+
         let correction = self.remedies.join(". Also ");
         Err(RejectedChange {
             message: format!("the values do not fit the backup: {}", self.differences.join("; ")),
             remedy: format!(
-                "{correction}. To drop an address or protections, or to override a wrong record, put only its entry into \
-                 acceptedChanges: {}",
+                "{correction}. To drop an address or protections, or to override a wrong record, put only \
+                 its entry into acceptedChanges: {}",
                 self.entries.join(" ")
             ),
         })

@@ -92,6 +92,7 @@ impl RecordedSettings {
     ) -> Checked {
         let given = ApiServerSettings::of(config, arguments);
         let issuers = &config.api_server.service_account_issuers;
+
         match (setting, &self.api_server) {
             (Setting::DnsDomain, _) => self.check_dns_domain(config),
             (Setting::PodSubnets, _) => self.check_pod_subnets(config),
@@ -156,6 +157,7 @@ impl RecordedSettings {
         if given.is_empty() || contains_all {
             return Ok(());
         }
+
         Err(RejectedChange {
             message: format!(
                 "network.podSubnets cannot change to {}, because the nodes have Pod CIDRs in {}",
@@ -211,47 +213,51 @@ fn check_prefix(recorded: &ApiServerSettings, given: &ApiServerSettings) -> Chec
 }
 
 fn check_other_etcd(recorded: &ApiServerSettings, given: &ApiServerSettings) -> Checked {
-    if given.resources_in_other_etcd != recorded.resources_in_other_etcd {
-        let key = "--etcd-servers-overrides in apiServer.extraArgs";
-        let (from, to) = (list(&recorded.resources_in_other_etcd), list(&given.resources_in_other_etcd));
-        return Err(RejectedChange {
-            message: format!(
-                "the resources of {key} cannot change from {from} to {to}, because their objects would not move"
-            ),
-            remedy: format!("revert {key}"),
-        });
+    if given.resources_in_other_etcd == recorded.resources_in_other_etcd {
+        return Ok(());
     }
-    Ok(())
+
+    let key = "--etcd-servers-overrides in apiServer.extraArgs";
+    let from = list(&recorded.resources_in_other_etcd);
+    let to = list(&given.resources_in_other_etcd);
+    Err(RejectedChange {
+        message: format!(
+            "the resources of {key} cannot change from {from} to {to}, because their objects would not move"
+        ),
+        remedy: format!("revert {key}"),
+    })
 }
 
 fn check_issuer(recorded: &ApiServerSettings, issuers: &[String]) -> Checked {
     let issuer = &recorded.token_issuer;
-    if !issuers.contains(issuer) {
-        return Err(RejectedChange {
-            message: format!(
-                "apiServer.serviceAccountIssuers cannot drop {issuer}, because the tokens of all Pods name that issuer"
-            ),
-            remedy:
-                "revert apiServer.serviceAccountIssuers. To replace the issuer, put the new one first, and \
-                     remove the old one 25 hours later"
-                    .to_owned(),
-        });
+    if issuers.contains(issuer) {
+        return Ok(());
     }
-    Ok(())
+
+    Err(RejectedChange {
+        message: format!(
+            "apiServer.serviceAccountIssuers cannot drop {issuer}, because the tokens of all Pods name \
+             that issuer"
+        ),
+        remedy: "revert apiServer.serviceAccountIssuers. To replace the issuer, put the new one first, \
+                 and remove the old one 25 hours later"
+            .to_owned(),
+    })
 }
 
 fn check_audiences(recorded: &ApiServerSettings, given: &ApiServerSettings) -> Checked {
-    if !given.token_audiences.iter().any(|audience| recorded.token_audiences.contains(audience)) {
-        let audiences = list(&recorded.token_audiences);
-        return Err(RejectedChange {
-            message: format!(
-                "--api-audiences in apiServer.extraArgs cannot drop all of {audiences}, because the tokens of all \
-                 Pods have these audiences"
-            ),
-            remedy: format!("revert --api-audiences in apiServer.extraArgs, or include one of {audiences}"),
-        });
+    if given.token_audiences.iter().any(|audience| recorded.token_audiences.contains(audience)) {
+        return Ok(());
     }
-    Ok(())
+
+    let audiences = list(&recorded.token_audiences);
+    Err(RejectedChange {
+        message: format!(
+            "--api-audiences in apiServer.extraArgs cannot drop all of {audiences}, because the tokens of \
+             all Pods have these audiences"
+        ),
+        remedy: format!("revert --api-audiences in apiServer.extraArgs, or include one of {audiences}"),
+    })
 }
 
 fn check_retiring_issuers(recorded: &ApiServerSettings, issuers: &[String], now: OffsetDateTime) -> Checked {
@@ -260,7 +266,8 @@ fn check_retiring_issuers(recorded: &ApiServerSettings, issuers: &[String], now:
         if hours > 0 && !issuers.contains(issuer) {
             return Err(RejectedChange {
                 message: format!(
-                    "apiServer.serviceAccountIssuers cannot drop {issuer} yet, because Pods still have its tokens"
+                    "apiServer.serviceAccountIssuers cannot drop {issuer} yet, because Pods still have \
+                     its tokens"
                 ),
                 remedy: format!("append {issuer} to apiServer.serviceAccountIssuers. Remove it in {hours} h"),
             });
@@ -275,16 +282,15 @@ fn check_kms(recorded: &ApiServerSettings, given: &ApiServerSettings, old_replic
     if recorded.encrypts_with_kms() && !given.can_read_kms_objects_of(recorded) {
         return Err(recorded.kms_is_needed("objects in etcd"));
     }
+
     if old_replicas_serve && given.encrypts_with_kms() && !recorded.can_read_kms_objects_of(given) {
         return Err(RejectedChange {
-            message:
-                "apiServer.encryption cannot start to encrypt with this KMS plugin and these resources, \
-                      because the running API servers could not read the objects"
-                    .to_owned(),
-            remedy:
-                "set apiServer.encryption.kms.mode to DecryptOnly. Use Encrypt after `pilothouse wait` has \
-                     succeeded"
-                    .to_owned(),
+            message: "apiServer.encryption cannot start to encrypt with this KMS plugin and these \
+                      resources, because the running API servers could not read the objects"
+                .to_owned(),
+            remedy: "set apiServer.encryption.kms.mode to DecryptOnly. Use Encrypt after \
+                     `pilothouse wait` has succeeded"
+                .to_owned(),
         });
     }
     Ok(())
@@ -298,10 +304,9 @@ impl ApiServerSettings {
             message: format!(
                 "apiServer.encryption could not decrypt {objects}, which the KMS plugin {name} encrypted"
             ),
-            remedy:
-                "revert apiServer.encryption. To change or remove the plugin, use the mode DecryptOnly and \
-                     rotate the encryption key first"
-                    .to_owned(),
+            remedy: "revert apiServer.encryption. To change or remove the plugin, use the mode \
+                     DecryptOnly and rotate the encryption key first"
+                .to_owned(),
         }
     }
 }

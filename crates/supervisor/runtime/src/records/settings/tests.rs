@@ -54,10 +54,12 @@ fn format_1_is_stable_and_a_newer_format_is_rejected() {
         "cloudClusterName": "demo", "backupID": "1800000000", "adminKubeconfig": 2,
         "protections": {"a": {"value": 60, "since": 1, "previous": 30}, "b": {"value": true, "since": 2}},
     });
+
     for sample in [sample, json!({})] {
         let record = RecordedSettings::parse(sample.to_string().as_bytes()).unwrap();
         assert_eq!(serde_json::from_str::<Value>(&record.render().unwrap()).unwrap(), sample);
     }
+
     assert!(matches!(RecordedSettings::parse(br#"{"formatVersion": 2}"#), Err(NotSettings::Newer(2))));
 }
 
@@ -75,6 +77,7 @@ fn the_documented_steps_are_accepted() {
         "network: {serviceSubnets: [10.96.0.0/16, 'fd00::/112'], podSubnets: [10.244.0.0/15, 'fd01::/56']}",
         "network: {serviceSubnets: [10.96.0.0/16, 'fd00::/112'], podSubnets: []}",
     ];
+
     for pair in steps.windows(2) {
         assert_eq!(check_all(&record_of(&config(pair[0])), &config(pair[1])), Ok(()), "{pair:?}");
     }
@@ -89,6 +92,7 @@ fn a_replaced_issuer_stays_until_its_tokens_are_renewed() {
     for hours in [0, 1] {
         record.record_api_server(ApiServerSettings::of(&with("[new, old]"), &[]), after(hours));
     }
+
     let check = |hours| record.check(Component::KubeApiserver, &with("[new]"), &[], after(hours));
     assert_eq!(
         check(2).unwrap_err().remedy,
@@ -133,6 +137,7 @@ fn a_restore_needs_the_kms_plugin_of_its_target_and_the_newest_settings_of_the_n
     let at_target = record_of(&config("apiServer: {encryption: {kms: {mode: Encrypt, name: vault}}}"));
     let newest = record_of(&config("network: {dnsDomain: corp.example}")).with_backup(NOW).unwrap();
     let (newest, at_target) = (newest.render().unwrap(), at_target.render().unwrap());
+
     let record = RecordedSettings::of_backup(Some(&newest), Some(&at_target)).unwrap();
     assert_eq!(record.backup_id, None);
     let remedy = record.check_restore(&config("{}"), NOW).unwrap_err().remedy;
@@ -188,6 +193,7 @@ proptest! {
             let values = if has_backup { &mut on } else { &mut off };
             values.accepted_changes = accepted.clone();
             prop_assert_eq!(record.check_backup(values).is_err(), expects_backup && !has_backup);
+
             record = record.without_backup(&accepted).unwrap_or(record);
             if has_backup {
                 record = record.clone().with_backup(NOW + Duration::from_mins(minute)).unwrap_or(record);

@@ -56,6 +56,7 @@ impl SettingsWriter {
             proposed.clone()
         };
         let result = self.record.try_update(propose).await;
+
         match &result {
             Ok(Update::Written) => {
                 self.cached.replace(proposed);

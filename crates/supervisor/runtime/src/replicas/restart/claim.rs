@@ -3,7 +3,7 @@
 //! A replica publishes its claim before it reads the others, so of two replicas that can reach each
 //! other, at least one sees the conflict. The replica with the lower name then keeps its claim.
 
-use net::health::{HealthClient, StatusRegistry};
+use net::health::{HealthClient, StatusDocument, StatusRegistry};
 use pki_certificates::LockError;
 use tokio::task::JoinSet;
 
@@ -21,20 +21,24 @@ impl ClaimLock {
         let unknown = || LockError::Unavailable("the other replicas cannot be resolved".to_owned());
         let urls = self.replicas.health_urls().await.ok_or_else(unknown)?;
         self.registry.signal(|it| it.claims_restart = true);
+
         let query = |url: String| {
             let health = self.health.clone();
             async move { health.status(&url).await }
         };
         let own = self.registry.document().name;
         let others = urls.into_iter().map(query).collect::<JoinSet<_>>().join_all().await;
-        let claims = others
-            .into_iter()
-            .flatten()
-            .filter(|it| it.name != own && (it.signals.claims_restart || !it.signals.are_known()));
-        let Some(first) = claims.map(|it| it.name).min() else { return Ok(()) };
+
+        let rivals = others.into_iter().flatten().filter(|it| it.name != own && may_claim(it));
+        let Some(first) = rivals.map(|it| it.name).min() else { return Ok(()) };
         self.registry.signal(|it| it.claims_restart = own < first);
         Err(LockError::Held(first))
     }
+}
+
+/// A replica whose signals have an unknown version may hold a claim too.
+fn may_claim(replica: &StatusDocument) -> bool {
+    replica.signals.claims_restart || !replica.signals.are_known()
 }
 
 #[cfg(test)]
@@ -63,12 +67,15 @@ mod tests {
             health: health.clone(),
             registry,
         });
+
         let (_, second, third) = tokio::join!(biased; a.try_acquire(), b.try_acquire(), c.try_acquire());
         assert!(second.is_err() && third.is_err());
         a.try_acquire().await.unwrap();
+
         a.registry.signal(|it| it.claims_restart = false);
         c.try_acquire().await.unwrap();
         assert_eq!(b.try_acquire().await.unwrap_err().to_string(), "c is restarting its child");
+
         c.registry.signal(|it| (it.claims_restart, it.version) = (false, 2));
         assert!(b.try_acquire().await.is_err(), "an unknown version may hold a claim");
     }

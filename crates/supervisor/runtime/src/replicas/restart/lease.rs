@@ -23,6 +23,8 @@ use crate::credentials::trust_mirror::Owners;
 const LEASE_SECONDS: u16 = 300;
 /// How often the Lease is renewed. This allows three attempts before it expires.
 const RENEW_INTERVAL: Duration = Duration::from_secs(LEASE_SECONDS as u64 / 4);
+/// Stands for the holder if another replica wins the race for the Lease.
+const UNKNOWN_HOLDER: &str = "another replica";
 
 /// The latest error of a release that is still being retried.
 type ReleaseFailure = Rc<RefCell<Option<String>>>;
@@ -54,14 +56,14 @@ fn next_action(lease: Option<&Lease>, identity: &str, unchanged_for: Duration) -
 /// Returns the Lease with `identity` as its holder.
 fn acquired(mut lease: Lease, identity: &str, now: &MicroTime) -> Lease {
     let before = lease.spec.take().unwrap_or_default();
-    let moves =
+    let changes_holder =
         before.holder_identity.as_deref().is_some_and(|holder| !holder.is_empty() && holder != identity);
     lease.spec = Some(LeaseSpec {
         holder_identity: Some(identity.to_owned()),
         lease_duration_seconds: Some(LEASE_SECONDS.into()),
         acquire_time: Some(now.clone()),
         renew_time: Some(now.clone()),
-        lease_transitions: Some(before.lease_transitions.unwrap_or(0) + i32::from(moves)),
+        lease_transitions: Some(before.lease_transitions.unwrap_or(0) + i32::from(changes_holder)),
         ..LeaseSpec::default()
     });
     lease
@@ -85,6 +87,7 @@ pub(crate) struct LeaseLock {
     owners: Option<Owners>,
     /// Field manager, unique to this process, so that concurrent creations conflict.
     creator: String,
+    /// The Lease's last resource version, and when it was first seen.
     watched: Option<(Option<String>, Instant)>,
     release_failure: ReleaseFailure,
 }
@@ -136,34 +139,39 @@ impl LeaseLock {
 
     /// Tries to acquire the Lease. Returns the holder if another replica has it.
     async fn take(&mut self) -> Result<Option<String>, ManagementError> {
-        let winner = || "another replica".to_owned();
         let found = find::<Lease>(&self.api, &self.name).await?;
         let unchanged_for = self.unchanged_for(found.as_ref());
         let now = MicroTime(Timestamp::now());
+
         match next_action(found.as_ref(), &self.identity, unchanged_for) {
             Action::Held(holder) => Ok(Some(holder)),
             Action::Create => {
-                let metadata = ObjectMeta {
-                    name: Some(self.name.clone()),
-                    namespace: Some(self.api.namespace().to_owned()),
-                    labels: Some(recommended(
-                        ReleaseObjects::of_restart_lease(&self.name, self.component).as_ref(),
-                        self.component,
-                    )),
-                    owner_references: self.owners.as_ref().and_then(Owners::now),
-                    ..ObjectMeta::default()
-                };
-                let lease = acquired(Lease { metadata, spec: None }, &self.identity, &now);
-                Ok((create_only(&self.api, &self.creator, &lease).await? != Creation::Created).then(winner))
+                let lease = acquired(self.new_lease(), &self.identity, &now);
+                let creation = create_only(&self.api, &self.creator, &lease).await?;
+                Ok(if creation == Creation::Created { None } else { Some(UNKNOWN_HOLDER.to_owned()) })
             }
             Action::Acquire => {
-                match replace(&self.api, &acquired(found.unwrap_or_default(), &self.identity, &now)).await {
+                let lease = acquired(found.unwrap_or_default(), &self.identity, &now);
+                match replace(&self.api, &lease).await {
                     Ok(_) => Ok(None),
-                    Err(error) if error.is_conflict() => Ok(Some(winner())),
+                    Err(error) if error.is_conflict() => Ok(Some(UNKNOWN_HOLDER.to_owned())),
                     Err(error) => Err(error),
                 }
             }
         }
+    }
+
+    /// Returns the Lease to create, without a holder.
+    fn new_lease(&self) -> Lease {
+        let release = ReleaseObjects::of_restart_lease(&self.name, self.component);
+        let metadata = ObjectMeta {
+            name: Some(self.name.clone()),
+            namespace: Some(self.api.namespace().to_owned()),
+            labels: Some(recommended(release.as_ref(), self.component)),
+            owner_references: self.owners.as_ref().and_then(Owners::now),
+            ..ObjectMeta::default()
+        };
+        Lease { metadata, spec: None }
     }
 }
 
@@ -194,12 +202,16 @@ impl RestartLock for LeaseLock {
 
 impl LeaseGuard {
     fn begin(lock: &LeaseLock) -> Self {
-        let (api, name, identity) = (lock.api.clone(), lock.name.clone(), lock.identity.clone());
-        let release_failure = Rc::clone(&lock.release_failure);
         let lost = Rc::new(Cell::new(false));
-        let renewing =
-            tokio::task::spawn_local(renew(api.clone(), name.clone(), identity.clone(), Rc::clone(&lost)));
-        Self { api, name, identity, lost, renewing: AbortOnDropHandle::new(renewing), release_failure }
+        let renewal = renew(lock.api.clone(), lock.name.clone(), lock.identity.clone(), Rc::clone(&lost));
+        Self {
+            api: lock.api.clone(),
+            name: lock.name.clone(),
+            identity: lock.identity.clone(),
+            lost,
+            renewing: AbortOnDropHandle::new(tokio::task::spawn_local(renewal)),
+            release_failure: Rc::clone(&lock.release_failure),
+        }
     }
 
     /// Releases the Lease. After a failure, it retries in the background, so that the caller can
@@ -209,6 +221,7 @@ impl LeaseGuard {
         if self.lost.get() {
             return;
         }
+
         let Err(error) = self.try_release().await else { return };
         let error = error.summary();
         tracing::warn!(lease = self.name, error, "cannot release the restart Lease; retrying");
@@ -241,6 +254,7 @@ impl LeaseGuard {
 async fn renew(api: ManagementApi, name: String, identity: String, lost: Rc<Cell<bool>>) {
     loop {
         tokio::time::sleep(RENEW_INTERVAL).await;
+
         match find::<Lease>(&api, &name).await {
             Ok(Some(mut lease)) if holder(&lease) == Some(identity.as_str()) => {
                 if let Some(spec) = &mut lease.spec {

@@ -51,26 +51,39 @@ impl PeerMonitor {
             self.alone_at = None;
             return PeerState::NoneReady;
         };
-        if endpoints.is_empty() && !matches!(self.replicas, Replicas::Service { .. }) {
-            return PeerState::None;
-        }
         if endpoints.is_empty() {
-            let now = Instant::now();
-            self.alone_for += now.duration_since(self.alone_at.replace(now).unwrap_or(now));
-            return if self.alone_for >= ALONE_AFTER { PeerState::None } else { PeerState::NoneReady };
+            return self.record_alone();
         }
-        (self.alone_for, self.alone_at) = (Duration::ZERO, None);
+        self.alone_for = Duration::ZERO;
+        self.alone_at = None;
+
         let mut others = PeerState::NoneReady;
         for endpoint in &endpoints {
             let status = self.health.status(endpoint).await;
             let Some(status) = status.ok().filter(StatusDocument::can_take_over) else { continue };
             let outdated = differs(&status, expected);
             others = PeerState::SomeReady { outdated };
+
+            // Further replicas cannot change the result.
             if outdated || expected.is_empty() {
                 break;
             }
         }
         others
+    }
+
+    /// Returns the state after a poll that found no other replica.
+    fn record_alone(&mut self) -> PeerState {
+        // `ALONE_AFTER` applies only to a Service, whose addresses come from DNS.
+        if !matches!(self.replicas, Replicas::Service { .. }) {
+            return PeerState::None;
+        }
+
+        let now = Instant::now();
+        if let Some(previous_poll) = self.alone_at.replace(now) {
+            self.alone_for += now.duration_since(previous_poll);
+        }
+        if self.alone_for >= ALONE_AFTER { PeerState::None } else { PeerState::NoneReady }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use net::health::{ReloadBehavior, StatusDocument};
-use pki_certificates::{Authority, Change, Changed, RuntimeDirectory};
+use pki_certificates::{Change, Changed, RuntimeDirectory};
 use tokio::time::Instant;
 
 use crate::Paths;
@@ -40,34 +40,50 @@ impl PendingRestart {
 
     /// Lists the changes, for status messages.
     pub(crate) fn describe(&self) -> String {
-        let limit = self.resized.iter().map(|_| "the new memory limit".to_owned());
-        self.changed.iter().map(|what| describe(*what)).chain(limit).collect::<Vec<_>>().join(", ")
+        let mut changes: Vec<_> = self.changed.iter().copied().map(describe).collect();
+        if self.resized.is_some() {
+            changes.push("the new memory limit".to_owned());
+        }
+        changes.join(", ")
     }
 
     /// Returns the bundles that other replicas report after the same restart. Empty if no bundle
     /// changed.
     pub(crate) fn trusted(&self, paths: &Paths) -> Trusted {
-        let bundle =
-            |what: &Changed| if let Changed::Bundle(authority) = what { Some(*authority) } else { None };
-        let on_disk = |authority: Authority| Some((authority.name(), bundle_on_disk(paths, authority)?));
-        self.changed.iter().filter_map(bundle).filter_map(on_disk).collect()
+        let mut trusted = Trusted::new();
+        for what in &self.changed {
+            if let Changed::Bundle(authority) = what
+                && let Some(fingerprints) = bundle_on_disk(paths, *authority)
+            {
+                trusted.insert(authority.name(), fingerprints);
+            }
+        }
+        trusted
     }
 
     /// Returns whether the running child has loaded all changes, or no child runs. `document` is
     /// the supervisor's own status.
     pub(crate) fn is_loaded(&self, document: &StatusDocument, paths: &Paths) -> bool {
-        let has = |what: &Changed| match what {
-            Changed::Bundle(authority) => bundle_on_disk(paths, *authority)
-                .is_some_and(|on_disk| document.trusted(authority.name()) == Some(&on_disk)),
-            Changed::Keys(set) => {
-                let on_disk = RuntimeDirectory::new(paths.runtime_directory()).key_generation(*set);
-                on_disk.is_some() && document.key_generations.get(set.name()).copied() == on_disk
-            }
-            // The status identifies only the issuer, not the certificate.
-            Changed::Certificate(_) => false,
-        };
-        let has_limit = self.resized.iter().all(|it| !it.is_outdated());
-        document.pid.is_none() || (has_limit && self.changed.iter().all(has))
+        if document.pid.is_none() {
+            return true;
+        }
+
+        let has_limit = self.resized.as_ref().is_none_or(|limit| !limit.is_outdated());
+        has_limit && self.changed.iter().all(|what| has_loaded(*what, document, paths))
+    }
+}
+
+/// Returns whether the running child has loaded the files of `what` that are on disk.
+fn has_loaded(what: Changed, document: &StatusDocument, paths: &Paths) -> bool {
+    match what {
+        Changed::Bundle(authority) => bundle_on_disk(paths, authority)
+            .is_some_and(|on_disk| document.trusted(authority.name()) == Some(&on_disk)),
+        Changed::Keys(set) => {
+            let on_disk = RuntimeDirectory::new(paths.runtime_directory()).key_generation(set);
+            on_disk.is_some() && document.key_generations.get(set.name()).copied() == on_disk
+        }
+        // The status identifies only the issuer, not the certificate.
+        Changed::Certificate(_) => false,
     }
 }
 
@@ -83,7 +99,7 @@ fn describe(what: Changed) -> String {
 mod tests {
     use base_names::Component;
     use net::health::{AuthorityInUse, StatusRegistry};
-    use pki_certificates::{Profile, SharedKeySet, SharedKeys};
+    use pki_certificates::{Authority, Profile, SharedKeySet, SharedKeys};
 
     use super::*;
 

@@ -72,8 +72,8 @@ impl<'a> PendingStatus<'a> {
 impl Progress for PendingStatus<'_> {
     fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
         // There is no reason to show before the first check.
-        if let Some(observe) = last_seen {
-            self.show(&format!("{awaits}: {observe}"));
+        if let Some(seen) = last_seen {
+            self.show(&format!("{awaits}: {seen}"));
         }
     }
 }
