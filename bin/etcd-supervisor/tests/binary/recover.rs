@@ -21,6 +21,7 @@ async fn sigint_interrupts_a_blocked_snapshot_copy_and_removes_it() {
     let volume = tempfile::tempdir().unwrap();
     // Pretend that a supervisor is running.
     let _lock = FileLock::acquire(&volume.path().join("lock")).unwrap();
+
     let mut command = Command::new(env!("CARGO_BIN_EXE_etcd-supervisor"));
     command.args(["recover", "--snapshot", "-", "--data-directory"]).arg(volume.path());
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -32,6 +33,7 @@ async fn sigint_interrupts_a_blocked_snapshot_copy_and_removes_it() {
         }
     };
     timeout(SOON, copy_started).await.expect("the command starts copying");
+
     kill(Pid::from_raw(recovering.id().cast_signed()), Signal::SIGINT).unwrap();
     let signaled = Instant::now();
     let status = loop {
@@ -45,6 +47,7 @@ async fn sigint_interrupts_a_blocked_snapshot_copy_and_removes_it() {
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     };
+
     assert_eq!(status.code(), Some(130));
     assert_eq!(snapshots(volume.path()), Vec::<String>::new());
 }

@@ -187,6 +187,7 @@ impl MemberClient {
         let mut client = self.client.clone();
         let status = self.request(timeout, "report its status", client.status()).await?;
         let header = status.header().ok_or_else(|| self.missing_header())?;
+
         Ok(MemberStatus {
             cluster: ClusterId(header.cluster_id()),
             member: MemberId(header.member_id()),
@@ -258,6 +259,7 @@ impl MemberClient {
         // `AlarmType::None` selects all types.
         let list = client.alarm(AlarmAction::Get, AlarmType::None, None);
         let response = self.request(timeout, "list the alarms", list).await?;
+
         let members_with = |kind: AlarmType| {
             let alarms = response.alarms().iter().filter(|alarm| alarm.alarm() == kind);
             alarms.map(|alarm| MemberId(alarm.member_id())).collect()

@@ -17,7 +17,8 @@ const MAX_DIRECTORIES: usize = 32;
 impl MemberClient {
     /// Returns the member's own value of `key`. This needs no quorum.
     pub async fn value(&self, key: &str) -> Result<Option<Vec<u8>>, EtcdError> {
-        let (client, mut pages) = (self.client.kv_client(), EtcdPages::new(1));
+        let client = self.client.kv_client();
+        let mut pages = EtcdPages::new(1);
         let read = pages.read(&client, key.as_bytes(), GetOptions::new().with_serializable());
         let found = self.request(TIMEOUT, "read a key", read).await?;
         Ok(found.kvs().first().map(|pair| pair.value().to_vec()))
@@ -26,21 +27,29 @@ impl MemberClient {
     /// Returns the key space that holds a Kubernetes cluster, if there is one. `likely` is tried first.
     /// After that, the first key of each top-level directory supplies the candidates.
     pub async fn find_key_space(&self, likely: &KeySpace) -> Result<Option<KeySpace>, EtcdError> {
-        let (mut client, root) = (self.client.kv_client(), KeySpace::new("/"));
-        let (mut candidates, mut from) = (vec![likely.clone()], root.key("").into_bytes());
+        let mut client = self.client.kv_client();
+        let root = KeySpace::new("/");
+        let mut candidates = vec![likely.clone()];
+        let mut from = root.key("").into_bytes();
+
         for _ in 0..MAX_DIRECTORIES {
             for keys in candidates {
                 if Box::pin(self.value(&keys.default_namespace())).await?.is_some() {
                     return Ok(Some(keys));
                 }
             }
+
             let first = GetOptions::new().with_range(root.end()).with_limit(1).with_keys_only();
             let read = client.get(from, Some(first.with_serializable()));
             let page = Box::pin(self.request(TIMEOUT, "read keys", read)).await?;
             let Some(pair) = page.kvs().first() else { break };
+
             candidates = KeySpace::candidates(pair.key());
             // The first candidate is the root, and the second is the top-level directory.
-            from = candidates.get(1).map_or_else(|| [pair.key(), &[0]].concat(), KeySpace::end);
+            from = match candidates.get(1) {
+                Some(directory) => directory.end(),
+                None => [pair.key(), &[0]].concat(),
+            };
         }
         Ok(None)
     }
@@ -71,13 +80,15 @@ impl MemberClient {
         Ok(())
     }
 
-    /// Adds the objects that a [`Sampler`] chooses to `inventory`. The resources in `listed` are read in full.
+    /// Adds the objects that a [`Sampler`] chooses to `inventory`. The resources in `listed` are
+    /// read in full.
     pub async fn sample_objects(
         &self,
         inventory: &mut Inventory,
         listed: &[String],
     ) -> Result<(), EtcdError> {
-        let (keys, mut sampler) = (inventory.keys().clone(), Sampler::new(listed));
+        let keys = inventory.keys().clone();
+        let mut sampler = Sampler::new(listed);
         let add = |key: &[u8], value: &[u8]| {
             inventory.add(key, value).is_some_and(|resource| sampler.has_enough(resource, value))
         };

@@ -38,31 +38,39 @@ pub enum LockAttempt {
 impl RejoinLock {
     /// Acquires the lock if it is free or held by an earlier process of the same `owner`.
     pub async fn try_acquire(client: MemberClient, owner: &str) -> Result<LockAttempt, EtcdError> {
+        // The lease begins after this time, so `held_in` never overestimates how long it lasts.
         let started = Instant::now();
         let mut etcd = client.client.clone();
         let grant = etcd.lease_grant(LOCK_TTL.as_secs().cast_signed(), None);
         let lease = client.request(REQUEST_TIMEOUT, "grant a lease", grant).await?.id();
+
         let put = || TxnOp::put(LOCK_KEY, owner, Some(PutOptions::new().with_lease(lease)));
         let is_free = Compare::create_revision(LOCK_KEY, CompareOp::Equal, 0);
         let is_owned = Compare::value(LOCK_KEY, CompareOp::Equal, owner);
+        // A transaction requires all of its conditions, so each alternative is a separate one.
         for condition in [is_free, is_owned] {
             let transaction = etcd.txn(Txn::new().when([condition]).and_then([put()]));
             let response = client.request(REQUEST_TIMEOUT, "grant the rejoin lock", transaction).await?;
             if response.succeeded() {
                 let header = response.header().ok_or_else(|| client.missing_header())?;
                 let cluster = ClusterId(header.cluster_id());
-                let (sender, renewed_at) = watch::channel(started);
-                let renewer = tokio::spawn(renew(client, lease, sender));
-                let released = Cell::new(false);
-                return Ok(LockAttempt::Acquired(Self { cluster, lease, renewed_at, renewer, released }));
+                return Ok(LockAttempt::Acquired(Self::start_renewing(client, cluster, lease, started)));
             }
         }
+
         // The unused lease expires anyway if this fails.
         let _revoked = client.request(REQUEST_TIMEOUT, "revoke a lease", etcd.lease_revoke(lease)).await;
-        let response =
-            client.request(REQUEST_TIMEOUT, "read the rejoin lock", etcd.get(LOCK_KEY, None)).await?;
+
+        let read = etcd.get(LOCK_KEY, None);
+        let response = client.request(REQUEST_TIMEOUT, "read the rejoin lock", read).await?;
         let holder = response.kvs().first().and_then(|entry| entry.value_str().ok());
         Ok(LockAttempt::HeldBy(holder.unwrap_or("a member that just released it").to_owned()))
+    }
+
+    fn start_renewing(client: MemberClient, cluster: ClusterId, lease: i64, requested_at: Instant) -> Self {
+        let (sender, renewed_at) = watch::channel(requested_at);
+        let renewer = tokio::spawn(renew(client, lease, sender));
+        Self { cluster, lease, renewed_at, renewer, released: Cell::new(false) }
     }
 
     /// The cluster in which the lock is certainly still held.
@@ -78,9 +86,10 @@ impl RejoinLock {
     pub async fn release(&self, client: &MemberClient) -> Result<(), EtcdError> {
         self.released.set(true);
         self.renewer.abort();
+
         let mut etcd = client.client.clone();
-        match client.request(REQUEST_TIMEOUT, "release the rejoin lock", etcd.lease_revoke(self.lease)).await
-        {
+        let revoke = etcd.lease_revoke(self.lease);
+        match client.request(REQUEST_TIMEOUT, "release the rejoin lock", revoke).await {
             Err(error) if !error.message_contains("lease not found") => Err(error),
             _ => Ok(()),
         }
@@ -93,16 +102,19 @@ impl Drop for RejoinLock {
     }
 }
 
+/// Renews the lease until it expires, and publishes when each successful renewal was sent.
 async fn renew(client: MemberClient, lease: i64, renewed_at: watch::Sender<Instant>) {
     let mut etcd = client.client.clone();
     loop {
         tokio::time::sleep(RENEW_INTERVAL).await;
+
         let sent_at = Instant::now();
         let renewal = async {
             let (mut requests, mut responses) = etcd.lease_keep_alive(lease).await?;
             requests.keep_alive().await?;
             responses.message().await
         };
+
         match client.request(REQUEST_TIMEOUT, "renew the rejoin lock", renewal).await {
             Ok(Some(response)) if response.ttl() > 0 => drop(renewed_at.send(sent_at)),
             // The lease has expired, so the last renewal is too old for `held_in` as well.

@@ -65,6 +65,7 @@ impl MemberClient {
                 usage.bytes += (pair.key().len() + pair.value().len()) as u64;
             }
 
+            // The rest of a long resource is only counted.
             if let Some(last) = page.kvs().last()
                 && let Some(mut usage) = current.take_if(|usage| usage.objects >= MAX_READ_OBJECTS)
             {
@@ -78,8 +79,11 @@ impl MemberClient {
             keep_if_large(&mut largest, last);
         }
 
+        if largest.is_empty() {
+            return Ok(None);
+        }
         let names: Vec<String> = largest.iter().map(ToString::to_string).collect();
-        Ok((!names.is_empty()).then(|| format!("largest resources: {}", names.join(", "))))
+        Ok(Some(format!("largest resources: {}", names.join(", "))))
     }
 
     async fn count(&self, start: &[u8], end: &[u8]) -> Result<u64, EtcdError> {
@@ -101,17 +105,25 @@ fn keep_if_large(largest: &mut Vec<ResourceUsage>, usage: ResourceUsage) {
 
 /// Returns the resource of `key`. Keys that are not objects are grouped by their top-level directory.
 fn resource_of(keys: &KeySpace, key: &[u8]) -> Resource {
-    keys.resource(key).unwrap_or_else(|| {
-        let slash = key.iter().skip(1).position(|byte| *byte == b'/').map(|index| index + 1);
-        // A directory that contains the objects would hide their resources.
-        match slash.filter(|slash| !keys.key("").as_bytes().starts_with(&key[..=*slash])) {
-            Some(slash) => Resource {
-                name: key[..slash].escape_ascii().take(MAX_NAME_LENGTH).map(char::from).collect(),
-                end: [&key[..slash], b"0"].concat(),
-            },
-            None => Resource { name: "other keys".to_owned(), end: [key, &[0]].concat() },
-        }
-    })
+    if let Some(resource) = keys.resource(key) {
+        return resource;
+    }
+
+    // The top-level directory ends at the first slash after the leading byte.
+    let slash = key.iter().skip(1).position(|byte| *byte == b'/').map(|index| index + 1);
+    // A directory that contains the objects would hide their resources.
+    if let Some(slash) = slash
+        && !keys.key("").as_bytes().starts_with(&key[..=slash])
+    {
+        let directory = &key[..slash];
+        return Resource {
+            name: directory.escape_ascii().take(MAX_NAME_LENGTH).map(char::from).collect(),
+            // `0` is the byte after `/`.
+            end: [directory, b"0"].concat(),
+        };
+    }
+
+    Resource { name: "other keys".to_owned(), end: [key, &[0]].concat() }
 }
 
 #[cfg(test)]

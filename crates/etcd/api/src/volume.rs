@@ -52,18 +52,23 @@ impl ForeignData {
 /// Checks that `volume` has the member's own data, or no etcd data at all. Call it before the first
 /// write to the volume. It blocks, changes nothing, and follows no symbolic links in its search.
 pub fn check_for_foreign_data(volume: &Path) -> Result<(), ForeignData> {
-    if list(&volume.join(DATA).join(LOG))?.iter().any(|(path, _)| is_log(path)) {
+    let has_own_data = list(&volume.join(DATA).join(LOG))?.iter().any(|(path, _)| is_log(path));
+    if has_own_data {
         return Ok(());
     }
+
     let was_locked = volume.join(LOCK).exists();
     let mut directories = vec![volume.to_owned()];
     while let Some(directory) = directories.pop() {
         for (path, is_directory) in list(&directory)? {
-            if !is_directory && (is_log(&path) || path.ends_with("snap/db")) {
+            if is_directory {
+                let is_skipped =
+                    path.strip_prefix(volume).is_ok_and(|relative| is_known(relative, was_locked));
+                if !is_skipped {
+                    directories.push(path);
+                }
+            } else if is_log(&path) || path.ends_with("snap/db") {
                 return Err(ForeignData::Found { volume: volume.to_owned(), file: path });
-            }
-            if is_directory && !path.strip_prefix(volume).is_ok_and(|it| is_known(it, was_locked)) {
-                directories.push(path);
             }
         }
     }
@@ -88,15 +93,23 @@ fn is_known(directory: &Path, was_locked: bool) -> bool {
     }
 }
 
-/// Returns the sorted paths in `directory`, and whether each is a directory.
+/// Returns the sorted paths in `directory`, and whether each is a directory. A missing one is empty.
 fn list(directory: &Path) -> Result<Vec<(PathBuf, bool)>, ForeignData> {
-    let describe = |entry: std::fs::DirEntry| Ok((entry.path(), entry.file_type()?.is_dir()));
-    let entries = std::fs::read_dir(directory).and_then(|it| it.map(|entry| describe(entry?)).collect());
-    let mut entries: Vec<_> = match entries {
-        Ok(entries) => entries,
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Vec::new(),
-        Err(source) => return Err(ForeignData::Unreadable { directory: directory.to_owned(), source }),
-    };
+    match sorted_entries(directory) {
+        Ok(entries) => Ok(entries),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Ok(Vec::new())
+        }
+        Err(source) => Err(ForeignData::Unreadable { directory: directory.to_owned(), source }),
+    }
+}
+
+fn sorted_entries(directory: &Path) -> io::Result<Vec<(PathBuf, bool)>> {
+    let mut entries = Vec::new();
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        entries.push((entry.path(), entry.file_type()?.is_dir()));
+    }
     entries.sort();
     Ok(entries)
 }
@@ -194,11 +207,13 @@ mod tests {
             fs::create_dir(&directory).unwrap();
             fs::set_permissions(volume.path(), Permissions::from_mode(0o755)).unwrap();
             fs::set_permissions(&directory, Permissions::from_mode(0o000)).unwrap();
+
             // Root can read everything. This changes only the thread, and only for root.
             let user = nix::unistd::setfsuid(65534.into());
             let result = check_for_foreign_data(volume.path());
             nix::unistd::setfsuid(user);
             fs::remove_dir(&directory).unwrap();
+
             assert_eq!(result.is_ok(), is_accepted, "{result:?}");
         }
     }

@@ -54,6 +54,7 @@ impl EtcdConfiguration {
             )?;
             Members::Listed(peer.replicas.into_iter().map(listed_member).collect::<Result<_, _>>()?)
         };
+
         let meaning = "a file or ConfigMap that all members share";
         let cluster_record = required(config.state.cluster_record.clone(), "state.clusterRecord", meaning)?;
         Ok(Self { cluster_record, members })

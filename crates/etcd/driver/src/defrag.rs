@@ -10,8 +10,8 @@ use std::time::Duration;
 use base_telemetry::error_chain;
 use etcd_api::{Alarms, EtcdError, MemberClient, MemberStatus, URGENT_DEFRAGMENTATION};
 use etcd_planner::{
-    DatabaseSpace, DefragmentationAction, Defragmenter, ListedMember, MemberId, MemberSpace, QuotaPlanner,
-    QuotaRestart, QuotaView, SpaceView,
+    DatabaseSpace, DefragmentationAction, DefragmentationPlan, Defragmenter, ListedMember, MemberId,
+    MemberSpace, QuotaPlanner, QuotaRestart, QuotaView, SpaceView,
 };
 use net::health::{ALARM_DETAIL, Problem, Reason, State};
 use supervisor_runtime::{RestartRequester, container_memory_limit};
@@ -40,11 +40,12 @@ const MIN_API_SERVER_STREAMS: u32 = 5;
 /// The shortest pause between two scans for the largest resources.
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 const FAILURE_CHECK: &str = "defragmentation";
-const CORRUPT_WITHOUT_MAJORITY: &str = "CORRUPT; the members' data differs and etcd found no majority. Wait until all \
-    members serve, then compare them with `etcdctl endpoint hashkv --cluster`. If a majority agrees, delete the other \
-    volumes. If not, keep only the correct volume and run `etcd-supervisor recover` on that member. Finally, run \
-    `etcdctl alarm disarm`";
-const CORRUPT_SINGLE_MEMBER: &str = "CORRUPT; the alarm was restored with the data, and there is no other member to differ from. Run `etcdctl alarm disarm`";
+const CORRUPT_WITHOUT_MAJORITY: &str = "CORRUPT; the members' data differs and etcd found no majority. Wait \
+    until all members serve, then compare them with `etcdctl endpoint hashkv --cluster`. If a majority \
+    agrees, delete the other volumes. If not, keep only the correct volume and run `etcd-supervisor \
+    recover` on that member. Finally, run `etcdctl alarm disarm`";
+const CORRUPT_SINGLE_MEMBER: &str = "CORRUPT; the alarm was restored with the data, and there is no other \
+    member to differ from. Run `etcdctl alarm disarm`";
 
 /// Runs until it is dropped.
 pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartRequester) {
@@ -54,6 +55,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartR
         free_bytes: given.min_free_bytes.0,
         stable_period: given.settle_time.0,
     });
+
     let line = |key, log_message| StatusLine::new(&member.status, key, log_message);
     let now = Instant::now();
     let mut manager = SpaceManager {
@@ -67,9 +69,12 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartR
         quota: QuotaPlanner::default(),
         next_quota_check: now,
         status: line("defragmentation", "defragmentation"),
-        no_space: line(ALARM_DETAIL, "etcd exceeded its quota and rejects writes")
-            .warning()
-            .with_signal(|it, is_set| (it.rejects_writes, it.exceeds_quota) = (is_set, is_set)),
+        no_space: line(ALARM_DETAIL, "etcd exceeded its quota and rejects writes").warning().with_signal(
+            |signals, is_set| {
+                signals.rejects_writes = is_set;
+                signals.exceeds_quota = is_set;
+            },
+        ),
         corrupt: line(ALARM_DETAIL, "the members' data differs and etcd rejects writes")
             .warning()
             .with_signal(|it, is_set| it.rejects_writes = is_set),
@@ -77,6 +82,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartR
         may_be_interrupted: true,
         scan: None,
     };
+
     loop {
         tokio::time::sleep(manager.pause()).await;
         let Err(error) = Box::pin(manager.round()).await else { continue };
@@ -120,8 +126,10 @@ struct ResourceScan {
 
 impl ResourceScan {
     fn start(member: Rc<Member>) -> Self {
-        let (result, mut task) = (Rc::new(RefCell::new(None)), JoinSet::new());
+        let result = Rc::new(RefCell::new(None));
         let shared = Rc::clone(&result);
+
+        let mut task = JoinSet::new();
         task.spawn_local(async move {
             loop {
                 let started = Instant::now();
@@ -144,9 +152,12 @@ impl SpaceManager<'_> {
         if self.no_space.is_set() || self.child.status.borrow().as_ref().is_some_and(|it| it.has_errors) {
             return ACTIVE_INTERVAL;
         }
+        if self.check_interval.is_none() {
+            return ALARM_INTERVAL;
+        }
+
         let until_check = self.next_check.saturating_duration_since(Instant::now());
-        let pause = self.check_interval.map_or(ALARM_INTERVAL, |_| until_check.min(ALARM_INTERVAL));
-        pause.max(Duration::from_millis(100))
+        until_check.clamp(Duration::from_millis(100), ALARM_INTERVAL)
     }
 
     /// Called while another member leads or nothing can be done.
@@ -162,30 +173,21 @@ impl SpaceManager<'_> {
     /// Observes the cluster and carries out at most one action.
     async fn round(&mut self) -> Result<(), EtcdError> {
         let etcd = self.member.etcd.grpc().await?;
-        // The membership task's status is recent enough for a follower that has nothing to report.
-        let is_idle = |it: &MemberStatus| {
-            !(it.is_leader() || it.has_errors || self.planner.capacity_matters(space(it)))
-        };
-        let known = self.child.status.borrow().clone().filter(is_idle);
+        let known = self.idle_follower_status();
         let status = if let Some(status) = known { status } else { etcd.status(REQUEST_TIMEOUT).await? };
         self.report_interruption(status.used_bytes).await;
+
         if !status.has_errors {
             self.quota = QuotaPlanner::default();
         } else if Box::pin(self.raise_quota(&etcd, &status)).await.is_some() {
             return Ok(());
         }
+
         if !status.is_leader() {
-            self.planner.observe_follower(status.member, status.database_bytes, self.started.elapsed());
-            self.reset();
-            self.corrupt.clear();
-            self.report_clients(&status).await;
-            if !self.planner.capacity_matters(space(&status)) {
-                self.member.peer_status.update(|status| status.heap_bytes = None);
-                return Ok(());
-            }
-            self.report_capacity().await;
+            self.follow(&status).await;
             return Ok(());
         }
+
         let alarms = if status.has_errors { etcd.alarms(REQUEST_TIMEOUT).await? } else { Alarms::default() };
         if !alarms.corrupt.is_empty() {
             // etcd rejects even compaction in this state.
@@ -195,39 +197,81 @@ impl SpaceManager<'_> {
             return Ok(());
         }
         self.corrupt.clear();
-        let writes_stopped = !alarms.no_space.is_empty();
-        if !writes_stopped {
+
+        if alarms.no_space.is_empty() {
             self.scan = None;
             self.no_space.clear();
-            let Some(interval) = self.check_interval.filter(|_| Instant::now() >= self.next_check) else {
+
+            let Some(interval) = self.check_interval else { return Ok(()) };
+            if Instant::now() < self.next_check {
                 return Ok(());
-            };
+            }
             self.next_check = Instant::now() + interval;
-        } else if !self.no_space.is_set() {
+        } else {
+            self.report_no_space();
+        }
+
+        Box::pin(self.manage_space(&etcd, &status, &alarms.no_space)).await
+    }
+
+    /// The membership task's status, which is recent enough for a follower that has nothing to report.
+    fn idle_follower_status(&self) -> Option<MemberStatus> {
+        let status = self.child.status.borrow().clone()?;
+        if status.is_leader() || status.has_errors || self.planner.capacity_matters(space(&status)) {
+            return None;
+        }
+        Some(status)
+    }
+
+    /// The round of a follower, which only publishes what the leader needs to know about it.
+    async fn follow(&mut self, status: &MemberStatus) {
+        self.planner.observe_follower(status.member, status.database_bytes, self.started.elapsed());
+        self.reset();
+        self.corrupt.clear();
+
+        self.report_clients(status).await;
+        if self.planner.capacity_matters(space(status)) {
+            self.report_capacity().await;
+        } else {
+            self.member.peer_status.update(|published| published.heap_bytes = None);
+        }
+    }
+
+    /// Shows the NOSPACE alarm and scans for the largest resources, unless both have begun.
+    fn report_no_space(&mut self) {
+        if !self.no_space.is_set() {
             self.no_space.set("NOSPACE");
         }
-        if writes_stopped && self.scan.is_none() {
+        if self.scan.is_none() {
             self.scan = Some(ResourceScan::start(Rc::clone(self.member)));
         }
+    }
+
+    /// Checks the sizes of all members, and carries out the planner's action. `alarmed` has the IDs
+    /// for which a NOSPACE alarm is active.
+    async fn manage_space(
+        &mut self,
+        etcd: &MemberClient,
+        status: &MemberStatus,
+        alarmed: &[MemberId],
+    ) -> Result<(), EtcdError> {
+        let writes_stopped = !alarmed.is_empty();
         let listed = etcd.quorum(REQUEST_TIMEOUT).await?.members;
-        let mut view = self.observe_sizes(&status, &listed, writes_stopped).await;
+        let mut view = self.observe_sizes(status, &listed, writes_stopped).await;
         if self.planner.is_needed(&view, self.started.elapsed()) {
             self.next_check = Instant::now() + ACTIVE_INTERVAL;
             self.observe_health(&mut view, &listed).await;
         }
+
+        // This alarm tells the backup to cancel and postpone its snapshots.
         let is_urgent = self.planner.is_urgent(&view, self.started.elapsed());
-        if is_urgent != alarms.no_space.contains(&URGENT_DEFRAGMENTATION) {
+        if is_urgent != alarmed.contains(&URGENT_DEFRAGMENTATION) {
             etcd.set_no_space_alarm(URGENT_DEFRAGMENTATION, is_urgent).await?;
         }
+
         let plan = self.planner.plan(&view, self.started.elapsed());
-        if plan.status.is_some() || plan.action != DefragmentationAction::Compact {
-            self.report(writes_stopped, plan.status.as_deref().unwrap_or_default());
-        }
-        let failure = self.last_error.as_deref().filter(|_| plan.status.is_some());
-        let remedy = "follow the steps in the message before the database reaches etcd.quota";
-        let warning =
-            self.planner.warning(&view).map(|text| Problem::new(Reason::DefragmentationFailed, text, remedy));
-        self.member.status.failure(FAILURE_CHECK, warning.or_else(|| failure.map(defragmentation_failed)));
+        self.report_plan(&view, &plan);
+
         match plan.action {
             DefragmentationAction::Nothing => {}
             DefragmentationAction::Compact => {
@@ -236,11 +280,11 @@ impl SpaceManager<'_> {
                 result?;
             }
             DefragmentationAction::Defragment(id) => {
-                Box::pin(self.defragment(&etcd, &view, &listed, id)).await;
+                Box::pin(self.defragment(etcd, &view, &listed, id)).await;
             }
-            DefragmentationAction::MoveClients(id) => Box::pin(self.move_clients(&etcd, &view, id)).await,
+            DefragmentationAction::MoveClients(id) => Box::pin(self.move_clients(etcd, &view, id)).await,
             DefragmentationAction::Disarm => {
-                for id in alarms.no_space {
+                for &id in alarmed {
                     etcd.set_no_space_alarm(id, false).await?;
                 }
                 self.last_error = None;
@@ -251,23 +295,47 @@ impl SpaceManager<'_> {
         Ok(())
     }
 
+    /// Shows the plan's status, and any problem that keeps a member from being defragmented.
+    fn report_plan(&mut self, view: &SpaceView, plan: &DefragmentationPlan) {
+        // A repeated compaction has no status of its own, and leaves the previous one in place.
+        if plan.status.is_some() || plan.action != DefragmentationAction::Compact {
+            self.report(view.writes_stopped, plan.status.as_deref().unwrap_or_default());
+        }
+
+        let problem = if let Some(warning) = self.planner.warning(view) {
+            let remedy = "follow the steps in the message before the database reaches etcd.quota";
+            Some(Problem::new(Reason::DefragmentationFailed, warning, remedy))
+        } else if plan.status.is_some() {
+            self.last_error.as_deref().map(defragmentation_failed)
+        } else {
+            None
+        };
+        self.member.status.failure(FAILURE_CHECK, problem);
+    }
+
     /// Requests a restart with the template's quota, if etcd is full and that quota is higher.
     async fn raise_quota(&mut self, etcd: &MemberClient, status: &MemberStatus) -> Option<QuotaRestart> {
-        let (member, child) = (self.member, self.child);
-        let set =
-            member.desired.set().filter(|_| child.serves() && Instant::now() >= self.next_quota_check)?;
+        let Self { member, child, .. } = *self;
+        let set = member.desired.set()?;
+        if !child.serves() || Instant::now() < self.next_quota_check {
+            return None;
+        }
         self.next_quota_check = Instant::now() + QUOTA_INTERVAL;
+
         let alarms = etcd.alarms(REQUEST_TIMEOUT).await.ok()?;
         let is_stopping = member.status.document().state == State::Draining;
         if alarms.no_space.is_empty() || !alarms.corrupt.is_empty() || is_stopping {
             return None;
         }
+
         let (Lookup::Included, Some(object)) = member.desired.refresh_from(set).await else { return None };
-        let (running, desired) = (status.quota_bytes?, template_quota(&object)?.0);
+        let running = status.quota_bytes?;
+        let desired = template_quota(&object)?.0;
         let (local, peers) = tokio::join!(local_state(member, child), member.peers.states());
         let data_deleted = child.health().data_deleted();
         let view = QuotaView { running, desired, data_deleted, local, peers };
         let restart = self.quota.plan(&view, self.started.elapsed())?;
+
         member.quota.set(desired);
         child.interrupts_quorum.set(restart == QuotaRestart::InterruptsQuorum);
         // Keeps a defragmentation from starting while etcd stops.
@@ -281,6 +349,7 @@ impl SpaceManager<'_> {
         if !self.may_be_interrupted {
             return;
         }
+
         match self.member.volume.blocking(move |volume| volume.check_interruption(used_bytes)).await {
             Ok(applies) => self.may_be_interrupted = applies,
             Err(error) => {
@@ -322,6 +391,7 @@ impl SpaceManager<'_> {
         let statuses = self.member.peers.etcd_statuses().await;
         let databases: BTreeMap<MemberId, DatabaseSpace> =
             statuses.iter().chain([local]).map(|status| (status.member, space(status))).collect();
+
         let members = listed.iter().map(|listed| MemberSpace {
             id: listed.id,
             name: display_name(listed),
@@ -347,6 +417,7 @@ impl SpaceManager<'_> {
         let (serving, supervisors) =
             tokio::join!(peers.serving_among(desired.others()), peers.supervisor_statuses());
         self.report_capacity().await;
+
         for space in &mut view.members {
             if space.id == view.me {
                 // The local member has just served a linearizable read.
@@ -360,6 +431,7 @@ impl SpaceManager<'_> {
                 space.has_clients = supervisor.has_clients_to_move(&peer_status.current());
             }
         }
+
         // No member can join while writes are rejected, so a stuck change must not block the fix.
         if !view.writes_stopped {
             let pod_change = self.child.maintenance.borrow().pod_change;
@@ -377,11 +449,17 @@ impl SpaceManager<'_> {
             return self.status.set(text);
         }
         self.status.clear();
-        let error = self.last_error.as_ref().map(|error| format!("the last defragmentation failed: {error}"));
-        let text = Some(text.to_owned()).filter(|text| !text.is_empty());
-        let largest = self.scan.as_ref().and_then(|scan| scan.result.borrow().clone());
-        let parts: Vec<String> =
-            ["NOSPACE".to_owned()].into_iter().chain(text).chain(error).chain(largest).collect();
+
+        let mut parts = vec!["NOSPACE".to_owned()];
+        if !text.is_empty() {
+            parts.push(text.to_owned());
+        }
+        if let Some(error) = &self.last_error {
+            parts.push(format!("the last defragmentation failed: {error}"));
+        }
+        if let Some(scan) = &self.scan {
+            parts.extend(scan.result.borrow().clone());
+        }
         self.no_space.set(&parts.join("; "));
     }
 
@@ -396,10 +474,12 @@ impl SpaceManager<'_> {
         let Some(target) = view.members.iter().find(|space| space.id == id) else {
             return self.planner.canceled();
         };
+
         // This blocks new evictions. One that has already begun shows in `evicting` or
         // `pod_change`.
         let maintenance = &self.child.maintenance;
         maintenance.borrow_mut().defragmenting = Some(target.name.clone());
+
         let client = match self.find(listed, id) {
             _ if id == view.me => Some(etcd.clone()),
             Some(known) => MemberClient::new(&known.client_url, self.member.peers.tls()).await.ok(),
@@ -410,13 +490,16 @@ impl SpaceManager<'_> {
         // precedence, because the update may be raising the quota.
         let pods_change = maintenance.borrow().evicting
             || (maintenance.borrow().pod_change.is_some() && !view.writes_stopped);
-        match client.filter(|_| leads && !pods_change) {
-            Some(client) => {
-                self.report(view.writes_stopped, &format!("{} is being defragmented", target.name));
-                let result = defragment_and_log(self.member, &client, target).await;
-                self.record(result);
-            }
-            None => self.planner.canceled(),
+
+        if leads
+            && !pods_change
+            && let Some(client) = client
+        {
+            self.report(view.writes_stopped, &format!("{} is being defragmented", target.name));
+            let result = defragment_and_log(self.member, &client, target).await;
+            self.record(result);
+        } else {
+            self.planner.canceled();
         }
         maintenance.borrow_mut().defragmenting = None;
     }
@@ -432,11 +515,16 @@ impl SpaceManager<'_> {
         if !leads || pods_change {
             return self.planner.canceled();
         }
+
         if id == view.me {
             self.restarts.request("moving the API servers to another member before this one is defragmented");
             return self.record(Ok(()));
         }
-        tracing::info!(successor = %id, "transferring leadership to a member that must restart before it is defragmented");
+
+        tracing::info!(
+            successor = %id,
+            "transferring leadership to a member that must restart before it is defragmented"
+        );
         let result = etcd.transfer_leadership(id).await;
         self.record(result.inspect_err(|error| tracing::warn!(%error, "cannot transfer leadership")));
     }
@@ -468,15 +556,18 @@ async fn defragment_and_log(
     let bytes_before = target.database.map_or(0, |database| database.file_bytes);
     let free_bytes = target.database.map_or(0, |database| database.free_bytes());
     tracing::info!(name, file_bytes = bytes_before, free_bytes, "defragmenting");
+
     let started = Instant::now();
     let result = async {
         client.defragment().await?;
         client.status(REQUEST_TIMEOUT).await
     }
     .await;
+
     let summary = match &result {
         Ok(after) => {
-            let (bytes_after, took) = (after.database_bytes, started.elapsed());
+            let bytes_after = after.database_bytes;
+            let took = started.elapsed();
             tracing::info!(
                 name,
                 bytes_before,
@@ -516,6 +607,7 @@ fn corruption_remedy(corrupt: &[MemberId], listed: &[ListedMember]) -> String {
     if listed.len() == 1 {
         return CORRUPT_SINGLE_MEMBER.to_owned();
     }
+
     let name = |id: &MemberId| {
         listed.iter().find(|member| member.id == *id).map_or_else(|| id.to_string(), display_name)
     };
@@ -523,9 +615,10 @@ fn corruption_remedy(corrupt: &[MemberId], listed: &[ListedMember]) -> String {
     if names.is_empty() {
         return CORRUPT_WITHOUT_MAJORITY.to_owned();
     }
+
     format!(
-        "CORRUPT; the data of {} differs from the majority. Delete its volume while the other members serve, then run \
-         `etcdctl alarm disarm`",
+        "CORRUPT; the data of {} differs from the majority. Delete its volume while the other members \
+         serve, then run `etcdctl alarm disarm`",
         names.join(", ")
     )
 }

@@ -10,8 +10,9 @@ pub(crate) fn permission_denied() -> Problem {
         Reason::EtcdAccessDenied,
         "etcd denies the supervisor's requests (permission denied), so members cannot rejoin or be \
          defragmented",
-        "run `etcdctl --user root user add NAME --no-password` and `etcdctl --user root user grant-role NAME \
-         root`; NAME is the common name of the supervisor's certificate (credentials.files.etcd-member-client)",
+        "run `etcdctl --user root user add NAME --no-password` and `etcdctl --user root user grant-role \
+         NAME root`; NAME is the common name of the supervisor's certificate \
+         (credentials.files.etcd-member-client)",
     )
 }
 

@@ -28,6 +28,7 @@ pub(crate) async fn poll(member: &Rc<Member>, child: &Child) -> Health {
     while let Some(Ok(response)) = child.probe.borrow_mut().try_join_next() {
         child.observe(response);
     }
+
     let mut decision = child.observe(Observation::Poll(member.disk.get()));
     loop {
         match decision.probe {
@@ -35,6 +36,7 @@ pub(crate) async fn poll(member: &Rc<Member>, child: &Child) -> Health {
             Some(probe) => drop(child.probe.borrow_mut().spawn_local(read(Rc::clone(member), probe))),
             None => {}
         }
+
         let Some(until) = decision.wait_until else { break };
         let response = poll_fn(|context| child.probe.borrow_mut().poll_join_next(context));
         match timeout(until.saturating_sub(child.now()), response).await {
@@ -45,11 +47,13 @@ pub(crate) async fn poll(member: &Rc<Member>, child: &Child) -> Health {
         }
         decision = child.observe(Observation::Waited(member.disk.get()));
     }
+
     member.status.signal(|it| {
         it.serving = Some(decision.serving);
         it.awaits_etcd = child.health().lacks_quorum(child.now());
         it.defragmenting = !child.serves() && child.health().is_defragmenting(child.now());
     });
+
     let outcome =
         |result: Result<(), String>| result.map_or_else(ProbeOutcome::Failed, |()| ProbeOutcome::Passed);
     Health { alive: outcome(decision.alive), ready: outcome(decision.ready) }

@@ -168,8 +168,8 @@ impl Absent {
             VolumeVerdict::AwaitOperator => Some(Report {
                 message: format!("{name} waits for a node that can reach its volume, and keeps its claim"),
                 remedy: format!(
-                    "if the volume is zonal, add a node in its zone; or give {name} a new volume, which may be \
-                     in the zone of another member, with `{command}`"
+                    "if the volume is zonal, add a node in its zone; or give {name} a new volume, which may \
+                     be in the zone of another member, with `{command}`"
                 ),
             }),
             VolumeVerdict::Wait => Some(Report {
@@ -202,12 +202,18 @@ impl Absent {
 async fn serving_voters(member: &Member, absent: &str) -> Option<(Vec<String>, usize)> {
     let etcd = member.etcd.grpc().await.ok()?;
     let listed = etcd.quorum(REQUEST_TIMEOUT).await.ok()?.members;
+
     let votes = |known: &KnownMember| listed.iter().any(|listed| known.is(listed) && !listed.learner);
     let mut others = member.desired.others();
     others.retain(|known| known.name != absent && votes(known));
+
     let mut serving = vec![member.name.clone()];
     serving.extend(member.peers.serving_among(others).await);
-    etcd.confirm_leadership(REQUEST_TIMEOUT).await.then(|| (serving, count_voters(&listed)))
+
+    if !etcd.confirm_leadership(REQUEST_TIMEOUT).await {
+        return None;
+    }
+    Some((serving, count_voters(&listed)))
 }
 
 fn placement(pod: &Pod) -> Placement<'_> {
@@ -215,10 +221,11 @@ fn placement(pod: &Pod) -> Placement<'_> {
     if disruption.is_some_and(|it| it.reason.as_deref() == Some("DeletionByPodGC")) {
         return Placement::NodeDeleted;
     }
+
     match pod.condition("PodScheduled") {
-        Some(it) if it.status == "True" => Placement::Scheduled,
-        Some(it) if it.reason.as_deref() == Some("Unschedulable") => {
-            Placement::Unschedulable(it.message.as_deref().unwrap_or_default())
+        Some(scheduled) if scheduled.status == "True" => Placement::Scheduled,
+        Some(scheduled) if scheduled.reason.as_deref() == Some("Unschedulable") => {
+            Placement::Unschedulable(scheduled.message.as_deref().unwrap_or_default())
         }
         _ => Placement::Unknown,
     }

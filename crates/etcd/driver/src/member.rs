@@ -65,6 +65,7 @@ impl Member {
         let addresses = Addresses::new(desired.me(), config.listen_address, config.instance.ports.etcd_http)?;
         let client_tls = context.paths.tls_files(Profile::EtcdMemberClient, Authority::Etcd);
         let peer_tls = context.paths.tls_files(Profile::EtcdPeer, Authority::EtcdPeer);
+
         Ok(Self {
             name: context.instance.clone(),
             addresses,

@@ -80,10 +80,12 @@ impl PreflightCommand {
     )]
     pub async fn execute(self) -> Result<(), PreflightError> {
         let mut words = self.child.into_iter();
-        let (program, given): (PathBuf, Vec<_>) = (words.next().unwrap_or_default().into(), words.collect());
+        let program = PathBuf::from(words.next().unwrap_or_default());
+        let given: Vec<_> = words.collect();
         let config = load_config(Component::Etcd, &self.values, &given)?;
         let extra = [config.child_arguments(Component::Etcd), given].concat();
         config.validate_arguments(Component::Etcd, &extra)?;
+
         let own = [
             format!("--data-dir={}", config.instance.data_directory.join(PREFLIGHT).display()),
             // An HTTPS address in --listen-metrics-urls needs a certificate.
@@ -91,6 +93,7 @@ impl PreflightCommand {
         ];
         let inherited = base_process::environment_variables();
         let arguments = with_etcd_environment([&own[..], &extra].concat(), &extra, inherited)?.arguments;
+
         let version = UpstreamBinary::new(program.clone()).validate_etcd(&arguments, &extra, &Silent).await?;
         run_until_ready(&Spawn::new(program).arguments(&arguments)).await?;
         std::fs::write(&self.version_file, Release::from(version).to_string())
@@ -107,6 +110,7 @@ async fn run_until_ready(etcd: &Spawn) -> Result<(), PreflightError> {
             last_error.observe(line);
         }
     })?;
+
     let ready = async {
         while !client.is_ready(CLIENT_URL).await {
             sleep(POLL_INTERVAL).await;
@@ -116,6 +120,7 @@ async fn run_until_ready(etcd: &Spawn) -> Result<(), PreflightError> {
         ready = timeout(START_TIMEOUT, ready) => return ready.map_err(|_elapsed| PreflightError::Timeout),
         exit = process.wait() => exit?,
     };
+
     relay.finished().await;
     let ChildExit::Exited(code) = exit else { return Err(PreflightError::Killed) };
     let message = last_error.lock().ok().and_then(|it| it.message());

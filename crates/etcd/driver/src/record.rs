@@ -107,12 +107,14 @@ impl Record for ClusterRecord {
         if value.get("externalOwner").is_some() {
             return Err(InvalidRecord::External);
         }
+
         let foreign = |reason: &str| InvalidRecord::Foreign(reason.to_owned());
         let format = value.get("formatVersion").ok_or_else(|| foreign("it has no formatVersion"))?;
         let found = format.as_u64().ok_or_else(|| foreign("its formatVersion is not a number"))?;
         if found > u64::from(FORMAT_VERSION) {
             return Err(InvalidRecord::Newer(found));
         }
+
         serde_json::from_value(value).map_err(|error| foreign(&error.to_string()))
     }
 
@@ -155,15 +157,14 @@ impl ClusterRecord {
                 self.abandoned.push(id);
             }
         }
+
         token.clone_into(&mut self.token);
         self.initial_members = initial_members;
-        self.members = seed
-            .map(|(name, volume_id)| {
-                let volume_id = volume_id.map(str::to_owned);
-                (name.to_owned(), MemberEntry { volume_id, started: true })
-            })
-            .into_iter()
-            .collect();
+        self.members.clear();
+        if let Some((name, volume_id)) = seed {
+            let entry = MemberEntry { volume_id: volume_id.map(str::to_owned), started: true };
+            self.members.insert(name.to_owned(), entry);
+        }
         self.recovery = Some(recovery.to_owned());
     }
 
@@ -185,6 +186,7 @@ impl ClusterRecord {
                 (member.name.clone(), MemberEntry { volume_id, started: true })
             })
             .collect();
+
         Self {
             members,
             abandoned: last.map(|last| last.abandoned.clone()).unwrap_or_default(),
@@ -250,12 +252,14 @@ impl RecordStore {
             if after == before {
                 return Ok(before);
             }
+
             after.version = before.version + 1;
             if self.replace(before.version, &after).await? {
                 return Ok(after);
             }
             tokio::time::sleep(backoff.next_delay()).await;
         }
+
         let detail = format!("{CHANGE_ATTEMPTS} attempts in a row conflicted");
         Err(RecordError::Contended { origin: self.origin(), detail })
     }

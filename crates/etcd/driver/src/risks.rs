@@ -36,11 +36,13 @@ pub(crate) async fn report(
         let _changed = timeout(INTERVAL_PER_MEMBER * members, sets.changed()).await;
         sleep(SETTLE_TIME).await;
         let object = sets.borrow_and_update().clone();
+
         // The remedy deletes a volume, so an outdated report must not stay.
         nodes.set(shared_node(member, set, &object).await.unwrap_or_else(|error| {
             tracing::warn!(error = error.summary(), "cannot check whether members share a node");
             None
         }));
+
         match deleted_claim(member, set).await {
             Ok(problem) => claims.set(problem),
             Err(error) => tracing::warn!(error = error.summary(), "cannot check the members' volume claims"),
@@ -54,9 +56,11 @@ async fn shared_node(
     object: &StatefulSet,
 ) -> Result<Option<Problem>, ManagementError> {
     let members: Vec<_> = member.desired.known().iter().map(|known| known.name.clone()).collect();
-    let Some(release) = object.labels().get(labels::INSTANCE).filter(|_| members.len() > 1) else {
+    if members.len() <= 1 {
         return Ok(None);
-    };
+    }
+
+    let Some(release) = object.labels().get(labels::INSTANCE) else { return Ok(None) };
     let pods = list(&set.api, &labels::selector(&ReleaseObjects::of(release), &[Component::Etcd])).await?;
     Ok(placement::check(&members, &member.name, &pods))
 }
@@ -66,22 +70,25 @@ async fn deleted_claim(
     member: &Member,
     set: &StatefulSetMembers,
 ) -> Result<Option<Problem>, ManagementError> {
-    let (members, mut pods) = (member.desired.known(), Vec::new());
+    let members = member.desired.known();
+    let mut pods = Vec::new();
     for known in members.iter() {
         if is_claim_terminating(&set.api, &known.name).await? {
             pods.push(known.name.as_str());
         }
     }
     let Some(first) = pods.first() else { return Ok(None) };
+
     let message = format!(
-        "the volume claim of {} is being deleted, so the data is lost when the Pod is deleted, evicted or paused",
+        "the volume claim of {} is being deleted, so the data is lost when the Pod is deleted, evicted or \
+         paused",
         pods.join(" and of ")
     );
     let copy =
         if members.len() == 1 { "keep the Pod, and set etcd.replicas=3 to copy the data; " } else { "" };
     let remedy = format!(
-        "{copy}when all {} members are ready, run `kubectl -n {} delete pod/{first}`, which gives that member a \
-         new volume",
+        "{copy}when all {} members are ready, run `kubectl -n {} delete pod/{first}`, which gives that \
+         member a new volume",
         members.len().max(3),
         set.api.namespace()
     );

@@ -14,7 +14,7 @@ use base_names::{Component, labels, ports};
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{
     CRASH_PAUSE, EvictionReason, EvictionTarget, ListedMember, PeerIntent, PodState, RolloutMember,
-    RolloutPlanner, RolloutView,
+    RolloutPlan, RolloutPlanner, RolloutView,
 };
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::batch::v1::Job;
@@ -34,7 +34,7 @@ use crate::child::Child;
 use crate::cluster::objects::{
     is_ephemeral, last_container_crash, template_lacks_hosts_file, template_quota, template_version,
 };
-use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
+use crate::cluster::{Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
 use crate::member::{Member, unix_time};
 use crate::membership::remove_surplus;
 use crate::membership::version::cluster_version;
@@ -56,32 +56,15 @@ const REJECTION_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Runs until it is dropped. Returns at once if the member list is fixed.
 pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
     let Some(set) = member.desired.set() else { return };
-    let now = Instant::now();
-    let mut rollout = Rollout {
-        member: &member,
-        child: &child,
-        set,
-        started: now,
-        planner: RolloutPlanner::new(member.config.etcd.update_settle_time.0),
-        next_read: Some(now),
-        next_peer_check: now,
-        updating: false,
-        next_eviction: now,
-        eviction_error: None,
-        update_status: StatusLine::new(&member.status, "update", "rolling update"),
-        surplus_status: StatusLine::new(&member.status, "surplus", "scale-down"),
-        plan_problem: ProblemGuard::new(&member.status, "rolloutPlan"),
-        rejection_problem: ProblemGuard::new(&member.status, "template"),
-        held_since: None,
-        replacement_problem: ProblemGuard::new(&member.status, "replacement"),
-        update_stall: ProblemGuard::new(&member.status, "updateStall"),
-        surplus_stall: ProblemGuard::new(&member.status, "surplusStall"),
-    };
+    let mut rollout = Rollout::new(&member, &child, set);
+
     loop {
         while !child.leads() {
             child.observed.notified().await;
         }
-        let (changed, wake) = (Cell::new(false), Notify::new());
+
+        let changed = Cell::new(false);
+        let wake = Notify::new();
         let (latest_set, sets) = watch::channel(Box::default());
         // Events only start a round, which reads the StatefulSet itself.
         let watching = follow::<StatefulSet>(&set.api, &set.name, |event| {
@@ -91,6 +74,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
             changed.set(true);
             wake.notify_one();
         });
+
         let leading = async {
             while child.leads() {
                 if changed.take() || rollout.is_due() || rollout.peer_is_stopping().await {
@@ -104,11 +88,13 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
                 }
             }
         };
+
         tokio::select! {
             never = Box::pin(watching) => match never {},
             never = Box::pin(risks::report(&member, set, sets)) => match never {},
             () = leading => {}
         }
+
         rollout.reset();
         child.maintenance.borrow_mut().pod_change = None;
         rollout.plan_problem.set(None);
@@ -153,11 +139,39 @@ struct Rollout<'a> {
     surplus_stall: ProblemGuard,
 }
 
-impl Rollout<'_> {
+impl<'a> Rollout<'a> {
+    fn new(member: &'a Member, child: &'a Child, set: &'a StatefulSetMembers) -> Self {
+        let now = Instant::now();
+        Self {
+            member,
+            child,
+            set,
+            started: now,
+            planner: RolloutPlanner::new(member.config.etcd.update_settle_time.0),
+            next_read: Some(now),
+            next_peer_check: now,
+            updating: false,
+            next_eviction: now,
+            eviction_error: None,
+            update_status: StatusLine::new(&member.status, "update", "rolling update"),
+            surplus_status: StatusLine::new(&member.status, "surplus", "scale-down"),
+            plan_problem: ProblemGuard::new(&member.status, "rolloutPlan"),
+            rejection_problem: ProblemGuard::new(&member.status, "template"),
+            held_since: None,
+            replacement_problem: ProblemGuard::new(&member.status, "replacement"),
+            update_stall: ProblemGuard::new(&member.status, "updateStall"),
+            surplus_stall: ProblemGuard::new(&member.status, "surplusStall"),
+        }
+    }
+
+    fn restart_settle_time(&mut self) {
+        self.planner = RolloutPlanner::new(self.member.config.etcd.update_settle_time.0);
+    }
+
     /// Called while the member is not known to lead, so that a new leader waits the full settle
     /// time.
     fn reset(&mut self) {
-        self.planner = RolloutPlanner::new(self.member.config.etcd.update_settle_time.0);
+        self.restart_settle_time();
         self.next_read = Some(Instant::now());
         self.updating = false;
         self.update_status.clear();
@@ -197,28 +211,20 @@ impl Rollout<'_> {
     }
 
     async fn round(&mut self) -> Result<(), EtcdError> {
-        let (member, set) = (self.member, self.set);
+        let Self { member, set, .. } = *self;
         let etcd = member.etcd.grpc().await?;
         let status = etcd.status(REQUEST_TIMEOUT).await?;
         if !status.is_leader() {
             self.reset();
             return Ok(());
         }
+
         let listed = etcd.quorum(REQUEST_TIMEOUT).await?.members;
         self.next_read = None;
         let object = match member.desired.refresh_from(set).await {
             (Lookup::Included | Lookup::Excluded(_), Some(object)) => object,
             (lookup, _) => {
-                self.planner = RolloutPlanner::new(member.config.etcd.update_settle_time.0);
-                self.next_read = Some(Instant::now() + RETRY_INTERVAL);
-                if let Lookup::Unknown(reason) | Lookup::NoMembers(reason) = &lookup {
-                    self.update_status.set(&format!("paused: cannot read {}: {reason}", set.describe()));
-
-                    // The operator removes or empties the StatefulSet for a pause, or to enlarge the volumes.
-                    let is_failure = matches!(lookup, Lookup::Unknown(_));
-                    self.update_stall.stall(is_failure.then(|| unreadable_set(set, reason)));
-                    self.updating = false;
-                }
+                self.postpone(&lookup);
                 return Ok(());
             }
         };
@@ -227,7 +233,7 @@ impl Rollout<'_> {
             Ok(wait) => self.report_scale_down(wait),
             Err(error) => {
                 // A new leader must wait for the full settle time, and this member may no longer lead.
-                self.planner = RolloutPlanner::new(member.config.etcd.update_settle_time.0);
+                self.restart_settle_time();
                 self.report_scale_down(Some(format!("etcd has not made the change: {error}")));
                 return Ok(());
             }
@@ -238,6 +244,7 @@ impl Rollout<'_> {
         let version = stored.or_else(|| cluster_version(&status));
         let rejection = quota_rejection(&object, member.quota.get(), status.database_bytes)
             .or_else(|| version_rejection(&object, version));
+
         self.rejection_problem.set(rejection.clone());
         let update = if rejection.is_some() {
             self.next_read = Some(Instant::now() + REJECTION_RETRY_INTERVAL);
@@ -245,13 +252,35 @@ impl Rollout<'_> {
         } else {
             self.update(&etcd, &object, &listed, version).await
         };
+
+        self.report_update(update);
+        Ok(())
+    }
+
+    /// Pauses the rollout, because `lookup` has found no StatefulSet to follow.
+    fn postpone(&mut self, lookup: &Lookup) {
+        self.restart_settle_time();
+        self.next_read = Some(Instant::now() + RETRY_INTERVAL);
+
+        let (Lookup::Unknown(reason) | Lookup::NoMembers(reason)) = lookup else { return };
+        self.update_status.set(&format!("paused: cannot read {}: {reason}", self.set.describe()));
+
+        // The operator removes or empties the StatefulSet for a pause, or to enlarge the volumes.
+        let is_failure = matches!(lookup, Lookup::Unknown(_));
+        self.update_stall.stall(is_failure.then(|| unreadable_set(self.set, reason)));
+        self.updating = false;
+    }
+
+    /// Shows the state of the rolling update after a round.
+    fn report_update(&mut self, update: Update) {
         self.updating = matches!(update, Update::Running(_) | Update::Failing(_));
         if !matches!(update, Update::Held(_)) {
             self.held_since = None;
             self.replacement_problem.set(None);
         }
+
         self.update_stall.stall(match &update {
-            Update::Failing(status) => Some(stalled_update(set.api.namespace(), status)),
+            Update::Failing(status) => Some(stalled_update(self.set.api.namespace(), status)),
             _ => None,
         });
         match update {
@@ -260,7 +289,6 @@ impl Rollout<'_> {
                 self.update_status.set(&status);
             }
         }
-        Ok(())
     }
 
     /// Shows why the surplus members are not removed yet. Another reason counts as progress.
@@ -279,59 +307,18 @@ impl Rollout<'_> {
         listed: &[ListedMember],
         version: Option<Release>,
     ) -> Update {
-        let member = self.member;
         if !uses_on_delete(object) {
             return Update::Idle;
         }
-        let defragmenting = self.child.maintenance.borrow().defragmenting.clone();
-        let membership_change = member
-            .desired
-            .pending_change(listed)
-            .or(defragmenting.map(|name| format!("{name} to be defragmented")));
-        let known = member.desired.known();
-        let revision = update_revision(object);
-        let pods = if revision.is_some() && all_updated(object, known.len()) {
-            BTreeMap::new()
-        } else {
-            match self.set.read_pods(&known).await {
-                Ok(pods) => pods,
-                Err(error) => return Update::Failing(format!("paused: {}", error.summary())),
-            }
-        };
-        let is_volume_deleted = match self.is_only_volume_deleted(&pods).await {
-            Ok(is_deleted) => is_deleted,
+
+        let view = match self.observe(object, listed).await {
+            Ok(view) => view,
             Err(error) => return Update::Failing(format!("paused: {}", error.summary())),
         };
-        let others = if pods.is_empty() { Vec::new() } else { member.desired.others() };
-        let api_servers = member.config.peer(Component::KubeApiserver).service_at(ports::HEALTH);
-        let api_servers =
-            member.peers.api_servers(api_servers.filter(|_| !others.is_empty()).map(Into::into));
-        let (mut serving, api_servers, crashed) =
-            tokio::join!(member.peers.serving_among(others), api_servers, self.recently_crashed(&pods));
-        serving.insert(member.name.clone());
-        let rollout_member = |known: &KnownMember| RolloutMember {
-            name: known.name.clone(),
-            pod: pods.get(&known.name).map_or(PodState::Missing, pod_state),
-            votes: listed.iter().any(|listed| known.is(listed) && listed.started && !listed.learner),
-            serves: serving.contains(&known.name),
-            unused_by: pods.get(&known.name).and_then(|pod| unused_by(pod, &pods, &api_servers)),
-            ephemeral: is_volume_deleted
-                || pods.get(&known.name).is_some_and(|pod| is_ephemeral(pod, &member.volume.data())),
-            crashed_recently: crashed.contains(&known.name),
-        };
-        let view = RolloutView {
-            me: member.name.clone(),
-            revision,
-            members: known.iter().map(rollout_member).collect(),
-            voters: count_voters(listed),
-            membership_change,
-            relies_on_dns: member.config.instance.hosts_file.is_none() || template_lacks_hosts_file(object),
-        };
         let plan = self.planner.plan(&view, self.started.elapsed());
+        self.plan_problem.set(plan_problem(&plan));
+
         // A blocked update has no status, so it neither polls nor delays a defragmentation.
-        let problem = plan.blocked.as_deref().map(update_blocked);
-        let problem = problem.or(plan.crashed.as_deref().map(paused_by_crash));
-        self.plan_problem.set(problem.or(plan.unreached.map(member_unreached)));
         let Some(status) = plan.status else { return Update::Idle };
         let Some(target) = plan.evict else { return Update::Running(status) };
         if target.reason == EvictionReason::OnlyMember
@@ -339,6 +326,7 @@ impl Rollout<'_> {
         {
             return Update::Held(status);
         }
+
         match self.evict(etcd, &target).await {
             Some(obstacle) if self.eviction_error.is_some() => {
                 Update::Failing(format!("{obstacle}; {status}"))
@@ -346,6 +334,64 @@ impl Rollout<'_> {
             Some(obstacle) => Update::Running(format!("{status}; {obstacle}")),
             None => Update::Running(status),
         }
+    }
+
+    /// Reads the Pods, and queries the members and the API servers.
+    async fn observe(
+        &self,
+        object: &StatefulSet,
+        listed: &[ListedMember],
+    ) -> Result<RolloutView, ManagementError> {
+        let member = self.member;
+        let defragmenting = self.child.maintenance.borrow().defragmenting.clone();
+        let membership_change = member
+            .desired
+            .pending_change(listed)
+            .or(defragmenting.map(|name| format!("{name} to be defragmented")));
+
+        let known = member.desired.known();
+        let revision = update_revision(object);
+        let is_up_to_date = revision.is_some() && all_updated(object, known.len());
+        let pods = if is_up_to_date { BTreeMap::new() } else { self.set.read_pods(&known).await? };
+        let is_volume_deleted = self.is_only_volume_deleted(&pods).await?;
+
+        // Without Pods, nothing is evicted, so nobody needs to be queried.
+        let others = if pods.is_empty() { Vec::new() } else { member.desired.others() };
+        let api_service = if others.is_empty() {
+            None
+        } else {
+            member.config.peer(Component::KubeApiserver).service_at(ports::HEALTH)
+        };
+        let (mut serving, api_servers, crashed) = tokio::join!(
+            member.peers.serving_among(others),
+            member.peers.api_servers(api_service.map(Into::into)),
+            self.recently_crashed(&pods)
+        );
+        serving.insert(member.name.clone());
+
+        let mut members = Vec::new();
+        for desired in known.iter() {
+            let pod = pods.get(&desired.name);
+            members.push(RolloutMember {
+                name: desired.name.clone(),
+                pod: pod.map_or(PodState::Missing, pod_state),
+                votes: listed.iter().any(|entry| desired.is(entry) && entry.started && !entry.learner),
+                serves: serving.contains(&desired.name),
+                unused_by: pod.and_then(|pod| unused_by(pod, &pods, &api_servers)),
+                ephemeral: is_volume_deleted
+                    || pod.is_some_and(|pod| is_ephemeral(pod, &member.volume.data())),
+                crashed_recently: crashed.contains(&desired.name),
+            });
+        }
+
+        Ok(RolloutView {
+            me: member.name.clone(),
+            revision,
+            members,
+            voters: count_voters(listed),
+            membership_change,
+            relies_on_dns: member.config.instance.hosts_file.is_none() || template_lacks_hosts_file(object),
+        })
     }
 
     /// Returns the names of those `pods` in which etcd or its container has crashed within [`CRASH_PAUSE`].
@@ -381,17 +427,22 @@ impl Rollout<'_> {
 
     /// Returns why the only member must keep its Pod, if the StatefulSet names a preflight Job.
     async fn check_replacement(&mut self, object: &StatefulSet, version: Option<Release>) -> Option<String> {
-        let (api, name) = (&self.set.api, object.annotations().get(labels::PREFLIGHT_JOB)?.as_str());
+        let api = &self.set.api;
+        let name = object.annotations().get(labels::PREFLIGHT_JOB)?.as_str();
         let selector = replacement::selector(object.labels().get(labels::INSTANCE)?);
+
         self.held_since.take_if(|(job, _)| job != name);
-        let waited = self.held_since.get_or_insert_with(|| (name.to_owned(), Instant::now())).1.elapsed();
+        let (_, since) = self.held_since.get_or_insert_with(|| (name.to_owned(), Instant::now()));
+        let waited = since.elapsed();
         // Most Jobs finish within seconds, so the interval grows with the wait.
         self.next_read = Some(Instant::now() + (waited / 10).min(REJECTION_RETRY_INTERVAL));
+
         // The Pods are read second, so that the Pod of a finished Job has its result.
         let (job, pods) = match (find::<Job>(api, name).await, list::<Pod>(api, &selector).await) {
             (Ok(job), Ok(pods)) => (job, pods),
             (Err(error), _) | (_, Err(error)) => return Some(format!("paused: {}", error.summary())),
         };
+
         let obstacle = replacement::check(job.as_ref(), &pods, version).err()?;
         self.replacement_problem.set(obstacle.problem(api.namespace(), name, waited));
         Some(obstacle.status())
@@ -405,6 +456,7 @@ impl Rollout<'_> {
         }
         self.next_eviction = Instant::now() + EVICTION_RETRY_INTERVAL;
         self.eviction_error = None;
+
         if !etcd.confirm_leadership(REQUEST_TIMEOUT).await {
             return None;
         }
@@ -413,6 +465,7 @@ impl Rollout<'_> {
         if let Some(name) = &maintenance.borrow().defragmenting {
             return Some(format!("{name} is being defragmented"));
         }
+
         maintenance.borrow_mut().evicting = true;
         let result = match evict(&self.set.api, name, uid).await {
             // With two unready members, the budget denies every eviction, although the update may be what
@@ -423,6 +476,7 @@ impl Rollout<'_> {
             result => result,
         };
         maintenance.borrow_mut().evicting = false;
+
         match result {
             Ok(Evicted::Yes) if *reason == EvictionReason::Unhealthy => {
                 tracing::warn!(pod = name, "removed an unhealthy Pod to update it");
@@ -436,15 +490,32 @@ impl Rollout<'_> {
     }
 }
 
-/// Returns an API server that serves clients, and whose proxy cannot use the member in `pod`. One that uses none
-/// of `pods` does not count, because it may reach them through Services.
+/// Returns an API server that serves clients, and whose proxy cannot use the member in `pod`. One
+/// that uses none of `pods` does not count, because it may reach them through Services.
 fn unused_by(pod: &Pod, pods: &BTreeMap<String, Pod>, api_servers: &[StatusDocument]) -> Option<String> {
-    let has = |usable: &[IpAddr], pod: &Pod| pod.addresses().iter().any(|it| usable.contains(it));
-    let lacks_it = |usable: &Vec<IpAddr>| !has(usable, pod) && pods.values().any(|other| has(usable, other));
-    let server = api_servers
-        .iter()
-        .find(|it| it.is_serving() && it.signals.usable_etcd_members.as_ref().is_some_and(lacks_it));
-    server.map(|it| it.name.clone())
+    for server in api_servers.iter().filter(|server| server.is_serving()) {
+        let Some(usable) = &server.signals.usable_etcd_members else { continue };
+        if !has_address_in(pod, usable) && pods.values().any(|other| has_address_in(other, usable)) {
+            return Some(server.name.clone());
+        }
+    }
+    None
+}
+
+fn has_address_in(pod: &Pod, addresses: &[IpAddr]) -> bool {
+    pod.addresses().iter().any(|address| addresses.contains(address))
+}
+
+/// Returns the problem that keeps `plan` from advancing, if it needs an operator's attention.
+fn plan_problem(plan: &RolloutPlan) -> Option<Problem> {
+    if let Some(pod) = &plan.blocked {
+        return Some(update_blocked(pod));
+    }
+    if let Some(pod) = &plan.crashed {
+        return Some(paused_by_crash(pod));
+    }
+    let (server, member) = plan.unreached.as_ref()?;
+    Some(member_unreached(server, member))
 }
 
 fn stalled_update(namespace: &str, status: &str) -> Problem {
@@ -480,7 +551,7 @@ fn stalled_scale_down(wait: &str) -> Problem {
     )
 }
 
-fn member_unreached((server, member): (String, String)) -> Problem {
+fn member_unreached(server: &str, member: &str) -> Problem {
     Problem::new(
         Reason::InstanceNotReady,
         format!("the rollout of etcd waits, because {server} does not reach {member}"),
@@ -521,17 +592,20 @@ fn update_blocked(pod: &str) -> Problem {
 fn quota_rejection(set: &StatefulSet, running_quota: u64, database: u64) -> Option<Problem> {
     const MEBIBYTE: u64 = 1 << 20;
     let next = template_quota(set)?.0;
-    (next < running_quota && next <= database).then(|| {
-        let (next, running, database) =
-            (next / MEBIBYTE, running_quota / MEBIBYTE, database.div_ceil(MEBIBYTE));
-        Problem::new(
-            Reason::ChangeRejected,
-            format!(
-                "etcd.quota cannot change from {running}Mi to {next}Mi, because the database has {database}Mi"
-            ),
-            format!("set etcd.quota to {running}Mi, or delete objects and defragment etcd"),
-        )
-    })
+    if next >= running_quota || next > database {
+        return None;
+    }
+
+    let next = next / MEBIBYTE;
+    let running = running_quota / MEBIBYTE;
+    let database = database.div_ceil(MEBIBYTE);
+    Some(Problem::new(
+        Reason::ChangeRejected,
+        format!(
+            "etcd.quota cannot change from {running}Mi to {next}Mi, because the database has {database}Mi"
+        ),
+        format!("set etcd.quota to {running}Mi, or delete objects and defragment etcd"),
+    ))
 }
 
 /// Returns a problem if the Pod template's version of etcd cannot run in this cluster. A Pod with a
@@ -554,8 +628,10 @@ fn uses_on_delete(set: &StatefulSet) -> bool {
 /// spec.
 fn update_revision(set: &StatefulSet) -> Option<String> {
     let status = set.status.as_ref()?;
-    let observed = status.observed_generation? >= set.metadata.generation?;
-    status.update_revision.clone().filter(|revision| observed && !revision.is_empty())
+    if status.observed_generation? < set.metadata.generation? {
+        return None;
+    }
+    status.update_revision.clone().filter(|revision| !revision.is_empty())
 }
 
 /// Uses the controller's counts, which saves reading the Pods.
@@ -573,12 +649,7 @@ fn pod_state(pod: &Pod) -> PodState {
     }
     PodState::Present {
         uid: metadata.uid.clone().unwrap_or_default(),
-        revision: metadata
-            .labels
-            .iter()
-            .find_map(|labels| labels.get(REVISION_LABEL))
-            .cloned()
-            .unwrap_or_default(),
+        revision: pod.labels().get(REVISION_LABEL).cloned().unwrap_or_default(),
         ready: pod.is_ready(),
     }
 }
@@ -672,6 +743,7 @@ mod tests {
             ],
         }}))
         .unwrap();
+
         assert!(!is_ephemeral(&pod, "/data/etcd".as_ref()));
         for directory in ["/data/scratch/etcd", "/generic", "/database"] {
             assert!(is_ephemeral(&pod, directory.as_ref()), "{directory}");

@@ -62,13 +62,16 @@ impl SnapshotCommand {
         if io::stdout().is_terminal() {
             return Err(SaveError::Terminal);
         }
+
         let mut stream = self.client().await?.snapshot().await?;
-        let (mut output, mut hash) = (tokio::io::stdout(), SnapshotHash::default());
+        let mut output = tokio::io::stdout();
+        let mut hash = SnapshotHash::default();
         while let Some(chunk) = stream.next().await? {
             hash.update(&chunk);
             output.write_all(&chunk).await.map_err(SaveError::Output)?;
         }
         output.flush().await.map_err(SaveError::Output)?;
+
         verify(&hash).map_err(|source| SaveError::Invalid { endpoint: self.endpoint, source })
     }
 

@@ -73,10 +73,12 @@ impl StatusLine {
         if self.text == text {
             return;
         }
+
         self.registry.detail(self.key, text);
         if let Some(update) = self.signal {
             self.registry.signal(|signals| update(signals, !text.is_empty()));
         }
+
         if self.text.is_empty() && self.is_warning {
             tracing::warn!(status = text, "{}", self.log_message);
         } else if !text.is_empty() {

@@ -68,11 +68,12 @@ impl EtcdSupervisor {
     /// Validates the configuration. Does not start etcd.
     fn new(configuration: &EtcdConfiguration, context: Context) -> Result<Self, RuntimeError> {
         let config = &context.config;
-        if let Some((path, service)) =
-            config.instance.hosts_file.clone().zip(config.peer(Component::Etcd).service)
+        if let Some(path) = config.instance.hosts_file.clone()
+            && let Some(service) = config.peer(Component::Etcd).service
         {
             crate::cluster::hosts_file::maintain(path, &service.0.to_string());
         }
+
         Ok(Self {
             binary: UpstreamBinary::new(context.child.program.clone()),
             runs_in_pod: configuration.runs_in_pod(config),
@@ -102,6 +103,7 @@ impl EtcdSupervisor {
                 remedy: "correct the environment of the supervisor".to_owned(),
                 source: None,
             })?;
+
         // etcd connects only to its peers.
         environment.insert(NO_PROXY.to_owned(), "*".to_owned());
         Ok(ChildCommand { program: child.program.clone(), arguments, environment })
@@ -115,15 +117,18 @@ impl EtcdSupervisor {
         let arguments = self.command(arguments)?.arguments;
         let etcd_version =
             self.binary.validate_etcd(&arguments, &self.context.child.extra_arguments, &Silent).await?;
+
         self.check_volume_is_mounted().await?;
         self.lock_volume(progress).await;
         version::wait_until_compatible(&self.member, &self.context.events, etcd_version.into(), progress)
             .await;
+
         // A member that waits for another version could not install restored data.
         self.permanent_tasks.call_once(|| {
             self.serve_restores();
             tokio::task::spawn_local(health::monitor_disk(Rc::clone(&self.member), Rc::clone(&self.child)));
         });
+
         let start = Box::pin(membership::plan_start(&self.member, &self.recovery, progress)).await?;
         self.wait_for_ports(start, progress).await
     }
@@ -187,6 +192,7 @@ impl EtcdSupervisor {
         };
         let lock = acquire_lock(&self.member.volume, progress, &report).await;
         self.volume_lock.replace(Some(lock));
+
         if let Err(error) = self.member.volume.blocking(VolumeFiles::create_flush_probe).await {
             tracing::warn!(error = base_telemetry::error_chain(&error), "cannot measure the disk");
         }
@@ -199,13 +205,10 @@ impl EtcdSupervisor {
     fn serve_restores(&self) {
         match channel::listen(self.context.paths.runtime_directory()) {
             Ok(listener) => {
-                let (member, child) = (Rc::clone(&self.member), Rc::clone(&self.child));
-                tokio::task::spawn_local(recovery::serve_restores(
-                    listener,
-                    member,
-                    child,
-                    Rc::clone(&self.recovery),
-                ));
+                let member = Rc::clone(&self.member);
+                let child = Rc::clone(&self.child);
+                let recovery = Rc::clone(&self.recovery);
+                tokio::task::spawn_local(recovery::serve_restores(listener, member, child, recovery));
             }
             Err(error) => tracing::warn!(%error, "cannot listen for `pilothouse restore`"),
         }
@@ -213,15 +216,13 @@ impl EtcdSupervisor {
 
     fn spawn_tasks(&self) {
         let member = || Rc::clone(&self.member);
+        let restarts = || self.context.restart_requester.clone();
+
         let mut tasks = self.tasks.borrow_mut();
         tasks.spawn_local(membership::reconcile(member(), self.child()));
-        tasks.spawn_local(health::monitor(member(), self.child(), self.context.restart_requester.clone()));
-        tasks.spawn_local(defrag::run(member(), self.child(), self.context.restart_requester.clone()));
-        tasks.spawn_local(membership::leave_slow_disk(
-            member(),
-            self.child(),
-            self.context.restart_requester.clone(),
-        ));
+        tasks.spawn_local(health::monitor(member(), self.child(), restarts()));
+        tasks.spawn_local(defrag::run(member(), self.child(), restarts()));
+        tasks.spawn_local(membership::leave_slow_disk(member(), self.child(), restarts()));
         tasks.spawn_local(rollout::run(member(), self.child()));
         tasks.spawn_local(monitor_memory(member()));
         tasks.spawn_local(lost_volume::run(member(), self.child()));
@@ -238,11 +239,13 @@ impl Supervised for EtcdSupervisor {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         drop(self.tasks.take());
         self.child.replace(Rc::default());
+
         let arguments = if self.restart_to_leave.take() {
             Box::pin(self.prepare_restart_to_leave(progress)).await?
         } else {
             Box::pin(self.prepare_planned_start(progress)).await?
         };
+
         self.spawn_tasks();
         self.command(arguments)
     }
@@ -298,16 +301,21 @@ impl Supervised for EtcdSupervisor {
     }
 
     async fn on_exit(&self, exit: ChildExit, stopping: bool) {
-        let (member, child) = (&self.member, self.child());
+        let member = &self.member;
+        let child = self.child();
         drop(self.tasks.take());
+
         member.status.signal(|it| {
-            (it.leader, it.serving) = (None, None);
-            (it.awaits_etcd, it.defragmenting) = (false, false);
+            it.leader = None;
+            it.serving = None;
+            it.awaits_etcd = false;
+            it.defragmenting = false;
         });
         member.status.problem(health::ACCESS_CHECK, None);
         for key in ["clusterId", "memberId", "learner", "members"] {
             member.status.detail(key, "");
         }
+
         let has_crashed = member.status.signals().crashed;
         member.peer_status.update(|status| {
             status.defragmenting = false;
@@ -319,6 +327,7 @@ impl Supervised for EtcdSupervisor {
                 status.last_crash = Some(unix_time());
             }
         });
+
         if stopping {
             Box::pin(shutdown::confirm_new_leader(member, child.member_id())).await;
         } else if is_crash(exit) || child.abandoned.get() || child.removed.get() {

@@ -9,6 +9,7 @@
 
 mod obstacle;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -140,11 +141,19 @@ pub struct Defragmenter {
     compacted: Option<Compacted>,
     /// The members whose defragmentation has ended during the current NOSPACE alarm.
     tried: BTreeSet<MemberId>,
-    /// The member that is being defragmented, why, and whether only its clients are moved.
-    running: Option<(MemberId, DefragmentationReason, bool)>,
+    running: Option<Run>,
     last: BTreeMap<MemberId, LastRun>,
     /// The size of the local member's file when it was last observed as a follower.
     own_file_bytes: u64,
+}
+
+/// An action that was planned and has not ended yet.
+#[derive(Debug, Clone, Copy)]
+struct Run {
+    member: MemberId,
+    reason: DefragmentationReason,
+    /// Whether the run only moves the member's clients away.
+    moves_clients: bool,
 }
 
 /// A period in which nothing blocked defragmentation and the same members were serving.
@@ -199,7 +208,10 @@ impl Defragmenter {
     /// off like its predecessor. Otherwise, a database that refills quickly would make one leader
     /// after another restart.
     pub fn observe_follower(&mut self, me: MemberId, file_bytes: u64, now: Duration) {
-        if file_bytes < std::mem::replace(&mut self.own_file_bytes, file_bytes) {
+        let has_shrunk = file_bytes < self.own_file_bytes;
+        self.own_file_bytes = file_bytes;
+
+        if has_shrunk {
             self.last.insert(
                 me,
                 LastRun { ended: now, compacted: None, streak: 0, failed: false, moved_clients: false },
@@ -222,20 +234,29 @@ impl Defragmenter {
     /// defragmentation. Repeated attempts on a database full of live data do not count, or a slow
     /// backup of that database would never finish.
     pub fn is_urgent(&self, view: &SpaceView, now: Duration) -> bool {
-        view.writes_stopped
-            && self.candidates(view).iter().any(|it| {
-                self.is_due(it, now)
-                    && matches!(it.obstacle(), None | Some(Obstacle::Snapshot))
-                    && (it.reason == DefragmentationReason::NoSpace || !self.tried.contains(&it.member.id))
-            })
+        if !view.writes_stopped {
+            return false;
+        }
+
+        self.candidates(view).iter().any(|candidate| {
+            let is_unobstructed = matches!(candidate.obstacle(), None | Some(Obstacle::Snapshot));
+            let may_help = candidate.reason == DefragmentationReason::NoSpace
+                || !self.tried.contains(&candidate.member.id);
+            self.is_due(candidate, now) && is_unobstructed && may_help
+        })
     }
 
     /// Describes an obstacle that will lead to a NOSPACE alarm unless an operator removes it.
     pub fn warning(&self, view: &SpaceView) -> Option<String> {
-        let candidates = self.candidates(view);
-        let mut near_quota = candidates.iter().filter(|it| it.reason == DefragmentationReason::NearQuota);
-        near_quota
-            .find_map(|it| Some(it.obstacle().filter(|it| it.needs_operator())?.status(&it.member.name)))
+        for candidate in self.candidates(view) {
+            if candidate.reason == DefragmentationReason::NearQuota
+                && let Some(obstacle) = candidate.obstacle()
+                && obstacle.needs_operator()
+            {
+                return Some(obstacle.status(&candidate.member.name));
+            }
+        }
+        None
     }
 
     /// Whether any member is due. If not, the caller can skip collecting the rest of the view.
@@ -246,89 +267,119 @@ impl Defragmenter {
     /// Returns the action to take now. `now` is the time on any monotonic clock.
     pub fn plan(&mut self, view: &SpaceView, now: Duration) -> DefragmentationPlan {
         self.last.retain(|id, _| view.members.iter().any(|member| member.id == *id));
-        if let Some((running, ..)) = self.running {
-            let member = view.members.iter().find(|member| member.id == running);
-            let name = member.map_or_else(|| running.to_string(), |member| member.name.clone());
+
+        if let Some(run) = self.running {
+            let member = view.members.iter().find(|member| member.id == run.member);
+            let name = member.map_or_else(|| run.member.to_string(), |member| member.name.clone());
             return self.wait(Some(format!("{name} is being defragmented")));
         }
+
         if !view.writes_stopped {
             self.compacted = None;
             self.tried.clear();
-        } else if self
-            .compacted
-            .is_none_or(|it| it.revision < view.revision && now.saturating_sub(it.at) >= COMPACTION_INTERVAL)
-        {
+        } else if self.must_compact(view, now) {
             // Report only the first compaction.
             let status = self.compacted.is_none().then(|| "the history is being compacted".to_owned());
             return DefragmentationPlan { status, action: DefragmentationAction::Compact };
         }
+
         let candidates = self.candidates(view);
+        let plan = self.plan_next(view, &candidates, now);
+        match (quota_full_status(&candidates), &plan.status) {
+            (Some(full), Some(status)) => {
+                DefragmentationPlan { status: Some(format!("{full}; {status}")), action: plan.action }
+            }
+            _ => plan,
+        }
+    }
+
+    /// Whether a NOSPACE alarm needs its first compaction, or another one after deletions.
+    fn must_compact(&self, view: &SpaceView, now: Duration) -> bool {
+        let Some(last) = self.compacted else { return true };
+        last.revision < view.revision && now.saturating_sub(last.at) >= COMPACTION_INTERVAL
+    }
+
+    /// Chooses the next of the `candidates`, and starts its run unless something blocks it.
+    fn plan_next(
+        &mut self,
+        view: &SpaceView,
+        candidates: &[Candidate<'_>],
+        now: Duration,
+    ) -> DefragmentationPlan {
         let due: Vec<Candidate<'_>> = candidates.iter().copied().filter(|it| self.is_due(it, now)).collect();
-        let may_restart = self.may_restart(view, &candidates);
-        let moves_clients = |it: &Candidate<'_>| {
-            may_restart && it.member.has_clients && it.database.used_bytes >= RESTART_FIRST_BYTES
-        };
-        // Followers report a little later than the leader, which must not go first for that reason.
-        let awaits_report = !view.writes_stopped && due.iter().any(|it| it.member.capacity.is_none());
-        // Followers go before the leader, and the largest gain goes first. Members whose clients
-        // must move go last. Among those the leader goes first, because its restart may make another
-        // one the leader without a transfer, which can fail a write.
-        let ready =
-            |due: &&Candidate<'_>| due.obstacle().is_none() && !(awaits_report && due.member.id == view.me);
-        let next = due.iter().filter(ready).max_by_key(|due| {
-            let (moves, leads) = (moves_clients(due), due.member.id == view.me);
-            (!moves, moves == leads, due.database.free_bytes(), std::cmp::Reverse(&due.member.name))
-        });
-        let full = quota_full_status(&candidates);
-        let status = |text: String| Some(full.iter().cloned().chain([text]).collect::<Vec<_>>().join("; "));
-        let blocker = blocker(view).filter(|_| view.writes_stopped || !due.is_empty());
-        if let Some(waiting_for) = blocker {
-            return self.wait(status(match next.or(due.first()) {
+        let may_restart = self.may_restart(view, candidates);
+        let next = choose_next(view, &due, may_restart);
+
+        let has_work = view.writes_stopped || !due.is_empty();
+        if has_work && let Some(waiting_for) = blocker(view) {
+            let status = match next.or(due.first().copied()) {
                 Some(next) => format!("next: {}, waiting for {waiting_for}", next.member.name),
                 None => format!("waiting for {waiting_for}"),
-            }));
+            };
+            return self.wait(Some(status));
         }
-        let Some(next) = next else {
-            if candidates.is_empty() && view.writes_stopped {
-                self.tried.clear();
-                return DefragmentationPlan { status: None, action: DefragmentationAction::Disarm };
-            }
-            let names: Vec<&str> = candidates.iter().map(|it| it.member.name.as_str()).collect();
-            return self.wait(match due.iter().find_map(|it| Some(it.obstacle()?.status(&it.member.name))) {
-                Some(text) => status(text),
-                None if candidates.is_empty() => None,
-                None => status(format!("backing off after a recent defragmentation of {}", names.join(", "))),
-            });
+
+        // Nothing blocks, so every serving voter has reported its size, and none is nearly full.
+        if view.writes_stopped && candidates.is_empty() {
+            self.tried.clear();
+            return DefragmentationPlan { status: None, action: DefragmentationAction::Disarm };
+        }
+
+        let Some(next) = next else { return self.wait(why_none_is_next(candidates, &due)) };
+
+        let period = self.required_stable_period(view);
+        let status = Some(next_status(view, next.member, period));
+        let stable_for = self.observe_stability(view, now);
+        if stable_for < period || self.sizes_are_stale(now) {
+            return DefragmentationPlan { status, action: DefragmentationAction::Nothing };
+        }
+
+        let run = Run {
+            member: next.member.id,
+            reason: next.reason,
+            moves_clients: next.moves_clients(may_restart),
         };
+        DefragmentationPlan { status, action: self.start(run) }
+    }
+
+    /// How long the same members must have been serving before a run.
+    fn required_stable_period(&self, view: &SpaceView) -> Duration {
+        if view.writes_stopped {
+            return NOSPACE_STABLE_PERIOD;
+        }
+        self.policy.map_or(MIN_DEFRAGMENTATION_SETTLE_TIME, |policy| policy.stable_period)
+    }
+
+    /// Continues or restarts the stable period, and returns its length so far.
+    fn observe_stability(&mut self, view: &SpaceView, now: Duration) -> Duration {
+        let serving: BTreeSet<MemberId> = serving(view).collect();
+        if let Some(stable) = &self.stable
+            && stable.serving == serving
+        {
+            return now.saturating_sub(stable.since);
+        }
+
         // Restart the period when the serving set changes: a former leader's request may be the
         // cause.
-        let serving: BTreeSet<MemberId> = serving(view).collect();
-        let stable = self.stable.take().filter(|stable| stable.serving == serving);
-        let stable = stable.unwrap_or(StablePeriod { since: now, serving });
-        let period = if view.writes_stopped {
-            NOSPACE_STABLE_PERIOD
+        self.stable = Some(StablePeriod { since: now, serving });
+        Duration::ZERO
+    }
+
+    /// Whether the reported database sizes may predate the last compaction.
+    fn sizes_are_stale(&self, now: Duration) -> bool {
+        self.compacted.is_some_and(|last| now.saturating_sub(last.at) < STALE_SIZE_PERIOD)
+    }
+
+    /// Records `run` as running, and returns its action. The next run needs a new stable period.
+    fn start(&mut self, run: Run) -> DefragmentationAction {
+        self.stable = None;
+        self.running = Some(run);
+
+        if run.moves_clients {
+            DefragmentationAction::MoveClients(run.member)
         } else {
-            self.policy.map_or(MIN_DEFRAGMENTATION_SETTLE_TIME, |it| it.stable_period)
-        };
-        let text = format!(
-            "next: {}{}, after {} members have been serving for {}s",
-            next.member.name,
-            if next.member.id == view.me { " (leader, last)" } else { "" },
-            if view.writes_stopped { "the same" } else { "all" },
-            period.as_secs(),
-        );
-        let sizes_are_stale = self.compacted.is_some_and(|it| now.saturating_sub(it.at) < STALE_SIZE_PERIOD);
-        if now.saturating_sub(stable.since) < period || sizes_are_stale {
-            self.stable = Some(stable);
-            return DefragmentationPlan { status: status(text), action: DefragmentationAction::Nothing };
+            DefragmentationAction::Defragment(run.member)
         }
-        self.running = Some((next.member.id, next.reason, moves_clients(next)));
-        let action = if moves_clients(next) {
-            DefragmentationAction::MoveClients
-        } else {
-            DefragmentationAction::Defragment
-        };
-        DefragmentationPlan { status: status(text), action: action(next.member.id) }
     }
 
     /// Whether a member may be restarted before its defragmentation. A restart does not help while
@@ -366,13 +417,27 @@ impl Defragmenter {
     }
 
     fn ended(&mut self, failed: bool, now: Duration) {
-        let Some((member, reason, moved_clients)) = self.running.take() else { return };
-        let before = self.last.get(&member).copied().filter(|last| !last.moved_clients);
-        let soon = |last: &LastRun| now.saturating_sub(last.ended) < 2 * self.backoff(reason, last);
-        let streak = before.filter(soon).map_or(0, |last| last.streak.saturating_add(1));
+        let Some(run) = self.running.take() else { return };
+        let streak = self.streak(run, now);
+
         let compacted = self.compacted.map(|it| it.revision);
-        self.tried.extend(compacted.map(|_| member));
-        self.last.insert(member, LastRun { ended: now, compacted, streak, failed, moved_clients });
+        if compacted.is_some() {
+            self.tried.insert(run.member);
+        }
+
+        let last = LastRun { ended: now, compacted, streak, failed, moved_clients: run.moves_clients };
+        self.last.insert(run.member, last);
+    }
+
+    /// Returns the [`LastRun::streak`] of a run that ends now.
+    fn streak(&self, run: Run, now: Duration) -> u32 {
+        let Some(last) = self.last.get(&run.member) else { return 0 };
+        if last.moved_clients {
+            return 0;
+        }
+
+        let follows_closely = now.saturating_sub(last.ended) < 2 * self.backoff(run.reason, last);
+        if follows_closely { last.streak.saturating_add(1) } else { 0 }
     }
 
     fn wait(&mut self, status: Option<String>) -> DefragmentationPlan {
@@ -380,28 +445,48 @@ impl Defragmenter {
         DefragmentationPlan { status, action: DefragmentationAction::Nothing }
     }
 
+    /// The members that need defragmentation, whether or not they are due.
     fn candidates<'a>(&self, view: &'a SpaceView) -> Vec<Candidate<'a>> {
-        let alone = view.members.len() == 1;
-        let reason = |member: &MemberSpace, database| {
-            if view.writes_stopped {
-                // Skip members that do not serve. They raise the alarm again when they return.
-                return nospace_reason(database).filter(|_| member.votes && member.serves);
+        let mut candidates = Vec::new();
+        for member in &view.members {
+            if let Some(database) = member.database
+                && let Some(reason) = self.reason(view, member, database)
+            {
+                candidates.push(Candidate { member, database, reason });
             }
-            // Defragmenting the only member blocks all clients, so do it only near the quota.
-            policy_reason(self.policy?, database)
-                .filter(|reason| !alone || *reason == DefragmentationReason::NearQuota)
-        };
-        let candidate = |member: &'a MemberSpace| {
-            let database = member.database?;
-            Some(Candidate { member, database, reason: reason(member, database)? })
-        };
-        view.members.iter().filter_map(candidate).collect()
+        }
+        candidates
     }
 
-    fn is_due(&self, Candidate { member, reason, .. }: &Candidate<'_>, now: Duration) -> bool {
+    /// Why `member` needs defragmentation, if it does.
+    fn reason(
+        &self,
+        view: &SpaceView,
+        member: &MemberSpace,
+        database: DatabaseSpace,
+    ) -> Option<DefragmentationReason> {
+        if view.writes_stopped {
+            // Skip members that do not serve. They raise the alarm again when they return.
+            return if member.is_serving_voter() { nospace_reason(database) } else { None };
+        }
+
+        // Defragmenting the only member blocks all clients, so do it only near the quota.
+        let reason = policy_reason(self.policy?, database)?;
+        if view.members.len() == 1 && reason != DefragmentationReason::NearQuota {
+            return None;
+        }
+        Some(reason)
+    }
+
+    /// Whether the backoff after the candidate's last run has passed.
+    fn is_due(&self, candidate: &Candidate<'_>, now: Duration) -> bool {
+        let Some(last) = self.last.get(&candidate.member.id) else { return true };
+
         // Once its clients have moved, the member's defragmentation follows without a backoff.
-        let last = self.last.get(&member.id).filter(|last| !last.moved_clients || member.has_clients);
-        last.is_none_or(|last| now.saturating_sub(last.ended) >= self.backoff(*reason, last))
+        if last.moved_clients && !candidate.member.has_clients {
+            return true;
+        }
+        now.saturating_sub(last.ended) >= self.backoff(candidate.reason, last)
     }
 
     fn backoff(&self, reason: DefragmentationReason, last: &LastRun) -> Duration {
@@ -419,34 +504,98 @@ struct Candidate<'a> {
     reason: DefragmentationReason,
 }
 
-impl Candidate<'_> {
+impl<'a> Candidate<'a> {
     fn obstacle(&self) -> Option<Obstacle> {
         Obstacle::find(self.member.capacity, self.database.used_bytes)
     }
+
+    /// Whether the member's clients move away first. `may_restart` is [`Defragmenter::may_restart`].
+    fn moves_clients(&self, may_restart: bool) -> bool {
+        may_restart && self.member.has_clients && self.database.used_bytes >= RESTART_FIRST_BYTES
+    }
+
+    fn priority(&self, leader: MemberId, may_restart: bool) -> Priority<'a> {
+        let leads = self.member.id == leader;
+        let rank = match (self.moves_clients(may_restart), leads) {
+            (true, false) => Rank::RestartingFollower,
+            (true, true) => Rank::RestartingLeader,
+            (false, true) => Rank::Leader,
+            (false, false) => Rank::Follower,
+        };
+        Priority { rank, free_bytes: self.database.free_bytes(), name: Reverse(self.member.name.as_str()) }
+    }
+}
+
+/// The candidate with the highest priority goes first. The fields are compared in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Priority<'a> {
+    rank: Rank,
+    free_bytes: u64,
+    name: Reverse<&'a str>,
+}
+
+/// The kinds of candidates, from the last to go to the first. A member restarts to move its clients.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    RestartingFollower,
+    /// Its restart may make a restarting follower the leader without a transfer, which can fail a
+    /// write.
+    RestartingLeader,
+    Leader,
+    Follower,
+}
+
+/// Returns the member that goes next, among those that are `due` and have no obstacle.
+fn choose_next<'a>(view: &SpaceView, due: &[Candidate<'a>], may_restart: bool) -> Option<Candidate<'a>> {
+    // Followers report a little later than the leader, which must not go first for that reason.
+    let leader_waits = !view.writes_stopped && due.iter().any(|it| it.member.capacity.is_none());
+
+    due.iter()
+        .copied()
+        .filter(|candidate| candidate.obstacle().is_none())
+        .filter(|candidate| !(leader_waits && candidate.member.id == view.me))
+        .max_by_key(|candidate| candidate.priority(view.me, may_restart))
+}
+
+/// Returns the status if no candidate can go next: an obstacle, or else the backoff.
+fn why_none_is_next(candidates: &[Candidate<'_>], due: &[Candidate<'_>]) -> Option<String> {
+    if candidates.is_empty() {
+        return None;
+    }
+
+    for candidate in due {
+        if let Some(obstacle) = candidate.obstacle() {
+            return Some(obstacle.status(&candidate.member.name));
+        }
+    }
+
+    let names: Vec<&str> = candidates.iter().map(|it| it.member.name.as_str()).collect();
+    Some(format!("backing off after a recent defragmentation of {}", names.join(", ")))
+}
+
+/// Returns the status while `next` waits for the stable `period`.
+fn next_status(view: &SpaceView, next: &MemberSpace, period: Duration) -> String {
+    format!(
+        "next: {}{}, after {} members have been serving for {}s",
+        next.name,
+        if next.id == view.me { " (leader, last)" } else { "" },
+        if view.writes_stopped { "the same" } else { "all" },
+        period.as_secs(),
+    )
 }
 
 /// Returns what defragmentation has to wait for.
 ///
 /// A member answers no clients while it is defragmented, so normally all members must be serving.
-/// During a NOSPACE alarm, a quorum is enough if no other defragmentation is running: writes fail
-/// anyway, and the member keeps voting.
 fn blocker(view: &SpaceView) -> Option<String> {
     if let Some(waiting_for) = &view.waiting_for {
         return Some(waiting_for.clone());
     }
     if view.writes_stopped {
-        if let Some(defragmenting) = view.members.iter().find(|member| member.defragmenting) {
-            return Some(format!("{} to be defragmented", defragmenting.name));
-        }
-        // A member that has not reported its size may be full.
-        let unknown = |member: &&MemberSpace| member.votes && member.serves && member.database.is_none();
-        if let Some(member) = view.members.iter().find(unknown) {
-            return Some(format!("{} to report its database size", member.name));
-        }
-        let voters = view.members.iter().filter(|member| member.votes).count();
-        return (!has_quorum(serving(view).count(), voters)).then(|| "a quorum to serve".to_owned());
+        return nospace_blocker(view);
     }
-    let unhealthy = view.members.iter().find(|member| !member.votes || !member.serves)?;
+
+    let unhealthy = view.members.iter().find(|member| !member.is_serving_voter())?;
     Some(if unhealthy.votes {
         format!("{} to serve", unhealthy.name)
     } else {
@@ -454,8 +603,33 @@ fn blocker(view: &SpaceView) -> Option<String> {
     })
 }
 
+/// During a NOSPACE alarm, a quorum is enough if no other defragmentation is running: writes fail
+/// anyway, and the member keeps voting.
+fn nospace_blocker(view: &SpaceView) -> Option<String> {
+    if let Some(defragmenting) = view.members.iter().find(|member| member.defragmenting) {
+        return Some(format!("{} to be defragmented", defragmenting.name));
+    }
+
+    // A member that has not reported its size may be full.
+    if let Some(member) = view.members.iter().find(|it| it.is_serving_voter() && it.database.is_none()) {
+        return Some(format!("{} to report its database size", member.name));
+    }
+
+    let voters = view.members.iter().filter(|member| member.votes).count();
+    if !has_quorum(serving(view).count(), voters) {
+        return Some("a quorum to serve".to_owned());
+    }
+    None
+}
+
 fn serving(view: &SpaceView) -> impl Iterator<Item = MemberId> + use<'_> {
-    view.members.iter().filter(|member| member.votes && member.serves).map(|member| member.id)
+    view.members.iter().filter(|member| member.is_serving_voter()).map(|member| member.id)
+}
+
+impl MemberSpace {
+    fn is_serving_voter(&self) -> bool {
+        self.votes && self.serves
+    }
 }
 
 impl DatabaseSpace {
@@ -467,9 +641,9 @@ impl DatabaseSpace {
 
 /// Returns a status for the members whose live data fills the quota, if there are any.
 fn quota_full_status(candidates: &[Candidate<'_>]) -> Option<String> {
-    let full = || candidates.iter().filter(|it| it.reason == DefragmentationReason::QuotaFull);
-    let quota = full().next()?.database.quota_bytes? / MIB;
-    let names = full().map(|it| it.member.name.as_str()).collect::<Vec<_>>().join(", ");
+    let full: Vec<_> = candidates.iter().filter(|it| it.reason == DefragmentationReason::QuotaFull).collect();
+    let quota = full.first()?.database.quota_bytes? / MIB;
+    let names = full.iter().map(|it| it.member.name.as_str()).collect::<Vec<_>>().join(", ");
     Some(format!("live data fills the {quota} MiB quota on {names}"))
 }
 
@@ -491,14 +665,17 @@ enum DefragmentationReason {
 fn policy_reason(policy: DefragmentationPolicy, database: DatabaseSpace) -> Option<DefragmentationReason> {
     let free = database.free_bytes();
     let file = database.file_bytes;
-    if database.quota_bytes.is_some_and(|quota| reaches(file, quota, NEAR_QUOTA_PERCENT))
-        && reaches(free, file, NEAR_QUOTA_FREE_PERCENT)
-        && free > 0
-    {
+    if free == 0 {
+        return None;
+    }
+
+    let is_near_quota = database.quota_bytes.is_some_and(|quota| reaches(file, quota, NEAR_QUOTA_PERCENT));
+    if is_near_quota && reaches(free, file, NEAR_QUOTA_FREE_PERCENT) {
         return Some(DefragmentationReason::NearQuota);
     }
-    let much = reaches(free, file, policy.free_percent.into());
-    (much && free > 0 && free >= policy.free_bytes).then_some(DefragmentationReason::Fragmented)
+
+    let is_fragmented = reaches(free, file, policy.free_percent.into()) && free >= policy.free_bytes;
+    is_fragmented.then_some(DefragmentationReason::Fragmented)
 }
 
 /// Decides during a NOSPACE alarm.
@@ -524,10 +701,12 @@ fn backoff(reason: DefragmentationReason, deleted: bool, streak: u32) -> Duratio
         // The last attempt failed, or the file has filled up again.
         DefragmentationReason::NoSpace => (MINUTE, MINUTE),
     };
+
     let doubled = first.saturating_mul(1_u64.checked_shl(streak).unwrap_or(u64::MAX));
     Duration::from_secs(doubled.min(longest))
 }
 
+/// Whether `bytes` is at least `percent` percent of `of`.
 fn reaches(bytes: u64, of: u64, percent: u64) -> bool {
     u128::from(bytes) * 100 >= u128::from(of) * u128::from(percent)
 }

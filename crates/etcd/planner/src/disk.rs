@@ -43,9 +43,11 @@ impl DiskMonitor {
     pub fn record_flush(&mut self, took: Duration, now: Duration) {
         self.flushes.rotate_right(1);
         self.flushes[0] = took;
+
         if self.state == DiskState::Healthy || self.median().max(took) < SLOW_FLUSH {
             self.healthy_until = now;
         }
+
         let is_slow = if self.state == DiskState::Healthy {
             self.flushes[..SLOW_SAMPLES].iter().all(|it| *it >= SLOW_FLUSH)
         } else {

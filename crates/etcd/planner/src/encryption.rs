@@ -48,7 +48,10 @@ impl NeededKey {
             let part = parts.next().unwrap_or_default();
             String::from_utf8_lossy(&part[..part.len().min(MAX_PART)]).into_owned()
         };
-        let (provider, version, name) = (next(), next(), next());
+
+        let provider = next();
+        let version = next();
+        let name = next();
         Some((Self { provider, name, version }, parts.next().unwrap_or_default()))
     }
 
@@ -115,8 +118,9 @@ impl DecryptionKeys<'_> {
     pub fn retiring(&self, value: &[u8], kms_encrypts_with: impl Fn(&[u8]) -> bool) -> Option<NeededKey> {
         let (key, ciphertext) = NeededKey::split(value)?;
         let is_retiring = if key.is_kms() {
-            !(self.contain(&key)
-                && key.kms_key_id(ciphertext).is_some_and(|id| kms_encrypts_with(id.as_bytes())))
+            let is_current = self.contain(&key)
+                && key.kms_key_id(ciphertext).is_some_and(|id| kms_encrypts_with(id.as_bytes()));
+            !is_current
         } else {
             self.contain(&key) && self.secretbox.first() != Some(&key.name)
         };
@@ -133,6 +137,7 @@ pub fn rewritable_objects(file_bytes: u64, quota_bytes: u64) -> u32 {
     const PAUSE_PERCENT: u64 = 85;
     /// The rest of the quota stays free for other clients.
     const LIMIT_PERCENT: u64 = 95;
+
     let percent = quota_bytes / 100;
     if file_bytes >= percent * PAUSE_PERCENT {
         return 0;

@@ -130,16 +130,20 @@ impl MemberHealth {
             Observation::Diagnosis(diagnosis) => self.record_diagnosis(diagnosis, now),
             Observation::TooFewReplicas(remedy) => self.too_few_replicas = remedy,
         }
+
         if self.serves() {
             // A later hang must not be attributed to an earlier defragmentation.
             self.defrag_file = DefragProgress::default();
-            (self.defragmenting_since, self.too_few_replicas) = (None, None);
+            self.defragmenting_since = None;
+            self.too_few_replicas = None;
         }
+
         // An etcd that has never served answers nothing until it has a quorum.
         let is_hung = self.reads.why_unresponsive().is_some()
             && self.last_served().is_some()
             && self.blocked_by(now).is_none();
         self.hung_since = is_hung.then(|| self.hung_since.unwrap_or(now));
+
         let explanation = self.blocked_by(now).or(self.too_few_replicas.as_deref());
         Decision {
             serving: self.reads.serving(),
@@ -247,6 +251,7 @@ impl MemberHealth {
         let answers = |context: &str| {
             self.reads.why_unresponsive().map_or(Ok(()), |why| Err(format!("{why}, {context}")))
         };
+
         let is_long_hang = self.hung_since.is_some_and(|since| now >= since + HUNG_WITHOUT_QUORUM_AFTER);
         if is_long_hang && found.peers_serving == 0 && !self.data_deleted {
             answers("and no other member serves")

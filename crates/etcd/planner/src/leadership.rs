@@ -15,6 +15,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 const COOLDOWN: Duration = Duration::from_mins(10);
 /// Both periods double with each transfer, up to a cooldown of 21 hours.
 const MAX_DOUBLINGS: u32 = 7;
+/// After this long without a transfer, both periods start at their first length again.
 const FORGET_AFTER: Duration = Duration::from_mins(48 * 60);
 /// How long the API servers' proxies need to find the new leader: a pause and a slow probe. Before
 /// that, they would take a restart for that of a leader, and cut off slow writes.
@@ -33,12 +34,32 @@ pub struct Successor {
     pub in_cooldown: bool,
 }
 
+impl Successor {
+    /// Whether this member's disk is healthy, and much faster than one that flushes in `other`.
+    fn is_much_faster_than(&self, other: Duration) -> bool {
+        !self.disk_slow && self.flush_time.is_some_and(|time| time <= other / MUCH_FASTER)
+    }
+
+    fn drawbacks(&self) -> Drawbacks {
+        Drawbacks {
+            disk_slow: self.disk_slow,
+            in_cooldown: self.in_cooldown,
+            flush_time: self.flush_time.unwrap_or(SLOW_FLUSH),
+        }
+    }
+}
+
+/// What speaks against a successor. The fields are compared in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Drawbacks {
+    disk_slow: bool,
+    in_cooldown: bool,
+    flush_time: Duration,
+}
+
 /// Returns the best next leader. It has a slow disk only if all `candidates` do.
 pub fn choose_successor(candidates: &[Successor]) -> Option<Successor> {
-    candidates
-        .iter()
-        .copied()
-        .min_by_key(|it| (it.disk_slow, it.in_cooldown, it.flush_time.unwrap_or(SLOW_FLUSH)))
+    candidates.iter().copied().min_by_key(Successor::drawbacks)
 }
 
 /// What a member knows about itself and its peers.
@@ -80,14 +101,16 @@ impl HandoverPlanner {
         if !view.disk.is_worth_leaving(now) {
             return None;
         }
-        let own = view.disk.flush_time();
-        let is_faster =
-            |it: &Successor| !it.disk_slow && it.flush_time.is_some_and(|time| time <= own / MUCH_FASTER);
-        let faster: Vec<Successor> = view.candidates.iter().copied().filter(is_faster).collect();
+
         // A write waits for a quorum of disks, whichever member leads.
+        let own = view.disk.flush_time();
+        let faster: Vec<Successor> =
+            view.candidates.iter().copied().filter(|it| it.is_much_faster_than(own)).collect();
         if !has_quorum(faster.len(), view.voters) {
             return None;
         }
+
+        // API servers stay connected to a former leader until it restarts.
         if !view.leads {
             if now.saturating_sub(view.last_led?) < RESTART_AFTER {
                 return None;
@@ -96,13 +119,14 @@ impl HandoverPlanner {
                 return Some(Handover::Restart);
             }
         }
+
         // A restart after a lost election backs off like a transfer, or the members could restart in turn.
         let successor = choose_successor(&faster)?;
         if successor.in_cooldown || self.is_within(RETRY_AFTER, now) {
             return None;
         }
-        let recent = self.last.filter(|(at, _)| now.saturating_sub(*at) < FORGET_AFTER);
-        self.last = Some((now, recent.map_or(0, |(_, doublings)| MAX_DOUBLINGS.min(doublings + 1))));
+
+        self.record_handover(now);
         self.has_clients = view.leads;
         Some(if view.leads { Handover::Transfer(successor.id) } else { Handover::Restart })
     }
@@ -110,6 +134,16 @@ impl HandoverPlanner {
     /// Whether the member has handed over recently. Its disk may be fast only while it does not lead.
     pub fn in_cooldown(&self, now: Duration) -> bool {
         self.is_within(COOLDOWN, now)
+    }
+
+    fn record_handover(&mut self, now: Duration) {
+        let doublings = match self.last {
+            Some((at, doublings)) if now.saturating_sub(at) < FORGET_AFTER => {
+                MAX_DOUBLINGS.min(doublings + 1)
+            }
+            _ => 0,
+        };
+        self.last = Some((now, doublings));
     }
 
     fn is_within(&self, period: Duration, now: Duration) -> bool {

@@ -51,6 +51,23 @@ struct Progress {
     at: Duration,
 }
 
+impl Progress {
+    /// Takes the next report of a learner. A value is `None` if it was not reported.
+    fn observe(&mut self, applied: Option<u64>, received_bytes: Option<u64>, started: bool, now: Duration) {
+        let applied = applied.unwrap_or(0);
+        let received_bytes = received_bytes.unwrap_or(self.received_bytes);
+
+        let has_advanced =
+            applied > self.applied || received_bytes > self.received_bytes || (started && !self.started);
+        if has_advanced {
+            *self = Self { applied, received_bytes, started, at: now };
+        } else {
+            // Keep the previous value, not the maximum: an interrupted transfer restarts at 0.
+            self.received_bytes = received_bytes;
+        }
+    }
+}
+
 impl LearnerMonitor {
     /// Returns the actions to take now. Returns none unless the local member is the leader.
     /// `now` is the time on any monotonic clock.
@@ -59,32 +76,23 @@ impl LearnerMonitor {
             self.learners.clear();
             return Vec::new();
         }
+
         let is_managed =
             |member: &&ListedMember| member.learner && !view.foreign_learners.contains(&member.id);
         let learners: Vec<&ListedMember> = view.members.iter().filter(is_managed).collect();
         self.learners.retain(|known, _| learners.iter().any(|learner| learner.id == *known));
+
         let mut actions = Vec::new();
         for learner in learners {
-            let answers = view.applied.get(&learner.id).copied();
+            let applied = view.applied.get(&learner.id).copied();
             let received_bytes = view.received_bytes.get(&learner.id).copied();
-            let (applied, started) = (answers.unwrap_or(0), learner.started);
-            let first = Progress { applied, received_bytes: received_bytes.unwrap_or(0), started, at: now };
-            let last = self.learners.entry(learner.id).or_insert(first);
-            // Compare with the previous value, not the maximum: an interrupted transfer restarts at
-            // 0.
-            let observed =
-                Progress { received_bytes: received_bytes.unwrap_or(last.received_bytes), ..first };
-            if observed.applied > last.applied
-                || observed.received_bytes > last.received_bytes
-                || (started && !last.started)
-            {
-                *last = observed;
-            }
-            last.received_bytes = observed.received_bytes;
-            let stalled = now.saturating_sub(last.at) >= LEARNER_STALL_TIMEOUT;
-            if stalled {
+            let no_progress = Progress { applied: 0, received_bytes: 0, started: false, at: now };
+            let progress = self.learners.entry(learner.id).or_insert(no_progress);
+            progress.observe(applied, received_bytes, learner.started, now);
+
+            if now.saturating_sub(progress.at) >= LEARNER_STALL_TIMEOUT {
                 actions.push(LearnerAction::RemoveStalled(learner.id));
-            } else if learner.started && answers.is_some() {
+            } else if learner.started && applied.is_some() {
                 actions.push(LearnerAction::Promote(learner.id));
             }
         }

@@ -69,8 +69,10 @@ impl VolumeEvidence {
             Placement::Unschedulable(text) => message = text,
             Placement::Unknown => {}
         }
+
         self.has_conflict = message.contains(VOLUME_CONFLICT);
         self.may_be_cordoned = waits_for_cordoned_node(message);
+
         let is_lost = self.has_conflict && (self.node_was_deleted || all_nodes_conflict(message));
         self.lost_since = is_lost.then(|| self.lost_since.unwrap_or(now));
     }

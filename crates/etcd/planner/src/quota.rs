@@ -49,10 +49,12 @@ impl QuotaPlanner {
         if check_restart(view.local, &view.peers).is_ok() {
             return Some(QuotaRestart::Planned);
         }
+
         self.blocked_since = Some(since);
         // No member can join during the alarm, so one or two voters would wait in vain.
-        (tolerated_losses(view.local.voters) == 0 || now.saturating_sub(since) >= QUORUM_TIMEOUT)
-            .then_some(QuotaRestart::InterruptsQuorum)
+        let waits_in_vain = tolerated_losses(view.local.voters) == 0;
+        let has_timed_out = now.saturating_sub(since) >= QUORUM_TIMEOUT;
+        (waits_in_vain || has_timed_out).then_some(QuotaRestart::InterruptsQuorum)
     }
 }
 

@@ -119,10 +119,18 @@ pub enum EvictionReason {
 #[derive(Debug)]
 pub struct RolloutPlanner {
     settle: Duration,
-    /// The target revision, the chosen Pod, and the time at which it was chosen.
-    chosen: Option<(String, EvictionTarget, Duration)>,
-    /// The target revision, and since when all members have been healthy, apart from outdated ones that crash.
+    chosen: Option<Chosen>,
+    /// The target revision, and since when all members have been healthy, apart from outdated ones
+    /// that crash.
     stable: Option<(String, Duration)>,
+}
+
+/// The Pod that has been the right choice for `revision` without interruption.
+#[derive(Debug)]
+struct Chosen {
+    revision: String,
+    target: EvictionTarget,
+    since: Duration,
 }
 
 /// The next action, before the settle time is applied.
@@ -184,10 +192,10 @@ impl RolloutPlanner {
         now: Duration,
     ) -> RolloutPlan {
         let since = match &self.chosen {
-            Some((known, chosen, since)) if known == revision && *chosen == target => *since,
+            Some(chosen) if chosen.revision == revision && chosen.target == target => chosen.since,
             _ => now,
         };
-        self.chosen = Some((revision.to_owned(), target.clone(), since));
+        self.chosen = Some(Chosen { revision: revision.to_owned(), target: target.clone(), since });
         let chosen_for = now.saturating_sub(since);
 
         // This wait does not restart the settle time, because a busy API server misses single probes.
@@ -303,11 +311,14 @@ fn others_serving(view: &RolloutView, next: &RolloutMember) -> usize {
 
 fn evict<'a>(view: &RolloutView, next: &RolloutMember, unhealthy: bool) -> Choice<'a> {
     let PodState::Present { uid, .. } = &next.pod else { return Choice::Nothing };
-    let reason = match (unhealthy, next.name == view.me, view.members.len()) {
-        (_, _, 1) => EvictionReason::OnlyMember,
-        (true, ..) => EvictionReason::Unhealthy,
-        (_, true, _) => EvictionReason::Leader,
-        _ => EvictionReason::OthersHealthy,
+    let reason = if view.members.len() == 1 {
+        EvictionReason::OnlyMember
+    } else if unhealthy {
+        EvictionReason::Unhealthy
+    } else if next.name == view.me {
+        EvictionReason::Leader
+    } else {
+        EvictionReason::OthersHealthy
     };
     Choice::Evict(EvictionTarget { name: next.name.clone(), uid: uid.clone(), reason })
 }
@@ -325,6 +336,7 @@ fn blocker(view: &RolloutView, next: &RolloutMember, unhealthy: bool) -> Option<
             _ => format!("Pod {} to be created", member.name),
         });
     }
+
     if !unhealthy {
         if let Some(membership_change) = &view.membership_change {
             return Some(membership_change.clone());
@@ -337,17 +349,22 @@ fn blocker(view: &RolloutView, next: &RolloutMember, unhealthy: bool) -> Option<
             });
         }
     }
+
     let serving = others_serving(view, next);
-    let alone = view.members.len() == 1 && view.voters <= 1;
-    (!alone && !has_quorum(serving, view.voters)).then(|| {
-        let (needed, voters) = (quorum(view.voters), view.voters);
-        format!("more serving members: quorum needs {needed} of {voters}, but only {serving} would remain")
-    })
+    let voters = view.voters;
+    let is_alone = view.members.len() == 1 && voters <= 1;
+    if is_alone || has_quorum(serving, voters) {
+        return None;
+    }
+
+    let needed = quorum(voters);
+    Some(format!("more serving members: quorum needs {needed} of {voters}, but only {serving} would remain"))
 }
 
 impl EvictionTarget {
     fn describe(&self, settle: Duration) -> String {
-        let (name, seconds) = (&self.name, settle.as_secs());
+        let name = &self.name;
+        let seconds = settle.as_secs();
         let others = format!("after the other members have been serving for {seconds}s");
         match self.reason {
             EvictionReason::Unhealthy => format!("{name}, after it has been unhealthy for {seconds}s"),

@@ -74,13 +74,15 @@ pub fn plan_removal(view: &SurplusView) -> Removal {
     };
 
     let SurplusMember { id, name, learner, terminating, runs, .. } = next;
-    let others_serving = view.serving.iter().filter(|serving| *serving != id).count();
     if !terminating {
         return Removal::Wait(format!("Pod {name} to be deleted"));
     }
     if *learner {
         return Removal::Remove(*id);
     }
+
+    // A graceful stop fails no request, so it comes first if the quorum allows it.
+    let others_serving = view.serving.iter().filter(|serving| *serving != id).count();
     if *runs && has_quorum(others_serving, view.voters) {
         return Removal::Wait(format!("{name} to stop"));
     }
@@ -90,6 +92,7 @@ pub fn plan_removal(view: &SurplusView) -> Removal {
             view.voters.saturating_sub(1)
         ));
     }
+
     match (*id == view.me, view.successor) {
         (false, _) => Removal::Remove(*id),
         (true, Some(successor)) => Removal::TransferLeadership(successor),
@@ -136,6 +139,7 @@ pub fn plan_leave(view: &LeavingView) -> Leaving {
     if *listed != Some(MemberRole::Voter) {
         return Leaving::Stop;
     }
+
     // The higher member may be waiting for this one to serve or to be removed. If both waited until
     // the shutdown delay ran out, they would stop together and the cluster would lose its quorum.
     if let Some(higher) = higher
@@ -143,13 +147,14 @@ pub fn plan_leave(view: &LeavingView) -> Leaving {
     {
         return Leaving::Wait(format!("{higher} to leave the cluster first"));
     }
+
     // A stopped member still counts as a voter until it is removed.
     if has_quorum(*others_serving, *voters) {
         return Leaving::Stop;
     }
     Leaving::Wait(format!(
-        "the leader's supervisor to remove this member: stopping now would break quorum ({others_serving} of \
-         {voters} voters would be serving)"
+        "the leader's supervisor to remove this member: stopping now would break quorum ({others_serving} \
+         of {voters} voters would be serving)"
     ))
 }
 

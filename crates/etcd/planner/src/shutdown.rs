@@ -91,9 +91,12 @@ pub fn plan_shutdown(me: &str, own: LocalState, peers: &[PeerState]) -> Shutdown
             ShutdownDecision::Proceed
         };
     }
+
     if !own.serves || waiting_is_futile(own, peers) {
         return ShutdownDecision::Proceed;
     }
+
+    // Peers that come after this member by name wait for it, so they remain.
     let remaining = |peer: &PeerState| {
         let goes = matches!(peer.intent, PeerIntent::Leaves { .. } | PeerIntent::Restarts);
         peer.serves && (!goes || peer.name.as_str() > me)
@@ -143,6 +146,7 @@ fn enough_remain(
     if has_quorum(remaining.len(), voters) {
         return Ok(());
     }
+
     let missing = missing.iter().map(|peer| peer.name.clone()).collect();
     Err(QuorumAtRisk { needed: quorum(voters), remaining: remaining.len(), missing })
 }
@@ -170,8 +174,10 @@ mod tests {
             ShutdownDecision::Proceed,
             "a single member has no quorum to protect"
         );
+
         let (up_b, up_c) = (peer("b", true, PeerIntent::Stays), peer("c", true, PeerIntent::Stays));
         assert_eq!(plan_shutdown("a", SERVES, &[up_b.clone(), up_c.clone()]), ShutdownDecision::Proceed);
+
         let restarting_c = peer("c", false, PeerIntent::Stays);
         assert!(matches!(
             plan_shutdown("a", SERVES, &[up_b.clone(), restarting_c]),
@@ -179,12 +185,14 @@ mod tests {
         ));
         let dead_c = peer("c", false, PeerIntent::Unknown);
         assert!(matches!(plan_shutdown("a", SERVES, &[up_b, dead_c.clone()]), ShutdownDecision::Delay(_)));
+
         let leaving_b = peer("b", true, LEAVES);
         assert_eq!(
             plan_shutdown("a", SERVES, &[leaving_b, dead_c.clone()]),
             ShutdownDecision::Proceed,
             "all stop"
         );
+
         let isolated_b = peer("b", false, PeerIntent::Stays);
         assert_eq!(
             plan_shutdown("a", NO_QUORUM, &[isolated_b, dead_c]),
@@ -241,10 +249,12 @@ mod tests {
         let stay = |names: &[&str]| -> Vec<_> {
             names.iter().map(|name| peer(name, true, PeerIntent::Stays)).collect()
         };
+
         let mut growing = stay(&["b", "c"]);
         growing.extend(["d", "e"].map(|name| peer(name, false, PeerIntent::Unknown)));
         assert_eq!(plan_shutdown("a", SERVES, &growing), ShutdownDecision::Proceed, "two of three remain");
         assert_eq!(check_restart(SERVES, &growing), Ok(()));
+
         let shrinking = LocalState { voters: 5, ..SERVES };
         assert!(
             matches!(plan_shutdown("a", shrinking, &stay(&["b", "c"])), ShutdownDecision::Delay(_)),
@@ -257,6 +267,7 @@ mod tests {
     fn voluntary_restart_needs_a_quorum_of_other_members() {
         let (up_b, up_c) = (peer("b", true, PeerIntent::Stays), peer("c", true, PeerIntent::Stays));
         assert_eq!(check_restart(SERVES, &[up_b.clone(), up_c]), Ok(()));
+
         for absent in [PeerIntent::Unknown, PeerIntent::Stays, LEFT] {
             assert!(check_restart(LEADS, &[up_b.clone(), peer("c", false, absent)]).is_err(), "{absent:?}");
         }
@@ -266,9 +277,11 @@ mod tests {
                 "{terminating:?}"
             );
         }
+
         let unresponsive = ["b", "c"].map(|name| peer(name, false, PeerIntent::Unknown));
         assert!(check_restart(SERVES, &unresponsive).is_err(), "unresponsive peers may still be serving");
         assert_eq!(check_restart(NO_QUORUM, &unresponsive), Ok(()), "there is no quorum to lose");
+
         let of_two = LocalState { voters: 2, ..SERVES };
         assert_eq!(check_restart(LocalState { voters: 1, ..SERVES }, &[]), Ok(()));
         assert_eq!(check_restart(of_two, std::slice::from_ref(&up_b)), Ok(()), "waiting is futile");

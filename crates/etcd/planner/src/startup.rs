@@ -24,12 +24,17 @@ pub(crate) const CRASH_LOOP_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Decides the next step.
 pub fn next_step(view: &Observation) -> Step {
-    if let Some(identity) = view.volume.identity.as_ref().filter(|identity| identity.name != view.me) {
+    if let Some(identity) = &view.volume.identity
+        && identity.name != view.me
+    {
         return Step::Fail {
             problem: format!("the volume holds the data of member {}, not of {}", identity.name, view.me),
-            remedy: "give each member its own instance.dataDirectory, or set instance.name to the member that owns this volume".into(),
+            remedy: "give each member its own instance.dataDirectory, or set instance.name to the member \
+                     that owns this volume"
+                .into(),
         };
     }
+
     if view.desired_self().is_none() {
         let names: Vec<&str> = view.desired.iter().map(|member| member.name.as_str()).collect();
         return Step::Fail {
@@ -37,6 +42,7 @@ pub fn next_step(view: &Observation) -> Step {
             remedy: "add it to peers.etcd.replicas, or correct instance.name".into(),
         };
     }
+
     if view.volume.data == Data::Present { with_data(view) } else { without_data(view) }
 }
 
@@ -52,30 +58,53 @@ fn with_data(view: &Observation) -> Step {
     if view.data_is_abandoned() {
         return Step::QuarantineData(QuarantineReason::Abandoned);
     }
+
     // Usually no query is needed: if the member was removed, its peers reject it, etcd exits, and
     // planning starts again. This does not work for an abandoned cluster, whose members could form
     // their own quorum.
     if view.crashes.count == 0 && !view.data_may_be_abandoned() {
         return Step::StartExisting;
     }
+
     let Some(live) = &view.live else { return Step::QueryPeers };
-    let looping = view.crashes.count >= CRASH_LOOP_THRESHOLD;
-    let damaged = damage::shows_damage(&view.crashes.last_exit);
     match &live.quorum {
-        Some(quorum) => match (view.foreign_cluster(quorum), view.data_owner(quorum)) {
-            (Some(mine), _) => wait_for_own_cluster(view, quorum, mine),
-            // The cluster is the right one, but no longer lists the member that owns the data.
-            (None, None) => Step::QuarantineData(QuarantineReason::Removed),
-            (None, Some(owner)) if !looping || replacement_failed(view, owner) => Step::StartExisting,
-            // A full volume comes before damage, because it could not receive a new copy.
-            (None, Some(_)) if view.volume.full => retry_or(view, wait_for_disk_space(view)),
-            (None, Some(_)) if damaged => Step::QuarantineData(QuarantineReason::Corrupt),
-            (None, Some(_)) => retry_or(view, wait_for_retry(view)),
-        },
-        None if looping && damaged => retry_or(view, wait_with_damaged_data(view)),
-        None if looping => retry_or(view, wait_for_retry(view)),
-        None => Step::StartExisting,
+        Some(quorum) => with_data_and_quorum(view, quorum),
+        None if !is_in_crash_loop(view) => Step::StartExisting,
+        None if is_damaged(view) => retry_or(view, wait_with_damaged_data(view)),
+        None => retry_or(view, wait_for_retry(view)),
     }
+}
+
+/// Plans for a member with data whose peers have a quorum, and could thus replace the data.
+fn with_data_and_quorum(view: &Observation, quorum: &Quorum) -> Step {
+    if let Some(mine) = view.foreign_cluster(quorum) {
+        return wait_for_own_cluster(view, quorum, mine);
+    }
+
+    let Some(owner) = view.data_owner(quorum) else {
+        // The cluster is the right one, but no longer lists the member that owns the data.
+        return Step::QuarantineData(QuarantineReason::Removed);
+    };
+    if !is_in_crash_loop(view) || replacement_failed(view, owner) {
+        return Step::StartExisting;
+    }
+
+    // A full volume comes before damage, because it could not receive a new copy.
+    if view.volume.full {
+        return retry_or(view, wait_for_disk_space(view));
+    }
+    if is_damaged(view) {
+        return Step::QuarantineData(QuarantineReason::Corrupt);
+    }
+    retry_or(view, wait_for_retry(view))
+}
+
+fn is_in_crash_loop(view: &Observation) -> bool {
+    view.crashes.count >= CRASH_LOOP_THRESHOLD
+}
+
+fn is_damaged(view: &Observation) -> bool {
+    damage::shows_damage(&view.crashes.last_exit)
 }
 
 /// Whether the data was already quarantined and its replacement never became a voter. That
@@ -95,6 +124,7 @@ fn without_data(view: &Observation) -> Step {
     if volume.id.is_none() || volume.data == Data::NoDirectory {
         return Step::PrepareVolume;
     }
+
     match &view.record {
         Record::Unreadable(why) => {
             wait("a readable cluster record, which a member without data needs to start", why)
@@ -116,7 +146,8 @@ fn as_initial_member(view: &Observation, my_url: &str, mine: Option<&RecordEntry
         Some(entry) if entry.started || entry.volume_id != view.volume.id => rejoin::rejoin(view),
         _ if configured != my_url => Step::Fail {
             problem: format!(
-                "the peer URL of {} is {my_url} in the cluster record, but {configured} in peers.etcd.replicas",
+                "the peer URL of {} is {my_url} in the cluster record, but {configured} in \
+                 peers.etcd.replicas",
                 view.me
             ),
             remedy: "use the recorded URL in peers.etcd.replicas until the cluster is bootstrapped".into(),
@@ -132,12 +163,14 @@ fn bootstrap(view: &Observation) -> Step {
     if view.crashes.count > 0 && view.live.is_none() {
         return Step::QueryPeers;
     }
+
     let quorum = view.live.as_ref().and_then(|live| live.quorum.as_ref());
     // Only an original entry has a name before it starts. An entry that was added later has none.
     // The start needs no quorum, because the peers may need this member to form one.
     let can_bootstrap = quorum.is_none_or(|quorum| {
         view.listed(quorum).is_some_and(|entry| !entry.started && !entry.learner && !entry.name.is_empty())
     });
+
     match (can_bootstrap, view.volume.data) {
         (false, _) => rejoin::rejoin(view),
         (true, Data::Leftovers) => Step::ClearLeftovers,
@@ -151,6 +184,7 @@ fn without_record(view: &Observation) -> Step {
     if live.quorum.is_some() {
         return rejoin::rejoin(view);
     }
+
     for peer in &live.peers {
         match peer.report {
             PeerVolume::Data => return wait_for_lost_record(view, &peer.name),
@@ -159,8 +193,8 @@ fn without_record(view: &Observation) -> Step {
                 return wait(
                     format!("{} to report that its volume is empty", peer.name),
                     format!(
-                        "there is no cluster record yet, and {} may have data. {} bootstraps a cluster only when all \
-                         members are known to be empty",
+                        "there is no cluster record yet, and {} may have data. {} bootstraps a cluster only \
+                         when all members are known to be empty",
                         peer.name, view.me
                     ),
                 );
@@ -169,6 +203,7 @@ fn without_record(view: &Observation) -> Step {
             PeerVolume::NoEndpoint | PeerVolume::Empty => {}
         }
     }
+
     Step::CreateRecord
 }
 

@@ -67,24 +67,36 @@ pub struct Planner {
 impl Planner {
     /// Returns the Pods to delete now. Call it at intervals of some seconds.
     pub fn plan<'a>(&mut self, view: &'a View) -> Vec<&'a MemberPod> {
-        let any = |activity| view.pods.iter().any(|pod| pod.activity == activity);
-        if any(Activity::Serving) || self.revision != view.revision {
+        let serves = view.pods.iter().any(|pod| pod.activity == Activity::Serving);
+        let recovers = view.pods.iter().any(|pod| pod.activity == Activity::Recovering);
+        if serves || self.revision != view.revision {
             *self = Self { revision: view.revision.clone(), counts: BTreeMap::new() };
         }
-        if any(Activity::Serving) || any(Activity::Recovering) {
+        if serves || recovers {
             return Vec::new();
         }
-        let confirmed = view.pods.iter().filter(|pod| is_stranded(view, pod)).filter(|pod| {
-            let count = self.counts.entry(pod.uid.clone()).or_default();
-            *count = count.saturating_add(1);
-            *count >= CONFIRMATIONS
-        });
-        let (proven, unproven): (Vec<_>, Vec<_>) = confirmed.partition(|pod| pod.was_ready);
+
+        let confirmed = self.count_stranded(view);
+        let (proven, unproven): (Vec<_>, Vec<_>) = confirmed.into_iter().partition(|pod| pod.was_ready);
         if !unproven.is_empty() || !updated_pods_run(view) {
             return unproven;
         }
+
         // The new template may be the wrong one, so it gets only one of the Pods that have worked.
         proven.into_iter().take(1).collect()
+    }
+
+    /// Counts this observation, and returns the Pods that were found stranded often enough.
+    fn count_stranded<'a>(&mut self, view: &'a View) -> Vec<&'a MemberPod> {
+        let mut confirmed = Vec::new();
+        for pod in view.pods.iter().filter(|pod| is_stranded(view, pod)) {
+            let count = self.counts.entry(pod.uid.clone()).or_default();
+            *count = count.saturating_add(1);
+            if *count >= CONFIRMATIONS {
+                confirmed.push(pod);
+            }
+        }
+        confirmed
     }
 }
 

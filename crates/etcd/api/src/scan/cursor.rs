@@ -54,11 +54,13 @@ impl Cursor {
     /// Takes the response to the next request: its keys, whether the requested range has more, and how many
     /// it has in all.
     pub(super) fn advance(&mut self, keys: &[&[u8]], has_more: bool, count: u64) {
-        let (true, Some(first), Some(last)) = (has_more, keys.first(), keys.last()) else {
+        if !has_more || keys.is_empty() {
             self.finish_request();
             return;
-        };
+        }
 
+        let first = keys[0];
+        let last = keys[keys.len() - 1];
         self.move_to([last, &[0][..]].concat());
         if count > MAX_PAGES_PER_RANGE * keys.len() as u64 {
             // A longer prefix would have fewer keys than a page.

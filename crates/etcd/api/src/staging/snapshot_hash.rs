@@ -21,6 +21,8 @@ impl SnapshotHash {
     /// Adds the next chunk.
     pub fn update(&mut self, chunk: &[u8]) {
         self.size += chunk.len() as u64;
+
+        // `body` is empty unless `end` has the size of a hash, which pushes all of the old tail out.
         let (body, end) = chunk.split_at(chunk.len().saturating_sub(HASH_SIZE));
         self.tail.extend_from_slice(end);
         let content = self.tail.len().saturating_sub(HASH_SIZE);
@@ -31,12 +33,16 @@ impl SnapshotHash {
 
     /// Returns the size and the hash in hexadecimal, or `None` if the hash is wrong.
     pub fn finish(&self) -> Option<(u64, String)> {
-        let hex = self.tail.iter().fold(String::new(), |mut hex, byte| {
+        if self.hash.clone().finalize()[..] != self.tail[..] {
+            return None;
+        }
+
+        let mut hex = String::new();
+        for byte in &self.tail {
             // Writing to a String cannot fail.
             let _ = write!(hex, "{byte:02x}");
-            hex
-        });
-        (self.hash.clone().finalize()[..] == self.tail[..]).then_some((self.size, hex))
+        }
+        Some((self.size, hex))
     }
 }
 
@@ -60,7 +66,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_hash_does_not_depend_on_the_chunks(content in vec(any::<u8>(), 0..300), size in 1..99_usize, flip in 0..2_u8) {
+        fn the_hash_does_not_depend_on_the_chunks(
+            content in vec(any::<u8>(), 0..300),
+            size in 1..99_usize,
+            flip in 0..2_u8,
+        ) {
             let mut snapshot = [&content[..], &Sha256::digest(&content)].concat();
             snapshot[0] ^= flip;
             let mut hash = SnapshotHash::default();

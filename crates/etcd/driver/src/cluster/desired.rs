@@ -125,6 +125,7 @@ impl StatefulSetMembers {
             let api = self.api.clone();
             requests.spawn(async move { (find::<Pod>(&api, &name).await, name) });
         }
+
         let mut pods = BTreeMap::new();
         for (found, name) in requests.join_all().await {
             if let Some(pod) = found? {
@@ -165,6 +166,7 @@ fn scale(set: Option<&StatefulSet>) -> Scale {
     if set.metadata.deletion_timestamp.is_some() {
         return Scale::Nothing("it is being deleted");
     }
+
     let number = |number: Option<i32>, otherwise| {
         number.map_or(otherwise, |number| u32::try_from(number).unwrap_or_default())
     };
@@ -225,6 +227,7 @@ impl DesiredMembers {
                 (set.pod(instance.to_owned()), Vec::new())
             }
         };
+
         let known = RefCell::new(Arc::from(known));
         Ok(Self {
             source,
@@ -267,6 +270,7 @@ impl DesiredMembers {
         if let Some(surplus) = listed.iter().find(|listed| !self.contains(listed)) {
             return Some(format!("{} to leave the cluster", display_name(surplus)));
         }
+
         let votes = |known: &KnownMember| listed.iter().any(|listed| known.is(listed) && !listed.learner);
         self.known()
             .iter()
@@ -287,6 +291,7 @@ impl DesiredMembers {
         let ordinals: Vec<u32> = self.known().iter().filter_map(|known| set.ordinal(&known.name)).collect();
         let Some((first, last)) = ordinals.iter().min().zip(ordinals.iter().max()) else { return Ok(()) };
         let mut members = set.pods(surplus_ordinals(&(*first..last.saturating_add(1))));
+
         let existing = match set.read_pods(&members).await {
             Ok(existing) => existing,
             Err(error) if error.is_forbidden() => {
@@ -295,6 +300,7 @@ impl DesiredMembers {
             }
             Err(error) => return Err(error),
         };
+
         members.retain(|member| existing.contains_key(&member.name));
         self.surplus.replace(members);
         Ok(())
@@ -350,23 +356,30 @@ impl DesiredMembers {
 
     async fn read(&self, set: &StatefulSetMembers, timeout: Duration) -> (Lookup, Option<StatefulSet>) {
         self.last_attempt.set(Some(Instant::now()));
-        let (api, name) = (set.api.clone(), set.name.clone());
+        let api = set.api.clone();
+        let name = set.name.clone();
         // The request outlives the timeout, so that the circuit breaker can tell slow from down.
         let request = tokio::spawn(async move { find::<StatefulSet>(&api, &name).await });
+
         match tokio::time::timeout(timeout, request).await.ok().and_then(Result::ok) {
             Some(Ok(found)) => {
                 self.denials.reset();
                 (self.apply(set, scale(found.as_ref())), found)
             }
-            Some(Err(error)) if is_denied(&error) && self.denials.record() && self.ever_read.get() => (
-                Lookup::NoMembers(format!("the permission to read it was revoked: {}", error.summary())),
-                None,
-            ),
-            Some(Err(error)) => (Lookup::Unknown(error.summary()), None),
+            Some(Err(error)) => (self.classify_failure(&error), None),
             None => {
                 (Lookup::Unknown(format!("no response from {} within {timeout:?}", set.api.server())), None)
             }
         }
+    }
+
+    /// Records a failed read. Continued denials after a successful read mean an uninstall.
+    fn classify_failure(&self, error: &ManagementError) -> Lookup {
+        let is_revoked = is_denied(error) && self.denials.record();
+        if is_revoked && self.ever_read.get() {
+            return Lookup::NoMembers(format!("the permission to read it was revoked: {}", error.summary()));
+        }
+        Lookup::Unknown(error.summary())
     }
 
     fn apply(&self, set: &StatefulSetMembers, scale: Scale) -> Lookup {
@@ -466,6 +479,7 @@ mod tests {
             url: Some(format!("http://{}", listener.local_addr().unwrap())),
             credentials: credentials.path().to_owned(),
         };
+
         let requests = Rc::new(Cell::new(0));
         let handler = move |_: Request| {
             let code = codes[requests.get().min(codes.len() - 1)];
@@ -482,6 +496,7 @@ mod tests {
             let code = StatusCode::from_u16(code).unwrap();
             std::future::ready(respond(code, "application/json", body.to_string()))
         };
+
         let stop = CancellationToken::new();
         let serving = serve(listener, None, Limits::default(), handler, stop.clone());
         let set = StatefulSetMembers {
@@ -489,6 +504,7 @@ mod tests {
             name: "demo-etcd".into(),
             peer_domain: "demo-etcd-peers.tenants.svc".into(),
         };
+
         let testing = async {
             test(DesiredMembers::new(MemberSource::StatefulSet(set), "demo-etcd-0").unwrap()).await;
             stop.cancel();

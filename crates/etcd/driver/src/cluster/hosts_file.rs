@@ -9,18 +9,22 @@ use net::address_hints::{self, AddressHints};
 /// Ends each line that the supervisor has added.
 const MARK: &str = " # pilothouse";
 
-/// Writes the hints for the names below `domain` now, and then after each change. Must be called in a `LocalSet`.
+/// Writes the hints for the names below `domain` now, and then after each change. Must be called in
+/// a `LocalSet`.
 pub(crate) fn maintain(path: PathBuf, domain: &str) {
-    let (suffix, mut hints) = (format!(".{domain}"), address_hints::subscribe());
+    let suffix = format!(".{domain}");
+    let mut hints = address_hints::subscribe();
     let update = move |hints: &AddressHints| {
         if let Err(error) = write(&path, hints, &suffix) {
             tracing::warn!(
                 path = %path.display(),
                 %error,
-                "cannot update the hosts file, so etcd waits for DNS; mount a writable copy, or remove instance.hostsFile"
+                "cannot update the hosts file, so etcd waits for DNS; mount a writable copy, or remove \
+                 instance.hostsFile"
             );
         }
     };
+
     update(&hints.borrow());
     tokio::task::spawn_local(async move {
         while hints.changed().await.is_ok() {

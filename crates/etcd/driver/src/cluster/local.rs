@@ -100,6 +100,7 @@ impl LocalEtcd {
             let lines = text.lines().filter(|line| line.starts_with(name) && line.contains(label));
             lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>() as u64
         };
+
         let [started, handled] = CALL_METRICS.map(|name| sum(name, r#"grpc_method="Snapshot""#));
         Some((sum(HEAP_METRIC, ""), started > handled))
     }
@@ -128,6 +129,7 @@ impl LocalEtcd {
             let grpc = MemberClient::local(self.client_url.clone(), &self.files).await?;
             Ok(Clients { grpc, http })
         };
+
         let cached = CachedClient::or_new(cached, &self.files.paths(), make).await?;
         Ok(self.cached.borrow_mut().insert(cached).client.clone())
     }

@@ -22,7 +22,8 @@ pub(crate) fn template_quota(set: &StatefulSet) -> Option<Bytes> {
     arguments.values.get("etcd.quota")?.as_str()?.to_owned().try_into().ok()
 }
 
-/// Returns whether the template has no `instance.hostsFile`, if the Pilothouse chart has rendered the arguments.
+/// Returns whether the template has no `instance.hostsFile`, if the Pilothouse chart has rendered
+/// the arguments.
 pub(crate) fn template_lacks_hosts_file(set: &StatefulSet) -> bool {
     supervisor_container(set)
         .is_some_and(|(_, arguments)| arguments.values.get("instance.hostsFile").is_none())
@@ -53,8 +54,9 @@ pub(crate) fn is_ephemeral(pod: &Pod, directory: &Path) -> bool {
         .is_none_or(|volume| volume.empty_dir.is_some() || volume.ephemeral.is_some())
 }
 
-/// Returns when the supervisor's container was last down after a crash, in seconds since the Unix epoch. On cgroup v2, the
-/// kernel kills the supervisor together with an etcd that runs out of memory.
+/// Returns when the supervisor's container was last down after a crash, in seconds since the Unix
+/// epoch. On cgroup v2, the kernel kills the supervisor together with an etcd that runs out of
+/// memory.
 pub(crate) fn last_container_crash(pod: &Pod) -> Option<i64> {
     let container = pod.spec.as_ref()?.containers.iter().find(|it| has_health_port(it))?;
     let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;

@@ -150,7 +150,7 @@ fn data_deleted() -> Problem {
         "the data directory was deleted while etcd runs; the member is replaced once the others have a \
          quorum without it",
         "if the other members are ready, only run `pilothouse wait`; if no other member has the data, \
-                 run `pilothouse restore --identity FILE --discard-data`; without a \
+         run `pilothouse restore --identity FILE --discard-data`; without a \
          continuous backup, save it with `etcd-supervisor snapshot` before etcd exits",
     )
 }
@@ -190,10 +190,12 @@ mod tests {
             restarting_to_leave: true,
             last_crash: Some(10),
         };
+
         let registry = registry();
         PeerStatusPublisher::new(registry.clone()).update(|published| *published = status);
         let sent = serde_json::to_string(&registry.document()).unwrap();
         let received: StatusDocument = serde_json::from_str(&sent).unwrap();
+
         let expected = json!({
             "version": 1, "hasData": true, "diskFreeBytes": u64::MAX, "receivedBytes": 7,
             "defragmenting": true, "hasClients": true, "dataDeleted": false, "restartingToLeave": true,

@@ -48,6 +48,7 @@ impl Peers {
             let ((etcd_answers, quorum), report) = tokio::join!(peer.quorum(), peer.volume());
             (PeerView { name: peer.member.name, etcd_answers, report }, quorum)
         });
+
         let (mut peers, quorums): (Vec<_>, Vec<_>) = queries.join_all().await.into_iter().unzip();
         peers.sort_by(|a, b| a.name.cmp(&b.name));
         LiveView { quorum: quorums.into_iter().flatten().next(), peers }
@@ -94,11 +95,13 @@ impl Peers {
                 let quorum = peer.connect().await?.quorum(PROBE_INTERVAL).await.ok()?;
                 return Some((Some(quorum.voters()), false));
             }
+
             // Unlike for a shutdown, a peer in doubt counts. Otherwise slow peers would never let a hung
             // member be killed.
             let signals = peer.document().await.filter(StatusDocument::is_serving)?.signals;
             Some((signals.voters, signals.leader == Some(true)))
         };
+
         let serving = self.query(self.desired.others(), query).await;
         Diagnosis {
             peers_serving: serving.len(),
@@ -205,6 +208,7 @@ impl Peers {
                 Some(tokio::join!(client.status(REQUEST_TIMEOUT), client.read_linearizable(REQUEST_TIMEOUT)))
             };
             let (etcd, report) = tokio::join!(etcd, peer.volume());
+
             let (status, serves) = etcd.map_or((None, false), |(status, read)| (status.ok(), read.is_ok()));
             OtherMember {
                 etcd_answers: status.is_some() || serves,
@@ -214,6 +218,7 @@ impl Peers {
                 name: peer.member.name,
             }
         };
+
         let mut others = self.spawn(self.desired.others(), query).join_all().await;
         others.sort_by(|a, b| a.name.cmp(&b.name));
         others
@@ -307,6 +312,7 @@ fn peer_state(name: String, document: Option<&StatusDocument>) -> PeerState {
         State::Restarting if runs => PeerIntent::Restarts,
         _ => PeerIntent::Stays,
     };
+
     // A peer that delays its shutdown is still probed and stays ready. It is unready from the
     // moment SIGTERM is sent, although etcd runs for a few more seconds.
     // A slow peer is ready while its read is late, but may have just frozen.

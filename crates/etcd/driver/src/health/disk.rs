@@ -27,6 +27,7 @@ pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>
             () = member.status.next_check(disk.interval()) => {}
             () = member.flush_due.notified() => {}
         }
+
         let mut flush = pin!(member.volume.blocking(VolumeFiles::time_flush));
         let started = Instant::now();
         let is_excused = async || {
@@ -43,11 +44,13 @@ pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>
                 }
             }
         };
+
         // Other checks report a volume that is full, deleted or broken. It must not look fast.
         let Ok(took) = took else {
             member.peer_status.update(|status| status.flush_milliseconds = None);
             continue;
         };
+
         let is_suspect = disk.state() == DiskState::Healthy && took >= SLOW_FLUSH;
         if !(is_suspect && Box::pin(is_copying_database(&member)).await) {
             disk.record_flush(took, member.started.elapsed());
@@ -90,6 +93,7 @@ fn problem(member: &Member, disk: &DiskMonitor) -> Option<Problem> {
             "check the storage system and the node's kernel log; a restart of etcd does not help",
         ),
     };
+
     let name = &member.name;
     let volume = match member.desired.set() {
         Some(set) => format!("claim {}/data-{name}", set.api.namespace()),

@@ -36,9 +36,9 @@ pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>, restarts: Rest
     loop {
         monitor.check_volume().await;
         monitor.diagnose().await;
-        child
-            .pause(member.status.next_check(if child.has_served() { INTERVAL } else { FAST_INTERVAL }))
-            .await;
+
+        let interval = if child.has_served() { INTERVAL } else { FAST_INTERVAL };
+        child.pause(member.status.next_check(interval)).await;
     }
 }
 
@@ -84,20 +84,24 @@ impl VolumeState {
 impl Monitor<'_> {
     /// Detects a deleted data directory. etcd does not notice, and runs on its open files.
     async fn check_volume(&mut self) {
-        let (member, child) = (self.member, self.child);
+        let Self { member, child, .. } = *self;
         let check = self.volume_check.get_or_insert_with(|| {
-            let (volume, served) = (member.volume.clone(), child.serves());
+            let volume = member.volume.clone();
+            let served = child.serves();
             let result = tokio::task::spawn_blocking(move || VolumeState::read(&volume, served));
             VolumeCheck { served, result }
         });
+
         // A hung disk must not block the diagnosis, because killing etcd is the only way out.
         let Ok(result) = timeout(INTERVAL, &mut check.result).await else { return };
         let served = check.served;
         self.volume_check = None;
+
         let Ok(Ok(volume)) = result else { return child.recovery_due.notify_one() };
         if volume.has_recovery_files {
             child.recovery_due.notify_one();
         }
+
         let already_known = child.health().data_deleted();
         let VolumeState { has_data, defrag_file_modified, database_inode, .. } = volume;
         child.observe(Observation::Files(Files { served, has_data, defrag_file_modified, database_inode }));
@@ -109,6 +113,7 @@ impl Monitor<'_> {
                 status.has_data = Some(true);
             }
         });
+
         if has_data || !child.health().data_deleted() {
             return;
         }
@@ -125,7 +130,7 @@ impl Monitor<'_> {
 
     /// Queries the peers and etcd, but only while the member does not serve or has lost its data.
     async fn diagnose(&mut self) {
-        let (member, child) = (self.member, self.child);
+        let Self { member, child, .. } = *self;
         if !child.health().needs_diagnosis() {
             return self.publish_defragmenting(false);
         }
@@ -133,6 +138,7 @@ impl Monitor<'_> {
             return;
         }
         self.last_diagnosis = Some(Instant::now());
+
         let pid = member.status.document().pid;
         let is_busy = pid.is_some_and(base_process::is_runnable);
         let needs_metrics = child.health().needs_metrics(is_busy, child.now());
@@ -150,9 +156,11 @@ impl Monitor<'_> {
             cpu_time: pid.and_then(base_process::cpu_time),
             ..peers
         }));
+
         // The membership task may get no status from etcd, or wait for the disk itself.
         member.status.signal(|it| it.leader = it.leader.map(|_| child.leads()));
         self.publish_defragmenting(child.is_defragmenting());
+
         if self.replicas_checked.elapsed() >= CHECK_REPLICAS_AFTER && !is_busy && !child.may_be_voting() {
             self.replicas_checked = Instant::now();
             child.observe(Observation::TooFewReplicas(Box::pin(self.check_replicas()).await));
@@ -178,11 +186,13 @@ impl Monitor<'_> {
         if self.child.has_served() {
             return false;
         }
+
         let entry = async {
             let quorum = member.peers.serving_client().await?.quorum(REQUEST_TIMEOUT).await.ok()?;
             Some(quorum.members.into_iter().find(|listed| member.desired.me().is(listed)))
         };
         let (stored_list, entry) = tokio::join!(member.etcd.stored_member_list(), entry);
+
         if entry == Some(None) {
             // The leader removed this learner because it stalled. etcd learns of its removal when it
             // connects to a peer, but a learner without the leader's data knows no peers.
@@ -191,6 +201,7 @@ impl Monitor<'_> {
             // Other members are waiting for the lock.
             drop(member.rejoin_lock.take());
         }
+
         stored_list.is_some() && entry.flatten().is_some_and(|me| me.learner)
     }
 
@@ -199,6 +210,8 @@ impl Monitor<'_> {
         let set = desired.set()?;
         let listed = self.member.etcd.stored_member_list().await?;
         let check = || too_few_replicas(&set.describe(), &desired.known(), &listed);
+
+        // Only a shortage is worth a request to the management cluster.
         check()?;
         // The operator may have scaled up since etcd was started.
         desired.refresh().await;

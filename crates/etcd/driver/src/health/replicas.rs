@@ -14,16 +14,19 @@ pub(super) fn too_few_replicas(
 ) -> Option<String> {
     let is_desired_voter =
         |member: &&ListedMember| !member.learner && desired.iter().any(|known| known.is(member));
-    let (available, voters) = (listed.iter().filter(is_desired_voter).count(), count_voters(listed));
-    (voters > 0 && !has_quorum(available, voters)).then(|| {
-        format!(
-            "no quorum: the cluster has {voters} members and needs {}, but {set} runs only {available}; set \
-             etcd.replicas={}, and scale down once all members are ready",
-            quorum(voters),
-            // The chart accepts only odd numbers.
-            voters | 1
-        )
-    })
+    let available = listed.iter().filter(is_desired_voter).count();
+    let voters = count_voters(listed);
+    if voters == 0 || has_quorum(available, voters) {
+        return None;
+    }
+
+    // The chart accepts only odd numbers.
+    let replicas = voters | 1;
+    Some(format!(
+        "no quorum: the cluster has {voters} members and needs {}, but {set} runs only {available}; set \
+         etcd.replicas={replicas}, and scale down once all members are ready",
+        quorum(voters)
+    ))
 }
 
 #[cfg(test)]

@@ -82,6 +82,7 @@ impl Start {
                 key: files.key,
             }
         };
+
         EtcdFlags {
             name: member.name.clone(),
             data_directory: member.volume.data(),

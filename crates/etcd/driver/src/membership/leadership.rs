@@ -19,16 +19,22 @@ use crate::member::Member;
 /// Runs until it is dropped. It acts on the status that the membership task reads, and sends no request
 /// until a handover is due.
 pub(crate) async fn leave_slow_disk(member: Rc<Member>, child: Rc<Child>, restarts: RestartRequester) {
-    let (mut last_led, mut leads) = (None, false);
+    let mut last_led = None;
+    let mut leads = false;
     loop {
         child.observed.notified().await;
         let now = member.started.elapsed();
+
         // The member may have led until just before this status.
-        let led = std::mem::replace(&mut leads, child.leads());
-        last_led = (led || leads).then_some(now).or(last_led);
+        let was_leader = leads;
+        leads = child.leads();
+        if was_leader || leads {
+            last_led = Some(now);
+        }
         if last_led.is_none() || !member.disk.get().is_worth_leaving(now) {
             continue;
         }
+
         match Box::pin(plan(&member, &child, last_led)).await {
             Some(Handover::Transfer(successor)) => {
                 Box::pin(transfer(&member, successor)).await;
@@ -48,6 +54,7 @@ pub(crate) async fn leave_slow_disk(member: Rc<Member>, child: Rc<Child>, restar
 async fn plan(member: &Member, child: &Child, last_led: Option<Duration>) -> Option<Handover> {
     let listed = child.members.borrow().clone();
     let candidates = candidates(member, &listed).await;
+
     let maintenance = child.maintenance.borrow();
     if maintenance.evicting
         || maintenance.defragmenting.is_some()
@@ -55,8 +62,14 @@ async fn plan(member: &Member, child: &Child, last_led: Option<Duration>) -> Opt
     {
         return None;
     }
-    let (disk, voters) = (member.disk.get(), count_voters(&listed));
-    let view = HandoverView { disk, leads: child.leads(), last_led, voters, candidates };
+
+    let view = HandoverView {
+        disk: member.disk.get(),
+        leads: child.leads(),
+        last_led,
+        voters: count_voters(&listed),
+        candidates,
+    };
     member.handover.borrow_mut().plan(&view, member.started.elapsed())
 }
 
@@ -85,7 +98,11 @@ impl FinalHandover {
         if let Some(status) = child.status.borrow_mut().as_mut() {
             status.leader = Some(successor);
         }
-        member.status.signal(|it| (it.leader, it.members, it.voters) = (Some(false), None, None));
+        member.status.signal(|it| {
+            it.leader = Some(false);
+            it.members = None;
+            it.voters = None;
+        });
     }
 }
 
@@ -107,12 +124,18 @@ pub(super) async fn best_successor(member: &Member, child: &Child) -> Option<Mem
 /// Returns the peers that could take over.
 async fn candidates(member: &Member, listed: &[ListedMember]) -> Vec<Successor> {
     let documents = member.peers.documents().await;
-    let candidate = |listed: &ListedMember| {
-        let document = documents.get(&member.desired.find(listed)?.name)?;
-        let serves = !listed.learner && document.ready && document.state == State::Running;
-        serves.then(|| PeerStatus::from_document(document).successor(listed.id))
-    };
-    listed.iter().filter_map(candidate).collect()
+
+    let mut candidates = Vec::new();
+    for voter in listed.iter().filter(|entry| !entry.learner) {
+        if let Some(known) = member.desired.find(voter)
+            && let Some(document) = documents.get(&known.name)
+            && document.ready
+            && document.state == State::Running
+        {
+            candidates.push(PeerStatus::from_document(document).successor(voter.id));
+        }
+    }
+    candidates
 }
 
 async fn transfer(member: &Member, successor: MemberId) {

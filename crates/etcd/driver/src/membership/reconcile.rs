@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::version::cluster_version;
 use super::{downgrade, repair};
 use crate::child::Child;
-use crate::cluster::{REQUEST_TIMEOUT, display_name};
+use crate::cluster::{REQUEST_TIMEOUT, count_voters, display_name};
 use crate::error::StepError;
 use crate::member::{Member, unix_time};
 use crate::record::{ClusterRecord, MemberEntry};
@@ -70,6 +70,7 @@ pub(crate) async fn reconcile(member: Rc<Member>, child: Rc<Child>) {
         }
         // Wakes the rollout task, which acts on the status that this round has stored.
         child.observed.notify_waiters();
+
         let interval = reconciler.interval();
         // Peers act on this member's status, so it must be current if there are any.
         let is_alone = child.leads() && child.members.borrow().len() == 1;
@@ -116,18 +117,21 @@ impl Reconciler<'_> {
         if !(self.child.leads() && self.child.serves()) {
             member.desired.refresh_if_stale(self.read_interval()).await;
         }
+
         let etcd = member.etcd.grpc().await?;
         let status = etcd.status(REQUEST_TIMEOUT).await?;
         self.publish(&status);
         self.store_identity(&status).await;
         self.store_cluster_version(&status).await;
         self.downgrade_problem.set(downgrade::enabled(&status, self.stored_version));
+
         if self.child.serves() && !status.learner {
             member.save_crashes(CrashHistory::default()).await;
             self.update_record_if_due(&status).await;
             self.release_rejoin_lock(&etcd).await;
             self.clear_quarantine().await;
         }
+
         let view = ClusterView {
             me: status.member,
             leader: status.leader,
@@ -136,21 +140,23 @@ impl Reconciler<'_> {
             applied: BTreeMap::new(),
             received_bytes: BTreeMap::new(),
         };
-        if !status.is_leader() {
-            // Lets the monitor forget the learners that it tracked as the leader.
-            self.learners.plan(&view, now);
-            if !status.learner && Instant::now() >= self.next_list {
-                self.next_list = Instant::now() + FOLLOWER_LIST_INTERVAL;
-                // A difference from etcd's list suggests that the cached desired members are
-                // outdated. Asking the local etcd costs the management cluster no request.
-                self.child.members.replace(etcd.member_list(REQUEST_TIMEOUT).await?);
-                if member.desired.pending_change(&self.child.members.borrow()).is_some() {
-                    member.desired.refresh_if_stale(member.record.poll_interval()).await;
-                }
-            }
-            return Ok(());
+        if status.is_leader() {
+            return self.manage_learners(&etcd, view, now).await;
         }
-        self.manage_learners(&etcd, view, now).await
+
+        // Lets the monitor forget the learners that it tracked as the leader.
+        self.learners.plan(&view, now);
+
+        if !status.learner && Instant::now() >= self.next_list {
+            self.next_list = Instant::now() + FOLLOWER_LIST_INTERVAL;
+            // A difference from etcd's list suggests that the cached desired members are
+            // outdated. Asking the local etcd costs the management cluster no request.
+            self.child.members.replace(etcd.member_list(REQUEST_TIMEOUT).await?);
+            if member.desired.pending_change(&self.child.members.borrow()).is_some() {
+                member.desired.refresh_if_stale(member.record.poll_interval()).await;
+            }
+        }
+        Ok(())
     }
 
     fn publish(&mut self, status: &MemberStatus) {
@@ -158,13 +164,17 @@ impl Reconciler<'_> {
         if before.is_none_or(|before| before.leader != status.leader) {
             self.last_change = Instant::now();
         }
+
         let registry = &self.member.status;
         registry.detail("memberId", &status.member.to_string());
         registry.detail("clusterId", &status.cluster.to_string());
         registry.signal(|it| it.leader = Some(self.child.leads()));
         if !status.is_leader() {
             registry.detail("members", "");
-            registry.signal(|it| (it.members, it.voters) = (None, None));
+            registry.signal(|it| {
+                it.members = None;
+                it.voters = None;
+            });
         }
         registry.detail("learner", &status.learner.to_string());
         registry.detail("databaseBytes", &status.database_bytes.to_string());
@@ -177,6 +187,7 @@ impl Reconciler<'_> {
         if self.stored_identity.as_ref() == Some(&identity) {
             return;
         }
+
         let to_write = identity.clone();
         match self.member.volume.blocking(move |volume| volume.write_identity(&to_write)).await {
             Ok(()) => self.stored_identity = Some(identity),
@@ -210,6 +221,7 @@ impl Reconciler<'_> {
         if self.record_checked.is_some_and(|at| at.elapsed() < interval) {
             return;
         }
+
         self.record_checked = Some(Instant::now());
         let error = match timeout(RECORD_UPDATE_TIMEOUT, self.update_record(status)).await {
             Ok(Ok(())) => None,
@@ -220,6 +232,7 @@ impl Reconciler<'_> {
                 Some(Failure::new(format!("cannot update {origin} within {RECORD_UPDATE_TIMEOUT:?}")))
             }
         };
+
         let remedy = "check that the supervisor can write the cluster record";
         let problem = error.as_ref().map(|error| error.problem(Reason::StateNotStored, remedy));
         self.member.status.failure("record", problem);
@@ -238,6 +251,7 @@ impl Reconciler<'_> {
             member.record.create(&member.replacement_record(volume_id.as_deref())).await?;
             tracing::warn!(record = member.record.origin(), "recreated the missing cluster record");
         }
+
         let entry = MemberEntry { volume_id, started: true };
         let cluster = status.cluster.to_string();
         let mark_started = |record: &mut ClusterRecord| {
@@ -251,10 +265,12 @@ impl Reconciler<'_> {
             mark_started(&mut marked);
             marked == *stored
         };
+
         let record = match stored.filter(is_current) {
             Some(record) => record,
             None => member.record.change(mark_started).await?,
         };
+
         if record.abandoned.contains(&cluster) {
             self.child.abandon();
         }
@@ -283,6 +299,7 @@ impl Reconciler<'_> {
         if !never_recovered || self.child.abandoned.get() || self.quarantine_cleared {
             return;
         }
+
         self.quarantine_cleared = true;
         if let Err(error) = self.member.volume.blocking(VolumeFiles::clear_quarantine).await {
             tracing::warn!(error = error_chain(&error), "failed to delete quarantined data");
@@ -295,38 +312,34 @@ impl Reconciler<'_> {
         mut view: ClusterView,
         now: Duration,
     ) -> Result<(), EtcdError> {
-        let Member { desired, peers, status, .. } = self.member;
+        let Member { desired, status, .. } = self.member;
         view.members = etcd.member_list(REQUEST_TIMEOUT).await?;
         let before = self.child.members.replace(view.members.clone());
         let pods_change = self.child.maintenance.borrow().pod_change.is_some();
         if before != view.members || pods_change || desired.pending_change(&view.members).is_some() {
             self.last_change = Instant::now();
         }
+
         if view.members.iter().any(|listed| listed.learner) {
             // Decisions need a list that a quorum has confirmed.
             view.members = etcd.quorum(REQUEST_TIMEOUT).await?.members;
         }
+
         status.detail("members", &describe(&view.members));
-        let voters = view.members.iter().filter(|listed| !listed.learner).count();
-        status.signal(|it| (it.members, it.voters) = (Some(view.members.len()), Some(voters)));
+        status.signal(|it| {
+            it.members = Some(view.members.len());
+            it.voters = Some(count_voters(&view.members));
+        });
+
         // A member that joined since the last read can be queried only once its address is known.
         if !view.members.iter().all(|listed| desired.contains(listed)) {
             desired.refresh_if_stale(UNKNOWN_MEMBER_INTERVAL).await;
         }
+
         if view.members.iter().any(|listed| listed.learner) {
-            let (statuses, supervisors) = tokio::join!(peers.etcd_statuses(), peers.supervisor_statuses());
-            view.applied = statuses.into_iter().map(|peer| (peer.member, peer.applied)).collect();
-            // `find` also matches by peer URL, since a learner has no name until it has the data.
-            let received = |listed: &ListedMember| {
-                Some((listed.id, supervisors.get(&desired.find(listed)?.name)?.received_bytes?))
-            };
-            view.received_bytes = view.members.iter().filter_map(received).collect();
+            Box::pin(self.observe_learners(&mut view)).await;
         }
-        for listed in &view.members {
-            if listed.learner && !desired.contains(listed) && Box::pin(peers.entry_answers(listed)).await {
-                view.foreign_learners.insert(listed.id);
-            }
-        }
+
         for action in self.learners.plan(&view, now) {
             match action {
                 LearnerAction::Promote(learner) => match etcd.promote(learner).await {
@@ -335,12 +348,34 @@ impl Reconciler<'_> {
                     Err(error) => tracing::warn!(%learner, %error, "failed to promote learner; will retry"),
                 },
                 LearnerAction::RemoveStalled(learner) => {
-                    tracing::warn!(%learner, "removing learner that made no progress for 5 minutes; it may join again");
+                    tracing::warn!(
+                        %learner,
+                        "removing learner that made no progress for 5 minutes; it may join again"
+                    );
                     etcd.remove(learner).await?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Adds the learners' progress to `view`, and finds those that run although they are not desired.
+    async fn observe_learners(&self, view: &mut ClusterView) {
+        let Member { desired, peers, .. } = self.member;
+        let (statuses, supervisors) = tokio::join!(peers.etcd_statuses(), peers.supervisor_statuses());
+        view.applied = statuses.into_iter().map(|peer| (peer.member, peer.applied)).collect();
+
+        // `find` also matches by peer URL, since a learner has no name until it has the data.
+        let received = |listed: &ListedMember| {
+            Some((listed.id, supervisors.get(&desired.find(listed)?.name)?.received_bytes?))
+        };
+        view.received_bytes = view.members.iter().filter_map(received).collect();
+
+        for listed in &view.members {
+            if listed.learner && !desired.contains(listed) && Box::pin(peers.entry_answers(listed)).await {
+                view.foreign_learners.insert(listed.id);
+            }
+        }
     }
 }
 

@@ -19,16 +19,18 @@ pub(super) async fn record(member: &Member) {
     }
 }
 
-/// Returns the notice about the last repair of the member `name`. The times are in seconds since the Unix epoch.
+/// Returns the notice about the last repair of the member `name`. The times are in seconds since
+/// the Unix epoch.
 pub(super) fn notice(name: &str, repaired_at: Option<i64>, now: i64) -> Option<Problem> {
-    let is_recent = repaired_at?.abs_diff(now) < REPORTED_FOR.as_secs();
-    is_recent.then(|| {
-        Problem::new(
-            Reason::EtcdDataRepaired,
-            format!("in the last 24 hours, {name} has replaced its damaged data with a copy from its peers"),
-            "check the member's disk and node; if the damage returns, give the member a new volume",
-        )
-    })
+    if repaired_at?.abs_diff(now) >= REPORTED_FOR.as_secs() {
+        return None;
+    }
+
+    Some(Problem::new(
+        Reason::EtcdDataRepaired,
+        format!("in the last 24 hours, {name} has replaced its damaged data with a copy from its peers"),
+        "check the member's disk and node; if the damage returns, give the member a new volume",
+    ))
 }
 
 #[cfg(test)]

@@ -1,16 +1,16 @@
 //! The leader's side of a scale-down: removing members that exceed the StatefulSet's replica count.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{
     ListedMember, MemberId, Removal, SurplusMember, SurplusView, choose_successor, plan_removal,
 };
 use k8s_openapi::api::core::v1::Pod;
-use net::management_api::find;
+use net::management_api::{ManagementError, find};
 
-use crate::cluster::{KnownMember, StatefulSetMembers, count_voters};
+use crate::cluster::{KnownMember, PeerStatus, StatefulSetMembers, count_voters};
 use crate::member::Member;
 
 /// Takes at most one step toward removing the surplus members. `me` is the local member, which
@@ -22,48 +22,29 @@ pub(crate) async fn remove_surplus(
     me: MemberId,
     listed: &[ListedMember],
 ) -> Result<Option<String>, EtcdError> {
-    let mut candidates: Vec<(u32, KnownMember, &ListedMember)> = listed
-        .iter()
-        .filter(|listed| !member.desired.contains(listed))
-        .filter_map(|listed| set.resolve(listed).map(|(ordinal, known)| (ordinal, known, listed)))
-        .collect();
-    if candidates.is_empty() {
+    let surplus = match observe_surplus(member, set, me, listed).await {
+        Ok(surplus) => surplus,
+        Err(error) => return Ok(Some(format!("paused: {}", error.summary()))),
+    };
+    if surplus.is_empty() {
         return Ok(None);
     }
-    candidates.sort_by_key(|(ordinal, ..)| Reverse(*ordinal));
-    let mut surplus = Vec::new();
-    for (_, known, listed) in candidates {
-        let pod = match find::<Pod>(&set.api, &known.name).await {
-            Ok(pod) => pod,
-            Err(error) => return Ok(Some(format!("paused: {}", error.summary()))),
-        };
 
-        let runs = listed.id == me || member.peers.is_running(&known).await;
-        let runs_elsewhere = pod.is_none() && !runs && Box::pin(member.peers.entry_answers(listed)).await;
-        surplus.push(SurplusMember {
-            id: listed.id,
-            learner: listed.learner,
-            terminating: pod.is_none_or(|pod| pod.metadata.deletion_timestamp.is_some()),
-            runs,
-            runs_elsewhere,
-            name: known.name,
-        });
-    }
     let (serving, supervisors) =
         tokio::join!(serving_voters(member, set, me, listed), member.peers.supervisor_statuses());
-    let remaining = |listed: &ListedMember| {
-        let supervisor = supervisors.get(&member.desired.find(listed)?.name).copied().unwrap_or_default();
-        serving.contains(&listed.id).then(|| supervisor.successor(listed.id))
-    };
-    let remaining: Vec<_> = listed.iter().filter_map(remaining).collect();
-    let successor = choose_successor(&remaining).map(|successor| successor.id);
+    let successor = remaining_successor(member, listed, &serving, &supervisors);
+
     match plan_removal(&SurplusView { surplus, me, voters: count_voters(listed), serving, successor }) {
         Removal::Done => Ok(None),
         Removal::Wait(waiting_for) => Ok(Some(format!("waiting for {waiting_for}"))),
         Removal::Remove(id) => {
             etcd.remove(id).await?;
             let name = listed.iter().find(|listed| listed.id == id).map_or("", |listed| &listed.name);
-            tracing::info!(%id, name, "removed member from the cluster because the StatefulSet was scaled down");
+            tracing::info!(
+                %id,
+                name,
+                "removed member from the cluster because the StatefulSet was scaled down"
+            );
             Ok(Some(format!("removed {name}")))
         }
         Removal::TransferLeadership(successor) => {
@@ -72,6 +53,53 @@ pub(crate) async fn remove_surplus(
             Ok(Some("transferring the leadership".to_owned()))
         }
     }
+}
+
+/// The members of `set` that are listed but not desired, highest ordinal first.
+async fn observe_surplus(
+    member: &Member,
+    set: &StatefulSetMembers,
+    me: MemberId,
+    listed: &[ListedMember],
+) -> Result<Vec<SurplusMember>, ManagementError> {
+    let mut candidates: Vec<(u32, KnownMember, &ListedMember)> = listed
+        .iter()
+        .filter(|entry| !member.desired.contains(entry))
+        .filter_map(|entry| set.resolve(entry).map(|(ordinal, known)| (ordinal, known, entry)))
+        .collect();
+    candidates.sort_by_key(|(ordinal, ..)| Reverse(*ordinal));
+
+    let mut surplus = Vec::new();
+    for (_, known, entry) in candidates {
+        let pod = find::<Pod>(&set.api, &known.name).await?;
+        let runs = entry.id == me || member.peers.is_running(&known).await;
+        let runs_elsewhere = pod.is_none() && !runs && Box::pin(member.peers.entry_answers(entry)).await;
+        surplus.push(SurplusMember {
+            id: entry.id,
+            learner: entry.learner,
+            terminating: pod.is_none_or(|pod| pod.metadata.deletion_timestamp.is_some()),
+            runs,
+            runs_elsewhere,
+            name: known.name,
+        });
+    }
+    Ok(surplus)
+}
+
+/// The best next leader among the `serving` voters that stay in the cluster.
+fn remaining_successor(
+    member: &Member,
+    listed: &[ListedMember],
+    serving: &BTreeSet<MemberId>,
+    supervisors: &BTreeMap<String, PeerStatus>,
+) -> Option<MemberId> {
+    let mut candidates = Vec::new();
+    for entry in listed.iter().filter(|entry| serving.contains(&entry.id)) {
+        let Some(known) = member.desired.find(entry) else { continue };
+        let supervisor = supervisors.get(&known.name).copied().unwrap_or_default();
+        candidates.push(supervisor.successor(entry.id));
+    }
+    choose_successor(&candidates).map(|successor| successor.id)
 }
 
 /// The voters that serve a linearizable read. The caller has just made one on `me`.
@@ -84,6 +112,7 @@ async fn serving_voters(
     let others = listed.iter().filter(|listed| !listed.learner && listed.id != me);
     let others: Vec<(MemberId, KnownMember)> =
         others.filter_map(|listed| Some((listed.id, set.resolve(listed)?.1))).collect();
+
     let names = member.peers.serving_among(others.iter().map(|(_, known)| known.clone()).collect()).await;
     let serving = others.into_iter().filter(|(_, known)| names.contains(&known.name)).map(|(id, _)| id);
     serving.chain([me]).collect()

@@ -59,8 +59,10 @@ async fn until_safe(
 ) -> Option<MemberId> {
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
     let mut started = Instant::now();
-    let (mut all_stop, mut surplus) = (false, false);
+    let mut all_stop = false;
+    let mut surplus = false;
     let mut next_refresh = started;
+
     loop {
         if Instant::now() >= next_refresh {
             next_refresh = Instant::now() + REFRESH_INTERVAL;
@@ -77,7 +79,10 @@ async fn until_safe(
                         started = Instant::now();
                     }
                 }
-                Lookup::Included => (all_stop, surplus) = (false, false),
+                Lookup::Included => {
+                    all_stop = false;
+                    surplus = false;
+                }
                 Lookup::Excluded(_) | Lookup::NoMembers(_) | Lookup::Unknown(_) => {}
             }
         }
@@ -90,18 +95,19 @@ async fn until_safe(
         }
 
         if child.leaving.get() {
-            let waiting_for =
-                match Box::pin(leaving_view(member, child, started)).await.as_ref().map(plan_leave) {
-                    Some(Leaving::Stop) => return successor,
-                    Some(Leaving::Wait(waiting_for)) => waiting_for,
-                    None => "a quorum, which is needed to remove this member".to_owned(),
-                };
+            let view = Box::pin(leaving_view(member, child, started)).await;
+            let waiting_for = match view.as_ref().map(plan_leave) {
+                Some(Leaving::Stop) => return successor,
+                Some(Leaving::Wait(waiting_for)) => waiting_for,
+                None => "a quorum, which is needed to remove this member".to_owned(),
+            };
             progress.waiting(&waiting_for, Some("the StatefulSet no longer includes this member"));
         } else {
             let mut peers = member.peers.states().await;
             if all_stop {
                 peers.iter_mut().for_each(PeerState::assume_stopping);
             }
+
             let local = local_state(member, child).await;
             match plan_shutdown_step(&member.name, local, &peers, started.elapsed()) {
                 ShutdownStep::Stop => return successor,
@@ -113,6 +119,7 @@ async fn until_safe(
                 }
             }
         }
+
         sleep(backoff.next_delay()).await;
     }
 }
@@ -131,6 +138,7 @@ pub(crate) async fn confirm_new_leader(member: &Member, me: Option<MemberId>) {
             sleep(Duration::from_millis(100)).await;
         }
     };
+
     match timeout(NEW_LEADER_TIMEOUT, new_leader).await {
         Ok(Some(leader)) => tracing::info!(%leader, "the remaining members have a leader"),
         Ok(None) => tracing::info!("no other member remains"),
@@ -144,6 +152,7 @@ pub(crate) async fn local_state(member: &Member, child: &Child) -> LocalState {
     let listed = Box::pin(async { member.etcd.grpc().await?.member_list(MEMBER_LIST_TIMEOUT).await });
     let status = Box::pin(async { member.etcd.grpc().await?.status(MEMBER_LIST_TIMEOUT).await });
     let (listed, status) = tokio::join!(listed, status);
+
     let leads = status.map_or_else(|_| child.leads(), |status| status.is_leader());
     let voters = listed.map_or_else(|_| member.desired.known().len(), |listed| count_voters(&listed));
     LocalState { serves: child.may_be_voting(), leads, voters }
@@ -153,7 +162,6 @@ pub(crate) async fn local_state(member: &Member, child: &Child) -> LocalState {
 async fn leaving_view(member: &Member, child: &Child, shutdown_started: Instant) -> Option<LeavingView> {
     let set = member.desired.set()?;
     let my_id = child.member_id();
-    let is_me = |listed: &ListedMember| my_id.map_or(member.desired.me().is(listed), |id| listed.id == id);
     let listed = match Box::pin(async { member.etcd.grpc().await?.quorum(REQUEST_TIMEOUT).await }).await {
         Ok(quorum) => quorum.members,
         Err(error) if error.is_from_learner() => {
@@ -162,18 +170,32 @@ async fn leaving_view(member: &Member, child: &Child, shutdown_started: Instant)
         // This member may already have been removed.
         Err(_) => member.peers.serving_client().await?.quorum(REQUEST_TIMEOUT).await.ok()?.members,
     };
-    let role = |me: &ListedMember| if me.learner { MemberRole::Learner } else { MemberRole::Voter };
+
+    let is_me = |entry: &ListedMember| my_id.map_or(member.desired.me().is(entry), |id| entry.id == id);
+    let my_entry = listed.iter().find(|entry| is_me(entry));
+    let my_role = my_entry.map(|me| if me.learner { MemberRole::Learner } else { MemberRole::Voter });
     let my_ordinal = set.ordinal(&member.name)?;
-    let others = || listed.iter().filter(|listed| !is_me(listed));
-    let mut surplus =
-        others().filter(|other| !member.desired.contains(other)).filter_map(|other| set.resolve(other));
-    let voters = others().filter(|other| !other.learner).filter_map(|other| Some(set.resolve(other)?.1));
+
+    let mut higher = None;
+    let mut other_voters = Vec::new();
+    for other in listed.iter().filter(|entry| !is_me(entry)) {
+        let Some((ordinal, known)) = set.resolve(other) else { continue };
+        let is_surplus = !member.desired.contains(other);
+        if higher.is_none() && is_surplus && ordinal > my_ordinal {
+            higher = Some(known.name.clone());
+        }
+        if !other.learner {
+            other_voters.push(known);
+        }
+    }
+
+    // Queried last, because this must be the most recent observation.
+    let others_serving = member.peers.serving_among(other_voters).await.len();
     Some(LeavingView {
-        listed: listed.iter().find(|listed| is_me(listed)).map(role),
-        higher: surplus.find(|(ordinal, _)| *ordinal > my_ordinal).map(|(_, known)| known.name),
+        listed: my_role,
+        higher,
         voters: count_voters(&listed),
-        // Queried last, because this must be the most recent observation.
-        others_serving: member.peers.serving_among(voters.collect()).await.len(),
+        others_serving,
         unresponsive_for: child.unresponsive_for(shutdown_started),
     })
 }

@@ -41,13 +41,14 @@ enum Outcome {
     },
     /// There is no data to restore, for this reason.
     AwaitRestore(String),
-    /// A wait that only an operator can end.
+    /// A wait that only an operator can end. The problem is a fault at once.
     Blocked {
         waiting_for: String,
         detail: String,
         problem: Problem,
     },
-    /// Like `Blocked`, but the problem is a fault only if it lasts.
+    /// A wait that may end by itself. The problem is a fault only if it lasts
+    /// ([`ProblemGuard::failure`]).
     Failing {
         waiting_for: String,
         detail: String,
@@ -73,6 +74,7 @@ pub(crate) async fn plan_start(
             }),
             outcome => outcome,
         };
+
         member.status.signal(|it| it.awaits_restore = matches!(outcome, Ok(Outcome::AwaitRestore(_))));
         match &outcome {
             Ok(Outcome::Blocked { problem, .. }) => join_problem.set(Some(problem.clone())),
@@ -110,6 +112,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     if let Some(wait) = refresh_members(member).await? {
         return Ok(wait);
     }
+
     match Box::pin(recovery::advance(member, recovery)).await? {
         Advance::Idle => {}
         Advance::Completed(step) => {
@@ -121,6 +124,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
             return Ok(Outcome::Wait { waiting_for, detail });
         }
     }
+
     let mut observation = observe(member).await?;
     let mut step = next_step(&observation);
     if observation.volume.is_taken_over() {
@@ -129,6 +133,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
             return Ok(rejected);
         }
     }
+
     if step == Step::RewriteRecord {
         let error = match Box::pin(execute(member, step, &observation)).await {
             Ok(outcome) => return Ok(outcome),
@@ -139,11 +144,13 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
         observation.record = Record::Unreadable(error);
         step = next_step(&observation);
     }
+
     if step == Step::QueryPeers {
         observation.live = Some(member.peers.live_view().await);
         observation.has_duplicate = Box::pin(has_duplicate(member, &observation)).await;
         step = next_step(&observation);
     }
+
     if step == Step::CreateRecord && member.config.restore.required {
         return Ok(Box::pin(recovery::restore_staged(member, recovery))
             .await?
@@ -154,47 +161,73 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     {
         return Ok(Outcome::AwaitRestore(detail));
     }
+
+    if let Some(wait) = Box::pin(check_preconditions(member, &step, &observation)).await? {
+        return Ok(wait);
+    }
+
+    if let Some(start) = Start::for_step(member, &step)? {
+        prepare_start(member, &step, &start).await?;
+        return Ok(Outcome::Start(start));
+    }
+    Box::pin(execute(member, step, &observation)).await
+}
+
+/// Returns a wait if `step` is a join that cannot succeed, or if it lacks disk space. Deletes
+/// quarantined data if that makes room. Before a wait, it releases the rejoin lock.
+async fn check_preconditions(
+    member: &Member,
+    step: &Step,
+    observation: &Observation,
+) -> Result<Option<Outcome>, StepError> {
     let joins = matches!(step, Step::TakeRejoinLock | Step::AddSelfAsLearner);
-    // A learner that cannot store the leader's database does not exit. It discards one transfer after another.
-    let needs_copy = joins || (step == Step::StartExisting && observation.awaits_database());
+    // A learner that cannot store the leader's database does not exit. It discards one transfer
+    // after another.
+    let needs_copy = joins || (*step == Step::StartExisting && observation.awaits_database());
     let peers = if needs_copy { member.peers.etcd_statuses().await } else { Vec::new() };
     let copy_bytes = peers.iter().map(|status| status.database_bytes).max().unwrap_or_default();
+
     if joins {
         if let Some(blocked) = check_join(member, &peers, copy_bytes) {
             if observation.rejoin_lock.is_some() {
                 Box::pin(release_rejoin_lock(member)).await?;
             }
-            return Ok(blocked);
+            return Ok(Some(blocked));
         }
+
         // The copy that this member is about to receive must fit next to the quarantined data.
         member.volume.blocking(move |volume| volume.reclaim_space(copy_bytes)).await?;
     }
-    if needs_disk_space(&step, observation.volume.data, observation.crashes.count > 0)
-        && let Some(detail) =
-            member.volume.blocking(move |volume| volume.shortage_after_reclaiming(copy_bytes)).await?
-    {
-        if observation.rejoin_lock.is_some() {
-            // Other members may be waiting for the lock. If the release fails, the lock expires.
-            let _released = Box::pin(release_rejoin_lock(member)).await;
-        }
-        return Ok(Outcome::Wait { waiting_for: "space on the data volume".to_owned(), detail });
+
+    if !needs_disk_space(step, observation.volume.data, observation.crashes.count > 0) {
+        return Ok(None);
     }
-    if let Some(start) = Start::for_step(member, &step)? {
-        if matches!(step, Step::StartJoining(_)) {
-            // The identity marks the learner's entry as unused, which ends with this start. If the
-            // data is lost afterwards, reusing the entry would make raft rely on a missing log.
-            member.volume.blocking(VolumeFiles::remove_identity).await?;
-        }
-        tokio::time::sleep(start.delay(&member.name)).await;
-        let how = match step {
-            Step::StartNew => "as a member of a new cluster",
-            Step::StartJoining(_) => "as a learner without data",
-            _ => "with its data",
-        };
-        tracing::info!("starting etcd {how}");
-        return Ok(Outcome::Start(start));
+    let shortage = member.volume.blocking(move |volume| volume.shortage_after_reclaiming(copy_bytes)).await?;
+    let Some(detail) = shortage else { return Ok(None) };
+
+    if observation.rejoin_lock.is_some() {
+        // Other members may be waiting for the lock. If the release fails, the lock expires.
+        let _released = Box::pin(release_rejoin_lock(member)).await;
     }
-    Box::pin(execute(member, step, &observation)).await
+    Ok(Some(Outcome::Wait { waiting_for: "space on the data volume".to_owned(), detail }))
+}
+
+/// Does what must immediately precede the `start` that `step` stands for.
+async fn prepare_start(member: &Member, step: &Step, start: &Start) -> Result<(), StepError> {
+    if matches!(step, Step::StartJoining(_)) {
+        // The identity marks the learner's entry as unused, which ends with this start. If the
+        // data is lost afterwards, reusing the entry would make raft rely on a missing log.
+        member.volume.blocking(VolumeFiles::remove_identity).await?;
+    }
+    tokio::time::sleep(start.delay(&member.name)).await;
+
+    let how = match step {
+        Step::StartNew => "as a member of a new cluster",
+        Step::StartJoining(_) => "as a learner without data",
+        _ => "with its data",
+    };
+    tracing::info!("starting etcd {how}");
+    Ok(())
 }
 
 /// Returns what keeps this member from joining `peers`, whose database has `database` bytes.
@@ -221,11 +254,12 @@ fn check_quota(member: &Member, database: u64) -> Option<Outcome> {
     let quota = quota / MIB;
     let database = database.div_ceil(MIB);
     let message = format!(
-        "etcd.quota is {quota}Mi, but the existing database has {database}Mi, so this member would stop all writes"
+        "etcd.quota is {quota}Mi, but the existing database has {database}Mi, so this member would stop \
+         all writes"
     );
     let remedy = format!(
-        "set etcd.quota above {database}Mi, and to at least the other members' quota, which is 2Gi by etcd's \
-         default; then delete this Pod"
+        "set etcd.quota above {database}Mi, and to at least the other members' quota, which is 2Gi by \
+         etcd's default; then delete this Pod"
     );
     Some(Outcome::Blocked {
         waiting_for: "a higher etcd.quota".to_owned(),
@@ -240,6 +274,7 @@ async fn refresh_members(member: &Member) -> Result<Option<Outcome>, StepError> 
     let Member { desired, volume, .. } = member;
     let Some(set) = desired.set() else { return Ok(None) };
     let has_data = volume.blocking(VolumeFiles::has_data).await?;
+
     let lookup = if has_data { desired.refresh().await } else { desired.refresh_patiently(set).await };
     let detail = match lookup {
         Lookup::Included => {
@@ -258,6 +293,7 @@ async fn refresh_members(member: &Member) -> Result<Option<Outcome>, StepError> 
         }
         Lookup::NoMembers(detail) | Lookup::Unknown(detail) => detail,
     };
+
     let waiting_for = format!("the replica count of {}", desired.source());
     if has_data && let Some(known) = volume.blocking(VolumeFiles::members).await? {
         tracing::info!(
@@ -276,6 +312,7 @@ async fn observe(member: &Member) -> Result<Observation, StepError> {
     let volume = member.volume.blocking(VolumeFiles::read).await?;
     let has_data = volume.data == Data::Present;
     member.peer_status.update(|status| status.has_data = Some(has_data));
+
     let timeout = if has_data { RECORD_TIMEOUT_WITH_DATA } else { RECORD_TIMEOUT };
     let record = match tokio::time::timeout(timeout, member.record.read()).await {
         Ok(Ok(None)) => Record::Absent,
@@ -288,6 +325,7 @@ async fn observe(member: &Member) -> Result<Observation, StepError> {
             Record::Unreadable(format!("cannot read {} within {timeout:?}", member.record.origin()))
         }
     };
+
     Ok(Observation {
         me: member.name.clone(),
         desired: member.desired.known().iter().map(KnownMember::desired).collect(),
@@ -371,12 +409,16 @@ async fn execute(member: &Member, step: Step, observation: &Observation) -> Resu
         Step::ReleaseRejoinLock => release_rejoin_lock(member).await?,
         Step::RemoveSelf(id) => {
             serving_client(member).await?.remove(id).await?;
-            tracing::warn!(member = %id, "removed this member from the cluster, so that it can rejoin with new data");
+            tracing::warn!(
+                member = %id,
+                "removed this member from the cluster, so that it can rejoin with new data"
+            );
         }
         Step::AddSelfAsLearner => add_as_learner(member).await?,
         // `iterate` handles these.
         Step::QueryPeers | Step::StartNew | Step::StartExisting | Step::StartJoining(_) => {}
     }
+
     tracing::debug!(?step, "completed startup step");
     Ok(Outcome::Progress)
 }
@@ -430,10 +472,18 @@ async fn quarantine(member: &Member, reason: QuarantineReason) -> Result<(), Ste
 
     let directory = directory.display();
     if reason == QuarantineReason::Abandoned {
-        tracing::info!(%directory, "quarantined the data of the old cluster; this member will join the new one");
+        tracing::info!(
+            %directory,
+            "quarantined the data of the old cluster; this member will join the new one"
+        );
     } else {
-        tracing::warn!(reason = label, %directory, "quarantined the data directory; this member will rejoin the cluster");
+        tracing::warn!(
+            reason = label,
+            %directory,
+            "quarantined the data directory; this member will rejoin the cluster"
+        );
     }
+
     member.save_crashes(member.crashes().after_quarantine(reason == QuarantineReason::Corrupt)).await;
     Ok(())
 }
@@ -443,6 +493,7 @@ async fn acquire_rejoin_lock(member: &Member) -> Result<(), StepError> {
     if endpoints.is_empty() {
         return Err(StepError::NoQuorum);
     }
+
     let client = MemberClient::balanced(&endpoints, member.peers.tls()).await?;
     match Box::pin(RejoinLock::try_acquire(client, &member.name)).await.map_err(StepError::Lock)? {
         LockAttempt::Acquired(lock) => {

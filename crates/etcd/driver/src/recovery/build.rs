@@ -31,21 +31,27 @@ pub(super) async fn build(
     } else {
         (Source::OwnData, member.volume.database())
     };
-    let own = accepted.position.map_or(0, |position| Position::from(position).revision);
+
+    let own_revision = accepted.position.map_or(0, |position| Position::from(position).revision);
     let revision = match &accepted.snapshot {
         Some(snapshot) => snapshot.revision,
-        None => recovery.etcdutl.status(&database).await.map_or(own, |content| content.revision),
+        None => recovery.etcdutl.status(&database).await.map_or(own_revision, |content| content.revision),
     };
-    let recorded = read_record(member).await.ok().and_then(|record| record.first_revision);
+
+    // Clients may have seen revisions of this member, of an earlier recovery, or of the backup.
+    let recorded_revision = read_record(member).await.ok().and_then(|record| record.first_revision);
+    let highest_revision = own_revision.max(recorded_revision.unwrap_or(0)).max(request.highest_revision);
+
     let input = Input {
         source,
         database: database.clone(),
         directory: member.volume.built(),
         token,
         revision,
-        highest_revision: own.max(recorded.unwrap_or(0)).max(request.highest_revision),
+        highest_revision,
         bump_revision: request.bump_revision,
     };
+
     tracing::info!(database = %database.display(), revision, "restoring into a new cluster");
     let builder = Box::pin(Builder::start(member, recovery, input)).await?;
     if request.staged {
@@ -74,8 +80,10 @@ async fn apply_changes(volume: &VolumeFiles, client: &MemberClient) -> Result<()
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(io_error("open", &path)(error).into()),
     };
+
     let mut applied = 0;
     loop {
+        // The reader moves to the blocking thread, which hands it back with the batch.
         let read = move |volume: &VolumeFiles| {
             let batch = next_batch(&mut file).map_err(io_error("read", &volume.staging().changes()))?;
             Ok((file, batch))
@@ -85,6 +93,7 @@ async fn apply_changes(volume: &VolumeFiles, client: &MemberClient) -> Result<()
             tracing::info!(keys = applied, "applied the changes that followed the snapshot");
             return Ok(());
         }
+
         applied += batch.len();
         client.apply(batch).await?;
         file = rest;

@@ -13,6 +13,7 @@ use etcd_api::staging::{Change, timed};
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::recovery::first_revision;
 use etcd_planner::stored::{Expected, Inventory, KeySpace, Objections, check};
+use supervisor_runtime::config::values::ExpectedSnapshot;
 
 use super::credentials::update_credentials;
 use super::etcdutl::{EtcdutlError, NewCluster};
@@ -113,10 +114,15 @@ impl<'a> Builder<'a> {
         input: Input<'_>,
     ) -> Result<Self, BuildError> {
         let Input { source, database, directory, token, revision, highest_revision, bump_revision } = input;
+
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let known = revision.max(highest_revision);
-        let bumped = || first_revision(known, bump_revision, now).ok_or(BuildError::RevisionTooHigh(known));
-        let first = (bump_revision > 0).then(bumped).transpose()?;
+        let first = if bump_revision > 0 {
+            Some(first_revision(known, bump_revision, now).ok_or(BuildError::RevisionTooHigh(known))?)
+        } else {
+            None
+        };
+
         let cluster = NewCluster {
             name: &member.name,
             peer_url: &member.desired.me().peer_url,
@@ -125,10 +131,12 @@ impl<'a> Builder<'a> {
         };
         let has_checksum = source != Source::OwnData;
         timed("run etcdutl", recovery.etcdutl.restore(&database, has_checksum, &directory, &cluster)).await?;
+
         // Any other recovery needs the file again if the supervisor restarts.
         if source == Source::InPlace {
             member.volume.blocking(move |_| Ok(base_fs::remove_file(&database)?)).await?;
         }
+
         let start = Box::pin(PrivateEtcd::start(member, &recovery.context, directory));
         let etcd = timed("start a private etcd", start).await?;
         Ok(Self { member, recovery, source, etcd, first_revision: first })
@@ -151,18 +159,24 @@ impl<'a> Builder<'a> {
     /// Decides whether the data may be used, and applies the revocations.
     async fn check_and_update(&self) -> Result<(), BuildError> {
         let client = self.client();
+
         // A CORRUPT alarm in the data rejects all writes. Only the operator may clear it for good.
         let corrupt = Box::pin(client.alarms(REQUEST_TIMEOUT)).await?.corrupt;
         for member in &corrupt {
             Box::pin(client.set_corrupt_alarm(*member, false)).await?;
         }
+
         let context = &self.recovery.context;
         // Only a snapshot is rejected if the settings cannot be read.
         let settings = Box::pin(api_server_settings(context)).await;
-        let prefix = settings.iter().flatten().find_map(|it| it.etcd_prefix.as_deref().map(KeySpace::new));
-        let configured = prefix.unwrap_or_default();
+        let configured = match &settings {
+            Ok(Some(ExpectedSnapshot { etcd_prefix: Some(prefix), .. })) => KeySpace::new(prefix),
+            _ => KeySpace::default(),
+        };
         let found = Box::pin(client.find_key_space(&configured)).await?;
         let keys = found.clone().unwrap_or(configured);
+
+        // The source decides when this check runs, and whether it can reject the data.
         let mut check_objects =
             Box::pin(async move { inspect(context, settings?.as_ref(), found.as_ref(), client).await });
         let quota = self.member.quota.get();
@@ -178,11 +192,13 @@ impl<'a> Builder<'a> {
             // defragmentation now saves an interruption later.
             Source::InPlace => Box::pin(self.check_size(quota / 4 * 3)).await?,
         }
+
         // A survivor's own data can also be from before a revocation.
         Box::pin(update_credentials(&context.published, &keys, client)).await?;
         for member in corrupt {
             Box::pin(client.set_corrupt_alarm(member, true)).await?;
         }
+
         // This comes after the last write, because a failed read can leave etcd unusable.
         if self.source == Source::OwnData {
             warn_about_own_data(check_objects).await;
@@ -193,12 +209,15 @@ impl<'a> Builder<'a> {
     /// Checks the quota. A file with more than `defragment_above` bytes is defragmented first, because it
     /// also holds the values that the log and the new encryption have replaced.
     async fn check_size(&self, defragment_above: u64) -> Result<(), BuildError> {
-        let (client, quota) = (self.client(), self.member.quota.get());
+        let client = self.client();
+        let quota = self.member.quota.get();
         let mut status = client.status(REQUEST_TIMEOUT).await?;
+
         if status.database_bytes > defragment_above {
             // The history can be most of the file, and needs no space in the defragmented copy.
             client.compact(status.revision).await?;
             status = client.status(REQUEST_TIMEOUT).await?;
+
             let needed = status.used_bytes + RESERVED_BYTES;
             let free = self.member.volume.blocking(|volume| Ok(volume.free_bytes())).await?;
             if free.is_some_and(|free| free < needed) {
@@ -207,9 +226,11 @@ impl<'a> Builder<'a> {
                 }
                 return Err(BuildError::NoSpaceToDefragment(needed));
             }
+
             client.defragment().await?;
             status = client.status(REQUEST_TIMEOUT).await?;
         }
+
         let mut inventory = Inventory::default();
         inventory.database_bytes = status.database_bytes;
         Ok(check(&inventory, &Expected { quota: Some(quota), ..Expected::default() })?)
@@ -229,7 +250,8 @@ async fn warn_about_own_data(check_objects: impl Future<Output = Result<(), Insp
 
 /// Reads the changes for one transaction.
 pub(super) fn next_batch(file: &mut impl BufRead) -> io::Result<Vec<Change>> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     while batch.len() < MAX_OPERATIONS && bytes < TRANSACTION_BYTES {
         let Some(change) = Change::read_from(file)? else { break };
         bytes += change.key.len() + change.value.as_ref().map_or(0, Vec::len);

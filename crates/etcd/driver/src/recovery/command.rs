@@ -61,11 +61,14 @@ enum CommandError {
         #[source]
         source: io::Error,
     },
-    #[error("{} is not the volume of an etcd-supervisor; pass the volume with --data-directory", path.display())]
+    #[error(
+        "{} is not the volume of an etcd-supervisor; pass the volume with --data-directory",
+        path.display()
+    )]
     NoVolume { path: PathBuf },
     #[error(
-        "no etcd-supervisor is running on {}, or it is still waiting for its certificates (see its log and /statusz); \
-         a recovery needs a running supervisor",
+        "no etcd-supervisor is running on {}, or it is still waiting for its certificates \
+         (see its log and /statusz); a recovery needs a running supervisor",
         path.display()
     )]
     NoSupervisor { path: PathBuf },
@@ -98,12 +101,14 @@ impl RecoverCommand {
     async fn run(self) -> Result<u8, CommandError> {
         let files = VolumeFiles::new(self.data_directory.clone());
         self.check_supervisor_runs(&files)?;
+
         let nonce = random_identifier();
         let mut cleanup = Cleanup { files: &files, nonce: &nonce, armed: true };
         if let Some(snapshot) = &self.snapshot {
             files.remove_stale_snapshots()?;
             copy_snapshot(snapshot.clone(), files.recovery_snapshot(&nonce)).await?;
         }
+
         let request = Request {
             nonce: nonce.clone(),
             options: self.request,
@@ -114,16 +119,20 @@ impl RecoverCommand {
         };
         files.write_recovery_request(&request)?;
         base_telemetry::print_stderr(
-            "Waiting for the supervisor, which queries every member and may have to read its database first.",
+            "Waiting for the supervisor, which queries every member and may have to read its \
+             database first.",
         );
+
         let source = if self.snapshot.is_some() {
             files.recovery_snapshot(&nonce)
         } else {
             files.data().join(DATABASE)
         };
         let for_size = time_for_size(&source).await;
+        let response_timeout = RESPONSE_TIMEOUT + for_size;
         // After the restore, etcd reads the database once more.
-        let (response_timeout, work_timeout) = (RESPONSE_TIMEOUT + for_size, WORK_TIMEOUT + 2 * for_size);
+        let work_timeout = WORK_TIMEOUT + 2 * for_size;
+
         let response = wait_for_response(&files, &nonce, response_timeout, |_| true).await?;
         let response = response.ok_or(CommandError::NoResponse(response_timeout))?;
         print(&response.text)?;
@@ -135,6 +144,7 @@ impl RecoverCommand {
             }
             Stage::InProgress | Stage::Installed | Stage::Serving => cleanup.armed = false,
         }
+
         print(
             "\nWaiting for the new cluster to serve. Interrupting this command does not stop the recovery.\n",
         )?;
@@ -145,16 +155,19 @@ impl RecoverCommand {
             print(&response.text)?;
             return Ok(EXIT_FAILED);
         }
+
         print(&format!("Done: {}. The other members rejoin automatically.\n", response.text))?;
         Ok(0)
     }
 
+    /// A running supervisor holds the lock of its volume.
     fn check_supervisor_runs(&self, files: &VolumeFiles) -> Result<(), CommandError> {
         let path = || self.data_directory.clone();
         let lock = files.lock_file();
         if !lock.exists() {
             return Err(CommandError::NoVolume { path: path() });
         }
+
         match FileLock::acquire(&lock) {
             Ok(_was_free) => Err(CommandError::NoSupervisor { path: path() }),
             Err(FileError::Locked { .. }) => Ok(()),
@@ -170,19 +183,26 @@ struct Cleanup<'a> {
     armed: bool,
 }
 
+impl Cleanup<'_> {
+    /// Whether the request is still on the volume. Another command may have replaced it.
+    fn is_pending(&self) -> bool {
+        matches!(self.files.recovery_request(), Ok(Some(request)) if request.nonce == self.nonce)
+    }
+
+    /// Whether the supervisor has accepted the request. It writes the checkpoint before it responds.
+    fn is_accepted(&self) -> bool {
+        matches!(self.files.recovery_checkpoint(), Ok(Some(checkpoint)) if checkpoint.nonce() == self.nonce)
+    }
+}
+
 impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
-        let is_own = |request: &Request| request.nonce == self.nonce;
-        let accepted = || {
-            self.files
-                .recovery_checkpoint()
-                .is_ok_and(|found| found.is_some_and(|it| it.nonce() == self.nonce))
-        };
-        if !self.armed || accepted() {
+        if !self.armed || self.is_accepted() {
             return;
         }
+
         // If this fails, the next recovery removes the files.
-        if self.files.recovery_request().is_ok_and(|request| request.as_ref().is_some_and(is_own)) {
+        if self.is_pending() {
             let _removed = self.files.remove_recovery_request();
         }
         let _removed = self.files.remove_recovery_snapshot(self.nonce);
@@ -199,17 +219,14 @@ async fn copy_snapshot(from: Snapshot, to: PathBuf) -> Result<(), CommandError> 
 }
 
 fn open_snapshot(from: &Snapshot) -> Result<File, CommandError> {
-    let opened = match from {
-        Snapshot::StandardInput => io::stdin().as_fd().try_clone_to_owned().map(File::from),
-        Snapshot::File(path) => File::open(path),
+    let (opened, path) = match from {
+        Snapshot::StandardInput => (io::stdin().as_fd().try_clone_to_owned().map(File::from), Path::new("-")),
+        Snapshot::File(path) => (File::open(path), path.as_path()),
     };
-    let path = || match from {
-        Snapshot::StandardInput => Path::new("-").to_owned(),
-        Snapshot::File(path) => path.clone(),
-    };
-    opened.map_err(|source| CommandError::Snapshot { path: path(), source })
+    opened.map_err(|source| CommandError::Snapshot { path: path.to_owned(), source })
 }
 
+/// Waits for a response to the request `nonce` that satisfies `accept`. Returns `None` after `timeout`.
 async fn wait_for_response(
     files: &VolumeFiles,
     nonce: &str,
@@ -218,8 +235,10 @@ async fn wait_for_response(
 ) -> Result<Option<Response>, CommandError> {
     let deadline = Instant::now() + timeout;
     while Instant::now() < deadline {
-        let found = files.recovery_response()?.filter(|response| response.nonce == nonce);
-        if let Some(response) = found.filter(|response| accept(response)) {
+        if let Some(response) = files.recovery_response()?
+            && response.nonce == nonce
+            && accept(&response)
+        {
             return Ok(Some(response));
         }
         sleep(POLL_INTERVAL).await;

@@ -22,24 +22,35 @@ pub(super) async fn update_credentials(
     let current = published_generations(published);
     // All CAs rotate together, from generation 1.
     let generation = current.key_sets.get(&PublishedGenerations::of_authority(Authority::Cluster));
-    let has_rotated = generation.is_some_and(|it| *it > 1);
-    let mut update =
-        CredentialUpdate::new(keys.clone(), current.admin_kubeconfig.map(administrators_group), has_rotated);
+    let has_rotated = generation.is_some_and(|generation| *generation > 1);
+    let admin_group = current.admin_kubeconfig.map(administrators_group);
+    let mut update = CredentialUpdate::new(keys.clone(), admin_group, has_rotated);
+
     for prefix in update.prefixes() {
         let mut pages = client.pages(&prefix, &format!("{prefix}{}", char::MAX));
-        while let Some(mut page) = Box::pin(pages.next()).await? {
-            page.retain(|it| !update.keeps(&it.key, it.value.as_deref().unwrap_or_default()));
-            if !page.is_empty() {
-                tracing::info!(prefix, keys = page.len(), "deleting objects that may trust old credentials");
-                let deletions = page.into_iter().map(|it| Change { key: it.key, value: None, ttl: None });
-                Box::pin(client.apply(deletions.collect())).await?;
+        while let Some(page) = Box::pin(pages.next()).await? {
+            let mut deletions = Vec::new();
+            for object in page {
+                if !update.keeps(&object.key, object.value.as_deref().unwrap_or_default()) {
+                    deletions.push(Change { key: object.key, value: None, ttl: None });
+                }
+            }
+
+            if !deletions.is_empty() {
+                tracing::info!(
+                    prefix,
+                    keys = deletions.len(),
+                    "deleting objects that may trust old credentials"
+                );
+                Box::pin(client.apply(deletions)).await?;
             }
         }
     }
+
     if let Some((key, value)) = update.admin_binding(rand::random()) {
         tracing::info!(number = current.admin_kubeconfig, "binding the current admin kubeconfigs");
-        Box::pin(client.apply(vec![Change { key: key.into(), value: Some(value.into()), ttl: None }]))
-            .await?;
+        let binding = Change { key: key.into(), value: Some(value.into()), ttl: None };
+        Box::pin(client.apply(vec![binding])).await?;
     }
     Ok(())
 }

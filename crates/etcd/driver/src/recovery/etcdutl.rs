@@ -81,6 +81,7 @@ impl Etcdutl {
         let arguments = ["snapshot", "status", &snapshot.display().to_string(), "--write-out=json"];
         let timeout = WORK_TIMEOUT + time_for_size(snapshot).await;
         let output = self.run(action, &arguments.map(str::to_owned), timeout).await?;
+
         let status: Status =
             serde_json::from_str(output.trim()).map_err(|error| self.failed(action, error.to_string()))?;
         Ok(SnapshotContent {
@@ -100,31 +101,23 @@ impl Etcdutl {
         into: &Path,
         cluster: &NewCluster<'_>,
     ) -> Result<(), EtcdutlError> {
-        let mut arguments: Vec<String> = ["snapshot", "restore"].map(str::to_owned).into_iter().collect();
-        arguments.push(database.display().to_string());
-        arguments.push(format!("--data-dir={}", into.display()));
-        arguments.push(format!("--name={}", cluster.name));
-        arguments.push(format!("--initial-cluster={}={}", cluster.name, cluster.peer_url));
-        arguments.push(format!("--initial-advertise-peer-urls={}", cluster.peer_url));
-        arguments.push(format!("--initial-cluster-token={}", cluster.token));
-        if cluster.bump_revision > 0 {
-            arguments.push(format!("--bump-revision={}", cluster.bump_revision));
-            // Watchers at an old revision must list again, or they would not notice lost writes.
-            arguments.push("--mark-compacted".to_owned());
-        }
-        if !has_checksum {
-            arguments.push("--skip-hash-check".to_owned());
-        }
-        let ((running, exited), copy) = (mpsc::channel(), into.join(DATABASE));
+        let arguments = restore_arguments(database, has_checksum, into, cluster);
+
+        // Dropping `running` stops the syncer, also after an error or a cancellation.
+        let (running, exited) = mpsc::channel();
+        let copy = into.join(DATABASE);
         let syncer = tokio::task::spawn_blocking(move || sync_until(&copy, &exited));
+
         let action = "snapshot restore";
         self.run(action, &arguments, WORK_TIMEOUT + time_for_size(database).await).await?;
         drop(running);
+
         // Linux may have reported a failed write only to the syncer.
         let outcome = syncer.await.unwrap_or_else(|panic| Err(panic.into()));
         outcome.map_err(|error| self.failed(action, format!("cannot sync {}: {error}", into.display())))
     }
 
+    /// Returns etcdutl's standard output. `action` names the command in an error.
     async fn run(
         &self,
         action: &'static str,
@@ -145,6 +138,7 @@ impl Etcdutl {
         if captured.exit == ChildExit::Exited(0) {
             return Ok(String::from_utf8_lossy(&captured.stdout).into_owned());
         }
+
         let output = String::from_utf8_lossy(&captured.stderr);
         let message = output.lines().rev().find(|line| line.starts_with("Error:")).or(output.lines().last());
         Err(self.failed(action, message.unwrap_or("no output").to_owned()))
@@ -153,6 +147,34 @@ impl Etcdutl {
     fn failed(&self, action: &'static str, message: String) -> EtcdutlError {
         EtcdutlError::Failed { program: self.program.clone(), action, message }
     }
+}
+
+fn restore_arguments(
+    database: &Path,
+    has_checksum: bool,
+    into: &Path,
+    cluster: &NewCluster<'_>,
+) -> Vec<String> {
+    let mut arguments = vec![
+        "snapshot".to_owned(),
+        "restore".to_owned(),
+        database.display().to_string(),
+        format!("--data-dir={}", into.display()),
+        format!("--name={}", cluster.name),
+        format!("--initial-cluster={}={}", cluster.name, cluster.peer_url),
+        format!("--initial-advertise-peer-urls={}", cluster.peer_url),
+        format!("--initial-cluster-token={}", cluster.token),
+    ];
+
+    if cluster.bump_revision > 0 {
+        arguments.push(format!("--bump-revision={}", cluster.bump_revision));
+        // Watchers at an old revision must list again, or they would not notice lost writes.
+        arguments.push("--mark-compacted".to_owned());
+    }
+    if !has_checksum {
+        arguments.push("--skip-hash-check".to_owned());
+    }
+    arguments
 }
 
 /// Syncs etcdutl's copy of the database until `exited` is closed. The disk would otherwise be idle

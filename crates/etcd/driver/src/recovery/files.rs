@@ -126,14 +126,14 @@ pub(crate) enum Stage {
 }
 
 impl From<Position> for StoredPosition {
-    fn from(it: Position) -> Self {
-        Self { cluster: it.cluster.0, revision: it.revision, applied: it.applied }
+    fn from(position: Position) -> Self {
+        Self { cluster: position.cluster.0, revision: position.revision, applied: position.applied }
     }
 }
 
 impl From<StoredPosition> for Position {
-    fn from(it: StoredPosition) -> Self {
-        Self { cluster: ClusterId(it.cluster), revision: it.revision, applied: it.applied }
+    fn from(stored: StoredPosition) -> Self {
+        Self { cluster: ClusterId(stored.cluster), revision: stored.revision, applied: stored.applied }
     }
 }
 
@@ -263,8 +263,10 @@ mod tests {
         ] {
             std::fs::File::create(files.root.join(name)).unwrap();
         }
+
         files.remove_recovery_snapshot("1").unwrap();
         assert_eq!(names(), ["recovery-snapshot-12.db", CHECKPOINT]);
+
         std::fs::File::create(files.root.join(".recovery-snapshot-2.db.staged-0")).unwrap();
         files.remove_recovery_snapshots().unwrap();
         assert_eq!(names(), [CHECKPOINT]);
@@ -282,9 +284,11 @@ mod tests {
             first_revision: None,
         };
         std::fs::File::create(files.recovery_snapshot("1")).unwrap();
+
         files.write_recovery_checkpoint(&checkpoint).unwrap();
         files.remove_stale_snapshots().unwrap();
         assert!(files.recovery_snapshot("1").exists());
+
         files.remove_recovery_checkpoint().unwrap();
         files.remove_stale_snapshots().unwrap();
         assert!(!files.recovery_snapshot("1").exists());
@@ -295,6 +299,7 @@ mod tests {
         use serde_json::json;
         let volume = tempfile::tempdir().unwrap();
         let files = VolumeFiles::new(volume.path().to_owned());
+
         let request = json!({
             "nonce": "77aa", "options": {"source": "ownData", "lost": ["etcd-1"], "discardData": ["etcd-2"]},
             "bumpRevision": 1000, "confirmed": true, "staged": true, "highestRevision": 8,
@@ -310,9 +315,11 @@ mod tests {
         });
         let response = json!({"nonce": "77aa", "stage": "inProgress", "text": "text"});
         let summary = json!({"revision": 7, "etcdVersion": "3.7.3", "highestRevision": 8});
+
         files.write_json("recovery-request.json", &request).unwrap();
         files.write_json("recovery.json", &checkpoint).unwrap();
         files.write_json("recovery-response.json", &response).unwrap();
+
         assert_eq!(json!(files.recovery_request().unwrap()), request);
         assert_eq!(json!(files.recovery_checkpoint().unwrap()), checkpoint);
         assert_eq!(json!(files.recovery_response().unwrap()), response);

@@ -36,11 +36,15 @@ pub(super) async fn check_import(
     if read_record(member).await.is_ok() {
         return Ok(());
     }
+
     let mut stored = BTreeMap::new();
     for name in CONFIG_MAPS {
-        let value = client.value(&keys.key(&format!("configmaps/kube-system/{name}"))).await?;
-        stored.extend(value.map(|value| (name, value)));
+        let key = keys.key(&format!("configmaps/kube-system/{name}"));
+        if let Some(value) = client.value(&key).await? {
+            stored.insert(name, value);
+        }
     }
+
     let published = &recovery.context.published;
     let bundle = base_fs::read_limited(&published.join(Authority::Cluster.bundle()), MAX_BUNDLE_BYTES)?;
     for change in check_snapshot(&stored, &bundle, values)? {

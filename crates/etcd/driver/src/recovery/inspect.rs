@@ -34,20 +34,30 @@ pub(super) async fn api_server_settings(context: &Context) -> Result<Option<Expe
         Some(record) => Box::pin(record.read()).await?.and_then(|recorded| recorded.api_server),
         None => None,
     };
-    // A tenant can replace the default ServiceCIDR, so it counts only if the record has no verified subnet.
-    // The values must match the record, and could not match both (`docs/design/settings.md#changes`).
-    let checks_subnet = recorded.as_ref().is_none_or(|api| api.unverified || api.service_subnets.is_empty());
-    if config.restore.required {
-        let service_subnet = config.restore.expect.service_subnet.filter(|_| checks_subnet);
-        return Ok(Some(ExpectedSnapshot { service_subnet, ..config.restore.expect.clone() }));
+
+    let has_verified_subnet =
+        recorded.as_ref().is_some_and(|api| !api.unverified && !api.service_subnets.is_empty());
+
+    let mut settings = if config.restore.required {
+        config.restore.expect.clone()
+    } else {
+        let Some(api) = recorded else { return Ok(None) };
+        ExpectedSnapshot {
+            etcd_prefix: Some(api.etcd_prefix),
+            service_subnet: api.service_subnets.first().copied(),
+            kms_name: api.kms.as_ref().map(|kms| kms.name.clone()),
+            kms_resources: api.kms.map(|kms| kms.resources.into_iter().collect()),
+            values: None,
+        }
+    };
+
+    // A tenant can replace the default ServiceCIDR, so it counts only if the record has no verified
+    // subnet. The values must match the record, and could not match both
+    // (`docs/design/settings.md#changes`).
+    if has_verified_subnet {
+        settings.service_subnet = None;
     }
-    Ok(recorded.map(|api| ExpectedSnapshot {
-        etcd_prefix: Some(api.etcd_prefix),
-        service_subnet: api.service_subnets.first().copied().filter(|_| checks_subnet),
-        kms_name: api.kms.as_ref().map(|kms| kms.name.clone()),
-        kms_resources: api.kms.map(|kms| kms.resources.into_iter().collect()),
-        values: None,
-    }))
+    Ok(Some(settings))
 }
 
 /// Reads the objects and checks them. `found` is the key space in which the data has its namespaces.
@@ -59,10 +69,13 @@ pub(super) async fn inspect(
     client: &MemberClient,
 ) -> Result<(), InspectError> {
     let published = published_generations(&context.published);
-    let secretbox = Some(published.encryption_keys.as_slice()).filter(|names| !names.is_empty());
-    if secretbox.is_none() {
+    let secretbox = if published.encryption_keys.is_empty() {
         tracing::warn!("the names of the encryption keys are not published, so they are not checked");
-    }
+        None
+    } else {
+        Some(published.encryption_keys.as_slice())
+    };
+
     let given = settings.unwrap_or(&context.config.restore.expect);
     let expected = Expected {
         // Nodes trust restored keys, even if the operator has removed the restore values since.
@@ -77,16 +90,21 @@ pub(super) async fn inspect(
         service_subnet: given.service_subnet,
         ..Expected::default()
     };
-    let mut inventory = Inventory::new(match &given.etcd_prefix {
+
+    let keys = match &given.etcd_prefix {
         Some(prefix) => KeySpace::new(prefix),
         // The drill of a backup without a settings record accepts any prefix.
         None if context.config.restore.required => found.cloned().unwrap_or_default(),
         None => KeySpace::default(),
-    });
+    };
+    let mut inventory = Inventory::new(keys);
     // The scan covers only the configured prefix, so the inventory would miss the actual one.
-    if let Some(other) = found.filter(|found| *found != inventory.keys()) {
+    if let Some(other) = found
+        && other != inventory.keys()
+    {
         inventory.add(other.default_namespace().as_bytes(), &[]);
     }
+
     client.sample_objects(&mut inventory, given.kms_resources.as_deref().unwrap_or_default()).await?;
     Ok(check(&inventory, &expected)?)
 }

@@ -8,7 +8,7 @@ use base_telemetry::error_chain;
 use etcd_planner::health::STARTUP_TIMEOUT;
 use tokio::time::Instant;
 
-use super::files::Stage;
+use super::files::{Response, Stage};
 use super::requests::{RECOVERY_DETAIL, handle_request, respond};
 use super::state::Recovery;
 use super::view::read_record;
@@ -44,6 +44,7 @@ pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>, recovery: Rc<R
         database_change: None,
     };
     recovery.replayed.set(false);
+
     loop {
         if monitor.is_idle() {
             tokio::select! {
@@ -53,6 +54,7 @@ pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>, recovery: Rc<R
         } else {
             tokio::time::sleep(INTERVAL).await;
         }
+
         if let Err(error) = Box::pin(monitor.round()).await {
             tracing::warn!(error = error_chain(&error), "failed to check for a recovery; will retry");
         }
@@ -86,12 +88,15 @@ impl Monitor<'_> {
         let _exclusive = self.recovery.steps.lock().await;
         self.report_completion().await?;
         self.check_abandoned().await;
+
         if !self.child.abandoned.get() {
             if !self.has_replayed().await? {
                 return Ok(());
             }
             Box::pin(handle_request(self.member, &self.recovery.etcdutl)).await?;
         }
+
+        // Another task may have found the cluster abandoned while the request was handled.
         let reason = if self.child.abandoned.get() {
             "it joins the recovered cluster"
         } else if self.member.volume.blocking(VolumeFiles::recovery_checkpoint).await?.is_some() {
@@ -100,6 +105,7 @@ impl Monitor<'_> {
         } else {
             return Ok(());
         };
+
         if self.restart_requested.is_none_or(|at| at.elapsed() >= RESTART_REQUEST_INTERVAL) {
             self.restart_requested = Some(Instant::now());
             self.recovery.context.restart_requester.request(reason);
@@ -112,10 +118,13 @@ impl Monitor<'_> {
         let member = self.member;
         if !self.response_read {
             let response = member.volume.blocking(VolumeFiles::recovery_response).await?;
-            self.installed =
-                response.filter(|response| response.stage == Stage::Installed).map(|it| it.nonce);
+            self.installed = match response {
+                Some(Response { nonce, stage: Stage::Installed, .. }) => Some(nonce),
+                _ => None,
+            };
             self.response_read = true;
         }
+
         if self.child.serves()
             && let Some(nonce) = self.installed.take()
         {
@@ -127,16 +136,21 @@ impl Monitor<'_> {
 
     /// Whether etcd has applied its whole log to its database.
     async fn has_replayed(&mut self) -> Result<bool, StepError> {
+        // An etcd that responds to clients is past its replay.
         if self.child.member_id().is_some() {
             return Ok(true);
         }
+
         if self.is_loading().await {
-            (self.replay_started, self.database_change) = (Instant::now(), None);
+            self.replay_started = Instant::now();
+            self.database_change = None;
             return Ok(false);
         }
+
         if self.replay_started.elapsed() >= STARTUP_TIMEOUT {
             return Ok(true);
         }
+
         let Some(modified) = self.member.volume.blocking(|volume| Ok(volume.database_written())).await?
         else {
             return Ok(self.replay_started.elapsed() >= NO_DATABASE_TIMEOUT);
@@ -144,6 +158,7 @@ impl Monitor<'_> {
         if self.database_change.is_none_or(|(before, _)| before != modified) {
             self.database_change = Some((modified, Instant::now()));
         }
+
         let idle = self.database_change.is_some_and(|(_, since)| since.elapsed() >= REPLAY_IDLE);
         Ok(idle && self.replay_started.elapsed() >= MIN_REPLAY_TIME)
     }
@@ -152,8 +167,10 @@ impl Monitor<'_> {
     /// the replay has not begun. etcd serves its peer port only afterwards.
     async fn is_loading(&mut self) -> bool {
         let cpu_time = self.member.status.document().pid.and_then(base_process::cpu_time);
-        let works = std::mem::replace(&mut self.cpu_time, cpu_time) != cpu_time;
-        works
+        let has_used_cpu = cpu_time != self.cpu_time;
+        self.cpu_time = cpu_time;
+
+        has_used_cpu
             && self.started.elapsed() < STARTUP_TIMEOUT
             && self.member.etcd.stored_member_list().await.is_none()
     }
@@ -164,6 +181,7 @@ impl Monitor<'_> {
         if self.child.serves() || self.record_read.elapsed() < member.record.poll_interval() {
             return;
         }
+
         self.record_read = Instant::now();
         let Ok(record) = read_record(member).await else { return };
         let Ok(volume) = member.volume.blocking(VolumeFiles::read).await else { return };

@@ -47,8 +47,8 @@ pub(super) enum PrivateEtcdError {
     Exited(ChildExit),
     #[error(
         "the data has etcd's authentication turned on, and denies the supervisor's requests; give the \
-         supervisor's certificate (credentials.files.etcd-member-client) the common name of a user with the \
-         role root, such as `root`"
+         supervisor's certificate (credentials.files.etcd-member-client) the common name of a user \
+         with the role root, such as `root`"
     )]
     Denied,
     #[error("etcd did not serve within {STARTUP_TIMEOUT:?} on the restored data")]
@@ -73,6 +73,7 @@ impl PrivateEtcd {
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let free = TcpListener::bind(any_port).and_then(|listener| listener.local_addr());
         let url = listen_url(free.map_err(PrivateEtcdError::Port)?);
+
         let flags = EtcdFlags {
             data_directory,
             listen_client_urls: vec![url.clone()],
@@ -92,11 +93,13 @@ impl PrivateEtcd {
             "--snapshot-catchup-entries=1".to_owned(),
             "--log-level=error".to_owned(),
         ];
+
         let mut process = Spawn::new(&context.child.program)
             .arguments(&supervisor_flags::etcd(&flags, &extra)?)
             .withhold_environment(environment::PREFIX)
             .withhold_environment(environment::ETCD_PREFIX)
             .start()?;
+
         let files = context.paths.tls_files(Profile::EtcdMemberClient, Authority::Etcd);
         let client = MemberClient::new(&url, &files).await?;
         let access = tokio::select! {
@@ -119,6 +122,7 @@ impl PrivateEtcd {
     pub(super) async fn stop(self) -> Result<(), PrivateEtcdError> {
         let Self { client, mut process } = self;
         drop(client);
+
         // If the signal cannot be sent, the wait times out.
         let _sent = process.signal(Signal::SIGTERM);
         let exit = timeout(STOP_TIMEOUT, process.wait()).await;

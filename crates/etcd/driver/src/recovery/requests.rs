@@ -1,9 +1,9 @@
 //! Validates and responds to requests of the `recover` command.
 
-use etcd_planner::recovery::{Phase, RecordState, Rejection, report, validate};
+use etcd_planner::recovery::{Phase, RecordState, RecoveryView, Rejection, report, validate};
 
 use super::etcdutl::Etcdutl;
-use super::files::{AcceptedRequest, Checkpoint, Origin, Response, Stage};
+use super::files::{AcceptedRequest, Checkpoint, Origin, Request, Response, Stage};
 use super::view::observe;
 use crate::error::StepError;
 use crate::member::Member;
@@ -17,6 +17,7 @@ pub(super) const RECOVERY_DETAIL: &str = "recovery";
 pub(super) async fn handle_request(member: &Member, etcdutl: &Etcdutl) -> Result<(), StepError> {
     let volume = &member.volume;
     let Some(request) = volume.blocking(VolumeFiles::recovery_request).await? else { return Ok(()) };
+
     if let Some(checkpoint) = volume.blocking(VolumeFiles::recovery_checkpoint).await? {
         // An earlier supervisor may have accepted this request and exited before responding.
         let (stage, text) = match checkpoint.origin {
@@ -28,40 +29,51 @@ pub(super) async fn handle_request(member: &Member, etcdutl: &Etcdutl) -> Result
         respond(member, request.nonce, stage, text).await?;
         return Ok(volume.blocking(VolumeFiles::remove_recovery_request).await?);
     }
+
     let view = Box::pin(observe(member, etcdutl, &request, None)).await?;
     let rejections = validate(&request.options, &view);
     let text = report(&request.options, &view, &rejections);
-    let stage = match (rejections.is_empty(), request.confirmed) {
-        (false, _) => Stage::Rejected,
-        (true, false) => Stage::Planned,
-        (true, true) => Stage::InProgress,
+    let stage = if !rejections.is_empty() {
+        Stage::Rejected
+    } else if request.confirmed {
+        Stage::InProgress
+    } else {
+        Stage::Planned
     };
     tracing::info!(?stage, rejections = describe(&rejections), "recovery requested");
+
     if stage == Stage::InProgress {
         tracing::warn!(plan = text, "a recovery begins");
-        let previous = match view.record {
-            RecordState::Present { recovery } => recovery,
-            RecordState::Absent | RecordState::Unreadable(_) => None,
-        };
-        let accepted = AcceptedRequest {
-            request: request.clone(),
-            report: text.clone(),
-            position: view.position.map(Into::into),
-            others: view.others.into_iter().map(|other| other.name).collect(),
-            snapshot: view.snapshot.and_then(Result::ok),
-        };
-        let checkpoint = Checkpoint {
-            origin: Origin::Request(Box::new(accepted)),
-            phase: Phase::Requested,
-            token: random_identifier(),
-            previous,
-            first_revision: None,
-        };
+        let checkpoint = first_checkpoint(request.clone(), text.clone(), view);
         save_checkpoint(member, checkpoint).await?;
         member.status.detail(RECOVERY_DETAIL, "in progress");
     }
+
     respond(member, request.nonce, stage, text).await?;
     Ok(volume.blocking(VolumeFiles::remove_recovery_request).await?)
+}
+
+/// Returns the checkpoint with which an accepted recovery begins.
+fn first_checkpoint(request: Request, report: String, view: RecoveryView) -> Checkpoint {
+    let previous = match view.record {
+        RecordState::Present { recovery } => recovery,
+        RecordState::Absent | RecordState::Unreadable(_) => None,
+    };
+    let accepted = AcceptedRequest {
+        request,
+        report,
+        position: view.position.map(Into::into),
+        others: view.others.into_iter().map(|other| other.name).collect(),
+        snapshot: view.snapshot.and_then(Result::ok),
+    };
+
+    Checkpoint {
+        origin: Origin::Request(Box::new(accepted)),
+        phase: Phase::Requested,
+        token: random_identifier(),
+        previous,
+        first_revision: None,
+    }
 }
 
 pub(super) async fn respond(

@@ -33,25 +33,30 @@ pub(crate) async fn restore_staged(
     let volume = &member.volume;
     let known = member.desired.known();
     let others: Vec<String> =
-        known.iter().map(|it| it.name.clone()).filter(|it| *it != member.name).collect();
+        known.iter().map(|it| it.name.clone()).filter(|name| *name != member.name).collect();
+
     if !volume.blocking(|volume| Ok(volume.staging().snapshot().exists())).await? {
         let lost: Vec<String> = others.iter().map(|name| format!(" --lost {name}")).collect();
         return Ok(Some(format!(
-            "this control plane is set to be restored, so it does not start empty. If a backup is configured, \
-             the first member restores it. To restore a snapshot file, run `etcd-supervisor recover --snapshot FILE{}`",
+            "this control plane is set to be restored, so it does not start empty. If a backup is \
+             configured, the first member restores it. To restore a snapshot file, run \
+             `etcd-supervisor recover --snapshot FILE{}`",
             lost.concat()
         )));
     }
+
+    // After a failed attempt, its reason is reported until the next one is due.
     if let Some(response) = volume.blocking(VolumeFiles::recovery_response).await?
         && response.stage == Stage::Rejected
     {
         let failed = recovery.restore_failed.get().unwrap_or_else(Instant::now);
-        let is_due = failed.elapsed() >= RETRY_INTERVAL;
-        recovery.restore_failed.set((!is_due).then_some(failed));
-        if !is_due {
+        if failed.elapsed() < RETRY_INTERVAL {
+            recovery.restore_failed.set(Some(failed));
             return Ok(Some(last_paragraph(&response.text)));
         }
+        recovery.restore_failed.set(None);
     }
+
     let summary = volume.blocking(VolumeFiles::staged_summary).await?;
     let request = Request {
         nonce: random_identifier(),
@@ -61,6 +66,7 @@ pub(crate) async fn restore_staged(
         staged: true,
         highest_revision: summary.map_or(0, |summary| summary.highest_revision),
     };
+
     let submit = move |volume: &VolumeFiles| {
         volume.remove_recovery_snapshots()?;
         // An aborted recovery deletes its snapshot, so it gets a second name for the file.
@@ -79,12 +85,15 @@ pub(crate) fn unfinished_restore(recovery: &Recovery) -> Option<String> {
 }
 
 fn bootstrap_objection(published: &Path) -> Option<String> {
-    published_generations(published).restored.then(|| {
-        "the keys of this control plane came from a backup or from an imported cluster, so it does not start \
-         empty. Set the restore values or import.awaitSnapshot again, run `etcd-supervisor recover --snapshot \
-         FILE`, or uninstall the release and delete its state"
-            .to_owned()
-    })
+    if !published_generations(published).restored {
+        return None;
+    }
+
+    let objection = "the keys of this control plane came from a backup or from an imported cluster, so it \
+                     does not start empty. Set the restore values or import.awaitSnapshot again, run \
+                     `etcd-supervisor recover --snapshot FILE`, or uninstall the release and delete its \
+                     state";
+    Some(objection.to_owned())
 }
 
 /// Reads the generations that are published with the trust bundles. A missing file counts as empty.

@@ -29,17 +29,21 @@ pub(crate) enum Advance {
 pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Advance, StepError> {
     let _exclusive = recovery.steps.lock().await;
     let volume = &member.volume;
+
     Box::pin(handle_request(member, &recovery.etcdutl)).await?;
     let Some(checkpoint) = volume.blocking(VolumeFiles::recovery_checkpoint).await? else {
         return Ok(Advance::Idle);
     };
     let _activity = recovery.activity();
+
+    // A validation queries every member, so it runs only when the planner asks for it.
     let mut progress = progress(member, recovery, &checkpoint).await?;
     let mut step = next_recovery_step(&progress);
     if step == RecoveryStep::Validate {
         progress.verdict = validate_again(member, recovery, &checkpoint.origin).await?;
         step = next_recovery_step(&progress);
     }
+
     match step {
         RecoveryStep::Validate => return Ok(Advance::Idle),
         RecoveryStep::Wait(reason) => return Ok(Advance::Wait(reason)),
@@ -48,24 +52,8 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
             volume.blocking(VolumeFiles::remove_built).await?;
             return Ok(Advance::Idle);
         }
-        RecoveryStep::Build => {
-            let mut first_revision = None;
-            if let Origin::Request(accepted) = &checkpoint.origin
-                && checkpoint.source() != RecoverySource::Nothing
-            {
-                volume.blocking(VolumeFiles::remove_built).await?;
-                let built = Box::pin(build(member, recovery, accepted, &checkpoint.token)).await;
-                match built {
-                    Ok(revision) => first_revision = revision,
-                    Err(error) => {
-                        let reason = error_chain(&error);
-                        abort(member, checkpoint, &reason).await?;
-                        return Ok(Advance::Completed(RecoveryStep::Abandon(reason)));
-                    }
-                }
-            }
-            save_checkpoint(member, Checkpoint { phase: Phase::Built, first_revision, ..checkpoint }).await?;
-        }
+        RecoveryStep::Build => return Box::pin(build_or_abort(member, recovery, checkpoint)).await,
+        // The next step reads the record, and aborts if another recovery was first.
         RecoveryStep::SwitchRecord => _ = switch_record(member, &checkpoint).await?,
         RecoveryStep::MarkSwitched => {
             save_checkpoint(member, Checkpoint { phase: Phase::Switched, ..checkpoint }).await?;
@@ -88,6 +76,34 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
         }
     }
     Ok(Advance::Completed(step))
+}
+
+/// Builds the new data directory, if the recovery has any data. A failed build aborts the recovery.
+async fn build_or_abort(
+    member: &Member,
+    recovery: &Recovery,
+    checkpoint: Checkpoint,
+) -> Result<Advance, StepError> {
+    let mut first_revision = None;
+    if let Origin::Request(accepted) = &checkpoint.origin
+        && checkpoint.source() != RecoverySource::Nothing
+    {
+        // An interrupted attempt may have left a directory, and etcdutl needs a new one.
+        member.volume.blocking(VolumeFiles::remove_built).await?;
+
+        let built = Box::pin(build(member, recovery, accepted, &checkpoint.token)).await;
+        match built {
+            Ok(revision) => first_revision = revision,
+            Err(error) => {
+                let reason = error_chain(&error);
+                abort(member, checkpoint, &reason).await?;
+                return Ok(Advance::Completed(RecoveryStep::Abandon(reason)));
+            }
+        }
+    }
+
+    save_checkpoint(member, Checkpoint { phase: Phase::Built, first_revision, ..checkpoint }).await?;
+    Ok(Advance::Completed(RecoveryStep::Build))
 }
 
 /// Decides whether a recovery that has not switched the cluster record may continue.
@@ -118,6 +134,7 @@ async fn progress(
     let record = record_state(member).await;
     let data = member.volume.blocking(VolumeFiles::read).await?.data;
     let built = member.volume.blocking(|volume| Ok(volume.built().exists())).await?;
+
     Ok(RecoveryProgress {
         nonce: checkpoint.nonce().to_owned(),
         source: checkpoint.source(),
@@ -140,14 +157,16 @@ pub(super) async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> R
         member.volume.blocking(VolumeFiles::write_id).await?;
         volume = member.volume.blocking(VolumeFiles::read).await?;
     }
+
     let old_cluster = volume.identity.map(|identity| identity.cluster.to_string());
-    let (members, survivor) = match checkpoint.source() {
-        RecoverySource::Nothing => (initial_members(&member.desired.known()), None),
-        _ => (
-            initial_members(std::slice::from_ref(member.desired.me())),
-            Some((member.name.as_str(), volume.id.as_deref())),
-        ),
+    let (members, survivor) = if checkpoint.source() == RecoverySource::Nothing {
+        // Without data, all members bootstrap an empty cluster together.
+        (initial_members(&member.desired.known()), None)
+    } else {
+        let only_me = initial_members(std::slice::from_ref(member.desired.me()));
+        (only_me, Some((member.name.as_str(), volume.id.as_deref())))
     };
+
     let switch = |record: &mut ClusterRecord| {
         // If another recovery has changed the record in the meantime, that recovery wins.
         if record.recovery == checkpoint.previous {
@@ -156,21 +175,26 @@ pub(super) async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> R
             record.first_revision = record.first_revision.max(checkpoint.first_revision);
         }
     };
+
     if member.record.read().await?.is_none() {
         let mut record = ClusterRecord::for_bootstrap(members.clone());
         switch(&mut record);
         return Ok(member.record.create(&record).await? == Creation::Created);
     }
-    Ok(member.record.change(switch).await?.recovery.as_deref() == Some(checkpoint.nonce()))
+    let record = member.record.change(switch).await?;
+    Ok(record.recovery.as_deref() == Some(checkpoint.nonce()))
 }
 
+/// Ends a recovery that has not switched the cluster record, and deletes what it has created.
 async fn abort(member: &Member, checkpoint: Checkpoint, reason: &str) -> Result<(), StepError> {
     tracing::error!(reason, "the recovery was aborted; nothing was changed");
     member.status.detail(RECOVERY_DETAIL, "aborted");
+
     // Remove the checkpoint first, so that a recovery that was reported as aborted cannot resume.
     member.volume.blocking(VolumeFiles::remove_recovery_checkpoint).await?;
     let text = format!("The recovery was aborted and nothing was changed: {reason}\n");
     respond(member, checkpoint.nonce().to_owned(), Stage::Rejected, text).await?;
+
     member.volume.blocking(VolumeFiles::remove_recovery_snapshots).await?;
     Ok(member.volume.blocking(VolumeFiles::remove_built).await?)
 }

@@ -1,6 +1,7 @@
 //! Gathers the observations from which the planner validates a recovery.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use base_fs::copy_private;
 use base_telemetry::error_chain;
@@ -29,51 +30,73 @@ pub(super) async fn observe(
     accepted: Option<&AcceptedRequest>,
 ) -> Result<RecoveryView, StepError> {
     let volume = member.volume.blocking(VolumeFiles::read).await?;
-    let local = async {
-        let etcd = member.etcd.grpc().await.ok()?;
-        let (status, read, listed) = tokio::join!(
-            etcd.status(REQUEST_TIMEOUT),
-            etcd.read_linearizable(REQUEST_TIMEOUT),
-            etcd.member_list(REQUEST_TIMEOUT)
-        );
-        let listed = match listed {
-            Ok(listed) => Some(listed),
-            Err(_) => member.etcd.stored_member_list().await,
-        };
-        Some((status.ok(), read.is_ok(), listed.unwrap_or_default()))
-    };
-    let (local, mut others) = tokio::join!(local, member.peers.for_recovery());
-    let (status, serves, listed) = local.unwrap_or_default();
+    let (local, mut others) = tokio::join!(observe_local_etcd(member), member.peers.for_recovery());
+
     let is_surplus = |name: &str| name != member.name && !others.iter().any(|other| other.name == name);
     let earlier = accepted.map(|accepted| accepted.others.as_slice()).unwrap_or_default();
-    let surplus = surplus_voters(listed, earlier, is_surplus);
+    let surplus = surplus_voters(local.listed, earlier, is_surplus);
     others.extend(surplus);
+
     let record = record_state(member).await;
-    let snapshot = match (request.options.source, accepted.and_then(|it| it.snapshot.clone())) {
-        (_, Some(inspected)) => Some(Ok(inspected)),
-        (RecoverySource::Snapshot, None) => Some(inspect_snapshot(member, etcdutl, request).await?),
-        _ => None,
+
+    let snapshot = match accepted.and_then(|accepted| accepted.snapshot.clone()) {
+        Some(inspected) => Some(Ok(inspected)),
+        None if request.options.source == RecoverySource::Snapshot => {
+            Some(inspect_snapshot(member, etcdutl, request).await?)
+        }
+        None => None,
     };
+
+    // An etcd that has started without a quorum reports no position, but its database has one.
     let stored = accepted.and_then(|accepted| accepted.position).map(Position::from);
-    let mut position = status.map(|status| status.position()).or(stored);
-    if let (None, Data::Present, Some(identity)) = (position, volume.data, &volume.identity) {
+    let mut position = local.position.or(stored);
+    if position.is_none()
+        && volume.data == Data::Present
+        && let Some(identity) = &volume.identity
+    {
         position = read_position(member, etcdutl, request, identity.cluster).await?;
     }
+
+    let snapshot_version = match &snapshot {
+        Some(Ok(content)) => content.version.as_deref(),
+        Some(Err(_)) | None => None,
+    };
     Ok(RecoveryView {
         me: member.name.clone(),
         data: volume.data,
-        serves,
+        serves: local.serves,
         position,
         others,
         record,
         etcdutl: etcdutl.version().await.map_err(|error| error_chain(&error)),
-        version_mismatch: snapshot
-            .iter()
-            .flatten()
-            .find_map(|content| version_mismatch(member, content.version.as_deref()?)),
+        version_mismatch: snapshot_version.and_then(|version| version_mismatch(member, version)),
         snapshot,
         space_shortage: space_shortage(member, request).await?,
     })
+}
+
+/// What the member's own etcd reports. The default stands for an etcd that does not respond.
+#[derive(Default)]
+struct LocalEtcd {
+    position: Option<Position>,
+    serves: bool,
+    listed: Vec<ListedMember>,
+}
+
+async fn observe_local_etcd(member: &Member) -> LocalEtcd {
+    let Ok(etcd) = member.etcd.grpc().await else { return LocalEtcd::default() };
+    let (status, read, listed) = tokio::join!(
+        etcd.status(REQUEST_TIMEOUT),
+        etcd.read_linearizable(REQUEST_TIMEOUT),
+        etcd.member_list(REQUEST_TIMEOUT)
+    );
+
+    // Until etcd has had a quorum, it lists the members only on its peer port.
+    let listed = match listed {
+        Ok(listed) => listed,
+        Err(_) => member.etcd.stored_member_list().await.unwrap_or_default(),
+    };
+    LocalEtcd { position: status.ok().map(|status| status.position()), serves: read.is_ok(), listed }
 }
 
 /// Reads the cluster record. The error says whether it is absent or unreadable.
@@ -96,40 +119,51 @@ pub(super) async fn record_state(member: &Member) -> RecordState {
     }
 }
 
-/// Reads the revision from the database file. A running etcd locks the file, so etcdutl gets a
-/// copy. The copy is consistent, because an etcd without a quorum is idle.
+/// Reads the revision from the database file. Returns `None` if the file cannot be inspected.
 async fn read_position(
     member: &Member,
     etcdutl: &Etcdutl,
     request: &Request,
     cluster: ClusterId,
 ) -> Result<Option<Position>, StepError> {
-    let database = member.volume.database();
-    let copy = member.volume.recovery_snapshot(&format!("{}-inspect", request.nonce));
     let is_running = member.status.document().pid.is_some();
-    if is_running {
-        let (from, to) = (database.clone(), copy.clone());
-        let copy_if_it_fits = move |volume: &VolumeFiles| {
-            let size = from.metadata().map_or(0, |metadata| metadata.len());
-            if volume.free_bytes().is_some_and(|free| free < size + MIN_FREE_BYTES) {
-                return Ok(false);
-            }
-            let mut file = std::fs::File::open(&from).map_err(io_error("open", &from))?;
-            copy_private(&to, &mut file)?;
-            Ok(true)
-        };
-        if !member.volume.blocking(copy_if_it_fits).await? {
-            return Ok(None);
-        }
+    let content = if is_running {
+        inspect_copy(member, etcdutl, request).await?
+    } else {
+        etcdutl.status(&member.volume.database()).await.ok()
+    };
+    Ok(content.map(|content| Position { cluster, revision: content.revision, applied: None }))
+}
+
+/// Runs etcdutl on a copy of the database, because a running etcd locks the file. The copy is
+/// consistent, because an etcd without a quorum is idle.
+async fn inspect_copy(
+    member: &Member,
+    etcdutl: &Etcdutl,
+    request: &Request,
+) -> Result<Option<SnapshotContent>, StepError> {
+    let copy = member.volume.recovery_snapshot(&format!("{}-inspect", request.nonce));
+    let destination = copy.clone();
+    if !member.volume.blocking(move |volume| copy_database_if_it_fits(volume, &destination)).await? {
+        return Ok(None);
     }
-    let content = etcdutl.status(if is_running { &copy } else { &database }).await;
-    if is_running {
-        member
-            .volume
-            .blocking(move |_| std::fs::remove_file(&copy).map_err(io_error("remove", &copy)))
-            .await?;
+
+    let content = etcdutl.status(&copy).await;
+    member.volume.blocking(move |_| std::fs::remove_file(&copy).map_err(io_error("remove", &copy))).await?;
+    Ok(content.ok())
+}
+
+/// Returns `false` if the copy would leave etcd too little space.
+fn copy_database_if_it_fits(volume: &VolumeFiles, destination: &Path) -> Result<bool, VolumeError> {
+    let database = volume.database();
+    let needed = file_size(&database) + MIN_FREE_BYTES;
+    if volume.free_bytes().is_some_and(|free| free < needed) {
+        return Ok(false);
     }
-    Ok(content.ok().map(|content| Position { cluster, revision: content.revision, applied: None }))
+
+    let mut file = std::fs::File::open(&database).map_err(io_error("open", &database))?;
+    copy_private(destination, &mut file)?;
+    Ok(true)
 }
 
 /// The contents of the snapshot, or the text for the report if it is unusable.
@@ -145,25 +179,30 @@ async fn inspect_snapshot(
         let version = Some(summary.etcd_version);
         return Ok(Ok(SnapshotContent { revision: summary.revision, keys: 0, bytes: 0, version }));
     }
+
     let path = member.volume.recovery_snapshot(&request.nonce);
     let file = path.clone();
-    let bytes =
-        match member.volume.blocking(move |_| verify_file(&file).map_err(io_error("read", &file))).await {
-            Ok(Ok(bytes)) => bytes,
-            Ok(Err(invalid)) => return Ok(Err(invalid.to_string())),
-            // The command was interrupted and removed its copy.
-            Err(VolumeError::Directory { .. }) => return Ok(Err("the snapshot no longer exists".to_owned())),
-            Err(error) => return Err(error.into()),
-        };
+    let verify = move |_: &VolumeFiles| verify_file(&file).map_err(io_error("read", &file));
+    let bytes = match member.volume.blocking(verify).await {
+        Ok(Ok(bytes)) => bytes,
+        Ok(Err(invalid)) => return Ok(Err(invalid.to_string())),
+        // The command was interrupted and removed its copy.
+        Err(VolumeError::Directory { .. }) => return Ok(Err("the snapshot no longer exists".to_owned())),
+        Err(error) => return Err(error.into()),
+    };
+
     let content = etcdutl.status(&path).await;
     Ok(content.map(|content| SnapshotContent { bytes, ..content }).map_err(|error| error_chain(&error)))
 }
 
 /// etcdutl restores a snapshot of any version, and etcd then exits at every start.
 pub(super) fn version_mismatch(member: &Member, snapshot: &str) -> Option<String> {
-    let (own, written_by) = (member.version.get()?, Release::parse(snapshot).ok()?);
-    matches!(skew::etcd_member(own, Some(written_by)), SkewCheck::Rejected(_))
-        .then(|| format!("the snapshot is from etcd {}, which etcd {own} cannot read", written_by.series()))
+    let own = member.version.get()?;
+    let written_by = Release::parse(snapshot).ok()?;
+    if !matches!(skew::etcd_member(own, Some(written_by)), SkewCheck::Rejected(_)) {
+        return None;
+    }
+    Some(format!("the snapshot is from etcd {}, which etcd {own} cannot read", written_by.series()))
 }
 
 /// Describes the shortage if a second data directory, with a database and a new log, does not fit.
@@ -173,21 +212,29 @@ async fn space_shortage(member: &Member, request: &Request) -> Result<Option<Str
         RecoverySource::Snapshot => member.volume.recovery_snapshot(&request.nonce),
         RecoverySource::Nothing => return Ok(None),
     };
-    let shortage = move |volume: &VolumeFiles| {
-        let size = source.metadata().map_or(0, |metadata| metadata.len());
-        let needed = size + WORKING_BYTES;
-        // The output of an interrupted attempt is removed before the next one.
-        let reclaimable = volume.built().join(DATABASE).metadata().map_or(0, |metadata| metadata.len());
-        let too_little = volume.free_bytes().map(|free| free + reclaimable).filter(|free| *free < needed);
-        Ok(too_little.map(|free| {
-            format!(
-                "the volume has {} MiB free, but a second copy of the data needs {} MiB",
-                free / MIB,
-                needed / MIB
-            )
-        }))
-    };
-    Ok(member.volume.blocking(shortage).await?)
+    Ok(member.volume.blocking(move |volume| Ok(describe_shortage(volume, &source))).await?)
+}
+
+/// The blocking part of [`space_shortage`].
+fn describe_shortage(volume: &VolumeFiles, source: &Path) -> Option<String> {
+    let needed = file_size(source) + WORKING_BYTES;
+    // The output of an interrupted attempt is removed before the next one.
+    let reclaimable = file_size(&volume.built().join(DATABASE));
+    let free = volume.free_bytes()? + reclaimable;
+    if free >= needed {
+        return None;
+    }
+
+    Some(format!(
+        "the volume has {} MiB free, but a second copy of the data needs {} MiB",
+        free / MIB,
+        needed / MIB
+    ))
+}
+
+/// A missing or unreadable file counts as empty.
+fn file_size(path: &Path) -> u64 {
+    path.metadata().map_or(0, |metadata| metadata.len())
 }
 
 /// Voters that are no longer desired but that etcd still counts. Once etcd is stopped, their names
@@ -227,6 +274,7 @@ mod tests {
         };
         let is_surplus = |name: &str| name != "etcd-0";
         let members = ["etcd-2", "etcd-1", "etcd-0", "etcd-3", ""].map(listed);
+
         let first = surplus_voters(members.into(), &[], is_surplus);
         let names: Vec<String> = first.iter().map(|other| other.name.clone()).collect();
         assert_eq!(names, ["etcd-1", "etcd-2"]);

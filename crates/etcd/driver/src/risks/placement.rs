@@ -17,9 +17,13 @@ pub(super) fn check(members: &[String], leader: &str, pods: &[Pod]) -> Option<Pr
     if tolerated == 0 || ready.len() < members.len() {
         return None;
     }
+
     let count_with = |pod: &Pod| ready.iter().filter(|other| node_of(other) == node_of(pod)).count();
     let pod = ready.iter().rfind(|pod| count_with(pod) > tolerated && name_of(pod) != leader)?;
-    let (node, name, namespace) = (node_of(pod)?, name_of(pod), pod.metadata.namespace.as_deref()?);
+    let node = node_of(pod)?;
+    let name = name_of(pod);
+    let namespace = pod.metadata.namespace.as_deref()?;
+
     let message = format!(
         "{} of {} etcd members run on node {node}, so etcd loses its quorum if that node fails",
         count_with(pod),
@@ -27,11 +31,12 @@ pub(super) fn check(members: &[String], leader: &str, pods: &[Pod]) -> Option<Pr
     );
     let replace = replace_volume(namespace, name, members);
     let remedy = format!(
-        "provide a node without a member, and run `kubectl -n {namespace} delete pod/{name}`; if its volume is \
-         local to the node, run `{replace}` instead; to accept \
-         the risk, as in a cluster with one or two nodes, set etcd.pod.spreadOverNodes=None"
+        "provide a node without a member, and run `kubectl -n {namespace} delete pod/{name}`; if its volume \
+         is local to the node, run `{replace}` instead; to accept the risk, as in a cluster with one or two \
+         nodes, set etcd.pod.spreadOverNodes=None"
     );
     let mut problem = Problem::new(Reason::EtcdMembersShareNode, message, remedy);
+
     if !asks_for_spreading(pod) {
         problem.effect = Effect::Notice;
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base_names::{Component, labels};
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Pod};
+use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, ContainerStatus, Pod};
 use net::health::{Problem, Reason};
 use net::management_api::PodExt as _;
 use supervisor_flags::Release;
@@ -71,28 +71,37 @@ pub(super) fn selector(release: &str) -> String {
 pub(super) fn check(job: Option<&Job>, pods: &[Pod], cluster: Option<Release>) -> Result<(), Obstacle> {
     let job = job.ok_or(Obstacle::NoJob)?;
     let name = job.metadata.name.as_deref().unwrap_or_default();
+
     // An evicted Pod stays in the API next to its successor.
-    let current = || {
-        pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none() && pod.phase() != Some("Failed"))
-    };
-    let preflight = current().find(|pod| has_label(pod, JOB_LABEL, name));
-    if job.status.as_ref().and_then(|status| status.succeeded).unwrap_or(0) == 0 {
+    let current: Vec<&Pod> = pods
+        .iter()
+        .filter(|pod| pod.metadata.deletion_timestamp.is_none() && pod.phase() != Some("Failed"))
+        .collect();
+
+    let preflight = current.iter().copied().find(|pod| has_label(pod, JOB_LABEL, name));
+    let succeeded = job.status.as_ref().and_then(|status| status.succeeded).unwrap_or(0);
+    if succeeded == 0 {
         return Err(preflight.map_or(Obstacle::NoPod, why_unfinished));
     }
+
     if let Some(version) = preflight.and_then(reported_version)
         && let SkewCheck::Rejected(why) = skew::etcd_member(version, cluster)
     {
         return Err(Obstacle::Failed(why));
     }
+
     // A new Pod that stays unready also reveals a wrong value that all components share.
-    let authorities: Vec<_> = current()
-        .filter(|pod| has_label(pod, labels::COMPONENT, Component::CertificateAuthority.name()))
-        .filter(|pod| pod.phase() != Some("Succeeded"))
-        .collect();
+    let authorities: Vec<&Pod> = current.into_iter().filter(|pod| is_authority(pod)).collect();
     if authorities.is_empty() || !authorities.iter().all(|pod| pod.is_ready()) {
         return Err(Obstacle::AuthorityNotReady);
     }
     Ok(())
+}
+
+/// Whether `pod` belongs to the certificate authority, and has not completed.
+fn is_authority(pod: &Pod) -> bool {
+    has_label(pod, labels::COMPONENT, Component::CertificateAuthority.name())
+        && pod.phase() != Some("Succeeded")
 }
 
 fn has_label(pod: &Pod, key: &str, value: &str) -> bool {
@@ -114,23 +123,38 @@ fn why_unfinished(pod: &Pod) -> Obstacle {
     if let Some(unscheduled) = pod.condition("PodScheduled").filter(|it| it.status == "False") {
         return Obstacle::Unschedulable(unscheduled.message.clone().unwrap_or_default());
     }
-    let containers = || {
-        pod.status
-            .iter()
-            .flat_map(|it| it.init_container_statuses.iter().chain(&it.container_statuses).flatten())
-    };
-    let mut exits =
-        containers().filter_map(|it| terminated(it.state.as_ref()).or(terminated(it.last_state.as_ref())));
-    if let Some(exit) = exits.find(|exit| exit.exit_code != 0) {
-        // The message is the end of the log. After an out-of-memory kill, the log does not have the cause.
-        let reason = exit.reason.as_deref().unwrap_or_default();
-        let last_line = exit.message.as_deref().and_then(|log| log.trim_end().lines().next_back());
-        return Obstacle::Failed(last_line.filter(|_| reason != "OOMKilled").unwrap_or(reason).to_owned());
+
+    if let Some(exit) = containers(pod).filter_map(last_exit).find(|exit| exit.exit_code != 0) {
+        return Obstacle::Failed(cause_of(exit).to_owned());
     }
-    let waiting = containers()
-        .find_map(|it| it.state.as_ref()?.waiting.clone())
-        .and_then(|it| it.message.or(it.reason));
-    Obstacle::Unfinished(waiting.unwrap_or_else(|| pod.phase().unwrap_or_default().to_owned()))
+
+    let waiting = containers(pod).find_map(|container| container.state.as_ref()?.waiting.clone());
+    let reason = waiting.and_then(|waiting| waiting.message.or(waiting.reason));
+    Obstacle::Unfinished(reason.unwrap_or_else(|| pod.phase().unwrap_or_default().to_owned()))
+}
+
+/// The statuses of the init containers, followed by those of the other containers.
+fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    pod.status
+        .iter()
+        .flat_map(|status| status.init_container_statuses.iter().chain(&status.container_statuses).flatten())
+}
+
+fn last_exit(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    terminated(container.state.as_ref()).or(terminated(container.last_state.as_ref()))
+}
+
+/// The last line of the container's log, or else the kubelet's reason for the exit.
+fn cause_of(exit: &ContainerStateTerminated) -> &str {
+    let reason = exit.reason.as_deref().unwrap_or_default();
+    // After an out-of-memory kill, the log does not have the cause.
+    if reason == "OOMKilled" {
+        return reason;
+    }
+
+    // The message is the end of the log.
+    let log = exit.message.as_deref().unwrap_or_default();
+    log.trim_end().lines().next_back().unwrap_or(reason)
 }
 
 #[cfg(test)]

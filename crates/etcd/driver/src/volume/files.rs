@@ -56,13 +56,20 @@ pub(crate) enum VolumeError {
         #[source]
         source: io::Error,
     },
-    #[error("{} is damaged; delete the file if the data on this volume belongs to this member", path.display())]
+    #[error(
+        "{} is damaged; delete the file if the data on this volume belongs to this member",
+        path.display()
+    )]
     Damaged {
         path: PathBuf,
         #[source]
         source: serde_json::Error,
     },
-    #[error("the volume {} has format {found:?} and this version reads format 1; use a newer version of Pilothouse", path.display())]
+    #[error(
+        "the volume {} has format {found:?} and this version reads format 1; use a newer version of \
+         Pilothouse",
+        path.display()
+    )]
     Newer { path: PathBuf, found: String },
     #[error("an operation on the volume {} was interrupted", path.display())]
     Interrupted { path: PathBuf },
@@ -115,6 +122,7 @@ impl VolumeFiles {
             return Err(VolumeError::Newer { path: self.root.clone(), found });
         }
         check_for_foreign_data(&self.root)?;
+
         prepare_volume_directory(&self.root)?;
         Ok(FileLock::acquire(&self.lock_file())?)
     }
@@ -273,21 +281,27 @@ impl VolumeFiles {
     /// a joining member must store, or 0.
     pub(crate) fn space_shortage(&self, copy: u64) -> Result<Option<String>, VolumeError> {
         let received = self.data().join(DATABASE).metadata().map_or(0, |file| file.len());
-        let copy = copy.saturating_sub(received);
-        let needed = copy.saturating_add(match (self.has_data()?, copy) {
+        let missing = copy.saturating_sub(received);
+        let working_bytes = match (self.has_data()?, missing) {
             (true, 0) => MIN_FREE_BYTES,
+            // The current segment of the log already exists.
             (true, _) => WORKING_BYTES - LOG_SEGMENT_BYTES,
             (false, _) => WORKING_BYTES,
-        });
-        let too_little = self.free_bytes().filter(|free| *free < needed);
-        Ok(too_little.map(|free| {
-            format!(
-                "the disk of {} is full: {} MiB are free and etcd needs {} MiB; expand the volume or free space on it",
-                self.root.display(),
-                free / MIB,
-                needed / MIB
-            )
-        }))
+        };
+        let needed = missing.saturating_add(working_bytes);
+
+        let Some(free) = self.free_bytes() else { return Ok(None) };
+        if free >= needed {
+            return Ok(None);
+        }
+
+        Ok(Some(format!(
+            "the disk of {} is full: {} MiB are free and etcd needs {} MiB; expand the volume or free space \
+             on it",
+            self.root.display(),
+            free / MIB,
+            needed / MIB
+        )))
     }
 
     /// Whether there is too little space to start an empty member.
@@ -298,9 +312,12 @@ impl VolumeFiles {
     /// Total size of the database (`snapshotter.SaveDBFrom`) and log files received from the
     /// leader.
     pub(crate) fn received_bytes(&self) -> u64 {
-        let files = [SNAPSHOTS, LOG].map(|directory| std::fs::read_dir(self.data().join(directory)));
-        let files = files.into_iter().flatten().flatten().flatten();
-        files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
+        let mut bytes = 0;
+        for directory in [SNAPSHOTS, LOG] {
+            let Ok(files) = std::fs::read_dir(self.data().join(directory)) else { continue };
+            bytes += files.flatten().filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>();
+        }
+        bytes
     }
 
     /// Modification time (since the Unix epoch) of a defragmentation's temporary file, if it
@@ -411,10 +428,12 @@ mod tests {
             files.read().unwrap(),
             Volume { id: None, data: Data::NoDirectory, identity: None, full: false }
         );
+
         files.prepare().unwrap();
         let first = files.read().unwrap();
         assert_eq!((first.data, first.id.as_ref().map(String::len)), (Data::Empty, Some(32)));
         assert_eq!(files.data().metadata().unwrap().permissions().mode() & 0o777, 0o700);
+
         std::fs::remove_dir(files.data()).unwrap();
         assert_eq!(files.read().unwrap().data, Data::NoDirectory);
         files.prepare().unwrap();
@@ -452,7 +471,9 @@ mod tests {
         for name in kept.iter().chain(&["db.tmp.1234", "tmp5678"]) {
             std::fs::File::create(directory.join(name)).unwrap();
         }
+
         files.remove_partial_databases().unwrap();
+
         let mut left = VolumeFiles::entries(&directory).unwrap();
         left.sort();
         assert_eq!(left, kept.map(|name| directory.join(name)));
@@ -499,11 +520,13 @@ mod tests {
         };
         files.write_identity(&identity).unwrap();
         assert_eq!(files.read().unwrap().identity, Some(identity));
+
         let history = CrashHistory::default().with_crash(7, "signal 9".into());
         files.write_crash_history(&history).unwrap();
         assert_eq!(files.crash_history().unwrap(), history);
         files.write_crash_history(&CrashHistory::default()).unwrap();
         assert_eq!(files.crash_history().unwrap(), CrashHistory::default());
+
         write_private(&files.root.join(IDENTITY), b"{").unwrap();
         assert!(files.read().unwrap_err().to_string().contains("identity.json is damaged"));
     }
@@ -522,6 +545,7 @@ mod tests {
         ] {
             write_private(&files.root.join(name), sample.as_bytes()).unwrap();
         }
+
         let identity = Identity { name: "etcd-0".into(), cluster: ClusterId(0x1f), member: MemberId(0x2f) };
         let read = files.read().unwrap();
         assert_eq!((read.id, read.data, read.identity), (Some("0c81".into()), Data::Present, Some(identity)));
@@ -538,6 +562,7 @@ mod tests {
         std::fs::create_dir_all(files.root.join(LOG)).unwrap();
         std::fs::File::create(files.root.join("member/wal/0-0.wal")).unwrap();
         std::fs::set_permissions(&files.root, std::fs::Permissions::from_mode(0o755)).unwrap();
+
         let error = files.lock().unwrap_err().to_string();
         assert!(error.contains("member/wal/0-0.wal"), "{error}");
         assert_eq!(VolumeFiles::entries(&files.root).unwrap(), [files.root.join("member")]);

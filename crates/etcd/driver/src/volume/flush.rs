@@ -26,10 +26,13 @@ impl VolumeFiles {
     /// Returns the time of one flush, without the time that the thread has waited for a CPU.
     pub(crate) fn time_flush(&self) -> Result<Duration, VolumeError> {
         let path = self.root.join(FLUSH_PROBE);
-        let (waited, started) = (cpu_wait(), Instant::now());
+        let waited_before = cpu_wait();
+        let started = Instant::now();
+
         let file = File::options().write(true).open(&path).map_err(io_error("open", &path))?;
         file.write_all_at(&[1; 4096], 0).and_then(|()| file.sync_data()).map_err(io_error("write", &path))?;
-        Ok(started.elapsed().saturating_sub(cpu_wait().saturating_sub(waited)))
+
+        Ok(started.elapsed().saturating_sub(cpu_wait().saturating_sub(waited_before)))
     }
 }
 

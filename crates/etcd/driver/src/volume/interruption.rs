@@ -26,14 +26,20 @@ impl VolumeFiles {
     /// Deletes the partial databases of a killed etcd, and records an interrupted defragmentation.
     pub(crate) fn clean_up_after_crash(&self) -> Result<(), VolumeError> {
         let was_defragmenting = self.defrag_file_modified().is_some();
+
         // This comes first, because the files may have filled the disk.
         self.remove_partial_databases()?;
         if !was_defragmenting {
             return Ok(());
         }
+
         tracing::warn!("etcd died during a defragmentation; the next one needs more memory or less data");
-        let (database_inode, memory_limit_bytes) = (self.database_inode(), container_memory_limit());
-        self.write_json(FILE, &InterruptionFile { database_inode, memory_limit_bytes, used_bytes: None })
+        let file = InterruptionFile {
+            database_inode: self.database_inode(),
+            memory_limit_bytes: container_memory_limit(),
+            used_bytes: None,
+        };
+        self.write_json(FILE, &file)
     }
 
     /// Whether a recorded interruption forbids defragmenting `used_bytes`. If not, it is forgotten.
@@ -43,6 +49,7 @@ impl VolumeFiles {
             used_bytes: file.used_bytes.unwrap_or(used_bytes),
             memory_limit_bytes: file.memory_limit_bytes,
         };
+
         let applies = file.database_inode == self.database_inode()
             && !interruption.allows_retry(used_bytes, container_memory_limit());
         if !applies {

@@ -40,10 +40,12 @@ impl Condition for Locked<'_> {
         });
         let result = attempt.await;
         self.attempt = None;
+
         match result {
             Ok(Ok(lock)) => CheckResult::Met(lock),
             Ok(Err(VolumeError::Foreign(data))) => {
-                let (message, remedy) = (error_chain(&data), data.remedy());
+                let message = error_chain(&data);
+                let remedy = data.remedy();
                 (self.report)(Problem::new(Reason::EtcdForeignData, &message, &remedy));
                 CheckResult::NotYet(format!("{message}; {remedy}"))
             }

@@ -22,20 +22,39 @@ impl VolumeFiles {
     pub(crate) fn quarantine(&self, reason: &str, now: i64) -> Result<PathBuf, VolumeError> {
         let target = self.root.join(format!("{PREFIX}{reason}-{now}"));
         std::fs::rename(self.data(), &target).map_err(io_error("quarantine", &self.data()))?;
+
+        // A recovery may have started from older data, so it makes no earlier copy obsolete.
         if !is_from_recovery(&target) {
-            for entry in
-                self.quarantined()?.iter().filter(|entry| **entry != target && !is_from_recovery(entry))
-            {
-                remove(entry)?;
+            self.delete_replaced_copies(&target)?;
+        }
+        self.limit_recovery_copies(&target)?;
+
+        // The next database is expected to be as large as the quarantined one.
+        let database_bytes = target.join(DATABASE).metadata().map_or(0, |metadata| metadata.len());
+        self.reclaim_space(database_bytes)?;
+        Ok(target)
+    }
+
+    /// Deletes all quarantined data except `newest` and the data from recoveries.
+    fn delete_replaced_copies(&self, newest: &Path) -> Result<(), VolumeError> {
+        for entry in self.quarantined()? {
+            if entry != newest && !is_from_recovery(&entry) {
+                remove(&entry)?;
             }
         }
-        let entries = self.quarantined()?;
-        let earlier = entries.iter().rev().filter(|entry| **entry != target && is_from_recovery(entry));
-        earlier
-            .skip(MAX_RECOVERY_COPIES - usize::from(is_from_recovery(&target)))
-            .try_for_each(|entry| remove(entry))?;
-        self.reclaim_space(target.join(DATABASE).metadata().map_or(0, |metadata| metadata.len()))?;
-        Ok(target)
+        Ok(())
+    }
+
+    /// Deletes the oldest data from recoveries beyond [`MAX_RECOVERY_COPIES`], but never `newest`.
+    fn limit_recovery_copies(&self, newest: &Path) -> Result<(), VolumeError> {
+        let mut earlier = self.quarantined()?;
+        earlier.retain(|entry| entry != newest && is_from_recovery(entry));
+
+        let kept = if is_from_recovery(newest) { MAX_RECOVERY_COPIES - 1 } else { MAX_RECOVERY_COPIES };
+        for entry in earlier.iter().rev().skip(kept) {
+            remove(entry)?;
+        }
+        Ok(())
     }
 
     /// Deletes quarantined data until a database of `copy` bytes fits. Data from recoveries goes
@@ -65,7 +84,9 @@ impl VolumeFiles {
     }
 
     fn delete_until_free(&self, mut entries: Vec<PathBuf>, needed: u64) -> Result<(), VolumeError> {
+        // Data from recoveries goes last. The sort is stable, so each kind stays oldest first.
         entries.sort_by_key(|entry| is_from_recovery(entry));
+
         for entry in entries {
             if self.free_bytes().is_none_or(|free| free >= needed) {
                 break;

@@ -40,9 +40,12 @@ impl Interruption {
     /// A database that was small for its limit is always retried. Something else killed that etcd, such
     /// as a reboot, and without a defragmentation it would eventually reach its quota.
     pub fn allows_retry(self, used_bytes: u64, memory_limit_bytes: Option<u64>) -> bool {
-        memory_limit_bytes.unwrap_or(u64::MAX) > self.memory_limit_bytes.unwrap_or(u64::MAX)
-            || used_bytes <= self.used_bytes / 4 * 3
-            || self.memory_limit_bytes.is_some_and(|limit| limit / AMPLE_MEMORY_FACTOR >= self.used_bytes)
+        let has_more_memory =
+            memory_limit_bytes.unwrap_or(u64::MAX) > self.memory_limit_bytes.unwrap_or(u64::MAX);
+        let has_less_data = used_bytes <= self.used_bytes / 4 * 3;
+        let had_ample_memory =
+            self.memory_limit_bytes.is_some_and(|limit| limit / AMPLE_MEMORY_FACTOR >= self.used_bytes);
+        has_more_memory || has_less_data || had_ample_memory
     }
 }
 
@@ -65,6 +68,7 @@ impl Obstacle {
         let Some(capacity) = capacity else { return Some(Self::NoReport) };
         let disk = used_bytes.saturating_add(DISK_RESERVE);
         let memory = needed_memory(capacity.heap_bytes, used_bytes);
+
         if capacity.disk_free_bytes < disk {
             Some(Self::Disk(disk))
         } else if capacity.memory_limit_bytes.is_some_and(|limit| limit < memory) {
@@ -84,10 +88,11 @@ impl Obstacle {
     pub(super) fn status(self, name: &str) -> String {
         // Round up, so that the status does not change with every write.
         let mebibytes = |bytes: u64| bytes.div_ceil(100 * MIB) * 100;
+
         match self {
             Self::NoReport => format!(
-                "next: {name}, waiting for its supervisor to report free disk space and memory at its `health` \
-                 address"
+                "next: {name}, waiting for its supervisor to report free disk space and memory at its \
+                 `health` address"
             ),
             Self::Disk(bytes) => format!(
                 "cannot defragment {name}: it needs {} MiB of free disk space. Expand its volume",
@@ -99,9 +104,9 @@ impl Obstacle {
                 mebibytes(bytes)
             ),
             Self::Interrupted => format!(
-                "cannot defragment {name}: etcd died during the last attempt. Delete a quarter of the data or \
-                 raise etcd.resources.limits.memory. If memory was not the cause, run `etcdctl defrag` on that \
-                 member"
+                "cannot defragment {name}: etcd died during the last attempt. Delete a quarter of the data \
+                 or raise etcd.resources.limits.memory. If memory was not the cause, run `etcdctl defrag` \
+                 on that member"
             ),
             Self::Snapshot => format!("next: {name}, waiting for it to finish sending a snapshot"),
         }

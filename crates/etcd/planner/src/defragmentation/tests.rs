@@ -193,6 +193,7 @@ fn large_cluster(
     let mut members: Vec<MemberSpace> = (0..).zip(clients).map(fragmented).collect();
     let mut supervisors: Vec<Defragmenter> = members.iter().map(|_| defragmenter()).collect();
     let (mut leader, mut successors, mut actions) = (0, successors.iter().cycle(), Vec::new());
+
     for now in (0..minutes * 60).map(seconds) {
         members[leader].has_clients = true;
         for (ordinal, member) in members.iter_mut().enumerate() {
@@ -205,12 +206,14 @@ fn large_cluster(
                 database.file_bytes = 1500 * MIB;
             }
         }
+
         let action = supervisors[leader].plan(&view(members[leader].id.0, &members), now).action;
         let (DefragmentationAction::Defragment(id) | DefragmentationAction::MoveClients(id)) = action else {
             continue;
         };
         let target = usize::try_from(id.0).unwrap();
         actions.push((action, members[target].has_clients));
+
         if outcome == Outcome::Fails {
             supervisors[leader].failed(now);
             continue;
@@ -225,6 +228,7 @@ fn large_cluster(
             leader = target;
         }
     }
+
     (members, actions)
 }
 
@@ -425,6 +429,7 @@ fn deleting_objects_shortens_the_backoff() {
     let mut defragmenter = defragmenter();
     let mut done: Vec<(u64, u64)> = Vec::new();
     let mut compactions = Vec::new();
+
     for at in 0..120 {
         let deleted = at >= 34;
         if at == 50 {
@@ -450,6 +455,7 @@ fn deleting_objects_shortens_the_backoff() {
             DefragmentationAction::MoveClients(_) => panic!("writes are stopped anyway"),
         }
     }
+
     assert_eq!(compactions, [0, 34]);
     assert_eq!(done, [(1, 11), (2, 22), (0, 33), (1, 81), (2, 92), (0, 103)]);
 }
@@ -510,6 +516,7 @@ fn continuous_deletions_do_not_block_defragmentation() {
     let mut defragmenter = defragmenter();
     let mut done: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     let mut compactions = Vec::new();
+
     for at in 0..3600 {
         let mut view = stopped(&members);
         view.revision = 7 + i64::try_from(at).unwrap();
@@ -528,6 +535,7 @@ fn continuous_deletions_do_not_block_defragmentation() {
             other => panic!("{other:?}, although all are full"),
         }
     }
+
     assert!(compactions.windows(2).all(|two| two[1] - two[0] >= 10), "{compactions:?}");
     // 1, 2, 4, 8 and then every 10 minutes.
     assert!(done.values().all(|times| (7..=9).contains(&times.len())), "{done:?}");
@@ -633,6 +641,7 @@ impl Model {
             self.supervisors[supervisor].0.finished(seconds(self.now));
             self.done += 1;
         }
+
         let busy = (0..self.members.len()).filter(|member| self.is_defragmenting(*member)).count();
         assert!(busy <= 1, "two at once");
         let view = self.view();
@@ -641,6 +650,7 @@ impl Model {
                 defragmenter.reset();
             }
         }
+
         let (defragmenter, action) = &mut self.supervisors[self.leader];
         let target = match defragmenter.plan(&view, seconds(self.now)).action {
             DefragmentationAction::Nothing => return,
@@ -658,6 +668,7 @@ impl Model {
                 return;
             }
         };
+
         assert!(action.is_none(), "a second request");
         let well = view.members.iter().filter(|member| member.serves && member.votes).count();
         if view.writes_stopped {
@@ -665,6 +676,7 @@ impl Model {
         } else {
             assert!(view.waiting_for.is_none() && well == view.members.len(), "{view:?}");
         }
+
         let target = view.members.iter().position(|member| member.id == target).unwrap();
         if target == self.leader {
             let followers = defragmenter.candidates(&view).into_iter().filter(|it| it.member.id != view.me);
@@ -672,6 +684,7 @@ impl Model {
                 assert!(!defragmenter.is_due(&follower, seconds(self.now)), "the leader before a follower");
             }
         }
+
         let begins = self.now + delay;
         *action = Some(Request { target, begins, ends: begins + duration });
     }
@@ -694,6 +707,7 @@ proptest! {
     ) {
         let mut model = Model::new(size);
         let mut delays = delays.into_iter().cycle();
+
         for event in events {
             match event {
                 Event::Grow(member, mib) if member < size => model.grow(member, mib),
@@ -718,6 +732,7 @@ proptest! {
                 _ => {}
             }
         }
+
         model.failed.iter_mut().for_each(|failed| *failed = false);
         model.other = false;
         // An operator deletes objects.
@@ -725,11 +740,13 @@ proptest! {
             database.used_bytes = database.used_bytes.min(GIB);
         }
         model.now += 3 * 24 * 3600;
+
         let before = model.done;
         for _ in 0..(size as u64 + 2) * (NOSPACE_STABLE_PERIOD.as_secs() + MAX_REQUEST_DELAY + 62) {
             let (delay, duration) = delays.next().unwrap();
             model.second(delay, duration);
         }
+
         prop_assert!(model.done - before <= size + 1, "one run per member, plus one that was in progress");
         let left = model.members.iter().filter(|member| {
             policy_reason(policy(), member.database.unwrap()).is_some_and(|reason| size > 1 || reason == DefragmentationReason::NearQuota)

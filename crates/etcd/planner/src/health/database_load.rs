@@ -39,8 +39,13 @@ impl DatabaseLoad {
     /// takes as long as a start would, so it has the same timeout.
     pub(super) fn is_active(&mut self, cpu_time: Option<Duration>, now: Duration) -> bool {
         let (Some(replaced_at), Some(cpu_time)) = (self.replaced_at, cpu_time) else { return false };
-        let unchanged = self.cpu_time.filter(|(known, _)| *known == cpu_time);
-        let (_, since) = *self.cpu_time.insert(unchanged.unwrap_or((cpu_time, now)));
+
+        let since = match self.cpu_time {
+            Some((known, since)) if known == cpu_time => since,
+            _ => now,
+        };
+        self.cpu_time = Some((cpu_time, since));
+
         now.saturating_sub(since) < MAX_IDLE && now.saturating_sub(replaced_at) < STARTUP_TIMEOUT
     }
 }

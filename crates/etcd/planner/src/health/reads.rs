@@ -56,9 +56,11 @@ impl Reads {
         if self.open.is_some() || self.needs_local_read || !is_due {
             return self.continue_poll(disk, now);
         }
+
         // The disk may slow down just now. A measurement shows that before the read is late.
         let is_fast = self.serving() == Serving::Promptly && !disk.explains_late_reads();
         self.flush_at = is_fast.then_some(now + FAST_READ);
+
         self.next_quorum_read = now + READ_INTERVAL;
         self.open = Some((Probe::QuorumRead, now));
         Some(Probe::QuorumRead)
@@ -76,6 +78,7 @@ impl Reads {
             _ if self.why_unready().is_none() => self.last_served = Some(now),
             _ => {}
         }
+
         if std::mem::take(&mut self.needs_local_read) {
             self.open = Some((Probe::LocalRead, now));
             return Some(Probe::LocalRead);
@@ -84,16 +87,20 @@ impl Reads {
     }
 
     pub(super) fn record(&mut self, probe: Probe, result: Result<Duration, String>, now: Duration) {
-        (self.open, self.flush_at) = (None, None);
+        self.open = None;
+        self.flush_at = None;
+
         if probe == Probe::LocalRead {
             self.local = Some(result.map(drop));
             return;
         }
+
         self.needs_local_read = result.is_err();
         if let Ok(took) = result {
             self.times.rotate_right(1);
             self.times[0] = took;
-            (self.last_served, self.local) = (Some(now), None);
+            self.last_served = Some(now);
+            self.local = None;
         }
         self.quorum = Some(result.map(drop));
     }

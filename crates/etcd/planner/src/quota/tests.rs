@@ -37,15 +37,18 @@ proptest! {
             Member { quota: OLD, runs_from: if number < running { 0 } else { u64::MAX }, ..Member::default() }
         };
         let mut members: Vec<_> = (0..voters + joining).map(member).collect();
+
         for now in 0..130 {
             for (me, (phase, restart_time)) in timings.iter().enumerate().take(running) {
                 let mut peers: Vec<_> = members.iter().map(|it| peer(it.runs_from <= now)).collect();
                 let serves = has_quorum(peers.iter().filter(|it| it.serves).count(), voters);
                 prop_assert!(serves || !has_quorum(running - 1, voters), "needless loss of quorum");
+
                 // Only a quorum can confirm the alarm.
                 if !peers.remove(me).serves || !serves || now % 5 != *phase {
                     continue;
                 }
+
                 let (member, local) = (&mut members[me], LocalState { serves, leads: me == 0, voters });
                 let view = QuotaView { running: member.quota, desired: 2 * OLD, data_deleted: false, local, peers };
                 if member.planner.plan(&view, Duration::from_secs(now)).is_some() {
@@ -54,6 +57,7 @@ proptest! {
                 }
             }
         }
+
         prop_assert!(members[..running].iter().all(|it| it.restarts == 1), "{members:?}");
     }
 

@@ -42,12 +42,14 @@ impl CredentialUpdate {
     /// Takes account of one stored object. Returns `false` if it must be deleted.
     pub fn keeps(&mut self, key: &[u8], value: &[u8]) -> bool {
         let Some(path) = self.keys.path(key).map(String::from_utf8_lossy) else { return true };
+
         let cluster_binding = path.strip_prefix(CLUSTER_BINDINGS);
         self.has_bindings |= cluster_binding.is_some();
         if cluster_binding == Some(ADMINISTRATORS) {
             self.is_admin_bound = self.admin_group.as_deref().is_some_and(|group| binds_only(value, group));
         }
-        match cluster_binding.or_else(|| Some(path.strip_prefix(BINDINGS)?.split_once('/')?.1)) {
+
+        match binding_name(&path) {
             // Only cluster-bootstrap knows the current users, and it binds them again.
             Some(name) => !name.starts_with(CLIENT_PREFIX),
             None => !(self.has_rotated_authorities && path == CLIENT_AUTHORITIES),
@@ -57,9 +59,22 @@ impl CredentialUpdate {
     /// Returns the key and the value to write after all objects were seen. Returns `None` if the admin
     /// binding is correct, or if no API server has used the data. `unique` becomes part of the UID.
     pub fn admin_binding(&self, unique: u32) -> Option<(String, String)> {
-        let group = self.admin_group.as_deref().filter(|_| self.has_bindings && !self.is_admin_bound)?;
+        if !self.has_bindings || self.is_admin_bound {
+            return None;
+        }
+
+        let group = self.admin_group.as_deref()?;
         Some((self.keys.key(CLUSTER_BINDINGS) + ADMINISTRATORS, binding(group, unique).to_string()))
     }
+}
+
+/// The name of the `ClusterRoleBinding` or `RoleBinding` at `path`. `None` for any other object.
+fn binding_name(path: &str) -> Option<&str> {
+    if let Some(name) = path.strip_prefix(CLUSTER_BINDINGS) {
+        return Some(name);
+    }
+    let (_namespace, name) = path.strip_prefix(BINDINGS)?.split_once('/')?;
+    Some(name)
 }
 
 /// The binding as cluster-bootstrap would apply it. kube-apiserver reads unencrypted JSON for every

@@ -2,18 +2,24 @@
 
 use std::fmt::Write as _;
 
-use super::{Position, RecoveryRequest, RecoverySource, RecoveryView, Rejection};
+use super::{OtherMember, Position, RecoveryRequest, RecoverySource, RecoveryView, Rejection};
 use crate::observation::{Data, PeerVolume};
 
 const OTHERS: &str = "\
     - All other members rejoin as learners, one at a time, with an empty data directory.\n\
     - If a lost member returns with data of the old cluster, that data is quarantined on its volume.\n";
-const MAY_BE_SLOW: &str = "\nThe members with data are enough for a quorum. If their etcd is only slow to start and does \
-    not crash, wait for it instead: no data is lost that way.\n";
+const MAY_BE_SLOW: &str = "\nThe members with data are enough for a quorum. If their etcd is only slow to \
+    start and does not crash, wait for it instead: no data is lost that way.\n";
+const HEADINGS: [&str; 7] = ["MEMBER", "LOST", "SUPERVISOR", "ETCD", "DATA", "REVISION", "RAFT INDEX"];
+const UNKNOWN: &str = "unknown";
+
+/// The cells of one line of the table, in the order of [`HEADINGS`].
+type Row = [String; 7];
 
 /// Returns a table of the members, followed by the rejections or by the effects of the recovery.
 pub fn report(request: &RecoveryRequest, view: &RecoveryView, rejections: &[Rejection]) -> String {
     let mut text = table(request, view);
+
     // Writing to a String cannot fail.
     if let Some(Ok(snapshot)) = &view.snapshot {
         let _ = writeln!(
@@ -22,6 +28,7 @@ pub fn report(request: &RecoveryRequest, view: &RecoveryView, rejections: &[Reje
             snapshot.revision, snapshot.keys, snapshot.bytes
         );
     }
+
     if rejections.is_empty() {
         text.push_str(&effects(request, view));
         if view.has_data_of_a_quorum() {
@@ -37,51 +44,64 @@ pub fn report(request: &RecoveryRequest, view: &RecoveryView, rejections: &[Reje
 }
 
 fn table(request: &RecoveryRequest, view: &RecoveryView) -> String {
-    let heads = ["MEMBER", "LOST", "SUPERVISOR", "ETCD", "DATA", "REVISION", "RAFT INDEX"];
-    let mut rows = vec![heads.map(str::to_owned)];
-    let mut row = |name: &str, lost: &str, supervisor, etcd, data, position: Option<Position>| {
-        let (revision, applied) = position.map_or_else(
-            || ("unknown".to_owned(), "unknown".to_owned()),
-            |position| {
-                let applied =
-                    position.applied.map_or_else(|| "unknown".to_owned(), |applied| applied.to_string());
-                (position.revision.to_string(), applied)
-            },
-        );
-        let words = [name, lost, supervisor, etcd, data].map(str::to_owned);
-        let [name, lost, supervisor, etcd, data] = words;
-        rows.push([name, lost, supervisor, etcd, data, revision, applied]);
-    };
-    let named = |name: &String| yes(request.lost.contains(name));
-    let etcd = |serves, answers| match (serves, answers) {
-        (true, _) => "serving",
-        (false, true) => "no quorum",
-        (false, false) => "unresponsive",
-    };
-    row(
-        &format!("{} (local)", view.me),
-        named(&view.me),
-        "running",
-        etcd(view.serves, view.position.is_some_and(|position| position.applied.is_some())),
-        yes(view.data == Data::Present),
-        view.position,
-    );
-    for other in &view.others {
-        let (supervisor, data) = match other.report {
-            PeerVolume::NoEndpoint => ("unknown", "unknown"),
-            PeerVolume::Unresponsive => ("unresponsive", "unknown"),
-            PeerVolume::Empty => ("running", "no"),
-            PeerVolume::Data => ("running", "yes"),
-        };
-        let etcd = etcd(other.serves, other.etcd_answers);
-        row(&other.name, named(&other.name), supervisor, etcd, data, other.position);
-    }
+    let mut rows = vec![HEADINGS.map(str::to_owned), local_row(request, view)];
+    rows.extend(view.others.iter().map(|other| other_row(request, other)));
     aligned(&rows)
 }
 
-fn aligned(rows: &[[String; 7]]) -> String {
+fn local_row(request: &RecoveryRequest, view: &RecoveryView) -> Row {
+    // Only an etcd that responds reports its raft index.
+    let etcd_answers = view.position.is_some_and(|position| position.applied.is_some());
+    [
+        format!("{} (local)", view.me),
+        yes(request.lost.contains(&view.me)).to_owned(),
+        "running".to_owned(),
+        etcd_state(view.serves, etcd_answers).to_owned(),
+        yes(view.data == Data::Present).to_owned(),
+        revision(view.position),
+        raft_index(view.position),
+    ]
+}
+
+fn other_row(request: &RecoveryRequest, other: &OtherMember) -> Row {
+    let (supervisor, data) = match other.report {
+        PeerVolume::NoEndpoint => (UNKNOWN, UNKNOWN),
+        PeerVolume::Unresponsive => ("unresponsive", UNKNOWN),
+        PeerVolume::Empty => ("running", "no"),
+        PeerVolume::Data => ("running", "yes"),
+    };
+    [
+        other.name.clone(),
+        yes(request.lost.contains(&other.name)).to_owned(),
+        supervisor.to_owned(),
+        etcd_state(other.serves, other.etcd_answers).to_owned(),
+        data.to_owned(),
+        revision(other.position),
+        raft_index(other.position),
+    ]
+}
+
+fn etcd_state(serves: bool, answers: bool) -> &'static str {
+    match (serves, answers) {
+        (true, _) => "serving",
+        (false, true) => "no quorum",
+        (false, false) => "unresponsive",
+    }
+}
+
+fn revision(position: Option<Position>) -> String {
+    position.map_or_else(|| UNKNOWN.to_owned(), |position| position.revision.to_string())
+}
+
+fn raft_index(position: Option<Position>) -> String {
+    let applied = position.and_then(|position| position.applied);
+    applied.map_or_else(|| UNKNOWN.to_owned(), |index| index.to_string())
+}
+
+fn aligned(rows: &[Row]) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or_default();
     let widths: [usize; 7] = std::array::from_fn(width);
+
     let mut text = String::new();
     for row in rows {
         let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}   "));
@@ -98,8 +118,9 @@ fn effects(request: &RecoveryRequest, view: &RecoveryView) -> String {
                 || format!("the last one stored on {me} (revision unknown)"),
                 |own| format!("revision {} of {me}", own.revision),
             );
-            let discarded = |name: &String| format!("- any newer writes on {name} (--discard-data)\n");
-            let discarded = request.discard_data.iter().map(discarded).collect::<Vec<_>>().concat();
+            let line = |name: &String| format!("- any newer writes on {name} (--discard-data)\n");
+            let discarded = request.discard_data.iter().map(line).collect::<Vec<_>>().concat();
+
             format!(
                 "\nWhat may be lost:\n\
                  - every write after {after}, including acknowledged writes\n{discarded}\

@@ -17,8 +17,10 @@ pub const DEFAULT_BUMP_REVISION: u64 = 1_000_000_000;
 /// overtakes. It stays below 2^53, the limit of a JSON number, until the year 2255.
 pub fn first_revision(known: i64, bump: u64, since_epoch: Duration) -> Option<i64> {
     let clock = i64::try_from(since_epoch.as_micros()).unwrap_or(0);
+    let first = known.checked_add_unsigned(bump)?.max(clock);
+
     // The names in a backup end at half of the range.
-    Some(known.checked_add_unsigned(bump)?.max(clock)).filter(|first| *first < i64::MAX / 4)
+    (first < i64::MAX / 4).then_some(first)
 }
 
 #[cfg(test)]

@@ -110,11 +110,11 @@ pub enum RecoveryStep {
 
 /// Decides the next step.
 pub fn next_recovery_step(now: &RecoveryProgress) -> RecoveryStep {
-    let holds =
+    let is_committed =
         matches!(&now.record, RecordState::Present { recovery } if recovery.as_ref() == Some(&now.nonce));
     match now.phase {
         Phase::Switched => after_the_switch(now),
-        _ if holds => RecoveryStep::MarkSwitched,
+        _ if is_committed => RecoveryStep::MarkSwitched,
         Phase::Requested | Phase::Built => before_the_switch(now),
     }
 }
@@ -140,14 +140,17 @@ fn before_the_switch(now: &RecoveryProgress) -> RecoveryStep {
         }
         _ => {}
     }
+
     if now.source == RecoverySource::OwnData && !now.replayed && now.data == Data::Present {
         return RecoveryStep::LetEtcdReplay;
     }
+
     match &now.verdict {
         Verdict::Unchecked => return RecoveryStep::Validate,
         Verdict::Rejected(why) => return RecoveryStep::Abandon(why.clone()),
         Verdict::Allowed => {}
     }
+
     let nothing_to_build = now.source == RecoverySource::Nothing;
     if now.phase == Phase::Built && (now.built || nothing_to_build) {
         RecoveryStep::SwitchRecord

@@ -270,12 +270,14 @@ fn take(record: &mut Option<String>, switches: &mut Vec<&'static str>, it: &mut 
         replayed: it.replayed,
         verdict: Verdict::Unchecked,
     };
+
     let mut step = next_recovery_step(&now);
     if step == RecoveryStep::Validate {
         let is_rejected = rejected || !readable;
         now.verdict = if is_rejected { Verdict::Rejected("no".into()) } else { Verdict::Allowed };
         step = next_recovery_step(&now);
     }
+
     let note = |it: &mut Survivor, phase| it.mark = it.mark.take().map(|(_, previous)| (phase, previous));
     match step {
         RecoveryStep::LetEtcdReplay => {
@@ -309,6 +311,7 @@ fn take(record: &mut Option<String>, switches: &mut Vec<&'static str>, it: &mut 
         RecoveryStep::Validate => panic!("already validated"),
         _ => {}
     }
+
     if crashes {
         it.replayed = false;
     }
@@ -354,6 +357,7 @@ proptest! {
         let mut both = [fresh("one"), fresh("two")];
         let mut record = None;
         let mut switches = Vec::new();
+
         let fault_free = (0..24).map(|step| Event::Step { index: step % 2, crashes: false, rejected: false, readable: true });
         for event in events.into_iter().chain(fault_free) {
             let Event::Step { index, .. } = event;
@@ -366,6 +370,7 @@ proptest! {
             }
             prop_assert!(switches.len() <= 1, "{switches:?}");
         }
+
         for it in &both {
             prop_assert!(it.mark.is_none(), "{it:?} did not finish");
             let holds = record.as_deref() == Some(it.nonce);

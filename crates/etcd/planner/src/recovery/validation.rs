@@ -23,6 +23,7 @@ pub fn validate(request: &RecoveryRequest, view: &RecoveryView) -> Vec<Rejection
             "members that lost their data rejoin automatically",
         )];
     }
+
     let mut rejections = names(request, view);
     rejections.extend(record(request, view));
     rejections.extend(own_data(request, view));
@@ -50,6 +51,7 @@ fn names(request: &RecoveryRequest, view: &RecoveryView) -> Vec<Rejection> {
         .filter(|name| !known(name))
         .map(|name| rejection(format!("{name} is not a member"), "use the names from the MEMBER column"))
         .collect();
+
     if request.source == RecoverySource::OwnData && request.lost.contains(&view.me) {
         rejections.push(rejection(
             format!("{} is listed in --lost, but the new cluster would start from its data", view.me),
@@ -120,13 +122,14 @@ fn other_member(request: &RecoveryRequest, view: &RecoveryView, other: &OtherMem
     if request.source != RecoverySource::Nothing && request.discard_data.contains(name) {
         return None;
     }
+
     match (request.lost.contains(name), other.has_data()) {
         (true, false) => None,
         (true, true) => Some(rejection(
             format!("{name} is listed in --lost, but it responds and has data"),
             format!(
-                "remove it from --lost and consider recovering from it instead of {}. If its data is corrupt, use \
-                 --discard-data {name}",
+                "remove it from --lost and consider recovering from it instead of {}. If its data is \
+                 corrupt, use --discard-data {name}",
                 view.me
             ),
         )),
@@ -153,6 +156,7 @@ fn newer(request: &RecoveryRequest, view: &RecoveryView, other: &OtherMember) ->
             format!("run this command on {name} to recover from its data{or}"),
         ));
     }
+
     match (view.position, other.position) {
         (Some(mine), Some(remote)) if !is_newer(remote, mine) => None,
         (Some(mine), Some(remote)) => Some(rejection(
@@ -171,8 +175,8 @@ fn newer(request: &RecoveryRequest, view: &RecoveryView, other: &OtherMember) ->
         _ => Some(rejection(
             format!("{name} has data that may be newer"),
             format!(
-                "run this command without --yes on {name} too and compare the revisions. To discard the data of \
-                 {name}, use --discard-data {name}"
+                "run this command without --yes on {name} too and compare the revisions. To discard the \
+                 data of {name}, use --discard-data {name}"
             ),
         )),
     }
@@ -198,13 +202,15 @@ fn majority(request: &RecoveryRequest, view: &RecoveryView) -> Option<Rejection>
     };
     let voters = view.others.len() + 1;
     let alive = view.others.iter().filter(counts).count() + usize::from(mine);
-    (alive >= quorum(voters)).then(|| {
-        rejection(
-            format!("{alive} of {voters} members respond and have data, which is enough for a quorum"),
-            "wait for them to connect, and check the network if they do not. If a member's status says that its \
-             data is damaged, or the member was removed earlier, discard its data with --discard-data",
-        )
-    })
+    if alive < quorum(voters) {
+        return None;
+    }
+
+    Some(rejection(
+        format!("{alive} of {voters} members respond and have data, which is enough for a quorum"),
+        "wait for them to connect, and check the network if they do not. If a member's status says that \
+         its data is damaged, or the member was removed earlier, discard its data with --discard-data",
+    ))
 }
 
 fn rejection(problem: impl Into<String>, remedy: impl Into<String>) -> Rejection {

@@ -314,6 +314,7 @@ impl World {
             votes: true,
             serves: self.serves(number),
         };
+
         RolloutView {
             me: format!("e-{me}"),
             revision: Some(self.revision.to_string()),

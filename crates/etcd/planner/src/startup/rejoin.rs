@@ -17,28 +17,33 @@ pub(super) fn rejoin(view: &Observation) -> Step {
     let Some(quorum) = &live.quorum else {
         return release_or(view, wait("a quorum of the other members", describe_no_quorum(view, live)));
     };
+
     let mine = view.listed(quorum);
     let another_learner =
         quorum.members.iter().find(|member| member.learner && mine.is_none_or(|mine| mine.id != member.id));
     if let Some(learner) = another_learner {
         let name = if learner.name.is_empty() { "not started yet" } else { &learner.name };
-        let detail = "members join one at a time. A learner that makes no progress for 5 minutes is removed. If \
-                      you have added it and it still runs, promote or remove it with etcdctl";
+        let detail = "members join one at a time. A learner that makes no progress for 5 minutes is \
+                      removed. If you have added it and it still runs, promote or remove it with etcdctl";
         return release_or(view, wait(format!("learner {} ({name}) to be promoted", learner.id), detail));
     }
+
     if mine.is_none() && !may_add(view, live, quorum) {
         let detail = format!(
-            "too few of the {} voters are serving for etcd to add a member. Restart or replace the failed voters first",
+            "too few of the {} voters are serving for etcd to add a member. Restart or replace the failed \
+             voters first",
             quorum.voters()
         );
         return release_or(view, wait("more serving voters", detail));
     }
+
     if view.rejoin_lock != Some(quorum.cluster) {
         return Step::TakeRejoinLock;
     }
     if view.volume.data == Data::Leftovers {
         return Step::ClearLeftovers;
     }
+
     match mine {
         None => Step::AddSelfAsLearner,
         Some(entry) if is_own_new_entry(view, entry) => Step::StartJoining(initial_cluster(view, quorum)),
@@ -46,8 +51,8 @@ pub(super) fn rejoin(view: &Observation) -> Step {
         Some(entry) => wait(
             "more started members",
             format!(
-                "cannot remove this member's old entry {}: fewer than a majority of the other {} voters have ever \
-                 started",
+                "cannot remove this member's old entry {}: fewer than a majority of the other {} voters \
+                 have ever started",
                 entry.id,
                 quorum.voters().saturating_sub(1)
             ),
@@ -119,6 +124,7 @@ fn describe_no_quorum(view: &Observation, live: &LiveView) -> String {
     let responding = names(|peer| peer.etcd_answers);
     let unresponsive = names(|peer| peer.report == PeerVolume::Unresponsive);
     let empty = names(|peer| peer.report == PeerVolume::Empty);
+
     let reason = match &view.record {
         Record::Present { mine: Some(mine), .. } if mine.started && mine.volume_id == view.volume.id => {
             "has lost its data"
@@ -126,6 +132,7 @@ fn describe_no_quorum(view: &Observation, live: &LiveView) -> String {
         Record::Present { mine: Some(_), .. } => "has a new volume",
         _ => "is a new member",
     };
+
     let mut text = format!(
         "{} {reason} and needs a quorum ({} of {total} members) to join. Responding: {}",
         view.me,
@@ -137,6 +144,7 @@ fn describe_no_quorum(view: &Observation, live: &LiveView) -> String {
             text.extend([". ", label, ": ", &names.join(", ")]);
         }
     }
+
     if empty.len() + 1 > tolerated_losses(total) {
         text.extend([". A majority of members has no data. ", &recovery_advice(view, live)]);
     }
@@ -200,14 +208,16 @@ fn recovery_command(view: &Observation, live: &LiveView) -> String {
     for peer in &live.peers {
         if has_data(peer) { holders.push(peer.name.as_str()) } else { lost.push(&peer.name) }
     }
+
     lost.sort_unstable();
     let lost: String = lost.iter().flat_map(|name| [" --lost ", *name]).collect();
+
     if holders.is_empty() {
         format!(
             "`pilothouse restore` if you have a continuous backup, or \
-             `etcd-supervisor recover --snapshot FILE{lost}` on any member. Without a snapshot, first scale up to \
-             check the volumes of removed members for older data. To discard all stored objects, run \
-             `etcd-supervisor recover --force-new-empty-cluster{lost}`"
+             `etcd-supervisor recover --snapshot FILE{lost}` on any member. Without a snapshot, first \
+             scale up to check the volumes of removed members for older data. To discard all stored \
+             objects, run `etcd-supervisor recover --force-new-empty-cluster{lost}`"
         )
     } else {
         format!("`etcd-supervisor recover{lost}` on {}", holders.join(" or "))

@@ -93,20 +93,24 @@ fn damaged_data_is_quarantined_after_five_crashes_unless_it_is_a_replacement_tha
         live: Some(live(all())),
         ..healthy()
     };
+
     assert_eq!(next_step(&Observation { live: None, ..crashed(1, false) }), Step::QueryPeers);
     assert_eq!(next_step(&crashed(1, false)), Step::StartExisting);
     assert_eq!(next_step(&crashed(4, false)), Step::StartExisting);
     assert_eq!(next_step(&crashed(5, false)), Step::QuarantineData(QuarantineReason::Corrupt));
     assert_eq!(next_step(&crashed(5, true)), Step::QuarantineData(QuarantineReason::Corrupt), "the copy ran");
+
     let mut never_voted = crashed(5, true);
     let me = ListedMember { learner: true, ..listed(10, "etcd-0") };
     never_voted.live = Some(live(vec![me, listed(11, "etcd-1"), listed(12, "etcd-2")]));
     assert_eq!(next_step(&never_voted), Step::StartExisting);
+
     let mut full = crashed(5, false);
     full.volume.full = true;
     assert_eq!(waiting_for(&next_step(&full)), "space on the data volume");
     full.crashes.since_last = CRASH_LOOP_RETRY_INTERVAL;
     assert_eq!(next_step(&full), Step::StartExisting);
+
     let mut removed = crashed(1, false);
     removed.live = Some(live(vec![listed(99, "etcd-0"), listed(11, "etcd-1"), listed(12, "etcd-2")]));
     assert_eq!(next_step(&removed), Step::QuarantineData(QuarantineReason::Removed));
@@ -148,15 +152,18 @@ fn member_without_data_rejoins_under_the_lock() {
     let mut lost = healthy();
     (lost.volume.data, lost.volume.identity) = (Data::Empty, None);
     assert_eq!(next_step(&lost), Step::QueryPeers);
+
     lost.live = Some(live(all()));
     assert_eq!(next_step(&lost), Step::TakeRejoinLock);
     lost.rejoin_lock = Some(ClusterId(1));
     assert_eq!(next_step(&lost), Step::RemoveSelf(MemberId(10)));
     lost.rejoin_lock = Some(ClusterId(2));
     assert_eq!(next_step(&lost), Step::TakeRejoinLock, "another cluster's lock is not valid");
+
     lost.rejoin_lock = Some(ClusterId(1));
     lost.live = Some(live(all()[1..].to_vec()));
     assert_eq!(next_step(&lost), Step::AddSelfAsLearner);
+
     let admitted =
         ListedMember { learner: true, started: false, name: String::new(), ..listed(20, "etcd-0") };
     lost.live = Some(live(vec![admitted.clone(), listed(11, "etcd-1"), listed(12, "etcd-2")]));
@@ -165,6 +172,7 @@ fn member_without_data_rejoins_under_the_lock() {
         Some(Identity { name: "etcd-0".into(), cluster: ClusterId(1), member: MemberId(20) });
     let urls = ["etcd-0", "etcd-1", "etcd-2"].map(|name| (name.to_owned(), format!("https://{name}:2380")));
     assert_eq!(next_step(&lost), Step::StartJoining(urls.into()));
+
     lost.live = Some(live(vec![
         ListedMember { started: true, ..admitted },
         listed(11, "etcd-1"),

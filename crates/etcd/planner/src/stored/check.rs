@@ -75,8 +75,8 @@ pub enum Objection {
     Unreadable(Vec<String>),
     /// Pods would use an address of the API that the API servers' certificates lack.
     #[error(
-        "the data has the Service subnet {found}, but {configured} is configured; in a new control plane, set \
-         network.serviceSubnets to {found}"
+        "the data has the Service subnet {found}, but {configured} is configured; in a new control plane, \
+         set network.serviceSubnets to {found}"
     )]
     OtherSubnet {
         /// The subnet in the data.
@@ -124,15 +124,19 @@ pub fn check(inventory: &Inventory, expected: &Expected<'_>) -> Result<(), Objec
     if expected.is_kubernetes && !inventory.has_namespaces {
         objections.push(inventory.other_keys.clone().map_or(Objection::NoNamespaces, Objection::OtherPrefix));
     }
+
     objections.extend(check_encryption(inventory, expected));
+
     if let (Some(found), Some(configured)) = (inventory.service_subnet(), expected.service_subnet)
         && found.trunc() != configured.trunc()
     {
         objections.push(Objection::OtherSubnet { found, configured });
     }
+
     if expected.quota.is_some_and(|quota| inventory.database_bytes > quota) {
         objections.push(Objection::AboveQuota(inventory.database_bytes));
     }
+
     if objections.is_empty() { Ok(()) } else { Err(Objections(objections)) }
 }
 
@@ -141,17 +145,20 @@ fn check_encryption(inventory: &Inventory, expected: &Expected<'_>) -> Vec<Objec
     let mut objections = Vec::new();
     for ((key, resource), &objects) in &inventory.encrypted {
         let is_listed = expected.kms_resources.as_ref().is_none_or(|it| is_encrypted_resource(resource, it));
-        if (key.is_kms() || expected.secretbox.is_some()) && !keys.contain(key) {
+        let is_checked = key.is_kms() || expected.secretbox.is_some();
+        if is_checked && !keys.contain(key) {
             objections.push(Objection::MissingKey { key: key.clone(), resource: resource.clone(), objects });
         } else if key.is_kms() && !is_listed {
             objections.push(Objection::UnlistedResource(resource.clone()));
         }
     }
+
     // A missing key also causes the objections below, and has the better remedy.
     if !objections.is_empty() {
         objections.truncate(MAX_KEY_OBJECTIONS);
         return objections;
     }
+
     if !inventory.unreadable.is_empty() {
         objections.push(Objection::Unreadable(inventory.unreadable.clone()));
     }

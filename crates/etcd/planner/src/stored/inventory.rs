@@ -50,17 +50,22 @@ impl Inventory {
         if self.other_keys.is_none() {
             self.other_keys = KeySpace::of_default_namespace(key).filter(|found| *found != self.keys);
         }
+
         let resource = self.keys.resource(key)?.name;
         self.has_namespaces |= resource == "namespaces";
         if resource == "servicecidrs" && key == self.keys.default_service_cidr().as_bytes() {
             self.service_subnet = stored_service_subnet(value);
         }
+
         match StoredValue::parse(value) {
             StoredValue::Encrypted { key: needed, ciphertext } => {
-                if self.kms_key_ids.len() < MAX_ENTRIES {
-                    let id = needed.kms_key_id(ciphertext);
-                    self.kms_key_ids.extend(id.filter(|id| id.len() <= MAX_KMS_KEY_ID_BYTES));
+                if self.kms_key_ids.len() < MAX_ENTRIES
+                    && let Some(id) = needed.kms_key_id(ciphertext)
+                    && id.len() <= MAX_KMS_KEY_ID_BYTES
+                {
+                    self.kms_key_ids.insert(id);
                 }
+
                 // An object that does not fit must not pass unchecked. A tenant cannot cause this, because
                 // the operator chooses the keys and the encrypted resources.
                 if !count(&mut self.encrypted, (needed, resource.clone())) {
@@ -71,6 +76,7 @@ impl Inventory {
             StoredValue::Unknown if resource == SECRETS => self.add_unreadable(key),
             _ => {}
         }
+
         if !count(&mut self.resources, resource.clone()) {
             *self.resources.entry(OTHER_RESOURCES.to_owned()).or_default() += 1;
         }
@@ -140,6 +146,7 @@ impl<'a> Sampler<'a> {
             let is_needed = is_encrypted_resource(&resource, self.listed) || resource == "servicecidrs";
             *self = Self { resource, is_needed, ..Self::new(self.listed) };
         }
+
         self.objects += 1;
         self.bytes += value.len();
         self.is_needed |= NeededKey::split(value).is_some();

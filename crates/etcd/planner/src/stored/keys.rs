@@ -89,6 +89,7 @@ impl KeySpace {
         let path = self.path(key)?;
         let renamed = RENAMED.iter().find(|(_, directory)| path.starts_with(directory.as_bytes()));
         let segments: Vec<&[u8]> = path.splitn(3, |byte| *byte == b'/').collect();
+
         let (name, length) = match (renamed, segments.as_slice()) {
             (Some((name, directory)), _) => (name.as_bytes().to_vec(), directory.len()),
             (None, &[group, plural, _]) if group.contains(&b'.') => {
@@ -97,25 +98,34 @@ impl KeySpace {
             (None, &[plural, _, ..]) => (plural.to_vec(), plural.len() + 1),
             (None, _) => return None,
         };
+
         Some(Resource { name: printable(&name), end: end_of_directory(&key[..self.prefix.len() + length]) })
     }
 
     /// Returns the key prefixes under which an entry of `apiServer.encryption.resources` may be stored.
     /// Each ends with a slash.
     pub fn directories(&self, listed: &str) -> Vec<String> {
-        let built_in = built_in_name(listed).map(|plural| {
-            let renamed = RENAMED.iter().find(|(name, _)| *name == plural);
-            renamed.map_or_else(|| format!("{plural}/"), |(_, directory)| (*directory).to_owned())
-        });
-        let custom = listed.split_once('.').map(|(plural, group)| format!("{group}/{plural}/"));
-        built_in.into_iter().chain(custom).map(|path| self.key(&path)).collect()
+        let mut directories = Vec::new();
+        if let Some(plural) = built_in_name(listed) {
+            directories.push(match RENAMED.iter().find(|(name, _)| *name == plural) {
+                Some((_, directory)) => self.key(directory),
+                None => self.key(&format!("{plural}/")),
+            });
+        }
+
+        // A custom resource is stored under its group.
+        if let Some((plural, group)) = listed.split_once('.') {
+            directories.push(self.key(&format!("{group}/{plural}/")));
+        }
+        directories
     }
 
     /// Returns whether a change renews a Lease, or writes or deletes an Event. `version` counts the writes
     /// since the key was created.
     pub fn is_transient(&self, key: &[u8], version: i64) -> bool {
-        let is_lease = |path: &[u8]| HEARTBEATS.iter().any(|it| path.starts_with(it.as_bytes()));
-        self.path(key).is_some_and(|path| path.starts_with(b"events/") || (version > 1 && is_lease(path)))
+        let Some(path) = self.path(key) else { return false };
+        let is_lease = HEARTBEATS.iter().any(|directory| path.starts_with(directory.as_bytes()));
+        path.starts_with(b"events/") || (version > 1 && is_lease)
     }
 }
 

@@ -24,6 +24,7 @@ fn an_encrypted_object_needs_its_key_or_its_plugin() {
         kms_key_ids: Some(["new".to_owned()].into()),
         ..Expected::default()
     };
+
     for (resource, value, part) in [
         ("secrets", "k8s\0plain", ""),
         ("secrets", "k8s:enc:secretbox:v1:key3:a", ""),
@@ -43,6 +44,7 @@ fn an_encrypted_object_needs_its_key_or_its_plugin() {
         assert!(message.contains(part) && message.is_empty() == part.is_empty(), "{value:?}: {message}");
         assert_eq!(objections(&path, value.as_bytes(), &Expected::default()), "");
     }
+
     let no_plugin = Expected { kms: KmsPlugin::Absent, ..Expected::default() };
     assert!(objections("secrets/a/b", b"k8s:enc:kms:v2:vault:", &no_plugin).contains("kms key \"vault\""));
     assert!(objections("secrets/a/b", b"damaged", &no_plugin).contains("decode /registry/secrets/a/b"));

@@ -85,6 +85,7 @@ impl Cluster {
         let member = &mut self.members[slot];
         member.last_led = leads.then_some(self.now).or(member.last_led);
         let view = HandoverView { disk: member.disk, leads, last_led: member.last_led, voters, candidates };
+
         match member.planner.plan(&view, self.now) {
             Some(Handover::Transfer(to)) => {
                 self.transfers += 1;

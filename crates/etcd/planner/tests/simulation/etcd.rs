@@ -193,11 +193,13 @@ impl Etcds {
         if applied.members.get(&mine.id).is_none_or(|me| me.learner) {
             return;
         }
+
         let voters: Vec<Id> = applied.voters().map(|(id, _)| *id).collect();
         let reached: Vec<Slot> =
             voters.iter().filter_map(|id| self.peer(candidate, mine.cluster, *id)).collect();
         let term =
             1 + reached.iter().filter_map(|slot| self.data(*slot)).map(|data| data.term).max().unwrap_or(0);
+
         let mut granted = 0;
         for slot in reached {
             let Some(remote) = self.data[slot].as_mut() else { continue };
@@ -206,6 +208,7 @@ impl Etcds {
                 granted += 1;
             }
         }
+
         if granted >= quorum(voters.len()) {
             let length = mine.entries.len();
             if let Some(process) = self.processes[candidate].as_mut() {
@@ -258,6 +261,7 @@ impl Etcds {
             self.step_down(leader);
             return;
         }
+
         let known = self.processes[leader]
             .as_ref()
             .and_then(|process| process.leads.as_ref())
@@ -270,6 +274,7 @@ impl Etcds {
                 .get_or_insert(format!("member {slot} panics: its log is shorter than what it acknowledged"));
             return;
         }
+
         let common = remote.entries.iter().zip(&mine.entries).take_while(|(a, b)| a == b).count();
         if common < remote.commit {
             self.violation.get_or_insert(format!("member {slot} must forget committed entries"));
@@ -277,6 +282,7 @@ impl Etcds {
         remote.term = term;
         remote.entries.clone_from(&mine.entries);
         self.step_down(slot);
+
         let length = mine.entries.len();
         if let Some((_, matches)) = self.processes[leader].as_mut().and_then(|process| process.leads.as_mut())
         {
@@ -364,12 +370,14 @@ impl Etcds {
             .filter(|slot| self.data(*slot).is_some_and(|data| data.cluster == cluster))
             .filter(|slot| self.processes[*slot].as_ref().is_some_and(|process| process.leads.is_some()))
             .collect();
+
         for leader in candidates {
             self.replicate(leader, u8::MAX);
             let Some(data) = self.data(leader) else { continue };
             let up_to_date = data.commit == data.entries.len();
             let knows_asker = from == leader || data.applied().members.contains_key(&id);
             let term = data.term;
+
             let voters: Vec<Id> = data.applied().voters().map(|(id, _)| *id).collect();
             let confirmed = voters
                 .iter()
@@ -377,6 +385,7 @@ impl Etcds {
                 .filter(|slot| self.data(*slot).is_some_and(|remote| remote.term == term))
                 .count()
                 >= quorum(voters.len());
+
             let still_leads =
                 confirmed && self.processes[leader].as_ref().is_some_and(|process| process.leads.is_some());
             if still_leads && up_to_date && knows_asker && data.applied().members.contains_key(&data.id) {
@@ -420,6 +429,7 @@ impl Etcds {
             applied.voters().filter(|(id, member)| member.named && Some(**id) != without).count()
         };
         let voters = applied.voters().count();
+
         if pending && change.is_configuration() {
             return false;
         }

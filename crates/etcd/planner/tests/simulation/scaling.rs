@@ -163,6 +163,7 @@ impl World {
             return None;
         }
         let (_, applied) = self.etcds.linearizable(leader)?;
+
         let mut surplus = Vec::new();
         let mut beyond: Vec<_> =
             applied.members.iter().filter(|(_, member)| member.slot >= self.desired).collect();
@@ -181,6 +182,7 @@ impl World {
         if surplus.is_empty() {
             return None;
         }
+
         let mut serving = BTreeSet::new();
         let mut successor = None;
         for (id, member) in applied.voters() {
@@ -189,6 +191,7 @@ impl World {
                 successor = successor.or((member.slot < self.desired).then_some(*id));
             }
         }
+
         let me = self.etcds.data[leader].as_ref().map(|data| MemberId(data.id))?;
         let voters = applied.voters().count();
         Some(plan_removal(&SurplusView { surplus, me, voters, serving, successor: successor.map(MemberId) }))

@@ -111,6 +111,7 @@ impl World {
             (None, true, true) => Data::Leftovers,
             (None, true, false) => Data::Empty,
         };
+
         let record = match (&self.record, self.record_readable) {
             (_, false) => Record::Unreadable("in the simulation".into()),
             (None, true) => Record::Absent,
@@ -124,6 +125,7 @@ impl World {
                 abandoned: record.abandoned.map(ClusterId).into_iter().collect(),
             },
         };
+
         Observation {
             me: name(slot),
             desired: (0..self.known(slot).unwrap_or_default())
@@ -333,9 +335,11 @@ impl World {
             self.volumes[slot].leftovers = true;
             return;
         }
+
         if self.participated.contains(&(slot, id)) {
             self.violations.push(format!("{} starts `new` after it took part and lost its log", name(slot)));
         }
+
         let bootstrapped = (0..self.size).any(|peer| {
             peer != slot
                 && self.etcds.reach(slot, peer)
@@ -349,6 +353,7 @@ impl World {
             self.child_exited(slot);
             return;
         }
+
         if let Some(other) = self.etcds.data.iter().flatten().find(|data| data.cluster != token) {
             self.violations.push(format!(
                 "{} bootstraps {token} while cluster {} exists",
@@ -356,6 +361,7 @@ impl World {
                 other.cluster
             ));
         }
+
         let initial_members: Vec<(u64, Slot)> =
             (0..count).map(|initial| (Self::initial_member_id(token, initial), initial)).collect();
         self.etcds.data[slot] = Some(etcd::Data::bootstrapping(token, id, &initial_members));
@@ -383,6 +389,7 @@ impl World {
             self.volumes[slot].leftovers = true;
             return;
         }
+
         let mut desired: Vec<Slot> = members.iter().map(|(_, url)| slot_of(url)).collect();
         desired.sort_unstable();
         let fitting = (0..self.size)
@@ -395,6 +402,7 @@ impl World {
                 let mine = applied.members.iter().find(|(_, member)| member.slot == slot)?;
                 (listed == desired).then_some((data.cluster, *mine.0))
             });
+
         if let Some((cluster, id)) = fitting {
             self.etcds.data[slot] = Some(etcd::Data::joining(cluster, id));
             self.etcds.processes[slot] = Some(Process::default());
@@ -412,6 +420,7 @@ impl World {
         let Some((id, cluster)) = self.etcds.data[slot].as_ref().map(|data| (data.id, data.cluster)) else {
             return;
         };
+
         let knows_removed = (0..self.size).any(|peer| {
             self.etcds.reach(slot, peer)
                 && self.etcds.runs(peer)
@@ -423,6 +432,7 @@ impl World {
             self.child_exited(slot);
             return;
         }
+
         let Some(leader) = self.etcds.leader(slot) else { return };
         let Some(applied) = self.etcds.data[leader].as_ref().map(etcd::Data::applied) else { return };
         let Some(mine) = applied.members.get(&id).cloned() else { return };
@@ -446,6 +456,7 @@ impl World {
                 }
                 _ => {}
             }
+
             let to_return =
                 |supervisor: &Supervisor| supervisor.lock_in.is_some() || supervisor.release_pending;
             if self.supervisors[slot].as_ref().is_some_and(to_return) {
@@ -454,6 +465,7 @@ impl World {
                     (supervisor.lock_in, supervisor.release_pending) = (None, !answered);
                 }
             }
+
             if leader == slot {
                 self.remove_surplus(slot, late);
             }
@@ -470,6 +482,7 @@ impl World {
             .filter_map(|peer| self.etcds.data[peer].as_ref())
             .map(|data| (MemberId(data.id), data.commit as u64))
             .collect();
+
         let Some(me) = self.etcds.data[slot].as_ref().map(|data| MemberId(data.id)) else { return };
         let members = if leads { answer(cluster, &applied).members } else { Vec::new() };
         let (leader, received_bytes) = (leads.then_some(me), BTreeMap::new());
@@ -481,6 +494,7 @@ impl World {
             applied: progress,
             received_bytes,
         };
+
         let now = self.now;
         let Some(supervisor) = self.supervisors[slot].as_mut() else { return };
         for action in supervisor.monitor.plan(&view, now) {

@@ -218,6 +218,7 @@ impl World {
                 }
             }),
         }
+
         if let Some(violation) = self.etcds.violation.take() {
             self.violations.push(violation);
         }

@@ -97,6 +97,7 @@ impl Supervisor {
             Some(until) if time(now) >= until || !self.responses.is_empty() => Observation::Waited(self.disk),
             _ => return,
         };
+
         for response in self.responses.drain(..) {
             self.health.observe(response, time(now));
         }
@@ -110,6 +111,7 @@ impl Supervisor {
             }
             None => {}
         }
+
         self.wait_until = decision.wait_until;
         if self.wait_until.is_none() {
             self.next_poll = (now + 1).next_multiple_of(POLL_INTERVAL);
@@ -163,6 +165,7 @@ impl Cluster {
             return;
         }
         me.wakes_at = self.now + script.lag;
+
         me.poll(self.now);
         if me.health.needs_diagnosis() && now >= me.next_diagnosis {
             me.next_diagnosis = now + PROBE_INTERVAL;
@@ -175,6 +178,7 @@ impl Cluster {
             };
             me.health.observe(Observation::Diagnosis(found), now);
         }
+
         me.last_led = leads.then_some(now).or(me.last_led);
         let view =
             HandoverView { disk: me.disk, leads, last_led: me.last_led, voters: MEMBERS.len(), candidates };
@@ -184,6 +188,7 @@ impl Cluster {
             Some(Handover::Restart) => me.last_led = None,
             None => {}
         }
+
         let (is_ready, outcome) = (me.is_ready(), &mut me.outcome);
         for (first, holds) in [
             (&mut outcome.doubted, !is_ready || me.serving == Some(Serving::InDoubt)),
