@@ -107,9 +107,10 @@ pub enum RestoreError {
     },
     /// The identity opens the keys of the target, but not the newest ones.
     #[error(
-        "the key bundles since {since} are encrypted to another age identity, and older ones would bring back \
-         any CA or ServiceAccount key that was retired since then; add that identity to the identity file, or \
-         add {} to acceptedChanges and repeat those rotations", Loss::NewestKeys.entry(.timeline)
+        "the key bundles since {since} are encrypted to another age identity, and older ones would bring \
+         back any CA or ServiceAccount key that was retired since then; add that identity to the identity \
+         file, or add {} to acceptedChanges and repeat those rotations",
+        Loss::NewestKeys.entry(.timeline)
     )]
     OlderKeys {
         /// The ID of the timeline.
@@ -147,7 +148,9 @@ impl Download {
         mut plan: Plan,
         read_keys: impl AsyncFn(&Timeline, i64) -> Result<T, RestoreError>,
     ) -> Result<(Self, T), RestoreError> {
-        let (data_identity, mut lost) = (store.key(&plan.timeline.id)?.identity.clone(), Vec::new());
+        let data_identity = store.key(&plan.timeline.id)?.identity.clone();
+
+        let mut lost = Vec::new();
         let (state, keys) = loop {
             let attempt = async {
                 let state = store.resolve(&plan, &data_identity).await?;
@@ -159,6 +162,7 @@ impl Download {
                 Err(error) => plan = without_lost(store, &plan, &mut lost, error).await?,
             }
         };
+
         // A fallback during the download must restore the same state.
         let plan = plan.timeline.plan(Target::Revision(state.point.revision))?;
         let highest_revision = catalog.highest_revision(&plan.timeline);
@@ -229,13 +233,16 @@ impl Restore {
     pub async fn plan_in(store: Store, identity: Identity, source: &Source) -> Result<Self, RestoreError> {
         let store = Box::pin(store.unlock(&identity)).await?;
         let catalog = store.catalog().await?;
+
         let cluster = source.cluster.as_deref();
         store.check_newest(&catalog.select(cluster)?, cluster).await?;
         let plan = catalog.plan(cluster, source.target)?;
+
         let read_keys =
             async |timeline: &Timeline, revision| open(&store, timeline, revision, &identity).await;
         let (data, (newest, target_keys)) =
             Box::pin(Download::new(&store, &catalog, plan, read_keys)).await?;
+
         Ok(Self {
             admin_kubeconfig: data.plan.timeline.admin_kubeconfig(),
             source: source.clone(),
@@ -258,22 +265,24 @@ impl Restore {
         backup: Option<&StoreConfig>,
         accepted: &AcceptedChanges,
     ) -> Result<(), RestoreError> {
-        if let Some(since) =
-            self.unopened_since.filter(|_| !accepted.allows(Loss::NewestKeys, self.timeline()))
+        if let Some(since) = self.unopened_since
+            && !accepted.allows(Loss::NewestKeys, self.timeline())
         {
             return Err(RestoreError::OlderKeys {
                 timeline: self.timeline().to_owned(),
                 since: rfc3339(since),
             });
         }
+
         let (other_store, other) = match backup.filter(|it| it.url != self.source.store.url) {
             Some(backup) => self.open_other(backup).await.map_err(RestoreError::BackupStore)?,
             None => (self.data.store.clone(), Catalog::default()),
         };
-        let (selected, source) = (&self.data.plan.timeline, &self.source);
+
+        let selected = &self.data.plan.timeline;
         let current =
             [self.catalog.newest(&selected.info.cluster), self.catalog.newest(name), other.newest(name)];
-        selected.check_replaces(current.into_iter().flatten(), source.cluster.as_deref(), accepted)?;
+        selected.check_replaces(current.into_iter().flatten(), self.source.cluster.as_deref(), accepted)?;
         self.data.highest_revision = self.data.highest_revision.max(other.highest_revision(selected));
 
         let in_source = self.catalog.timelines.iter().map(|it| (&self.data.store, it));
@@ -281,12 +290,14 @@ impl Restore {
         let summaries: Vec<_> = all.iter().map(|(_, it)| Summary::of(it)).collect();
         let decision = later_keys::decide(Summary::of(selected), name, &summaries);
         self.admin_kubeconfig = self.admin_kubeconfig.max(decision.admin_kubeconfig);
+
         for (index, relation) in decision.later {
             let (store, timeline) = all[index];
             let keys = match relation {
                 Relation::Successor => intact_keys(store, timeline, &self.identity).await?,
                 Relation::Concurrent => None,
             };
+
             let is_complete =
                 keys.as_ref().is_some_and(|it| it.next.is_none()) && timeline.newest_bundle().is_some();
             if timeline.has_data() && !is_complete {
@@ -349,7 +360,8 @@ async fn open_newest(
     last: Option<&BundleName>,
     identity: &Identity,
 ) -> Result<Opened, RestoreError> {
-    let (mut next, mut rejection) = (None, None);
+    let mut next = None;
+    let mut rejection = None;
     let end = timeline.bundles.partition_point(|it| Some(it) <= last);
     for name in timeline.bundles[..end].iter().rev() {
         match open_bundle(store, timeline, name, identity).await {
@@ -402,15 +414,18 @@ async fn without_lost(
     error: RestoreError,
 ) -> Result<Plan, RestoreError> {
     let RestoreError::Store(cause) = &error else { return Err(error) };
-    let Some(path) = cause.unreadable_path().filter(|path| !lost.iter().any(|known| known == path)) else {
+    let Some(path) = cause.unreadable_path() else { return Err(error) };
+    if lost.iter().any(|known| known == path) {
         return Err(error);
-    };
+    }
     lost.push(path.to_owned());
+
     // A running etcd-backup may have replaced the object since the first listing.
     let mut timeline = store.timeline(plan.timeline.info.clone()).await?;
     for path in lost.iter() {
         timeline.add_damaged(path);
     }
+
     let Ok(plan) = timeline.plan(plan.target) else { return Err(error) };
     tracing::warn!(object = path, "cannot read an object; restoring the same state from others");
     Ok(plan)
@@ -437,22 +452,25 @@ impl fmt::Display for Download {
 impl fmt::Display for Restore {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.data.fmt(formatter)?;
+
         if self.data.plan.timeline.newest_bundle().is_none() {
             formatter.write_str(" (the newest key bundle is damaged, so the CAs may be outdated)")?;
         }
+
         if let Some(since) = self.unopened_since {
             write!(
                 formatter,
-                " (the key bundles since {} are encrypted to another identity, so a new control plane lacks the \
-                 rotations since then)",
+                " (the key bundles since {} are encrypted to another identity, so a new control plane \
+                 lacks the rotations since then)",
                 rfc3339(since)
             )?;
         }
+
         if !self.without_keys.is_empty() {
             write!(
                 formatter,
-                " (the newest keys of the later timeline {} are not used, because they are unreadable or it ran \
-                 at the same time as an earlier one; repeat the rotations that you made in it)",
+                " (the newest keys of the later timeline {} are not used, because they are unreadable or \
+                 it ran at the same time as an earlier one; repeat the rotations that you made in it)",
                 self.without_keys.join(" and ")
             )?;
         }

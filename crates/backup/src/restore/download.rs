@@ -50,17 +50,19 @@ impl Download {
         remove_file(&staging.snapshot())?;
         // Numbers and strings cannot fail to serialize.
         write_private(&staging.summary(), &serde_json::to_vec(&self.summary()).unwrap_or_default())?;
-        let (changes, snapshot) =
-            (FileWriter::start(staging.changes()), FileWriter::start(staging.snapshot()));
+
+        let changes = FileWriter::start(staging.changes());
+        let snapshot = FileWriter::start(staging.snapshot());
         let downloaded = tokio::try_join!(
             timed("download the log", changes.append(self.changes())),
             timed("download the base", snapshot.append(self.snapshot())),
         );
+
         // The snapshot comes last, because it marks the directory as complete.
-        let changes = changes.close(downloaded.is_ok()).await;
-        let snapshot = snapshot.close(downloaded.is_ok() && changes.is_ok()).await;
+        let changes_written = changes.close(downloaded.is_ok()).await;
+        let snapshot_written = snapshot.close(downloaded.is_ok() && changes_written.is_ok()).await;
         downloaded?;
-        Ok(changes.and(snapshot)?)
+        Ok(changes_written.and(snapshot_written)?)
     }
 }
 

@@ -80,6 +80,7 @@ impl RestoreCommand {
             tracing::info!("this member has data or joins another member; nothing to restore");
             return Ok(());
         }
+
         let api = self.management.connect()?;
         let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10));
         while let Err(error) = Box::pin(self.attempt(&api, &objects)).await {
@@ -98,37 +99,32 @@ impl RestoreCommand {
             return Ok(());
         }
         check_for_foreign_data(&self.data_directory).map_err(AttemptError::Foreign)?;
+
         let earlier = find::<ConfigMap>(api, &objects.restore()).await?.unwrap_or_default();
-        if earlier.data.is_some_and(|data| data.get(restore::REQUEST) == Some(&self.request))
-            && earlier.binary_data.is_some_and(|keys| keys.contains_key(restore::TARGET_KEYS))
-            && Staging::on_volume(&self.data_directory).snapshot().exists()
-        {
+        if self.is_staged(earlier) {
             tracing::info!("the backup is already staged");
             return Ok(());
         }
+
         let mut planned = Restore::plan(&self.source).await?;
-        planned
-            .check_destination(
-                &format!("{}.{}", api.namespace(), self.release),
-                self.backup.as_ref(),
-                &self.accepted,
-            )
-            .await?;
+        let name = format!("{}.{}", api.namespace(), self.release);
+        planned.check_destination(&name, self.backup.as_ref(), &self.accepted).await?;
+
         tracing::info!(state = %planned, "downloading the backup");
         self.report(api, objects, &format!("downloading {planned}"), BTreeMap::new()).await?;
         planned.download(&self.data_directory).await?;
+
         let status = format!("downloaded {planned}");
-        let keys = [
-            (restore::NEWEST_KEYS, planned.newest_keys),
-            (restore::TARGET_KEYS, planned.target_keys),
-            (restore::ADMIN_KUBECONFIG, planned.admin_kubeconfig.to_string().into_bytes()),
-        ];
-        let later = planned.later_keys.into_iter().enumerate();
-        let keys = (keys.into_iter().map(|(name, keys)| (name.to_owned(), ByteString(keys))))
-            .chain(later.map(|(index, keys)| (restore::later_keys(index), ByteString(keys))));
-        self.report(api, objects, &status, keys.collect()).await?;
+        self.report(api, objects, &status, key_entries(planned)).await?;
         tracing::info!("staged the backup");
         Ok(())
+    }
+
+    /// Whether an earlier attempt has completed this request. `earlier` is the restore ConfigMap.
+    fn is_staged(&self, earlier: ConfigMap) -> bool {
+        earlier.data.is_some_and(|data| data.get(restore::REQUEST) == Some(&self.request))
+            && earlier.binary_data.is_some_and(|keys| keys.contains_key(restore::TARGET_KEYS))
+            && Staging::on_volume(&self.data_directory).snapshot().exists()
     }
 
     /// Replaces the content of the restore ConfigMap.
@@ -141,9 +137,24 @@ impl RestoreCommand {
     ) -> Result<(), AttemptError> {
         let name = objects.restore();
         let found = find::<ConfigMap>(api, &name).await?.ok_or(AttemptError::NoConfigMap(name))?;
+
         let text = [(restore::REQUEST, self.request.as_str()), (restore::STATUS, status)];
         let data = Some(text.map(|(key, value)| (key.to_owned(), value.to_owned())).into());
         replace(api, &ConfigMap { data, binary_data: Some(keys), ..found }).await?;
         Ok(())
     }
+}
+
+/// The entries of the restore ConfigMap from which the certificate authority restores its keys.
+fn key_entries(planned: Restore) -> BTreeMap<String, ByteString> {
+    let admin_kubeconfig = planned.admin_kubeconfig.to_string().into_bytes();
+    let mut entries = BTreeMap::from([
+        (restore::NEWEST_KEYS.to_owned(), ByteString(planned.newest_keys)),
+        (restore::TARGET_KEYS.to_owned(), ByteString(planned.target_keys)),
+        (restore::ADMIN_KUBECONFIG.to_owned(), ByteString(admin_kubeconfig)),
+    ]);
+    for (index, keys) in planned.later_keys.into_iter().enumerate() {
+        entries.insert(restore::later_keys(index), ByteString(keys));
+    }
+    entries
 }

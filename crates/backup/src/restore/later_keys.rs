@@ -60,6 +60,7 @@ pub(super) fn decide(restored: Summary<'_>, name: &str, timelines: &[Summary<'_>
 
     related.retain(|(_, it)| it.created >= restored.created);
     related.sort_by_key(|(_, it)| it.created);
+
     // The oldest one is the restored timeline itself.
     let first = related.len().saturating_sub(MAX_LATER_TIMELINES).max(1);
     let later = related.iter().enumerate().skip(first).map(|(position, (index, timeline))| {

@@ -30,15 +30,10 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
     let mut backoff = Backoff::new(Duration::from_secs(1), LONGEST_RETRY);
     let mut timeline = session.timeline.subscribe();
     loop {
-        let due = || {
-            let (timeline, log) = (session.timeline.borrow(), session.log.borrow());
-            // A base is useless without its keys.
-            let can_start = timeline.newest_bundle().is_some();
-            base_is_due(&timeline, log.passed(), signed(interval), service.time().time).filter(|_| can_start)
-        };
         session.until_log(|log| log.watch().is_some()).await;
         timeline.mark_unchanged();
-        if let Some(reason) = due() {
+
+        if let Some(reason) = why_due(service, session) {
             service.record(Task::Base, Box::pin(take_due_base(service, session, reason)).await);
             tokio::time::sleep(backoff.next_delay()).await;
         } else {
@@ -49,17 +44,31 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
     }
 }
 
+/// Why a base should be taken now.
+fn why_due(service: &Service, session: &Session) -> Option<&'static str> {
+    let now = service.time().time;
+    let timeline = session.timeline.borrow();
+
+    // A base is useless without its keys.
+    timeline.newest_bundle()?;
+    base_is_due(&timeline, session.log.borrow().passed(), signed(service.settings.base_interval), now)
+}
+
+/// The last snapshot, if it could not be read back and is younger than the base interval.
+fn unread_snapshot(service: &Service, session: &Session) -> Option<BaseName> {
+    let now = service.time().time;
+    let interval = signed(service.settings.base_interval);
+    let timeline = session.timeline.borrow();
+
+    let unread = timeline.unfinished.iter().copied().filter(|it| (now - it.began).abs() < interval).max()?;
+    let is_last = timeline.bases.last().is_none_or(|newest| newest.name < unread);
+    is_last.then_some(unread)
+}
+
 /// Takes a base, unless the last snapshot still cannot be read back. That object may stay unreadable
 /// forever, so it prevents other uploads for only one base interval.
 async fn take_due_base(service: &Service, session: &Session, reason: &str) -> Result<(), Error> {
-    let (now, interval) = (service.time().time, signed(service.settings.base_interval));
-    let unread = {
-        let timeline = session.timeline.borrow();
-        let newest_base = timeline.bases.last().map(|base| base.name);
-        let recent = timeline.unfinished.iter().copied().filter(|it| (now - it.began).abs() < interval);
-        recent.max().filter(|it| Some(*it) > newest_base)
-    };
-    if let Some(name) = unread {
+    if let Some(name) = unread_snapshot(service, session) {
         service.store()?.check_readable(&session.id, &name.data_path()).await?;
     }
     take_base(service, session, reason).await.map(drop)
@@ -71,21 +80,28 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
     let _checked_below =
         tokio::time::timeout(LOG_TIMEOUT, session.until_log(|log| log.watch().is_some())).await;
     let watch = session.log.borrow().watch().ok_or(Error::Interrupted)?;
+
     // After a linearizable read, the member has applied at least this revision.
     let member = session.connect(&*service.environment).await?;
     member.allow_snapshot().await?;
     let name = BaseName { start: member.revision(), began: whole_milliseconds(service.time().time) };
     let mut writer = service.store()?.write_base(&session.id, name, &service.key.identity).await?;
     tracing::info!(reason, revision = name.start, "taking a base");
+
     let transfer = async {
         let (version, mut chunks) = member.snapshot().await?;
         let mut chunk = chunks.try_next().await?;
+
         // The first chunk fixes the snapshot, so it has at most this revision.
-        let (before, revision, after) = (service.time(), member.current_revision().await?, service.time());
+        let before = service.time();
+        let revision = member.current_revision().await?;
+        let after = service.time();
         let point = Point { revision, time: whole_milliseconds(after.time) };
+
         tokio::time::timeout(LOG_TIMEOUT, store_log(session, watch, revision))
             .await
             .map_err(|_| Error::LogBehind(LOG_TIMEOUT))??;
+
         while let Some(bytes) = chunk {
             writer.write(&bytes).await?;
             tokio::task::yield_now().await;
@@ -97,6 +113,7 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
         result = Box::pin(transfer) => result?,
         error = until_snapshot_must_close(&*member) => return Err(error),
     };
+
     let context = BaseContext {
         not_after: whole_milliseconds(after.latest),
         current_at: whole_milliseconds(before.earliest),
@@ -107,11 +124,16 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
             session.change_timeline(|timeline| timeline.unfinished.push(name));
         }
     })?;
+
     // The snapshot and its manifest.
     service.uploaded();
     service.uploaded();
-    let (size, stored_size) = (base.manifest.size, base.manifest.stored_size);
-    tracing::info!(revision = point.revision, size, stored_size, "base stored and verified");
+    tracing::info!(
+        revision = point.revision,
+        size = base.manifest.size,
+        stored_size = base.manifest.stored_size,
+        "base stored and verified"
+    );
     session.change_timeline(|timeline| timeline.add_base(base.clone()));
     Ok(base)
 }

@@ -25,11 +25,29 @@ pub(crate) struct Reading {
     pub(crate) latest: OffsetDateTime,
 }
 
+/// The origins that a clock may have, including both ends.
+#[derive(Debug, Clone, Copy)]
+struct Origins {
+    low: OffsetDateTime,
+    high: OffsetDateTime,
+}
+
+impl Origins {
+    fn include(&mut self, origin: OffsetDateTime) {
+        self.low = self.low.min(origin);
+        self.high = self.high.max(origin);
+    }
+
+    fn nearest_to(self, origin: OffsetDateTime) -> OffsetDateTime {
+        origin.clamp(self.low, self.high)
+    }
+}
+
 /// Each clock is described by its origin: the time that it gives to the moment 0.
 #[derive(Debug, Default)]
 pub(crate) struct Clock {
-    /// The lowest and the highest origin that fit the store's last response.
-    store: Option<(OffsetDateTime, OffsetDateTime)>,
+    /// The origins that fit the store's last response.
+    store: Option<Origins>,
     /// The origin on which the clocks last agreed, or else a lower bound from the stored backup.
     origin: Option<OffsetDateTime>,
     agreed_at: Option<Moment>,
@@ -38,7 +56,7 @@ pub(crate) struct Clock {
 impl Clock {
     /// Records that the store's clock showed `time`, rounded down to a second, during a request.
     pub(crate) fn store_had(&mut self, time: OffsetDateTime, sent: Moment, answered: Moment) {
-        self.store = Some((time - answered, time + Duration::SECOND - sent));
+        self.store = Some(Origins { low: time - answered, high: time + Duration::SECOND - sent });
     }
 
     /// Records that an earlier process has seen `time`, so that estimates do not fall behind it.
@@ -46,19 +64,46 @@ impl Clock {
         self.origin.get_or_insert(time - now);
     }
 
-    /// `node` is the time by the node's clock.
-    pub(crate) fn read(&mut self, node: OffsetDateTime, now: Moment) -> Reading {
-        let node = node - now;
-        let store = self.store.filter(|(low, high)| (node - node.clamp(*low, *high)).abs() > TOLERATED_SKEW);
-        let is_recent = self.agreed_at.is_some_and(|at| now - at < SETTLING_TIME);
-        let before_step = self.origin.filter(|origin| is_recent && (node - *origin).abs() > TOLERATED_STEP);
-        let others = store.into_iter().flat_map(<[_; 2]>::from).chain(before_step);
-        let (low, high) = others.fold((node, node), |(low, high), it| (low.min(it), high.max(it)));
-        if low == high && self.store.is_some() {
-            (self.origin, self.agreed_at) = (Some(node), Some(now));
+    /// Returns the current time. `node_time` is the time by the node's clock.
+    pub(crate) fn read(&mut self, node_time: OffsetDateTime, now: Moment) -> Reading {
+        let node_origin = node_time - now;
+
+        // Each clock that disagrees with the node's may be the right one.
+        let mut possible = Origins { low: node_origin, high: node_origin };
+        if let Some(store) = self.disagreeing_store(node_origin) {
+            possible.include(store.low);
+            possible.include(store.high);
         }
-        let estimate = self.origin.map_or(low, |origin| origin.clamp(low, high));
-        Reading { time: estimate + now, earliest: low + now, latest: high + now }
+        if let Some(before_step) = self.origin_before_step(node_origin, now) {
+            possible.include(before_step);
+        }
+
+        // The node's clock alone is no agreement.
+        if possible.low == possible.high && self.store.is_some() {
+            self.origin = Some(node_origin);
+            self.agreed_at = Some(now);
+        }
+
+        let estimate = self.origin.map_or(possible.low, |origin| possible.nearest_to(origin));
+        Reading { time: estimate + now, earliest: possible.low + now, latest: possible.high + now }
+    }
+
+    /// The origins of the store's clock, if the node's is too far from all of them.
+    fn disagreeing_store(&self, node_origin: OffsetDateTime) -> Option<Origins> {
+        let store = self.store?;
+        let skew = (node_origin - store.nearest_to(node_origin)).abs();
+        (skew > TOLERATED_SKEW).then_some(store)
+    }
+
+    /// The last agreed origin, if the node's clock has stepped away from it and has not settled yet.
+    fn origin_before_step(&self, node_origin: OffsetDateTime, now: Moment) -> Option<OffsetDateTime> {
+        if now - self.agreed_at? >= SETTLING_TIME {
+            return None;
+        }
+
+        let agreed = self.origin?;
+        let step = (node_origin - agreed).abs();
+        (step > TOLERATED_STEP).then_some(agreed)
     }
 }
 
@@ -84,6 +129,7 @@ mod tests {
                 if is_measured || clock.store.is_none() {
                     clock.store_had(store, now, now);
                 }
+
                 let reading = clock.read(node, now);
                 prop_assert!((reading.earliest..=reading.latest).contains(&right));
                 prop_assert!(error != 0 || !is_measured || reading.earliest == reading.latest);

@@ -80,7 +80,9 @@ pub async fn send(runtime_directory: &Path, request: Request) -> Result<Response
 
 /// Serves one restore and one other command at a time. Neither waits for the other.
 pub(crate) async fn serve(service: &Service, listener: &UnixListener) -> Infallible {
-    let (restores, commands) = (Mutex::new(()), Mutex::new(()));
+    let restores = Mutex::new(());
+    let commands = Mutex::new(());
+
     let session = async |client: &mut Channel| -> Result<(), SessionError> {
         let (purpose, _) = client.receive::<Purpose>().await?;
         match purpose {
@@ -98,6 +100,7 @@ pub(crate) async fn serve(service: &Service, listener: &UnixListener) -> Infalli
             }
         }
     };
+
     channel::serve_concurrently(listener, IDLE_TIMEOUT, session).await
 }
 
@@ -122,10 +125,12 @@ async fn verify_timeline(service: &Service, session: &Session) -> Result<(String
 
 async fn flush(service: &Service) -> Result<(String, bool), Error> {
     let StoredState { timeline, revision } = store_last_write(service, LOG_TIMEOUT).await?;
+
     // The target of a move would reject these values, and the source would already be stopped.
     if let Some(newer) = service.in_session(newer_timeline::check).await? {
         return Err(Error::NewerTimeline(newer));
     }
+
     Ok((format!("restore:\n  cluster: {timeline:?}\n  revision: {revision}\n"), true))
 }
 
@@ -137,8 +142,10 @@ async fn create(service: &Service, session: &Session) -> Result<(String, bool), 
     // A base is useless without its keys.
     verify::Verifier::new(service, session)?.refresh(|_, _| ()).await?;
     let base = Box::pin(bases::take_base(service, session, "requested")).await?;
+
     let mut timeline = session.timeline.subscribe();
     let restorable = timeline.wait_for(|timeline| timeline.reach(&base).is_some());
     drop(tokio::time::timeout(LOG_TIMEOUT, restorable).await.map_err(|_| Error::LogBehind(LOG_TIMEOUT))?);
+
     Ok((format!("Stored and verified a base at {} in {}.\n", base.manifest.point, session.id), true))
 }

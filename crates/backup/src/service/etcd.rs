@@ -59,6 +59,7 @@ impl Connection {
             endpoint: members.to_string(),
             reason: error.to_string(),
         })?;
+
         let attempts = addresses.into_iter().map(|address| {
             Box::pin(async move { Self::open(MemberClient::at_address(name, address, files).await?).await })
         });
@@ -78,7 +79,8 @@ impl Connection {
     }
 
     async fn read(&self) -> Result<ResponseHeader, Error> {
-        let (mut client, options) = (self.client.inner().kv_client(), GetOptions::new().with_count_only());
+        let mut client = self.client.inner().kv_client();
+        let options = GetOptions::new().with_count_only();
         let mut response = self.request("read from etcd", client.get("health", Some(options))).await?;
         response.take_header().ok_or_else(|| self.error("read from etcd", "the response has no header"))
     }
@@ -113,9 +115,10 @@ impl Member for Connection {
     }
 
     async fn names(&self, prefix: &str) -> Result<BTreeSet<String>, Error> {
-        let (mut client, options) =
-            (self.client.inner().kv_client(), GetOptions::new().with_prefix().with_keys_only());
+        let mut client = self.client.inner().kv_client();
+        let options = GetOptions::new().with_prefix().with_keys_only();
         let response = self.request("read from etcd", client.get(prefix, Some(options))).await?;
+
         Ok(response
             .kvs()
             .iter()
@@ -128,20 +131,26 @@ impl Member for Connection {
         let options = WatchOptions::new().with_all_keys().with_start_revision(first).with_fragment();
         let mut client = self.client.inner().watch_client().max_decoding_message_size(MAX_RESPONSE_SIZE);
         let stream = self.request("watch etcd", client.watch("", Some(options))).await?;
+
         let watch = Watch { member: self, stream, leases: HashMap::new(), incomplete: None, keys: None };
-        Ok(stream::try_unfold(watch, |mut watch| async { Ok(watch.next().await?.map(|it| (it, watch))) })
-            .boxed_local())
+        let responses = stream::try_unfold(watch, |mut watch| async {
+            let response = watch.next().await?;
+            Ok(response.map(|watched| (watched, watch)))
+        });
+        Ok(responses.boxed_local())
     }
 
     async fn snapshot(&self) -> Result<(String, Responses<'_, Bytes>), Error> {
         const ACTION: &str = "take a snapshot";
         let mut client = self.client.inner().maintenance_client();
         let status = self.request(ACTION, client.status()).await?;
+
         // Once the data is converted for a downgrade, the older etcd can restore it.
         let stored = status.storage_version();
         let is_converted =
             status.downgrade_info().is_some_and(|it| it.enabled() && it.target_version() == stored);
         let version = String::from(if is_converted { stored } else { status.version() });
+
         let chunks = self.client.request(CHUNK_TIMEOUT, ACTION, client.snapshot()).await?;
         let chunks = stream::try_unfold(chunks, move |mut chunks| async move {
             let chunk = self.client.request(CHUNK_TIMEOUT, ACTION, chunks.message()).await?;
@@ -195,6 +204,7 @@ impl Watch<'_> {
         if response.canceled() {
             return Err(member.error("watch etcd", response.cancel_reason()));
         }
+
         let mut transactions = Vec::from_iter(self.incomplete.take());
         // The header has etcd's newest revision, not the one that the watch has reached.
         for event in response.events() {
@@ -203,12 +213,14 @@ impl Watch<'_> {
             let same = transactions.pop_if(|last| last.revision == revision);
             let mut transaction =
                 same.unwrap_or(Transaction { revision, changes: Vec::new(), is_urgent: false });
-            // A delete has the version 0.
             transaction.is_urgent |= !is_transient(member, pair, &mut self.keys).await;
             transaction.changes.push(change(member, event.event_type(), pair, &mut self.leases).await?);
             transactions.push(transaction);
         }
-        self.incomplete = transactions.pop_if(|_| response.0.fragment);
+
+        if response.0.fragment {
+            self.incomplete = transactions.pop();
+        }
         Ok(Some(Watched::Transactions(transactions)))
     }
 }
@@ -218,6 +230,7 @@ impl Watch<'_> {
 /// A watch can begin before the API servers have written anything. `keys` is therefore looked up at the
 /// first change that is transient under some prefix.
 async fn is_transient(member: &Connection, pair: &KeyValue, keys: &mut Option<KeySpace>) -> bool {
+    // A delete has the version 0.
     let is_transient_in = |keys: &KeySpace| keys.is_transient(pair.key(), pair.version());
     if keys.is_none() && KeySpace::candidates(pair.key()).iter().any(is_transient_in) {
         *keys = Box::pin(member.client.find_key_space(&KeySpace::default())).await.ok().flatten();
@@ -232,7 +245,6 @@ async fn change(
     pair: &KeyValue,
     leases: &mut HashMap<i64, i64>,
 ) -> Result<Change, Error> {
-    let value = (kind == EventType::Put).then(|| Bytes::copy_from_slice(pair.value()));
     let id = pair.lease();
     if id != 0 && !leases.contains_key(&id) {
         let mut client = member.client.inner().lease_client();
@@ -242,6 +254,8 @@ async fn change(
         }
         leases.insert(id, if granted > 0 { granted } else { EXPIRED_LEASE_TTL });
     }
+
     let lease = leases.get(&id).map(|ttl| Lease { id, ttl: *ttl });
+    let value = (kind == EventType::Put).then(|| Bytes::copy_from_slice(pair.value()));
     Ok(Change { key: Bytes::copy_from_slice(pair.key()), value, lease })
 }

@@ -32,26 +32,42 @@ pub(crate) async fn store_last_write(service: &Service, max_wait: Duration) -> R
     };
     let stored = tokio::select! {
         stored = store => stored,
-        _ = timeout(max_wait, until_failing(service)) => {
-            let failure = service.failure_with_remedy().filter(|_| service.is_failing_to_store());
-            return Err(failure.map_or(Error::CatchingUp, Error::NotStored));
-        }
+        _ = timeout(max_wait, until_failing(service)) => return Err(why_not_stored(service)),
     };
-    // A restore sees the store, which may have lost objects that this process has written.
-    let url = || service.settings.store.url.object("");
-    let catalog = timeout(LISTING_TIMEOUT, service.store()?.catalog()).await.map_err(|_| {
-        Error::Unresponsive { action: "list the backups", endpoint: url(), timeout: LISTING_TIMEOUT }
-    })??;
-    catalog
-        .plan(Some(&stored.timeline), Target::Revision(stored.revision))
-        .map_err(|error| Error::NotRestorable { store: url(), reason: Box::new(error) })?;
+
+    check_restorable(service, &stored).await?;
     Ok(stored)
+}
+
+fn why_not_stored(service: &Service) -> Error {
+    match service.failure_with_remedy() {
+        Some(failure) if service.is_failing_to_store() => Error::NotStored(failure),
+        _ => Error::CatchingUp,
+    }
+}
+
+/// Plans the restore from a new listing. The store may have lost objects that this process has written.
+async fn check_restorable(service: &Service, stored: &StoredState) -> Result<(), Error> {
+    let url = service.settings.store.url.object("");
+    let Ok(listed) = timeout(LISTING_TIMEOUT, service.store()?.catalog()).await else {
+        return Err(Error::Unresponsive {
+            action: "list the backups",
+            endpoint: url,
+            timeout: LISTING_TIMEOUT,
+        });
+    };
+
+    listed?
+        .plan(Some(&stored.timeline), Target::Revision(stored.revision))
+        .map_err(|error| Error::NotRestorable { store: url, reason: Box::new(error) })?;
+    Ok(())
 }
 
 async fn upload_current(service: &Service, session: &Session) -> Result<StoredState, Error> {
     // The read is linearizable, so the revision covers every acknowledged write.
     let revision = session.connect(&*service.environment).await?.revision();
     let target = Target::Revision(revision);
+
     keys::flush(service).await;
     while !session.log.borrow().has_received(revision) || session.timeline.borrow().plan(target).is_err() {
         upload::flush(service, session).await;

@@ -28,9 +28,11 @@ pub(crate) async fn follow(service: &Service, session: &Session) {
     let mut backoff = base_wait::Pace::DEFAULT.backoff();
     loop {
         session.until_log(|log| log.backlog() < MAX_BACKLOG).await;
+
         let began = Instant::now();
         let result = Box::pin(follow_member(service, session)).await;
         session.change_log(Log::disconnected);
+
         if began.elapsed() > READ_INTERVAL {
             backoff.reset();
         }
@@ -50,6 +52,7 @@ async fn follow_member(service: &Service, session: &Session) -> Result<(), Error
     let connected = service.now();
     let member = session.connect(&*service.environment).await?;
     session.change_log(|log| log.etcd_has(member.revision(), connected));
+
     let follower = Follower { service, session, member: &*member, position: Cell::new(0) };
     tokio::select! {
         result = follower.follow() => result,
@@ -99,6 +102,7 @@ impl Follower<'_> {
             }
             None => {}
         }
+
         self.session.change_log(|log| log.restart_at(to, &self.service.key.identity))?;
         // Wakes the tasks that depend on what can be restored.
         self.session.change_timeline(|_| ());
@@ -106,18 +110,22 @@ impl Follower<'_> {
     }
 
     async fn compare_with_reads(&self) -> Result<(), Error> {
-        let (mut last_position, mut last_progress) = (0, Instant::now());
+        let mut last_position = 0;
+        let mut last_progress = Instant::now();
         loop {
             tokio::time::sleep(READ_INTERVAL).await;
+
             let sent = self.service.now();
             let revision = match self.member.current_revision().await {
                 Err(error @ Error::Unresponsive { .. }) => Box::pin(self.wait_for_member(error)).await?,
                 result => result?,
             };
             self.session.change_log(|log| log.etcd_has(revision, sent));
+
             let position = self.position.get();
             if position != last_position || position >= revision {
-                (last_position, last_progress) = (position, Instant::now());
+                last_position = position;
+                last_progress = Instant::now();
             } else if last_progress.elapsed() > STALL_TIMEOUT {
                 return Err(self.member.error("watch etcd", "the watch has stalled"));
             }
@@ -130,13 +138,13 @@ impl Follower<'_> {
     /// A full etcd accepts only deletes, is compacted to its last revision, and is then blocked by a
     /// defragmentation. It has no put left with which a new watch could confirm the history.
     async fn wait_for_member(&self, error: Error) -> Result<i64, Error> {
-        let is_only_evidence =
-            |log: &Log| log.watch().is_some() && log.witness().start(self.position.get()).is_none();
-        if !is_only_evidence(&self.session.log.borrow()) {
+        if !self.is_only_evidence(&self.session.log.borrow()) {
             return Err(error);
         }
+
         self.service.failed(Task::Watch, &error);
         self.session.change_log(Log::disconnected);
+
         let began = Instant::now();
         while began.elapsed() < DEFRAGMENT_TIMEOUT {
             // A new connection shows whether the cluster has moved on without this member. If it
@@ -158,6 +166,11 @@ impl Follower<'_> {
         Err(error)
     }
 
+    /// Whether the open watch continues the log, and a new one from its position could not show that.
+    fn is_only_evidence(&self, log: &Log) -> bool {
+        log.watch().is_some() && log.witness().start(self.position.get()).is_none()
+    }
+
     /// Returns etcd's oldest revision if it lacks the next one, or `None` if the backlog is full.
     async fn watch(&self) -> Result<Option<i64>, Error> {
         let mut responses = self.member.watch(self.position.get() + 1).await?;
@@ -167,13 +180,16 @@ impl Follower<'_> {
                 Watched::Compacted(oldest) => return Ok(Some(oldest)),
             };
             self.service.succeeded(Task::Watch);
+
             for transaction in transactions {
                 // A skipped revision is handled like a compaction, because the log must be consecutive.
-                if transaction.revision != self.position.replace(transaction.revision) + 1 {
+                let previous = self.position.replace(transaction.revision);
+                if transaction.revision != previous + 1 {
                     return Ok(Some(transaction.revision));
                 }
                 self.session.change_log(|log| self.receive(log, transaction))?;
             }
+
             if self.session.log.borrow().backlog() >= MAX_BACKLOG {
                 return Ok(None);
             }
@@ -188,7 +204,8 @@ impl Follower<'_> {
     fn receive(&self, log: &mut Log, transaction: Transaction) -> Result<(), Error> {
         let Transaction { revision: number, changes, is_urgent } = transaction;
         if Some(number) > log.received() {
-            let (now, not_before) = (self.service.time(), self.service.earliest_time_at(log.complete_at()));
+            let now = self.service.time();
+            let not_before = self.service.earliest_time_at(log.complete_at());
             let revision = Revision { number, time: now.time, not_before, not_after: now.latest, changes };
             log.push(&revision, is_urgent, self.service.now(), &self.service.key.identity)?;
         } else if !log.witness().matches(number, &changes) {

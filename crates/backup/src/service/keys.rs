@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use base64::Engine as _;
-use pki_certificates::PublishedGenerations;
+use pki_certificates::{BackupKeys, PublishedGenerations};
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout};
 
@@ -59,6 +59,7 @@ pub(crate) async fn flush(service: &Service) {
     while service.revocation.get().is_pending() {
         tokio::time::sleep(FLUSH_INTERVAL).await;
     }
+
     if service.session.borrow().is_none() {
         return;
     }
@@ -77,23 +78,25 @@ async fn until_requested_is(service: &Service, wanted: bool) {
     drop(requested.wait_for(|is_requested| *is_requested == wanted).await);
 }
 
+/// Fetches the current bundle whenever the published generations change, a flush requests it, or a poll
+/// is due. Stores the bundle if the store needs it.
 pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infallible {
-    let published = || read_published(service);
     let mut stored_record = None;
     loop {
         let mut unread = None;
         let was_requested = *service.bundle_requested.borrow();
         let seen = service
             .retry(Task::Keys, async || {
-                store_bundle(service, session, published(), &mut unread, &mut stored_record).await
+                store_bundle(service, session, read_published(service), &mut unread, &mut stored_record).await
             })
             .await;
         if was_requested {
             service.bundle_requested.send_replace(false);
         }
+
         let next_poll = Instant::now() + POLL_INTERVAL;
         while Instant::now() < next_poll
-            && published() == seen
+            && read_published(service) == seen
             && session.timeline.borrow().newest_bundle().is_some()
         {
             tokio::select! {
@@ -117,63 +120,101 @@ async fn store_bundle(
     stored_record: &mut Option<String>,
 ) -> Result<BTreeMap<String, u64>, Error> {
     let keys = service.environment.backup_keys().await?;
+    check_keys(service, &keys, &published)?;
+
+    let now = whole_milliseconds(service.time().time);
+    // A daily copy keeps the bundle as young as the newest base, so that no expiry rule takes it first.
+    let interval = signed(service.settings.base_interval);
+    let keys_are_due = session
+        .timeline
+        .borrow()
+        .newest_bundle()
+        .is_none_or(|newest| newest.id != keys.bundle_id || now - newest.time >= interval);
+    let record_is_due = keys.record_id != *stored_record
+        && (*service.bundle_requested.borrow() || may_store_record(&session.timeline.borrow().bundles, now));
+    if keys_are_due || record_is_due {
+        upload_bundle(service, session, &keys, now, unread).await?;
+        stored_record.clone_from(&keys.record_id);
+    }
+
+    confirm_generations(service, &keys);
+    Ok(published)
+}
+
+/// Rejects keys that must not be added to the timeline.
+fn check_keys(service: &Service, keys: &BackupKeys, published: &BTreeMap<String, u64>) -> Result<(), Error> {
     // A restore takes CAs and revocations from the newest bundle, so an older one must not follow it.
     if published.iter().any(|(set, known)| keys.generations.get(set).is_some_and(|offered| offered < known)) {
         service.environment.reconnect_authority();
         return Err(Error::InvalidKeys("keys that are older than the published ones"));
     }
+
     if keys.identity.parse::<pki_age::Identity>()?.recipient() != service.key.identity.recipient() {
         return Err(Error::InvalidKeys("another data identity; delete this Pod to begin a new timeline"));
     }
-    // A daily copy keeps the bundle as young as the newest base, so that no expiry rule takes it first.
-    let (now, interval) = (whole_milliseconds(service.time().time), signed(service.settings.base_interval));
-    let keys_are_due = session
-        .timeline
-        .borrow()
-        .newest_bundle()
-        .is_none_or(|it| it.id != keys.bundle_id || now - it.time >= interval);
-    let record_is_due = keys.record_id != *stored_record
-        && (*service.bundle_requested.borrow() || may_store_record(&session.timeline.borrow().bundles, now));
-    if keys_are_due || record_is_due {
-        // Other keys are uploaded at once, because a restore needs their revocations.
-        if let Some(last) = unread.as_ref()
-            && last.id == keys.bundle_id
-            && last.since.elapsed() < service.settings.base_interval
-        {
-            service.store()?.check_readable(&session.id, &last.path).await?;
-        }
-        let bundle = base64::engine::general_purpose::STANDARD.decode(&keys.bundle).ok();
-        let bundle = bundle.filter(|_| keys.bundle_id.bytes().all(|byte| byte.is_ascii_hexdigit()));
-        let bundle = bytes::Bytes::from(bundle.ok_or(Error::InvalidKeys("a malformed key bundle"))?);
-        let revision = session.connect(&*service.environment).await?.revision();
-        let admin_kubeconfig =
-            keys.generations.get(PublishedGenerations::ADMIN_KUBECONFIG).map_or(1, |it| *it.max(&1));
-        let name = BundleName {
-            revision,
-            time: now,
-            id: keys.bundle_id,
-            sha256: BundleName::checksum(&bundle),
-            admin_kubeconfig,
-        };
-        let name = session.timeline.borrow().place_bundle(name);
-        service.store()?.write_bundle(&session.id, &name, bundle).await.inspect_err(|error| {
-            let path = error.failed_read().map(str::to_owned);
-            *unread = path.map(|path| Unread { id: name.id.clone(), path, since: Instant::now() });
-        })?;
-        // Both copies.
-        service.uploaded();
-        service.uploaded();
-        tracing::info!(revision = name.revision, id = name.id, "key bundle stored");
-        session.change_timeline(|timeline| timeline.add_bundle(name));
-        *stored_record = keys.record_id;
+    Ok(())
+}
+
+/// Stores both copies of the bundle. `unread` remembers an upload that cannot be read back.
+async fn upload_bundle(
+    service: &Service,
+    session: &Session,
+    keys: &BackupKeys,
+    now: OffsetDateTime,
+    unread: &mut Option<Unread>,
+) -> Result<(), Error> {
+    // Repeating an unreadable upload would only fill the store. Other keys are uploaded at once,
+    // because a restore needs their revocations.
+    if let Some(last) = unread.as_ref()
+        && last.id == keys.bundle_id
+        && last.since.elapsed() < service.settings.base_interval
+    {
+        service.store()?.check_readable(&session.id, &last.path).await?;
     }
+
+    let bundle = decode_bundle(keys).ok_or(Error::InvalidKeys("a malformed key bundle"))?;
+    let revision = session.connect(&*service.environment).await?.revision();
+    let admin_kubeconfig =
+        keys.generations.get(PublishedGenerations::ADMIN_KUBECONFIG).map_or(1, |it| *it.max(&1));
+    let name = session.timeline.borrow().place_bundle(BundleName {
+        revision,
+        time: now,
+        id: keys.bundle_id.clone(),
+        sha256: BundleName::checksum(&bundle),
+        admin_kubeconfig,
+    });
+
+    if let Err(error) = service.store()?.write_bundle(&session.id, &name, bundle).await {
+        let path = error.failed_read().map(str::to_owned);
+        *unread = path.map(|path| Unread { id: name.id.clone(), path, since: Instant::now() });
+        return Err(error.into());
+    }
+
+    // Both copies.
+    service.uploaded();
+    service.uploaded();
+    tracing::info!(revision = name.revision, id = name.id, "key bundle stored");
+    session.change_timeline(|timeline| timeline.add_bundle(name));
+    Ok(())
+}
+
+/// Returns the encrypted bundle, or `None` if the bundle or its ID is malformed.
+fn decode_bundle(keys: &BackupKeys) -> Option<bytes::Bytes> {
+    // The ID becomes a part of the object's name.
+    if !keys.bundle_id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    base64::engine::general_purpose::STANDARD.decode(&keys.bundle).ok().map(bytes::Bytes::from)
+}
+
+/// Reports that the backup has these keys.
+fn confirm_generations(service: &Service, keys: &BackupKeys) {
     for (set, generation) in &keys.generations {
         service.registry.key_generation(set, *generation);
     }
     if let Some(&stored) = keys.generations.get(PublishedGenerations::ADMIN_KUBECONFIG) {
         service.revocation.set(Revocation { stored, ..service.revocation.get() });
     }
-    Ok(published)
 }
 
 /// Returns whether a bundle may be added to `stored` only because the settings record has changed. A tenant
@@ -191,6 +232,7 @@ mod tests {
     fn a_record_that_changes_for_a_week_makes_few_bundles_and_is_at_most_an_hour_old() {
         let (mut stored, mut now) = (Vec::new(), OffsetDateTime::UNIX_EPOCH);
         let end = now + time::Duration::WEEK;
+
         while now < end {
             if may_store_record(&stored, now) {
                 let (id, sha256) = (String::new(), String::new());
@@ -199,6 +241,7 @@ mod tests {
             assert!(now - stored.last().unwrap().time < time::Duration::HOUR);
             now += POLL_INTERVAL;
         }
+
         assert_eq!(stored[1].time, stored[0].time + POLL_INTERVAL);
         assert!(stored.len() <= 7 * 48, "{}", stored.len());
     }

@@ -103,7 +103,8 @@ impl Log {
 
     /// Records that a new watch continues the log.
     pub(crate) fn confirm(&mut self) {
-        (self.is_following, self.watches) = (true, self.watches + 1);
+        self.is_following = true;
+        self.watches += 1;
         self.check_expected();
     }
 
@@ -121,17 +122,21 @@ impl Log {
         if is_urgent {
             oldest.urgent.get_or_insert(happened);
         }
+
         self.open.push(revision);
         self.witness.push(revision.number, &revision.changes);
         self.received = Some(revision.number);
         self.check_expected();
+
         if self.open.is_full() { self.seal(identity) } else { Ok(()) }
     }
 
     /// Skips to `revision`, because there is no log yet or it cannot be continued.
     pub(crate) fn restart_at(&mut self, revision: i64, identity: &Identity) -> Result<(), AgeError> {
         self.seal(identity)?;
-        (self.received, self.passed, self.witness) = (Some(revision), revision, Witness::default());
+        self.received = Some(revision);
+        self.passed = revision;
+        self.witness = Witness::default();
         self.confirm();
         Ok(())
     }
@@ -145,7 +150,8 @@ impl Log {
     }
 
     pub(crate) fn disconnected(&mut self) {
-        (self.is_behind, self.is_following) = (true, false);
+        self.is_behind = true;
+        self.is_following = false;
         self.expected.clear();
     }
 
@@ -153,7 +159,8 @@ impl Log {
     /// confirmed watch, because a rolled-back etcd gives the same revisions to other changes.
     fn check_expected(&mut self) {
         while self.is_following
-            && let Some((_, sent)) = self.expected.pop_front_if(|(it, _)| Some(*it) <= self.received)
+            && let Some((_, sent)) =
+                self.expected.pop_front_if(|(revision, _)| Some(*revision) <= self.received)
         {
             self.complete_at = sent;
             self.is_behind &= !self.expected.is_empty();
@@ -170,10 +177,13 @@ impl Log {
         if let Some((_, oldest)) = self.sealed.front() {
             return Some(oldest.any);
         }
-        let (oldest, name) = self.open_oldest.zip(self.open.name())?;
+
+        let oldest = self.open_oldest?;
+        let name = self.open.name()?;
         if name.first <= self.flush_to {
             return Some(oldest.any);
         }
+
         let latest = oldest.any + TRANSIENT_DELAY.max(max_delay);
         Some(oldest.urgent.map_or(latest, |urgent| latest.min(urgent + max_delay)))
     }
@@ -200,11 +210,9 @@ impl Log {
 
     /// Whether nothing up to `revision` waits for an upload.
     pub(crate) fn has_uploaded(&self, revision: i64) -> bool {
-        self.sealed
-            .front()
-            .map(|(segment, _)| segment.name)
-            .or(self.open.name())
-            .is_none_or(|it| it.first > revision)
+        let oldest_sealed = self.sealed.front().map(|(segment, _)| segment.name);
+        let oldest_waiting = oldest_sealed.or(self.open.name());
+        oldest_waiting.is_none_or(|name| name.first > revision)
     }
 
     /// The bytes of the compressed segments that wait for an upload.
@@ -216,7 +224,8 @@ impl Log {
     pub(crate) fn rpo(&self, now: Moment) -> Duration {
         let waiting = self.sealed.iter().map(|(_, oldest)| oldest).chain(&self.open_oldest);
         let unseen = self.is_behind.then_some(self.complete_at);
-        waiting.filter_map(|oldest| oldest.urgent).chain(unseen).min().map_or(Duration::ZERO, |it| now - it)
+        let oldest_missing = waiting.filter_map(|oldest| oldest.urgent).chain(unseen).min();
+        oldest_missing.map_or(Duration::ZERO, |happened| now - happened)
     }
 }
 
@@ -246,10 +255,13 @@ mod tests {
         let (second, mut log) = (Duration::seconds, Log::new(Some(1), Witness::default(), Duration::ZERO));
         log.confirm();
         log.etcd_has(1, second(0));
+
         push(&mut log, false, second(1));
         assert_eq!((log.due(DELAY), log.rpo(second(9))), (Some(second(61)), second(0)));
+
         push(&mut log, true, second(10));
         assert_eq!((log.due(DELAY), log.rpo(second(11))), (Some(second(12)), second(1)));
+
         log.flush_to(2);
         assert_eq!(log.due(DELAY), Some(second(1)));
     }
@@ -264,18 +276,22 @@ mod tests {
         ) {
             let mut log = Log::new(Some(0), Witness::default(), Duration::ZERO);
             let (mut written, mut stored) = (Vec::new(), 0);
+
             for (now, (writes, deliveries, is_connected, upload)) in (0..).map(Duration::seconds).zip(steps) {
                 written.extend(std::iter::repeat_n(now, writes));
                 let newest = i64::try_from(written.len()).unwrap();
+
                 if now.whole_seconds() % 2 == 0 {
                     log.confirm();
                     if is_connected { log.etcd_has(newest, now) } else { log.disconnected() }
                 }
+
                 for _ in 0..deliveries {
                     if log.received() < Some(newest) {
                         push(&mut log, true, now);
                     }
                 }
+
                 // One upload in three fails.
                 if upload < 3 && let Some(segment) = log.next_segment(&IDENTITY).unwrap() {
                     prop_assert_eq!(segment.name.first, stored + 1);
@@ -284,6 +300,7 @@ mod tests {
                         stored = segment.name.last;
                     }
                 }
+
                 prop_assert_eq!(log.has_uploaded(newest), log.received() == Some(stored));
                 if let Some(oldest) = written.get(stored as usize) {
                     // A slow watch is noticed by the second read after the change.

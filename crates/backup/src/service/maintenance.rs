@@ -14,32 +14,41 @@ use crate::service::error::Error;
 use crate::service::session::Session;
 use crate::service::state::{Service, Task, signed};
 use crate::service::verify::Verifier;
-use crate::store::{ANCESTOR_PREFIX, Segment, SegmentBuilder, StoreError, retention};
+use crate::store::{ANCESTOR_PREFIX, SegmentBuilder, SegmentName, StoreError, retention};
 
 /// How often the clocks are compared, and how often the store's is read while they disagree.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Verifies, prunes and merges the timeline once in each verification interval.
 pub(crate) async fn maintain(service: &Service, session: &Session) -> Infallible {
     let interval = service.settings.verify_interval;
-    let newest = session.timeline.borrow().bases.last().map(|base| base.name);
-    let mut since = newest.map_or(OffsetDateTime::UNIX_EPOCH, |name| name.began);
-    let mut merged = newest.map_or(0, |name| name.start);
+    let newest_base = session.timeline.borrow().bases.last().map(|base| base.name);
+    let mut verified_at = newest_base.map_or(OffsetDateTime::UNIX_EPOCH, |name| name.began);
+    let mut merged = newest_base.map_or(0, |name| name.start);
+    let mut previous_start: Option<OffsetDateTime> = None;
     // Frequent restarts must not always read the same share of the objects.
     let mut round = service.time().time.unix_timestamp().unsigned_abs() / interval.as_secs().max(1);
-    let (mut previous, mut timeline) = (None, session.timeline.subscribe());
-    // The log needs merging even if no base can be stored.
+
+    // The wait has a timeout, because the log needs merging even if no base can be stored.
+    let mut timeline = session.timeline.subscribe();
     drop(tokio::time::timeout(interval, timeline.wait_for(|it| !it.ranges().is_empty())).await);
+
     loop {
-        let now = service.time().earliest;
-        let is_verified = verify(service, session, round, since - TOLERATED_SKEW * 2).await;
+        let start = service.time().earliest;
+        let is_verified = verify(service, session, round, verified_at - TOLERATED_SKEW * 2).await;
         if is_verified {
-            (round, since) = (round + 1, now);
+            round += 1;
+            verified_at = start;
         }
-        // A clock that is wrong during only one round expires nothing.
-        let agreed = previous.replace(now).filter(|_| is_verified).map(|previous| now.min(previous));
-        let period =
-            service.environment.recorded_retention().await.map(|it| it.max(service.settings.retention));
-        let cutoff = agreed.zip(period).map(|(time, period)| time.saturating_sub(signed(period)));
+
+        let period = retention_period(service).await;
+        let cutoff = match (previous_start, period) {
+            // With the earlier of two times, a clock that is wrong in one round expires nothing.
+            (Some(previous), Some(period)) if is_verified => Some(start.min(previous).saturating_sub(period)),
+            _ => None,
+        };
+        previous_start = Some(start);
+
         // Not retried early: a bucket may forbid deletes, and each attempt reads a whole base.
         service.record(Task::Retention, Box::pin(prune(service, session, cutoff)).await);
         service.record(Task::Merge, merge(service, session, &mut merged).await);
@@ -47,17 +56,25 @@ pub(crate) async fn maintain(service: &Service, session: &Session) -> Infallible
     }
 }
 
+/// The longer of the configured and the recorded retention. `None` while the record cannot be read.
+async fn retention_period(service: &Service) -> Option<time::Duration> {
+    let recorded = service.environment.recorded_retention().await?;
+    Some(signed(recorded.max(service.settings.retention)))
+}
+
+/// Reports clocks that disagree, and keeps the measurement of the store's clock recent.
 pub(crate) async fn check_clocks(service: &Service) -> Infallible {
-    let (interval, mut measured) = (service.settings.verify_interval, Instant::now());
-    let difference = || {
-        let reading = service.time();
-        (reading.latest - reading.earliest).whole_seconds()
-    };
+    let interval = service.settings.verify_interval;
+    let mut measured = Instant::now();
     loop {
-        service
-            .record(Task::Clock, if difference() == 0 { Ok(()) } else { Err(Error::Clocks(difference())) });
+        let result = match clock_difference(service) {
+            0 => Ok(()),
+            seconds => Err(Error::Clocks(seconds)),
+        };
+        service.record(Task::Clock, result);
+
         sleep(CLOCK_INTERVAL.min(interval)).await;
-        if difference() > 0 || measured.elapsed() >= interval {
+        if clock_difference(service) > 0 || measured.elapsed() >= interval {
             measured = Instant::now();
             // Other tasks report an unavailable store, and the last measurement stays valid.
             drop(service.read_store_clock().await);
@@ -65,14 +82,25 @@ pub(crate) async fn check_clocks(service: &Service) -> Infallible {
     }
 }
 
+/// By how many whole seconds the clocks disagree.
+fn clock_difference(service: &Service) -> i64 {
+    let reading = service.time();
+    (reading.latest - reading.earliest).whole_seconds()
+}
+
 /// Retries for one interval. Returns whether the round was completed.
 async fn verify(service: &Service, session: &Session, round: u64, since: OffsetDateTime) -> bool {
-    let (interval, began) = (service.settings.verify_interval, Instant::now());
+    let interval = service.settings.verify_interval;
+    let began = Instant::now();
+    let attempt = async || {
+        let verifier = Verifier::new(service, session)?;
+        // Each attempt first lists the timeline and reads its keys. If that works and the attempts
+        // still fail, the cause is one object and not the store.
+        let skips_unreadable = began.elapsed() > interval / 30;
+        verifier.round(round, since, skips_unreadable).await
+    };
+
     let mut backoff = Backoff::new(Duration::from_millis(500), interval / 10);
-    // Each attempt first lists the timeline and reads its keys. If that works and the attempts still
-    // fail, the cause is one object and not the store.
-    let attempt =
-        async || Verifier::new(service, session)?.round(round, since, began.elapsed() > interval / 30).await;
     while !service.record(Task::Verification, Box::pin(attempt()).await) {
         if began.elapsed() >= interval {
             return false;
@@ -82,15 +110,20 @@ async fn verify(service: &Service, session: &Session, round: u64, since: OffsetD
     true
 }
 
-/// Deletes what has been replaced, and what no state from `cutoff` on needs.
+/// Deletes what has been replaced, and what no state from `cutoff` on needs. A failed step does not
+/// stop the later ones, and the first error is returned.
 async fn prune(service: &Service, session: &Session, cutoff: Option<OffsetDateTime>) -> Result<(), Error> {
     let _exclusive = session.deletions.lock().await;
     let verifier = &mut Verifier::new(service, session)?;
+
     let abandoned = retention::abandoned(&session.timeline.borrow());
-    let replaced =
-        allow_lock(delete_merged(verifier).await).and(allow_lock(delete(verifier, &abandoned).await));
+    let merged = allow_lock(delete_merged(verifier).await);
+    let replaced = merged.and(allow_lock(delete(verifier, &abandoned).await));
+
     let Some(cutoff) = cutoff else { return replaced };
-    replaced.and(delete_expired(verifier, cutoff).await).and(delete_predecessors(verifier, cutoff).await)
+    let expired = delete_expired(verifier, cutoff).await;
+    let predecessors = delete_predecessors(verifier, cutoff).await;
+    replaced.and(expired).and(predecessors)
 }
 
 /// A bucket may lock young objects, so a failed delete counts only for an object that has expired.
@@ -102,46 +135,63 @@ fn allow_lock(result: Result<(), Error>) -> Result<(), Error> {
     Ok(())
 }
 
+/// Deletes the segments that a larger, intact one contains.
 async fn delete_merged(verifier: &mut Verifier<'_>) -> Result<(), Error> {
     let timeline = &verifier.session.timeline;
     let covers: Vec<_> = timeline.borrow().covers().filter(|(_, covered)| !covered.is_empty()).collect();
+
     // These were merged one round ago, so a restore that had planned with them has finished.
     for (cover, covered) in covers {
         if verifier.segment_is_intact(&cover).await? {
-            delete(verifier, &covered.iter().map(|segment| segment.name.path()).collect::<Vec<_>>()).await?;
+            let paths: Vec<_> = covered.iter().map(|segment| segment.name.path()).collect();
+            delete(verifier, &paths).await?;
         }
     }
     Ok(())
 }
 
+/// Deletes the objects from before `cutoff`, if the oldest state that remains can be read back.
 async fn delete_expired(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime) -> Result<(), Error> {
     // Even after weeks of sleep, the next process compares these revisions with etcd.
     let witness = verifier.session.log.borrow().witness().start(0).unwrap_or(i64::MAX);
     let expired = retention::expired(&verifier.session.timeline.borrow(), cutoff, witness);
     let Some(expired) = expired else { return Ok(()) };
+
     let mut is_intact = verifier.base_is_intact(&expired.base).await?;
     for segment in &expired.segments {
         is_intact &= verifier.segment_is_intact(segment).await?;
     }
-    if is_intact {
-        delete(verifier, &expired.paths).await?;
-        tracing::info!(objects = expired.paths.len(), earliest = %expired.base.manifest.point, "expired objects deleted");
+    if !is_intact {
+        return Ok(());
     }
+
+    delete(verifier, &expired.paths).await?;
+    tracing::info!(
+        objects = expired.paths.len(),
+        earliest = %expired.base.manifest.point,
+        "expired objects deleted"
+    );
     Ok(())
 }
 
 /// Deletes earlier timelines once the current one covers the whole retention period.
 async fn delete_predecessors(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime) -> Result<(), Error> {
-    let (session, store) = (verifier.session, verifier.store.clone());
+    let session = verifier.session;
+    let store = verifier.store.clone();
     let current = session.timeline.borrow().info.clone();
     let base = retention::oldest_needed(&session.timeline.borrow(), cutoff).cloned();
     let Some(base) = base else { return Ok(()) };
+
     let ancestors = session.connect(&*verifier.service.environment).await?.names(ANCESTOR_PREFIX).await?;
     for info in retention::predecessors(&current, &store.timelines().await?, &ancestors) {
-        let mut modified = None;
-        let old = store.scan(info, |_, time| modified = modified.max(Some(time))).await?;
+        let mut last_modified = None;
+        let old = store.scan(info, |_, time| last_modified = last_modified.max(Some(time))).await?;
         let paths = retention::ended(&old, &current);
-        if modified <= Some(cutoff) && !paths.is_empty() && verifier.base_is_intact(&base).await? {
+        if last_modified > Some(cutoff) || paths.is_empty() {
+            continue;
+        }
+
+        if verifier.base_is_intact(&base).await? {
             store.delete(&old.id, &paths).await?;
             tracing::info!(timeline = old.id, objects = paths.len(), "expired timeline deleted");
         }
@@ -153,6 +203,7 @@ async fn delete(verifier: &Verifier<'_>, paths: &[String]) -> Result<(), Error> 
     if paths.is_empty() {
         return Ok(());
     }
+
     // Forgotten first: if a delete fails, the next listing finds the object again.
     verifier.session.change_timeline(|timeline| timeline.remove(paths));
     Ok(verifier.store.delete(&verifier.session.id, paths).await?)
@@ -163,36 +214,64 @@ async fn delete(verifier: &Verifier<'_>, paths: &[String]) -> Result<(), Error> 
 async fn merge(service: &Service, session: &Session, merged: &mut i64) -> Result<(), Error> {
     let _exclusive = session.deletions.lock().await;
     let mut verifier = Verifier::new(service, session)?;
-    let segments: Vec<Segment> =
-        session.timeline.borrow().covers().map(|it| it.0).filter(|it| it.name.last > *merged).collect();
-    let mut segments = segments.iter().map(|segment| segment.name).peekable();
-    let (mut builder, mut parts) = (SegmentBuilder::default(), 0);
-    while let Some(name) = segments.next().filter(|_| !verifier.is_exhausted()) {
-        let last = builder.name().map(|name| name.last);
+    let mut segments = unmerged_segments(session, *merged).into_iter().peekable();
+
+    let mut builder = SegmentBuilder::default();
+    let mut parts = 0;
+    while !verifier.is_exhausted()
+        && let Some(name) = segments.next()
+    {
         let read = verifier.store.read_segment(&session.id, name, &service.key.identity).await;
-        for revision in read.iter().flatten().filter(|revision| Some(revision.number) > last) {
-            builder.push(revision);
+        if let Ok(revisions) = &read {
+            // The segments of two writers can overlap.
+            let last = builder.name().map(|built| built.last);
+            for revision in revisions.iter().filter(|revision| Some(revision.number) > last) {
+                builder.push(revision);
+            }
         }
         let is_intact = verifier.is_intact(&name.path(), read.map(drop)).await?;
         parts += usize::from(is_intact);
-        // Times never fall within a segment, so merging would spread a time that was too high.
-        let continues =
-            segments.peek().is_some_and(|next| next.first <= name.last + 1 && next.until >= name.until);
-        if is_intact && continues && !builder.is_full() {
+
+        let next_fits = segments.peek().is_some_and(|next| can_follow(&name, next));
+        if is_intact && next_fits && !builder.is_full() {
             continue;
         }
-        // A marker would also exclude a new object with the name of a damaged one.
-        let path = builder.name().map(|name| name.path());
-        let is_marked = session.timeline.borrow().damaged.iter().any(|it| Some(&it.0) == path.as_ref());
-        if parts > 1
-            && !is_marked
-            && let Some(sealed) = builder.seal(&service.key.identity)?
-        {
-            let segment = verifier.store.write_segment(&session.id, &sealed).await?;
-            service.uploaded();
-            session.change_timeline(|timeline| timeline.add_segment(segment));
+
+        if parts > 1 {
+            store_merged(&verifier, &mut builder).await?;
         }
-        (builder, parts, *merged) = (SegmentBuilder::default(), 0, name.last);
+        builder = SegmentBuilder::default();
+        parts = 0;
+        *merged = name.last;
     }
+    Ok(())
+}
+
+/// The segments that end after the revision `merged`, without those that another one contains.
+fn unmerged_segments(session: &Session, merged: i64) -> Vec<SegmentName> {
+    let timeline = session.timeline.borrow();
+    timeline.covers().map(|(cover, _)| cover.name).filter(|name| name.last > merged).collect()
+}
+
+/// Whether one segment can hold `next` after `previous`. No revision may be missing between them.
+/// Times never fall within a segment, so merging would also spread a time that was too high.
+fn can_follow(previous: &SegmentName, next: &SegmentName) -> bool {
+    next.first <= previous.last + 1 && next.until >= previous.until
+}
+
+/// Stores the content of `builder` as one segment.
+async fn store_merged(verifier: &Verifier<'_>, builder: &mut SegmentBuilder) -> Result<(), Error> {
+    let Verifier { service, session, store, .. } = verifier;
+
+    // A marker would also exclude a new object with the name of a damaged one.
+    let is_marked = builder.name().is_some_and(|name| session.timeline.borrow().is_damaged(&name.path()));
+    if is_marked {
+        return Ok(());
+    }
+
+    let Some(sealed) = builder.seal(&service.key.identity)? else { return Ok(()) };
+    let segment = store.write_segment(&session.id, &sealed).await?;
+    service.uploaded();
+    session.change_timeline(|timeline| timeline.add_segment(segment));
     Ok(())
 }

@@ -37,7 +37,9 @@ pub(crate) async fn check(service: &Service, session: &Session) -> Result<Option
 }
 
 async fn find(service: &Service, session: &Session) -> Result<Option<String>, Error> {
-    let (store, own) = (service.store()?, session.timeline.borrow().info.clone());
+    let store = service.store()?;
+    let own = session.timeline.borrow().info.clone();
+
     for info in store.timelines().await? {
         if info.cluster == own.cluster && info.created > own.created {
             let timeline = store.timeline(info).await?;

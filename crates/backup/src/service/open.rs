@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
+use time::OffsetDateTime;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -18,23 +19,16 @@ pub(crate) async fn open(service: &Service, diverged: Option<&str>) -> Result<Se
     let mut timelines = store.timelines().await?;
     timelines.retain(|info| info.cluster == service.settings.cluster);
     let etcd_cluster_id = service.environment.connect().await?.cluster_id();
-    let own = timelines.iter().rfind(|it| (it.etcd_cluster_id, it.owner) == (etcd_cluster_id, service.owner));
     service.read_store_clock().await?;
-    let timeline = if let Some(info) = own.filter(|info| Some(info.to_string().as_str()) != diverged) {
-        store.timeline(info.clone()).await?
-    } else {
-        // The newest timeline must sort last even if the clock is behind.
-        let now = whole_milliseconds(service.time().time);
-        let created = timelines.last().map_or(now, |it| now.max(it.created + time::Duration::MILLISECOND));
-        let cluster = service.settings.cluster.clone();
-        let info =
-            TimelineInfo { cluster, created, etcd_cluster_id, owner: service.owner, tag: String::new() };
-        Timeline::new(service.key.tag_timeline(info))
+
+    let own = timelines.iter().rfind(|it| it.etcd_cluster_id == etcd_cluster_id && it.owner == service.owner);
+    let timeline = match own {
+        Some(info) if diverged != Some(info.to_string().as_str()) => store.timeline(info.clone()).await?,
+        _ => new_timeline(service, etcd_cluster_id, timelines.last()),
     };
-    service
-        .clock
-        .borrow_mut()
-        .has_passed(timeline.last_active().unwrap_or(timeline.info.created), service.now());
+    let last_active = timeline.last_active().unwrap_or(timeline.info.created);
+    service.clock.borrow_mut().has_passed(last_active, service.now());
+
     let log = stored_log(service, &timeline).await?;
     tracing::info!(timeline = timeline.id, after = log.received(), "backing up");
     Ok(Session {
@@ -51,13 +45,35 @@ pub(crate) async fn open(service: &Service, diverged: Option<&str>) -> Result<Se
     })
 }
 
+/// Returns an empty timeline that sorts after `newest`, even if the clock is behind.
+fn new_timeline(service: &Service, etcd_cluster_id: u64, newest: Option<&TimelineInfo>) -> Timeline {
+    let now = whole_milliseconds(service.time().time);
+    let info = TimelineInfo {
+        cluster: service.settings.cluster.clone(),
+        created: newest.map_or(now, |it| now.max(it.created + time::Duration::MILLISECOND)),
+        etcd_cluster_id,
+        owner: service.owner,
+        tag: String::new(),
+    };
+    Timeline::new(service.key.tag_timeline(info))
+}
+
+/// The last time at which a base or a checkpoint shows that the backup had all changes.
+fn last_complete(timeline: &Timeline) -> Option<OffsetDateTime> {
+    let by_base = timeline.bases.last().map(|base| base.manifest.context.current_at);
+    let by_checkpoint = timeline.checkpoints.last().map(|checkpoint| checkpoint.time);
+    by_base.max(by_checkpoint)
+}
+
 /// Returns a log that continues after the last stored revision.
 async fn stored_log(service: &Service, timeline: &Timeline) -> Result<Log, Error> {
-    let bases = timeline.bases.iter().map(|base| base.manifest.point.revision);
-    let last = bases.fold(timeline.last_logged(), i64::max);
-    let base = timeline.bases.last().map(|base| base.manifest.context.current_at);
-    let mut complete_at = base.max(timeline.checkpoints.last().map(|it| it.time));
-    let (mut witness, mut wanted) = (Witness::default(), last);
+    let base_revisions = timeline.bases.iter().map(|base| base.manifest.point.revision);
+    let last = base_revisions.fold(timeline.last_logged(), i64::max);
+    let mut complete_at = last_complete(timeline);
+
+    // Reads the log backward, until a new watch has enough to compare with.
+    let mut witness = Witness::default();
+    let mut wanted = last;
     while !witness.is_complete()
         && let Some(segment) =
             timeline.segments.iter().rfind(|it| (it.name.first..=it.name.last).contains(&wanted))
@@ -74,6 +90,7 @@ async fn stored_log(service: &Service, timeline: &Timeline) -> Result<Log, Error
         }
         wanted = segment.name.first - 1;
     }
+
     let age = service.time().latest - complete_at.unwrap_or(timeline.info.created);
     Ok(Log::new((last > 0).then_some(last), witness, service.now() - age.max(time::Duration::ZERO)))
 }

@@ -39,13 +39,17 @@ const SOURCE_FILE: &str = "backup-source.json";
 
 impl supervisor_runtime::Service for Settings {
     fn new(config: &Config) -> Result<Self, RuntimeError> {
-        let (backup, cluster) = (&config.backup, config.cluster_name.clone().unwrap_or_default());
+        let cluster = config.cluster_name.clone().unwrap_or_default();
         let is_valid = cluster.len() <= 128 && cluster.split('.').all(is_dns_label);
         ensure(is_valid, "clusterName", "use 1 to 128 lowercase letters, digits, hyphens and dots")?;
+
         // A backup includes the CA keys.
         config.url_of(Component::CertificateAuthority)?;
+
         let etcd_endpoints = config.peer(Component::Etcd).urls();
         ensure(!etcd_endpoints.is_empty(), "peers.etcd.url", "missing; set it to https://HOST:PORT")?;
+
+        let backup = &config.backup;
         Ok(Self {
             store: required(StoreConfig::for_backup(config)?, "backup.url", "the location of the backups")?,
             cluster,
@@ -86,12 +90,14 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
     let listener = channel::listen(context.paths.runtime_directory()).map_err(RuntimeError::Process)?;
     let authority =
         required(context.authority.clone(), "peers.certificate-authority.url", "https://HOST:PORT")?;
+
     let mut source = Source { context: &context, authority: &authority, owner };
     // Longer than both requests, so that the cached result gets its turn.
-    let (pace, waiting) =
-        (Pace { probe_timeout: Duration::from_secs(15), ..Pace::EAGER }, Waiting(&context, State::Waiting));
-    let source = wait_for(&mut source, pace, &waiting);
-    let Some((key, owner)) = stop.run_until_cancelled(source).await else { return Ok(()) };
+    let pace = Pace { probe_timeout: Duration::from_secs(15), ..Pace::EAGER };
+    let progress = Waiting { context: &context, state: State::Waiting };
+    let loaded = wait_for(&mut source, pace, &progress);
+    let Some((key, owner)) = stop.run_until_cancelled(loaded).await else { return Ok(()) };
+
     let registry = context.registry.clone();
     let record = SettingsCheck::new(&context)?.map(|check| check.record);
     let recording = Box::pin(settings_record::maintain(record, registry.clone(), &stop));
@@ -103,6 +109,7 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
         stop: stop.clone(),
     };
     let service = Service::new(settings, Box::new(process), registry, key, owner);
+
     tokio::select! {
         () = Box::pin(tasks::run(&service, &stop)) => Ok(()),
         never = recording => match never {},
@@ -132,6 +139,7 @@ impl Environment for Process {
     async fn connect(&self) -> Result<Box<dyn Member>, Error> {
         let files = self.context.paths.tls_files(Profile::EtcdBackupClient, Authority::Etcd);
         let endpoints = &self.settings.etcd_endpoints;
+
         // In a pause, the members are terminating too, and only their headless Service still lists them.
         if self.stop.is_cancelled()
             && let Some(members) = self.context.config.peer(Component::Etcd).service_at(ports::ETCD_CLIENT)
@@ -144,7 +152,9 @@ impl Environment for Process {
             let (member, _) = select_ok(attempts).await?;
             return Ok(Box::new(member));
         }
-        let (first, mut tried) = (self.endpoint.get(), 0);
+
+        let first = self.endpoint.get();
+        let mut tried = 0;
         loop {
             let index = (first + tried) % endpoints.len();
             let member = Box::pin(Connection::connect(&endpoints[index], &files)).await;
@@ -171,13 +181,14 @@ impl Environment for Process {
     async fn recorded_retention(&self) -> Option<Duration> {
         let Some(check) = SettingsCheck::new(&self.context).ok()? else { return Some(Duration::ZERO) };
         // `settings_record::maintain` reports a record that stays unreadable.
-        Some(check.record.read().await.ok()??.backup_retention())
+        let record = check.record.read().await.ok()??;
+        Some(record.backup_retention())
     }
 
     async fn delay_shutdown(&self) -> bool {
         let Some((api, _)) = release_of(&self.context) else { return false };
-        let context = &self.context;
-        Box::pin(PauseOrder::Backup.wait(&api, &context.config, &Waiting(context, State::Draining))).await
+        let progress = Waiting { context: &self.context, state: State::Draining };
+        Box::pin(PauseOrder::Backup.wait(&api, &self.context.config, &progress)).await
     }
 
     async fn record_pause(&self, failure: Option<String>) {
@@ -204,7 +215,7 @@ async fn write_pause_record(api: &ManagementApi, release: &ReleaseObjects, failu
 /// before it put the values into the fence.
 async fn confirm_fenced_pause(context: &Context) {
     let Some((api, release)) = release_of(context) else { return };
-    let progress = Waiting(context, State::Draining);
+    let progress = Waiting { context, state: State::Draining };
     if Box::pin(PauseOrder::Backup.wait(&api, &context.config, &progress)).await
         && let Ok(Some(Fence::Move { values: Some(_) })) = Fence::read(&api, &release.cluster_record()).await
     {
@@ -220,6 +231,8 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
+    /// Returns the data identity and the owner. That is the UID of its ConfigMap, or else the host and
+    /// the runtime directory.
     async fn fetch(&self) -> Result<(String, String), Error> {
         let identity = self.authority.backup_keys().await?.identity;
         let owner = if let Some((api, name)) = &self.owner {
@@ -246,10 +259,12 @@ impl Source<'_> {
                 cached.and_then(|json| serde_json::from_slice(&json).ok()).ok_or(error)?
             }
         };
+
         let key: DataKey = identity.parse()?;
         // Objects for another identity cannot be read, so they must be in another timeline.
         let hash = Sha256::digest(format!("{owner}\n{}", key.identity.recipient()));
-        Ok((key, hash.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))))
+        let owner_number = hash.iter().take(8).fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
+        Ok((key, owner_number))
     }
 }
 
@@ -261,14 +276,21 @@ impl Condition for Source<'_> {
     }
 
     async fn check(&mut self) -> CheckResult<Self::Output> {
-        self.load().await.map_or_else(|error| CheckResult::NotYet(error_chain(&error)), CheckResult::Met)
+        match self.load().await {
+            Ok(loaded) => CheckResult::Met(loaded),
+            Err(error) => CheckResult::NotYet(error_chain(&error)),
+        }
     }
 }
 
-struct Waiting<'a>(&'a Context, State);
+/// Shows a wait in the status, with this state.
+struct Waiting<'a> {
+    context: &'a Context,
+    state: State,
+}
 
 impl Progress for Waiting<'_> {
     fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
-        self.0.registry.waiting(self.1, awaits, last_seen);
+        self.context.registry.waiting(self.state, awaits, last_seen);
     }
 }

@@ -21,7 +21,8 @@ const TOLERATED_LAG: Duration = Duration::from_secs(60);
 
 pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infallible {
     let registry = &service.registry;
-    let (mut complete_at, mut is_running) = (service.now(), false);
+    let mut complete_at = service.now();
+    let mut is_running = false;
     loop {
         let session = service.session.borrow().clone();
         let mut status = if let Some(session) = &session {
@@ -44,32 +45,31 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
             let awaited = if session.is_some() { "the first base" } else { "the store and etcd" };
             registry.waiting(State::Waiting, awaited, service.failure().as_deref());
         } else {
-            if !std::mem::replace(&mut is_running, true) {
+            if !is_running {
+                is_running = true;
                 registry.enter(State::Running, "the backup can be restored");
             }
-            let summary = summary(&status, service.revocation.get());
-            let limit = signed(service.settings.max_upload_delay) + TOLERATED_LAG;
-            registry.reason(&summary);
-            registry.readiness(if status.rpo_seconds > limit.as_seconds_f64() {
-                ProbeOutcome::Failed(why_behind(&status))
-            } else {
-                ProbeOutcome::Passed
-            });
+            registry.reason(&summary(&status, service.revocation.get()));
+            registry.readiness(readiness(service, &status));
         }
+
         registry.backup(status);
         base_wait::next_tick(INTERVAL).await;
     }
 }
 
 fn status_of(service: &Service, session: &Session) -> BackupStatus {
-    let (timeline, log, verified) =
-        (session.timeline.borrow(), session.log.borrow(), session.verified.borrow());
+    let timeline = session.timeline.borrow();
+    let log = session.log.borrow();
+    let verified = session.verified.borrow();
     let mut cached = session.coverage.borrow_mut();
     let Coverage { ranges, is_cut_off } = cached.get_or_insert_with(|| Coverage {
         ranges: timeline.ranges(),
         is_cut_off: base_is_missing(&timeline, log.passed()).is_some(),
     });
-    let (latest, now) = (ranges.last().map(|range| range.to), service.now());
+    let latest = ranges.last().map(|range| range.to);
+
+    let now = service.now();
     let mut rpo = log.rpo(now);
     // A stored change counts only if it can be restored.
     if *is_cut_off {
@@ -78,6 +78,7 @@ fn status_of(service: &Service, session: &Session) -> BackupStatus {
     } else {
         session.restorable_at.set(now - rpo);
     }
+
     let gaps = (ranges.len() + usize::from(*is_cut_off)).saturating_sub(1);
     BackupStatus {
         timeline: Some(session.id.clone()),
@@ -94,6 +95,16 @@ fn status_of(service: &Service, session: &Session) -> BackupStatus {
     }
 }
 
+/// The instance is ready unless the backup is too far behind etcd.
+fn readiness(service: &Service, status: &BackupStatus) -> ProbeOutcome {
+    let max_rpo = signed(service.settings.max_upload_delay) + TOLERATED_LAG;
+    if status.rpo_seconds > max_rpo.as_seconds_f64() {
+        ProbeOutcome::Failed(why_behind(status))
+    } else {
+        ProbeOutcome::Passed
+    }
+}
+
 /// Why the instance is not ready. The cause comes first, because the status cuts long lines.
 fn why_behind(status: &BackupStatus) -> String {
     let lag = format!("the backup is {:.0}s behind etcd", status.rpo_seconds);
@@ -105,28 +116,31 @@ fn why_behind(status: &BackupStatus) -> String {
 
 /// The reason that `pilothouse status` shows while the instance is ready.
 fn summary(status: &BackupStatus, revocation: Revocation) -> String {
-    let time = |time: Option<OffsetDateTime>| {
-        time.map_or_else(|| "never".to_owned(), |time| rfc3339(time.replace_nanosecond(0).unwrap_or(time)))
-    };
+    let rpo = status.rpo_seconds;
+    let earliest = time_or_never(status.earliest);
+    let latest = time_or_never(status.latest);
     let gaps = match status.gaps {
         0 => String::new(),
         1 => " with 1 gap".to_owned(),
         gaps => format!(" with {gaps} gaps"),
     };
-    let (earliest, latest) = (time(status.earliest), time(status.latest));
     let verified = match &status.verification_failure {
         Some(damage) => format!("verification failed: {damage}"),
-        None => format!("verified {}", time(status.last_verification)),
+        None => format!("verified {}", time_or_never(status.last_verification)),
     };
-    let rpo = status.rpo_seconds;
-    let parts = [format!("RPO {rpo:.0}s"), format!("restorable {earliest} to {latest}{gaps}"), verified];
-    let damaged =
-        (status.damaged_objects > 0).then(|| format!("damaged objects: {}", status.damaged_objects));
-    parts
-        .into_iter()
-        .chain(damaged)
-        .chain(revocation.status())
-        .chain(status.failure.clone())
-        .collect::<Vec<_>>()
-        .join("; ")
+
+    let mut parts =
+        vec![format!("RPO {rpo:.0}s"), format!("restorable {earliest} to {latest}{gaps}"), verified];
+    if status.damaged_objects > 0 {
+        parts.push(format!("damaged objects: {}", status.damaged_objects));
+    }
+    parts.extend(revocation.status());
+    parts.extend(status.failure.clone());
+    parts.join("; ")
+}
+
+/// Formats a time in whole seconds.
+fn time_or_never(time: Option<OffsetDateTime>) -> String {
+    let Some(time) = time else { return "never".to_owned() };
+    rfc3339(time.replace_nanosecond(0).unwrap_or(time))
 }

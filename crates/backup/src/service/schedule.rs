@@ -15,10 +15,11 @@ pub(crate) fn base_is_missing(timeline: &Timeline, passed: i64) -> Option<&'stat
     if timeline.first_without_keys(base.manifest.point.revision).is_some() {
         return Some("a key bundle is missing or damaged");
     }
+
     let start = base.name.start;
     let end = timeline.chain(start).last().map_or(start, |segment| segment.name.last);
-    (end < passed.max(timeline.last_logged()).max(base.manifest.point.revision))
-        .then_some("the log has a gap")
+    let required = passed.max(timeline.last_logged()).max(base.manifest.point.revision);
+    (end < required).then_some("the log has a gap")
 }
 
 /// Why a base should be taken now.
@@ -28,16 +29,18 @@ pub(crate) fn base_is_due(
     interval: Duration,
     now: OffsetDateTime,
 ) -> Option<&'static str> {
-    base_is_missing(timeline, passed).or_else(|| {
-        let base = timeline.bases.last()?;
-        let logged: u64 = timeline.chain(base.name.start).iter().map(|segment| segment.size).sum();
-        // While the revision stays the same, a base with a time in the future stays the last one.
-        if timeline.bases.iter().all(|it| (now - it.manifest.point.time).abs() >= interval) {
-            Some("the base interval has passed")
-        } else {
-            (logged > base.manifest.stored_size.max(SMALL_LOG)).then_some("the log has outgrown the base")
-        }
-    })
+    if let Some(reason) = base_is_missing(timeline, passed) {
+        return Some(reason);
+    }
+    let base = timeline.bases.last()?;
+
+    // All bases count: while the revision stays the same, one with a time in the future stays the last.
+    if timeline.bases.iter().all(|it| (now - it.manifest.point.time).abs() >= interval) {
+        return Some("the base interval has passed");
+    }
+
+    let logged: u64 = timeline.chain(base.name.start).iter().map(|segment| segment.size).sum();
+    (logged > base.manifest.stored_size.max(SMALL_LOG)).then_some("the log has outgrown the base")
 }
 
 #[cfg(test)]
@@ -61,6 +64,7 @@ mod tests {
             });
             due(&timeline, 0, 0)
         };
+
         let info = TimelineInfo {
             cluster: "demo".into(),
             created: time,
@@ -70,12 +74,14 @@ mod tests {
         };
         let mut timeline = Timeline::new(info);
         assert_eq!(due(&timeline, 0, 0), Some("the timeline has no base"));
+
         let (point, (etcd_version, sha256)) = (Point { revision: 10, time }, Default::default());
         let context = BaseContext { not_after: time, current_at: time, key_bundle: None };
         let manifest =
             BaseManifest { format: 1, point, etcd_version, size: 9, stored_size: 9, sha256, context };
         timeline.add_base(Base { name: BaseName { start: 10, began: time }, manifest });
         assert_eq!(due(&timeline, 0, 0), Some("a key bundle is missing or damaged"));
+
         timeline.add_bundle(BundleName {
             revision: 10,
             time,
@@ -83,6 +89,7 @@ mod tests {
             sha256: String::new(),
             admin_kubeconfig: 1,
         });
+
         assert_eq!([due(&timeline, 10, 23), with(&timeline, 11, SMALL_LOG)], [None; 2]);
         assert_eq!([due(&timeline, 11, 0), with(&timeline, 12, 1)], [Some("the log has a gap"); 2]);
         assert_eq!(due(&timeline, 0, 24), Some("the base interval has passed"));

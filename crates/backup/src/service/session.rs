@@ -51,11 +51,10 @@ pub(crate) struct Verified {
 impl Session {
     /// Connects to etcd. Fails if it is another cluster, or has a lower revision than the backup.
     pub(crate) async fn connect(&self, environment: &dyn Environment) -> Result<Box<dyn Member>, Error> {
-        let (cluster_id, stored) = {
-            let timeline = self.timeline.borrow();
-            (timeline.info.etcd_cluster_id, timeline.highest_revision())
-        };
+        let cluster_id = self.timeline.borrow().info.etcd_cluster_id;
+        let stored = self.timeline.borrow().highest_revision();
         let received = self.log.borrow().received().unwrap_or_default();
+
         let member = environment.connect().await?;
         if member.cluster_id() != cluster_id || member.revision() < stored.max(received) {
             return Err(Error::Diverged);

@@ -35,6 +35,7 @@ async fn write(record: &SettingsWriter, registry: &StatusRegistry) -> Infallible
     while registry.document().backup.is_none_or(|backup| backup.earliest.is_none()) {
         sleep(STATUS_INTERVAL).await;
     }
+
     loop {
         let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
         // The writer reports a failure as a problem.

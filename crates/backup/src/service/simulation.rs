@@ -35,6 +35,7 @@ fn simulate<T>(seed: u64, steps: &[Step], inspect: impl AsyncFnOnce(&mut World) 
 fn a_restore_gives_the_requested_state_or_fails() {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     let (first, rounds) = (number("PILOTHOUSE_SEED").unwrap_or(0), number("PILOTHOUSE_ROUNDS").unwrap_or(20));
+
     let (mut failed, mut restored, mut rejected) = (Vec::new(), 0, 0);
     for seed in first..first + rounds {
         let steps =
@@ -46,6 +47,7 @@ fn a_restore_gives_the_requested_state_or_fails() {
             failed.push(seed);
         }
     }
+
     println!("{rounds} seeds: {restored} restores compared, {rejected} rejected");
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
     assert!(restored > rejected, "too few restores succeed to show anything");

@@ -148,14 +148,14 @@ impl Service {
         &self,
         work: impl AsyncFnOnce(&Self, &Session) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let session = self.session.borrow().clone().filter(|it| !it.timeline.borrow().bundles.is_empty());
-        let why = || self.failure_with_remedy().unwrap_or_else(|| "it is starting".to_owned());
-        let session = session.ok_or_else(|| Error::NotRunning(why()))?;
-        session
-            .ended
-            .run_until_cancelled(Box::pin(work(self, &session)))
-            .await
-            .unwrap_or(Err(Error::Diverged))
+        let current = self.session.borrow().clone();
+        let Some(session) = current.filter(|it| !it.timeline.borrow().bundles.is_empty()) else {
+            let why = self.failure_with_remedy().unwrap_or_else(|| "it is starting".to_owned());
+            return Err(Error::NotRunning(why));
+        };
+
+        let result = session.ended.run_until_cancelled(Box::pin(work(self, &session))).await;
+        result.unwrap_or(Err(Error::Diverged))
     }
 
     pub(crate) fn uploaded(&self) {
@@ -179,7 +179,13 @@ impl Service {
 
     /// Reports the result of one attempt, and returns whether it succeeded.
     pub(crate) fn record(&self, task: Task, result: Result<(), Error>) -> bool {
-        result.map(|()| self.succeeded(task)).map_err(|error| self.failed(task, &error)).is_ok()
+        if let Err(error) = result {
+            self.failed(task, &error);
+            return false;
+        }
+
+        self.succeeded(task);
+        true
     }
 
     pub(crate) fn failed(&self, task: Task, error: &Error) {
@@ -248,8 +254,12 @@ impl Service {
     /// The most important current failure. A wrong clock is added, because it can cause the others.
     pub(crate) fn failure(&self) -> Option<String> {
         let failures = self.failures.borrow();
-        let shown = failures.range(..Task::Clock).take(1).chain(failures.get_key_value(&Task::Clock));
-        shown.map(|(_, it)| it.message.clone()).reduce(|first, clock| format!("{first}; {clock}"))
+        let most_important = failures.range(..Task::Clock).next().map(|(_, failure)| &failure.message);
+        let clock = failures.get(&Task::Clock).map(|failure| &failure.message);
+        match (most_important, clock) {
+            (Some(first), Some(clock)) => Some(format!("{first}; {clock}")),
+            (first, clock) => first.or(clock).cloned(),
+        }
     }
 
     /// Like [`Self::failure`], for a reader who does not see the problem and its remedy.

@@ -10,16 +10,22 @@ use crate::service::state::{Service, Task};
 use crate::service::{bases, follow, keys, maintenance, newer_timeline, open, report, upload};
 use crate::store::Target;
 
+/// Backs up etcd until `stop` is canceled and the last changes are stored.
 pub(crate) async fn run(service: &Service, stop: &CancellationToken) {
     let shut_down = async {
         stop.cancelled().await;
         let is_paused = service.environment.delay_shutdown().await;
         let is_complete = flush(service).await;
         if is_paused {
-            let why = || service.failure().unwrap_or_else(|| "etcd or the store was too slow".to_owned());
-            service.environment.record_pause((!is_complete).then(why)).await;
+            let failure = if is_complete {
+                None
+            } else {
+                Some(service.failure().unwrap_or_else(|| "etcd or the store was too slow".to_owned()))
+            };
+            service.environment.record_pause(failure).await;
         }
     };
+
     tokio::select! {
         () = shut_down => {}
         never = Box::pin(run_sessions(service)) => match never {},
@@ -27,12 +33,14 @@ pub(crate) async fn run(service: &Service, stop: &CancellationToken) {
     }
 }
 
+/// Writes one timeline until etcd has another history, and then begins the next.
 async fn run_sessions(service: &Service) -> std::convert::Infallible {
     let mut diverged = None;
     loop {
         let open = async || open::open(service, diverged.as_deref()).await;
         let session = Rc::new(service.retry(Task::Open, open).await);
         service.session.replace(Some(Rc::clone(&session)));
+
         let write = async {
             tokio::select! {
                 () = follow::follow(service, &session) => {}
@@ -42,6 +50,7 @@ async fn run_sessions(service: &Service) -> std::convert::Infallible {
                 never = maintenance::check_clocks(service) => match never {},
                 never = maintenance::maintain(service, &session) => match never {},
             }
+
             session.ended.cancel();
             if service.expects_restore.take() {
                 tracing::info!(timeline = session.id, "etcd was restored; beginning a new timeline");
@@ -51,13 +60,16 @@ async fn run_sessions(service: &Service) -> std::convert::Infallible {
                     "etcd may have been restored or rolled back; beginning a new timeline"
                 );
             }
+
             // These changes exist nowhere else now, and a new timeline needs the store too.
             upload::drain(&session).await;
         };
+        // The upload outlasts the other tasks, because the drain waits for it.
         tokio::select! {
             () = write => {}
             never = upload::upload(service, &session) => match never {},
         }
+
         service.session.take();
         service.failures.take();
         diverged = Some(session.id.clone());
@@ -70,7 +82,7 @@ async fn flush(service: &Service) -> bool {
     let changes = async {
         let Some(session) = service.session.borrow().clone() else { return false };
         let revision = upload::flush(service, &session).await;
-        // It holds no data, so it must not delay the shutdown for long.
+        // A checkpoint holds no data, so it must not delay the shutdown for long.
         drop(tokio::time::timeout(Duration::from_secs(1), upload::checkpoint(service, &session)).await);
         revision.is_some_and(|it| session.timeline.borrow().plan(Target::Revision(it)).is_ok())
     };
@@ -78,6 +90,7 @@ async fn flush(service: &Service) -> bool {
         tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, changes),
         tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, keys::flush(service))
     );
+
     if changes.is_err() {
         tracing::warn!("the last changes are not stored; the next start reads them from etcd again");
     }
@@ -88,5 +101,6 @@ async fn flush(service: &Service) -> bool {
              restore it before that, revoke them again"
         );
     }
+
     changes == Ok(true) && revocation.is_ok()
 }

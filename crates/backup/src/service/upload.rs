@@ -14,6 +14,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a quiet cluster gets a checkpoint. An idle one stores a segment as often.
 const CHECKPOINT_INTERVAL: time::Duration = time::Duration::MINUTE;
 
+/// Uploads each segment when it is due, and a checkpoint if there has been none for a while.
 pub(crate) async fn upload(service: &Service, session: &Session) -> Infallible {
     let max_delay = signed(service.settings.max_upload_delay);
     let mut uploaded = service.now();
@@ -28,8 +29,8 @@ pub(crate) async fn upload(service: &Service, session: &Session) -> Infallible {
                 service.record(Task::Upload, checkpoint(service, session).await);
                 uploaded = service.now();
             }
-            wait => {
-                let wait = wait.map_or(Duration::MAX, time::Duration::unsigned_abs);
+            until_due => {
+                let wait = until_due.map_or(Duration::MAX, time::Duration::unsigned_abs);
                 let _either = tokio::time::timeout(wait, session.log_changed.notified()).await;
             }
         }
@@ -40,6 +41,7 @@ async fn upload_next(service: &Service, session: &Session) -> Result<(), Error> 
     let Some(sealed) = session.change_log(|log| log.next_segment(&service.key.identity))? else {
         return Ok(());
     };
+
     let segment = service.store()?.write_segment(&session.id, &sealed).await?;
     service.uploaded();
     session.change_timeline(|timeline| timeline.add_segment(segment));
@@ -51,12 +53,13 @@ async fn upload_next(service: &Service, session: &Session) -> Result<(), Error> 
 pub(crate) async fn checkpoint(service: &Service, session: &Session) -> Result<(), Error> {
     let checkpoint = {
         let log = session.log.borrow();
-        let Some(revision) = log.received().filter(|it| log.watch().is_some() && log.has_uploaded(*it))
-        else {
+        let Some(revision) = log.received() else { return Ok(()) };
+        if log.watch().is_none() || !log.has_uploaded(revision) {
             return Ok(());
-        };
+        }
         Checkpoint { revision, time: whole_milliseconds(service.earliest_time_at(log.complete_at())) }
     };
+
     service.store()?.write_checkpoint(&session.id, checkpoint).await?;
     service.uploaded();
     session.change_timeline(|timeline| timeline.add_checkpoint(checkpoint));
@@ -72,6 +75,7 @@ pub(crate) async fn flush(service: &Service, session: &Session) -> Option<i64> {
         Some(revision)
     };
     let reached = tokio::time::timeout(CATCH_UP_TIMEOUT, catch_up).await;
+
     drain(session).await;
     reached.ok().flatten()
 }

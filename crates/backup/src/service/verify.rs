@@ -21,12 +21,14 @@ pub(crate) async fn verify_all(service: &Service, session: &Session) -> Result<(
     let mut verifier = Verifier::new(service, session)?;
     verifier.refresh(|_, _| ()).await?;
     let mut report = verifier.found.clone();
+
     let _exclusive = session.deletions.lock().await;
     let timeline = session.timeline.borrow().clone();
     let verification = verifier.store.verify(&timeline, &service.key.identity).await?;
     for (path, error) in &verification.failures {
         verifier.is_intact(path, Err(error.clone())).await?;
     }
+
     report.push(verification.to_string());
     Ok((report.join("\n"), verifier.finish() && verification.is_intact()))
 }
@@ -54,20 +56,25 @@ impl<'a> Verifier<'a> {
         skips_unreadable: bool,
     ) -> Result<(), Error> {
         self.skips_unreadable = skips_unreadable;
+
         let mut modified = HashSet::new();
-        self.refresh(|path, time| modified.extend((time >= since).then(|| hash(path)))).await?;
+        self.refresh(|path, time| {
+            if time >= since {
+                modified.insert(hash(path));
+            }
+        })
+        .await?;
+
         let is_due = |path: String| {
             let hash = hash(&path);
             hash % ROUNDS_PER_CYCLE == number % ROUNDS_PER_CYCLE || modified.contains(&hash)
         };
-        let (bases, segments): (Vec<_>, Vec<_>) = {
-            let timeline = self.session.timeline.borrow();
-            let bases = timeline.bases.iter().filter(|it| is_due(it.name.data_path()));
-            (
-                bases.cloned().collect(),
-                timeline.segments.iter().filter(|it| is_due(it.name.path())).copied().collect(),
-            )
-        };
+        let timeline = &self.session.timeline;
+        let bases: Vec<_> =
+            timeline.borrow().bases.iter().filter(|it| is_due(it.name.data_path())).cloned().collect();
+        let segments: Vec<_> =
+            timeline.borrow().segments.iter().filter(|it| is_due(it.name.path())).copied().collect();
+
         // The latest state matters most.
         for base in bases.iter().rev() {
             self.base_is_intact(base).await?;
@@ -77,6 +84,7 @@ impl<'a> Verifier<'a> {
                 break;
             }
         }
+
         self.finish();
         Ok(())
     }
@@ -85,22 +93,12 @@ impl<'a> Verifier<'a> {
     pub(crate) async fn refresh(&mut self, visit: impl FnMut(&str, OffsetDateTime)) -> Result<(), Error> {
         let _exclusive = (self.session.bases.lock().await, self.session.deletions.lock().await);
         self.list(visit).await?;
-        let (id, bundles) = (&self.session.id, self.session.timeline.borrow().bundles.clone());
+
+        let bundles = self.session.timeline.borrow().bundles.clone();
         for name in &bundles {
-            match self.store.verify_bundle(id, name).await {
-                Ok(Some(error)) => {
-                    let path = error.lost_path().unwrap_or_default();
-                    let repair =
-                        format!("{path} was missing or damaged, and is replaced from its other copy");
-                    // A crash between the two writes leaves no second copy, and is no fault of the store.
-                    if matches!(error, StoreError::Missing { .. }) && path != name.path() {
-                        tracing::warn!("{repair}");
-                    } else {
-                        self.report(repair);
-                    }
-                    self.store.write_bundle(id, name, self.store.read_bundle(id, name).await?.into()).await?;
-                }
+            match self.store.verify_bundle(&self.session.id, name).await {
                 Ok(None) => {}
+                Ok(Some(error)) => self.repair_bundle(name, &error).await?,
                 Err(error) if error.lost_path().is_some() => self.exclude(&name.path(), &error).await?,
                 Err(error) => return Err(error.into()),
             }
@@ -108,13 +106,28 @@ impl<'a> Verifier<'a> {
         Ok(())
     }
 
+    /// Replaces the copy of a key bundle that `error` names with the other copy.
+    async fn repair_bundle(&mut self, name: &BundleName, error: &StoreError) -> Result<(), Error> {
+        let path = error.lost_path().unwrap_or_default();
+        let repair = format!("{path} was missing or damaged, and is replaced from its other copy");
+        // A crash between the two writes leaves no second copy, and is no fault of the store.
+        if matches!(error, StoreError::Missing { .. }) && path != name.path() {
+            tracing::warn!("{repair}");
+        } else {
+            self.report(repair);
+        }
+
+        let bundle = self.store.read_bundle(&self.session.id, name).await?;
+        Ok(self.store.write_bundle(&self.session.id, name, bundle.into()).await?)
+    }
+
     /// Replaces what the session knows with what the store has.
     async fn list(&mut self, visit: impl FnMut(&str, OffsetDateTime)) -> Result<(), Error> {
-        let (info, logged, checkpoint) = {
-            let before = self.session.timeline.borrow();
-            (before.info.clone(), before.last_logged(), before.checkpoints.last().copied())
-        };
+        let info = self.session.timeline.borrow().info.clone();
+        let logged = self.session.timeline.borrow().last_logged();
+        let checkpoint = self.session.timeline.borrow().checkpoints.last().copied();
         let mut listed = self.store.scan(info, visit).await?;
+
         let cutoff = self.service.time().latest.saturating_sub(signed(self.service.settings.retention));
         let mut has_loss = false;
         self.session.change_timeline(|known| {
@@ -125,17 +138,20 @@ impl<'a> Verifier<'a> {
             for later in known.checkpoints.iter().filter(|it| Some(**it) > checkpoint) {
                 listed.add_checkpoint(*later);
             }
+
             // A second writer may have deleted what has expired.
             let oldest = retention::oldest_needed(known, cutoff);
             // A bundle that is not listed stays until a read has marked it as lost.
             for name in needed_bundles(known, oldest) {
-                if !listed.damaged.iter().any(|(path, _)| *path == name.path()) {
+                if !listed.is_damaged(&name.path()) {
                     listed.add_bundle(name);
                 }
             }
+
             has_loss = is_lost(known, &listed, oldest);
             *known = listed;
         });
+
         if has_loss {
             let advice = "check its lifecycle rules and `pilothouse backup list`";
             self.report(format!("objects have disappeared from the store or have changed; {advice}"));
@@ -219,12 +235,21 @@ fn needed_bundles(known: &Timeline, oldest: Option<&Base>) -> impl Iterator<Item
 
 /// Whether `listed` lacks a base or a state that `known` has, from the base `oldest` on.
 fn is_lost(known: &Timeline, listed: &Timeline, oldest: Option<&Base>) -> bool {
-    let (first, ranges) = (oldest.map_or(0, |base| base.manifest.point.revision), listed.ranges());
-    let is_listed = |from: i64, to| ranges.iter().any(|it| it.from.revision <= from && to <= it.to.revision);
-    known.bases.iter().any(|it| Some(it.name) >= oldest.map(|it| it.name) && !listed.bases.contains(it))
-        || known
-            .ranges()
-            .iter()
-            .any(|it| it.to.revision >= first && !is_listed(it.from.revision.max(first), it.to.revision))
-        || listed.damaged.iter().any(|it| it.1 >= first && !known.damaged.contains(it))
+    let oldest_name = oldest.map(|base| base.name);
+    let first = oldest.map_or(0, |base| base.manifest.point.revision);
+
+    if known.bases.iter().any(|base| Some(base.name) >= oldest_name && !listed.bases.contains(base)) {
+        return true;
+    }
+
+    let listed_ranges = listed.ranges();
+    for range in known.ranges().iter().filter(|range| range.to.revision >= first) {
+        let from = range.from.revision.max(first);
+        if !listed_ranges.iter().any(|it| it.from.revision <= from && range.to.revision <= it.to.revision) {
+            return true;
+        }
+    }
+
+    let mut new_damage = listed.damaged.iter().filter(|damage| !known.damaged.contains(damage));
+    new_damage.any(|(_, revision)| *revision >= first)
 }

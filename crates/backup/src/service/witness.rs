@@ -47,9 +47,10 @@ impl Witness {
         self.is_complete_without(0)
     }
 
-    fn is_complete_without(&self, oldest: usize) -> bool {
-        let rest = self.0.iter().skip(oldest);
-        rest.len() >= MOST || rest.len() >= ENOUGH && rest.rev().any(|it| it.has_put)
+    /// Whether the witness would be complete without its `dropped` oldest revisions.
+    fn is_complete_without(&self, dropped: usize) -> bool {
+        let rest = self.0.iter().skip(dropped);
+        rest.len() >= MOST || (rest.len() >= ENOUGH && rest.rev().any(|it| it.has_put))
     }
 
     /// The revision at which a watch must begin. `None` if the revisions from `compacted` on are no
@@ -77,6 +78,7 @@ fn fingerprint(revision: i64, changes: &[Change]) -> Fingerprint {
         // The TTL is unknown once the lease has expired.
         hash.update(lease.map_or(0, |lease| lease.id).to_be_bytes());
     }
+
     Fingerprint {
         revision,
         hash: hash.finalize().into(),
@@ -98,11 +100,13 @@ mod tests {
         ) {
             let change = |is_put: bool| [Change { key: "key".into(), value: is_put.then(|| "".into()), lease: None }];
             let history: Vec<_> = (0..).zip(puts).collect();
+
             let (mut received, mut loaded) = (Witness::default(), Witness::default());
             for (forward, backward) in history.iter().zip(history.iter().rev()) {
                 received.push(forward.0, &change(forward.1));
                 loaded.prepend(backward.0, &change(backward.1));
             }
+
             let last_put = history.iter().rfind(|it| it.1 && it.0 >= compacted).map(|it| it.0);
             let start = received.start(compacted);
             prop_assert!(start == loaded.start(compacted) && start <= last_put && start.is_some() == last_put.is_some());

@@ -30,10 +30,13 @@ impl Pending {
     fn take(&self, rest: bool) -> Option<Vec<u8>> {
         let mut bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let size = bytes.len().min(PART_SIZE);
-        (size == PART_SIZE || rest && size > 0).then(|| {
-            let later = bytes.split_off(size);
-            std::mem::replace(&mut *bytes, later)
-        })
+        let is_ready = size == PART_SIZE || (rest && size > 0);
+        if !is_ready {
+            return None;
+        }
+
+        let later = bytes.split_off(size);
+        Some(std::mem::replace(&mut *bytes, later))
     }
 }
 
@@ -110,13 +113,21 @@ impl BaseWriter {
             hash.finish().ok_or_else(|| cannot_encode(&parts.object, &"etcd's snapshot has a wrong hash"))?;
         encoder.finish().and_then(StreamWriter::finish).map_err(|it| cannot_encode(&parts.object, &it))?;
         parts.send(true).await?;
-        let (format, etcd_version) = (BaseManifest::FORMAT, etcd_version.to_owned());
-        let manifest =
-            BaseManifest { format, point, etcd_version, size, stored_size: parts.size, sha256, context };
+
+        let manifest = BaseManifest {
+            format: BaseManifest::FORMAT,
+            point,
+            etcd_version: etcd_version.to_owned(),
+            size,
+            stored_size: parts.size,
+            sha256,
+            context,
+        };
         let json = manifest
             .to_json(store.key(&timeline)?, &timeline, name)
             .map_err(|it| cannot_encode(&parts.object, &it))?;
         let base = Base { name, manifest };
+
         if let Err(error) = store.verify_base(&timeline, &base, &identity).await {
             // After a denial, the snapshot stays to show when reads work again.
             if !error.is_denied() {
@@ -125,6 +136,7 @@ impl BaseWriter {
             }
             return Err(error);
         }
+
         store.put(&timeline, &name.manifest_path(), json.into()).await?;
         Ok(base)
     }
@@ -154,6 +166,7 @@ impl BaseReader {
         } else {
             self.hash.finish() == Some((self.manifest.size, self.manifest.sha256.clone()))
         };
+
         if matches {
             return Ok(chunk);
         }
@@ -203,10 +216,12 @@ impl Store {
         name: BaseName,
         identity: &Identity,
     ) -> Result<BaseWriter, StoreError> {
-        let (pending, object) = (Pending::default(), self.object(timeline, &name.data_path()));
+        let object = self.object(timeline, &name.data_path());
+        let pending = Pending::default();
         let encoder = pki_age::encrypting(std::slice::from_ref(identity.recipient()), pending.clone())
             .and_then(|encrypted| Ok(zstd::Encoder::new(encrypted, COMPRESSION_LEVEL)?))
             .map_err(|error| cannot_encode(&object, &error))?;
+
         let upload = Some(self.put_multipart(timeline, &name.data_path()).await?);
         Ok(BaseWriter {
             store: self.clone(),
@@ -221,8 +236,11 @@ impl Store {
 
     /// Streams the snapshot of `base` as etcd wrote it. Must be called on a Tokio runtime.
     pub fn read_base(&self, timeline: &str, base: &Base, identity: &Identity) -> BaseReader {
-        let (store, timeline, path) = (self.clone(), timeline.to_owned(), base.name.data_path());
+        let store = self.clone();
+        let timeline = timeline.to_owned();
+        let path = base.name.data_path();
         let object = self.object(&timeline, &path);
+
         let (downloaded, chunks) = mpsc::channel(QUEUE_LENGTH);
         tokio::spawn(async move {
             let download = async {
@@ -238,8 +256,11 @@ impl Store {
                 let _dropped = downloaded.send(Err(error)).await;
             }
         });
+
+        // Decryption and decompression have only blocking interfaces, so they get their own thread.
         let (output, decoded) = mpsc::channel(QUEUE_LENGTH);
-        let (identity, manifest) = (identity.clone(), base.manifest.clone());
+        let identity = identity.clone();
+        let manifest = base.manifest.clone();
         let reader = BaseReader { decoded, hash: SnapshotHash::default(), manifest, object: object.clone() };
         tokio::task::spawn_blocking(move || {
             let mut download = Download { chunks, current: Bytes::new(), failure: None };
@@ -249,6 +270,7 @@ impl Store {
                 let _dropped = output.blocking_send(Err(error));
             }
         });
+
         reader
     }
 
@@ -270,6 +292,7 @@ fn decode(download: &mut Download, identity: &Identity, emit: impl Fn(Bytes) -> 
     let corrupt = |error: io::Error| AgeError::Corrupt(error.to_string()).to_string();
     let decrypted = identity.decrypting(download).map_err(|error| error.to_string())?;
     let mut snapshot = zstd::Decoder::new(decrypted).map_err(corrupt)?;
+
     loop {
         let mut chunk = Vec::with_capacity(CHUNK_SIZE);
         let size = (&mut snapshot).take(CHUNK_SIZE as u64).read_to_end(&mut chunk).map_err(corrupt)?;

@@ -99,8 +99,8 @@ impl BaseManifest {
         name: BaseName,
     ) -> serde_json::Result<Vec<u8>> {
         let mut fields = serde_json::to_value(self)?;
-        fields[TAG] =
-            key.tag(Subject::Content(timeline, &name.manifest_path(), &canonical(&mut fields))).into();
+        let content = canonical(&mut fields);
+        fields[TAG] = key.tag(Subject::Content(timeline, &name.manifest_path(), &content)).into();
         serde_json::to_vec_pretty(&fields)
     }
 
@@ -118,6 +118,7 @@ impl BaseManifest {
         if let Some(newer) = fields["format"].as_u64().filter(|it| *it > Self::FORMAT.into()) {
             return Err(newer);
         }
+
         let manifest = serde_json::from_value::<Self>(fields).ok();
         Ok(manifest.filter(|it| it.format == Self::FORMAT && it.point.revision >= name.start))
     }
@@ -245,9 +246,15 @@ impl Timeline {
             ObjectName::Bundle(bundle) => self.bundles.retain(|known| known != bundle),
             ObjectName::Checkpoint(_) => return,
         }
-        if !self.damaged.iter().any(|(known, _)| known == path) {
+
+        if !self.is_damaged(path) {
             self.damaged.push((path.to_owned(), name.revision()));
         }
+    }
+
+    /// Whether the object at `path` is excluded from restores.
+    pub(crate) fn is_damaged(&self, path: &str) -> bool {
+        self.damaged.iter().any(|(known, _)| known == path)
     }
 
     /// Removes the objects at `paths`.
@@ -271,9 +278,10 @@ impl Timeline {
     /// `None` if that bundle is damaged, because an earlier one may lack the keys.
     pub fn bundle_at(&self, revision: i64) -> Option<&BundleName> {
         let found = self.bundles.iter().rfind(|bundle| bundle.revision <= revision)?;
-        self.damaged_bundles()
-            .all(|it| it < *found || it.revision > revision || it.id == found.id)
-            .then_some(found)
+        let is_outdated = self
+            .damaged_bundles()
+            .any(|damaged| damaged >= *found && damaged.revision <= revision && damaged.id != found.id);
+        if is_outdated { None } else { Some(found) }
     }
 
     /// The highest admin kubeconfig number of any key bundle, or 1.
@@ -310,18 +318,18 @@ impl Timeline {
 
     /// The last revision of the log, even if it cannot be restored, or 0.
     pub fn last_logged(&self) -> i64 {
-        let damaged = self.damaged.iter().filter(|(path, _)| path.starts_with("log/")).map(|it| it.1);
-        let others = damaged.chain(self.checkpoints.last().map(|it| it.revision));
-        self.segments.iter().map(|segment| segment.name.last).chain(others).max().unwrap_or_default()
+        let intact = self.segments.iter().map(|segment| segment.name.last);
+        let damaged = self.damaged.iter().filter(|(path, _)| path.starts_with("log/")).map(|(_, last)| *last);
+        let checkpoint = self.checkpoints.last().map(|checkpoint| checkpoint.revision);
+        intact.chain(damaged).chain(checkpoint).max().unwrap_or_default()
     }
 
     /// The last time at which etcd-backup is known to have followed etcd.
     pub(crate) fn last_active(&self) -> Option<OffsetDateTime> {
         let bases = self.bases.iter().map(|base| base.manifest.point.time);
-        bases
-            .chain(self.segments.iter().map(|it| it.name.until))
-            .chain(self.checkpoints.iter().map(|it| it.time))
-            .max()
+        let segments = self.segments.iter().map(|segment| segment.name.until);
+        let checkpoints = self.checkpoints.iter().map(|checkpoint| checkpoint.time);
+        bases.chain(segments).chain(checkpoints).max()
     }
 
     /// The time of the last checkpoint at `revision`.
@@ -338,9 +346,11 @@ impl Timeline {
     pub(crate) fn covers(&self) -> impl Iterator<Item = (Segment, Vec<Segment>)> {
         let mut rest = self.segments.as_slice();
         std::iter::from_fn(move || {
+            // Names sort by their first revision and then by their last, so the longest comes last.
             let first = rest.first()?.name.first;
             let (same_start, later) = rest.split_at(rest.partition_point(|it| it.name.first == first));
             let (cover, shorter) = same_start.split_last()?;
+
             let inside = later.iter().take_while(|it| it.name.last <= cover.name.last).count();
             rest = &later[inside..];
             Some((*cover, [shorter, &later[..inside]].concat()))
@@ -350,22 +360,23 @@ impl Timeline {
     /// The highest revision that etcd is known to have reached, or 0.
     pub fn highest_revision(&self) -> i64 {
         let bases = self.bases.iter().map(|base| base.manifest.point.revision);
-        let others = bases
-            .chain(self.bundles.iter().map(|bundle| bundle.revision))
-            .chain(self.unfinished.iter().map(|name| name.start))
-            .chain(self.damaged.iter().map(|(_, revision)| *revision));
-        others.fold(self.last_logged(), i64::max)
+        let bundles = self.bundles.iter().map(|bundle| bundle.revision);
+        let unfinished = self.unfinished.iter().map(|name| name.start);
+        let damaged = self.damaged.iter().map(|(_, revision)| *revision);
+        bases.chain(bundles).chain(unfinished).chain(damaged).fold(self.last_logged(), i64::max)
     }
 
     /// The fewest segments that hold the revisions after `revision`, up to the first missing one.
     pub fn chain(&self, mut revision: i64) -> Vec<Segment> {
-        let (mut chain, mut rest) = (Vec::new(), self.segments.as_slice());
+        let mut chain = Vec::new();
+        let mut rest = self.segments.as_slice();
         loop {
             let (reachable, later) = rest.split_at(rest.partition_point(|it| it.name.first <= revision + 1));
             match reachable.iter().max_by_key(|it| (it.name.last, Reverse(it.name))) {
                 Some(best) if best.name.last > revision => {
                     chain.push(*best);
-                    (revision, rest) = (best.name.last, later);
+                    revision = best.name.last;
+                    rest = later;
                 }
                 _ => return chain,
             }
@@ -376,19 +387,26 @@ impl Timeline {
     /// and if the base has no key bundle.
     pub fn reach(&self, base: &Base) -> Option<Range> {
         let from = base.manifest.point;
-        let end = self.first_without_keys(from.revision).unwrap_or(i64::MAX);
-        if end == from.revision {
+        let without_keys = self.first_without_keys(from.revision).unwrap_or(i64::MAX);
+        if without_keys == from.revision {
             return None;
         }
-        let last = self.chain(base.name.start).iter().map(|segment| segment.name).rfind(|it| it.last < end);
-        let mut to = match last {
-            Some(last) if last.last > from.revision => {
-                Point { revision: last.last, time: last.until.max(from.time) }
+
+        let chain = self.chain(base.name.start);
+        let last_segment = chain.iter().map(|segment| segment.name).rfind(|name| name.last < without_keys);
+        let reached = last_segment.map_or(base.name.start, |name| name.last);
+        let mut to = match last_segment {
+            Some(name) if reached > from.revision => {
+                Point { revision: reached, time: name.until.max(from.time) }
             }
-            _ if last.map_or(base.name.start, |last| last.last) == from.revision => from,
+            _ if reached == from.revision => from,
             _ => return None,
         };
-        to.time = self.checkpoint_at(to.revision).map_or(to.time, |time| time.max(to.time));
+
+        // A checkpoint shows that the last state was still current at a later time.
+        if let Some(time) = self.checkpoint_at(to.revision) {
+            to.time = to.time.max(time);
+        }
         Some(Range { from, to })
     }
 
@@ -402,6 +420,8 @@ impl Timeline {
                 reaches.extend(self.reach(base));
             }
         }
+
+        // Reaches that overlap or touch form one range.
         reaches.sort_by_key(|range| range.from);
         let mut ranges: Vec<Range> = Vec::new();
         for reach in reaches {

@@ -57,12 +57,14 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Open
         }
         Location::Bucket { provider, bucket, prefix, options } => (provider, bucket, prefix, options),
     };
+
     let mut settings = config.credentials.as_deref().map(read_credentials).transpose()?.unwrap_or_default();
     for (name, value) in options {
         // `AWS_ENDPOINT_URL_S3` would otherwise take precedence over the URL.
         let name = if *provider == Provider::S3 && name == "endpoint" { "aws_endpoint_url_s3" } else { name };
         settings.push((name.to_owned(), value.clone()));
     }
+
     let client = Client::new(config.ca_file.as_deref())?;
     // Few retries, so that a failure is soon visible. Callers repeat whole operations.
     let retry = RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(60), ..Default::default() };
@@ -78,6 +80,7 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Open
             builder
         }};
     }
+
     // The bucket is set last, because a Secret may name another one.
     match provider {
         Provider::S3 => {
@@ -111,13 +114,18 @@ fn with_s3_bucket(builder: AmazonS3Builder, bucket: &str) -> Result<AmazonS3Buil
     let is_virtual = setting(AmazonS3ConfigKey::VirtualHostedStyleRequest)
         .is_some_and(|it| matches!(it.to_ascii_lowercase().as_str(), "true" | "1" | "on" | "yes" | "y"));
     let endpoint = setting(AmazonS3ConfigKey::S3Endpoint).or_else(|| setting(AmazonS3ConfigKey::Endpoint));
-    let Some(endpoint) = endpoint.filter(|_| is_virtual) else { return Ok(builder) };
+    let Some(endpoint) = endpoint else { return Ok(builder) };
+    if !is_virtual {
+        return Ok(builder);
+    }
+
     let endpoint = virtual_host(&endpoint, bucket).ok_or(OpenError::NoVirtualHost)?;
     Ok(builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint))
 }
 
 fn virtual_host(endpoint: &str, bucket: &str) -> Option<String> {
-    let (mut url, label) = (Url::parse(endpoint).ok()?, format!("{bucket}."));
+    let mut url = Url::parse(endpoint).ok()?;
+    let label = format!("{bucket}.");
     let domain = url.domain()?;
     let host = [&label, domain.strip_prefix(&label).unwrap_or(domain)].concat();
     url.set_host(Some(&host)).ok()?;
@@ -135,14 +143,17 @@ fn read_credentials(directory: &Path) -> Result<Vec<(String, String)>, OpenError
         if name.starts_with('.') {
             continue;
         }
+
         let content = base_fs::read_limited(&entry.path(), MAX_CREDENTIAL_SIZE)?;
         let value = String::from_utf8_lossy(&content).trim().to_owned();
         // All credentials but Google's JSON key are sent in HTTP headers.
-        if value.is_empty() || !(value.starts_with('{') || value.chars().all(|it| it.is_ascii_graphic())) {
+        let is_well_formed = value.starts_with('{') || value.chars().all(|it| it.is_ascii_graphic());
+        if value.is_empty() || !is_well_formed {
             return Err(OpenError::MalformedCredential(entry.path()));
         }
         credentials.push((name, value));
     }
+
     if credentials.is_empty() {
         return Err(OpenError::NoCredentials(directory.to_owned()));
     }
@@ -160,6 +171,7 @@ mod tests {
         for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"] {
             base_fs::write_private(&credentials.path().join(name), b"a").unwrap();
         }
+
         let config = StoreConfig {
             url: "s3://backups/a?endpoint=http://127.0.0.1:1".parse().unwrap(),
             credentials: Some(credentials.path().to_owned()),

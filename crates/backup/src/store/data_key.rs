@@ -48,11 +48,14 @@ impl DataKey {
                 &[b"content", timeline.as_bytes(), path.as_bytes(), content]
             }
         };
+
+        // With their lengths, different parts never give the same input.
         let mut context = hmac::Context::with_key(&self.mac);
         for part in parts {
             context.update(&(part.len() as u64).to_be_bytes());
             context.update(part);
         }
+
         let mut half = [0; TAG_LENGTH / 2];
         half.copy_from_slice(&context.sign().as_ref()[..TAG_LENGTH / 2]);
         format!("{:032x}", u128::from_be_bytes(half))

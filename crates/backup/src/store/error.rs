@@ -22,8 +22,8 @@ pub enum StoreError {
     NoKey { object: String },
     /// A timeline that cannot be authenticated may hold the latest state.
     #[error(
-        "timeline {other} may be newer, but this age identity opens none of its key bundles; add its identity \
-         to the identity file, or ignore it by giving {timeline} as the cluster"
+        "timeline {other} may be newer, but this age identity opens none of its key bundles; add its \
+         identity to the identity file, or ignore it by giving {timeline} as the cluster"
     )]
     NewerWithoutKey { timeline: String, other: String },
     /// An object that was listed no longer exists.
@@ -174,6 +174,7 @@ impl StoreError {
     }
 }
 
+/// The folder and the file name with which the URL of an object ends.
 fn path_of(object: &str) -> Option<&str> {
     object.rmatch_indices('/').nth(1).map(|(index, _)| &object[index + 1..])
 }

@@ -38,9 +38,14 @@ impl Fold {
                 };
                 if is_next && revision.number > self.plan.base.name.start {
                     self.next = Some(revision.number - 1);
-                    changes.extend(revision.changes.into_iter().rev().filter(|it| self.is_first(&it.key)));
+                    for change in revision.changes.into_iter().rev() {
+                        if self.mark_seen(&change.key) {
+                            changes.push(change);
+                        }
+                    }
                 }
             }
+
             if !changes.is_empty() {
                 return Ok(Some(changes));
             }
@@ -48,7 +53,8 @@ impl Fold {
         Ok(None)
     }
 
-    fn is_first(&mut self, key: &[u8]) -> bool {
+    /// Records `key`, and returns whether it is new.
+    fn mark_seen(&mut self, key: &[u8]) -> bool {
         let mut hash = [0; 16];
         hash.copy_from_slice(&Sha256::digest(key)[..16]);
         self.seen.insert(hash)
@@ -58,11 +64,16 @@ impl Fold {
 impl Store {
     /// Streams the changes of `plan`. `identity` is the data identity from a key bundle.
     pub fn fold(&self, plan: &Plan, identity: &Identity) -> Fold {
-        let (store, timeline, identity) = (self.clone(), plan.timeline.id.clone(), identity.clone());
+        let store = self.clone();
+        let timeline = plan.timeline.id.clone();
+        let identity = identity.clone();
         let read = move |segment: Segment| {
-            let (store, timeline, identity) = (store.clone(), timeline.clone(), identity.clone());
+            let store = store.clone();
+            let timeline = timeline.clone();
+            let identity = identity.clone();
             async move { store.read_segment(&timeline, segment.name, &identity).await }
         };
+
         let segments = stream::iter(plan.segments.clone().into_iter().rev()).map(read).buffered(PREFETCH);
         Fold { segments: segments.boxed(), plan: plan.clone(), next: None, seen: HashSet::new() }
     }

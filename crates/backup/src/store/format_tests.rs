@@ -47,6 +47,7 @@ async fn store_with(manifest: &str, segment: &[u8]) -> Store {
     let compressed = zstd::encode_all(segment, 1).unwrap();
     let mut segment = pki_age::encrypt(&[key().identity.recipient().clone()], &compressed).unwrap();
     segment.extend(key().tag(Subject::Content(TIMELINE, SEGMENT, &segment)).into_bytes());
+
     let store = Store::in_memory(&key());
     for (path, tag, content) in [
         (KEYS, "ca72f4819dbe890e7eb66f2bd48059dc", b"0a".to_vec()),
@@ -65,6 +66,7 @@ async fn format_1_is_stable() {
     let store = store_with(MANIFEST_1, SEGMENT_2).await;
     let plan = store.catalog().await.unwrap().plan(None, Target::Latest).unwrap();
     assert_eq!((plan.timeline.admin_kubeconfig(), plan.timeline.checkpoints.len()), (3, 1));
+
     let written: Value =
         serde_json::from_slice(&plan.base.manifest.to_json(&key(), TIMELINE, plan.base.name).unwrap())
             .unwrap();
@@ -79,6 +81,7 @@ async fn format_1_is_stable() {
         Change { key: "z".into(), value: Some("w".into()), lease: Some(Lease { id: 7, ttl: 60 }) },
     ];
     assert_eq!(revision.changes, changes);
+
     let mut builder = SegmentBuilder::default();
     builder.push(&revision);
     let written = key().identity.decrypt(&builder.seal(&key().identity).unwrap().unwrap().content).unwrap();
@@ -116,6 +119,7 @@ async fn content_from_another_timeline_is_damage() {
     for path in [MANIFEST, SEGMENT] {
         store.put(&info.to_string(), path, store.read(TIMELINE, path).await.unwrap().into()).await.unwrap();
     }
+
     let verified = store.verify(&store.timeline(info).await.unwrap(), &key().identity).await.unwrap();
     assert_eq!(verified.timeline.damaged, [(MANIFEST.to_owned(), 2), (SEGMENT.to_owned(), 3)]);
 }

@@ -39,6 +39,7 @@ impl Client {
                 return Err(OpenError::EmptyCaFile(path.to_owned()));
             }
         }
+
         let tls = ClientConfig::builder()
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(Verifier::new(certificates)?))
@@ -68,6 +69,7 @@ impl HttpService for Client {
         let response = request.body(reqwest::Body::wrap(body)).send().await.map_err(&classify)?;
         let response =
             http::Response::from(response).map(|body| HttpResponseBody::new(body.map_err(classify)));
+
         let is_listing =
             parts.uri.query().is_some_and(|query| query.split('&').any(|it| it == "list-type=2"));
         if is_listing && response.status().is_success() {
@@ -89,6 +91,7 @@ async fn check_listing(response: HttpResponse) -> Result<HttpResponse, HttpError
     if ["ListBucket", "ListObjects"].iter().any(|root| text.contains(root)) {
         return Ok(HttpResponse::from_parts(parts, body.into()));
     }
+
     let reason = "the response does not list the objects of a bucket; correct the endpoint, or remove \
                   virtual_hosted_style_request";
     Err(HttpError::new_boxed(HttpErrorKind::Decode, reason.into()))

@@ -70,8 +70,10 @@ impl TimelineInfo {
             owner: u64::from_str_radix(owner, 16).ok()?,
             tag: tag.to_owned(),
         };
+
         // Messages name folders that anybody may have created.
-        (info.to_string() == folder && folder.bytes().all(|byte| byte.is_ascii_graphic())).then_some(info)
+        let is_printable = folder.bytes().all(|byte| byte.is_ascii_graphic());
+        (is_printable && info.to_string() == folder).then_some(info)
     }
 
     pub(crate) fn without_tag(&self) -> String {
@@ -109,6 +111,11 @@ impl BaseName {
     fn path(&self, suffix: &str) -> String {
         format!("bases/{:019}-{:013}{suffix}", self.start, milliseconds(self.began))
     }
+
+    fn parse(stem: &str) -> Option<Self> {
+        let [start, began] = fields(stem, '-')?;
+        Some(Self { start: parse_revision(start)?, began: parse_time(began)? })
+    }
 }
 
 /// The name of a segment, which holds every revision from `first` to `last`.
@@ -127,8 +134,20 @@ pub struct SegmentName {
 impl SegmentName {
     /// The path in its timeline.
     pub fn path(&self) -> String {
-        let (from, until) = (milliseconds(self.from), milliseconds(self.until));
+        let from = milliseconds(self.from);
+        let until = milliseconds(self.until);
         format!("log/{:019}-{:019}-{from:013}-{until:013}{STREAM}", self.first, self.last)
+    }
+
+    fn parse(stem: &str) -> Option<Self> {
+        let [first, last, from, until] = fields(stem, '-')?;
+        let name = Self {
+            first: parse_revision(first)?,
+            last: parse_revision(last)?,
+            from: parse_time(from)?,
+            until: parse_time(until)?,
+        };
+        (name.first <= name.last).then_some(name)
     }
 }
 
@@ -171,6 +190,18 @@ impl BundleName {
     pub(crate) fn copies(&self) -> [String; 2] {
         [self.path(), format!("{SPARE}{}", self.path())]
     }
+
+    fn parse(stem: &str) -> Option<Self> {
+        let [revision, time, id, rest] = fields(stem, '-')?;
+        let (sha256, admin_kubeconfig) = rest.split_once('.').unwrap_or((rest, "1"));
+        Some(Self {
+            revision: parse_revision(revision)?,
+            time: parse_time(time)?,
+            id: id.to_owned(),
+            sha256: sha256.to_owned(),
+            admin_kubeconfig: admin_kubeconfig.parse().ok()?,
+        })
+    }
 }
 
 /// The name of an empty object. It says that etcd had nothing after `revision` at `time`.
@@ -187,6 +218,11 @@ impl Checkpoint {
     pub fn path(&self) -> String {
         format!("checkpoints/{:019}-{:013}", self.revision, milliseconds(self.time))
     }
+
+    fn parse(file: &str) -> Option<Self> {
+        let [revision, time] = fields(file, '-')?;
+        Some(Self { revision: parse_revision(revision)?, time: parse_time(time)? })
+    }
 }
 
 /// An object in a timeline.
@@ -202,43 +238,21 @@ pub(crate) enum ObjectName {
 impl ObjectName {
     /// Returns `None` for a path that this version would not write.
     pub(crate) fn parse(path: &str) -> Option<Self> {
-        let time = |text: &str| from_milliseconds(text.parse().ok()?);
-        // The bound leaves room for arithmetic.
-        let revision = |text: &str| text.parse().ok().filter(|it| (0..i64::MAX / 2).contains(it));
-        let base = |stem| {
-            let [start, began] = fields(stem, '-')?;
-            Some(BaseName { start: revision(start)?, began: time(began)? })
-        };
+        // Both copies of a key bundle have the same name.
         let path = path.strip_prefix(SPARE).filter(|rest| rest.starts_with("keys/")).unwrap_or(path);
+
         let name = match path.split_once('/')? {
             ("bases", file) => match file.strip_suffix(BASE_DATA) {
-                Some(stem) => Self::BaseData(base(stem)?),
-                None => Self::BaseManifest(base(file.strip_suffix(MANIFEST)?)?),
+                Some(stem) => Self::BaseData(BaseName::parse(stem)?),
+                None => Self::BaseManifest(BaseName::parse(file.strip_suffix(MANIFEST)?)?),
             },
-            ("log", file) => {
-                let [first, last, from, until] = fields(file.strip_suffix(STREAM)?, '-')?;
-                let (first, last) = (revision(first)?, revision(last)?);
-                let name = SegmentName { first, last, from: time(from)?, until: time(until)? };
-                Self::Segment((first <= last).then_some(name)?)
-            }
-            ("keys", file) => {
-                let [at, stored, id, sha256] = fields(file.strip_suffix(BUNDLE)?, '-')?;
-                let (sha256, number) = sha256.split_once('.').unwrap_or((sha256, "1"));
-                let (id, sha256, admin_kubeconfig) = (id.to_owned(), sha256.to_owned(), number.parse().ok()?);
-                Self::Bundle(BundleName {
-                    revision: revision(at)?,
-                    time: time(stored)?,
-                    id,
-                    sha256,
-                    admin_kubeconfig,
-                })
-            }
-            ("checkpoints", file) => {
-                let [at, read] = fields(file, '-')?;
-                Self::Checkpoint(Checkpoint { revision: revision(at)?, time: time(read)? })
-            }
+            ("log", file) => Self::Segment(SegmentName::parse(file.strip_suffix(STREAM)?)?),
+            ("keys", file) => Self::Bundle(BundleName::parse(file.strip_suffix(BUNDLE)?)?),
+            ("checkpoints", file) => Self::Checkpoint(Checkpoint::parse(file)?),
             _ => return None,
         };
+
+        // The parsers also accept other spellings, such as a number without its leading zeros.
         (name.path() == path).then_some(name)
     }
 
@@ -263,6 +277,16 @@ impl ObjectName {
     }
 }
 
+fn parse_revision(text: &str) -> Option<i64> {
+    // The bound leaves room for arithmetic.
+    text.parse().ok().filter(|revision| (0..i64::MAX / 2).contains(revision))
+}
+
+fn parse_time(text: &str) -> Option<OffsetDateTime> {
+    from_milliseconds(text.parse().ok()?)
+}
+
+/// Splits `text` into exactly `N` fields.
 fn fields<const N: usize>(text: &str, separator: char) -> Option<[&str; N]> {
     text.split(separator).collect::<Vec<_>>().try_into().ok()
 }

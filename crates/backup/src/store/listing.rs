@@ -45,8 +45,10 @@ impl Listing {
 impl Summary {
     fn of(timeline: &Timeline) -> Self {
         let ranges = timeline.ranges();
-        let (restorable, logged) = (ranges.last().map_or(0, |it| it.to.revision), timeline.last_logged());
+        let restorable = ranges.last().map_or(0, |range| range.to.revision);
+        let logged = timeline.last_logged();
         let sizes = timeline.bases.iter().map(|base| base.manifest.stored_size);
+
         Self {
             timeline: timeline.id.clone(),
             cluster: timeline.info.cluster.clone(),
@@ -75,16 +77,19 @@ impl fmt::Display for Listing {
 impl fmt::Display for Summary {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut line = |label: &str, text: &dyn fmt::Display| writeln!(formatter, "{label:<12}{text}");
+
         // Names come from the store and could hold terminal escape sequences.
         line("Cluster:", &self.cluster.escape_debug())?;
         line("Timeline:", &self.timeline.escape_debug())?;
+
         if self.ranges.is_empty() {
             line("Restorable:", &"nothing")?;
         }
         for (index, range) in self.ranges.iter().enumerate() {
             line("Restorable:", &format_args!("{} to {}", range.from, range.to))?;
             if let Some(gap) = self.gaps.get(index) {
-                let (first, last) = (gap.after.revision + 1, gap.before.revision - 1);
+                let first = gap.after.revision + 1;
+                let last = gap.before.revision - 1;
                 line("Gap:", &format_args!("revisions {first} to {last}"))?;
             }
         }
@@ -94,7 +99,10 @@ impl fmt::Display for Summary {
         for path in &self.damaged {
             line("Unreadable:", &path.escape_debug())?;
         }
-        let (bases, segments, bundles) = (self.bases.len(), self.segments, self.key_bundles);
+
+        let bases = self.bases.len();
+        let segments = self.segments;
+        let bundles = self.key_bundles;
         let size = self.stored_bytes as f64 / f64::from(1 << 20);
         line(
             "Stored:",

@@ -61,8 +61,10 @@ impl fmt::Display for Verification {
         for (_, error) in &self.failures {
             writeln!(formatter, "{error}")?;
         }
+
         let catalog = Catalog { timelines: vec![self.timeline.clone()] };
-        let (intact, damaged) = (self.intact, self.timeline.damaged.len());
+        let intact = self.intact;
+        let damaged = self.timeline.damaged.len();
         writeln!(
             formatter,
             "{}Verified:   {intact} objects intact, {damaged} damaged",
@@ -129,6 +131,7 @@ impl Store {
         self.put(CLOCK_FOLDER, &name, Bytes::new()).await?;
         let found = self.objects.head(&self.location(CLOCK_FOLDER, &name)?).await;
         let found = found.map_err(|error| self.failed("read", CLOCK_FOLDER, &name, &error));
+
         // Retention reports a store that denies deletes.
         drop(self.delete(CLOCK_FOLDER, &[name]).await);
         Ok(SystemTime::from(found?.last_modified).into())
@@ -137,11 +140,14 @@ impl Store {
     /// Returns a key bundle as the certificate authority encrypted it, from either intact copy.
     pub async fn read_bundle(&self, timeline: &str, name: &BundleName) -> Result<Vec<u8>, StoreError> {
         let [first, spare] = name.copies();
-        match self.read_copy(timeline, name, &first).await {
-            Err(error) => self
-                .read_copy(timeline, name, &spare)
-                .await
-                .map_err(|it| if it.lost_path().is_some() { error } else { it }),
+        let first_error = match self.read_copy(timeline, name, &first).await {
+            Ok(bundle) => return Ok(bundle),
+            Err(error) => error,
+        };
+
+        // The bundle counts as lost only if both copies are.
+        match self.read_copy(timeline, name, &spare).await {
+            Err(error) if error.lost_path().is_some() => Err(first_error),
             read => read,
         }
     }
@@ -163,10 +169,12 @@ impl Store {
     ) -> Result<Option<StoreError>, StoreError> {
         for path in name.copies() {
             match self.read_copy(timeline, name, &path).await {
+                Ok(_) => {}
                 Err(error) if error.lost_path().is_some() => {
-                    return self.read_bundle(timeline, name).await.map(|_| Some(error));
+                    self.read_bundle(timeline, name).await?;
+                    return Ok(Some(error));
                 }
-                read => drop(read?),
+                Err(error) => return Err(error),
             }
         }
         Ok(None)
@@ -184,6 +192,7 @@ impl Store {
             if self.read_copy(timeline, name, &path).await.is_ok() {
                 continue;
             }
+
             self.put(timeline, &path, bundle.clone()).await?;
             let read = self.read_copy(timeline, name, &path).await;
             if matches!(read, Err(StoreError::Damaged { .. })) {
@@ -221,12 +230,15 @@ impl Store {
         identity: &Identity,
     ) -> Result<Vec<Revision>, StoreError> {
         let path = name.path();
-        let (stored, object) = (self.read(timeline, &path).await?, self.object(timeline, &path));
+        let stored = self.read(timeline, &path).await?;
+        let object = self.object(timeline, &path);
+
         let (content, tag) = stored.split_at(stored.len().saturating_sub(TAG_LENGTH));
         if !self.key(timeline)?.verifies(Subject::Content(timeline, &path, content), tag) {
             let reason = "it is truncated or altered, or belongs to another name".to_owned();
             return Err(StoreError::Damaged { object, reason });
         }
+
         crate::store::segment::open(name, content, identity, &object)
     }
 
@@ -274,10 +286,12 @@ impl Store {
         let bundles = stream::iter(&timeline.bundles)
             .then(|name| async move { (name.path(), self.read_bundle(id, name).await.map(drop)) });
         let mut results = std::pin::pin!(bundles.chain(bases).chain(segments.buffered(4)));
-        let mut verification = Verification { timeline: timeline.clone(), intact: 0, failures: Vec::new() };
+
         // A running etcd-backup deletes these segments at any time.
         let merged: BTreeSet<_> =
             timeline.covers().flat_map(|(_, covered)| covered).map(|it| it.name.path()).collect();
+
+        let mut verification = Verification { timeline: timeline.clone(), intact: 0, failures: Vec::new() };
         let mut deleted = Vec::new();
         while let Some((path, result)) = results.next().await {
             match result {
@@ -290,21 +304,21 @@ impl Store {
                 Err(error) => return Err(error),
             }
         }
+
         verification.timeline.remove(&deleted);
         Ok(verification)
     }
 
     pub(crate) async fn put(&self, timeline: &str, path: &str, content: Bytes) -> Result<(), StoreError> {
         let written = self.objects.put(&self.location(timeline, path)?, content.clone().into()).await;
-        match written.map_err(|error| self.failed("write", timeline, path, &error)) {
-            // After a lost response, a store that denies overwrites would reject every retry.
-            Err(error)
-                if error.is_denied() && self.read(timeline, path).await.is_ok_and(|it| it == content) =>
-            {
-                Ok(())
-            }
-            written => written.map(drop),
+        let Err(cause) = written else { return Ok(()) };
+        let error = self.failed("write", timeline, path, &cause);
+
+        // After a lost response, a store that denies overwrites would reject every retry.
+        if error.is_denied() && self.read(timeline, path).await.is_ok_and(|stored| stored == content) {
+            return Ok(());
         }
+        Err(error)
     }
 
     pub(crate) async fn put_multipart(

@@ -150,6 +150,7 @@ impl Catalog {
         clusters.sort_unstable();
         clusters.dedup();
         let known = clusters.join(", ");
+
         let selected: Vec<_> =
             all.filter(|it| source.is_none_or(|name| name == it.id || name == it.info.cluster)).collect();
         match source {
@@ -168,10 +169,11 @@ impl Catalog {
     /// abandoned history unnoticed. The plan is rejected if an older timeline could be meant.
     pub fn plan(&self, source: Option<&str>, target: Target) -> Result<Plan, PlanError> {
         let mut error = PlanError::Empty;
-        let mut had_begun = false;
+        let mut error_is_final = false;
         let mut older = self.select(source)?;
         // A timeline with another data key is another cluster's, whatever times its names claim.
         let has_several_keys = older.windows(2).any(|pair| pair[0].key_index != pair[1].key_index);
+
         while let Some(timeline) = older.pop() {
             match timeline.plan(target) {
                 Ok(_) if has_several_keys || older.iter().any(|it| it.competes_with(timeline, target)) => {
@@ -180,8 +182,8 @@ impl Catalog {
                 }
                 Err(found) if target != Target::Latest => {
                     // Report the error of the timeline that was running at the target.
-                    if !had_begun {
-                        had_begun =
+                    if !error_is_final {
+                        error_is_final =
                             !matches!(found, PlanError::BeforeStart { .. } | PlanError::NoBase { .. });
                         error = found;
                     }
@@ -199,16 +201,16 @@ impl Catalog {
     pub(crate) fn plan_own(&self, cluster: &str, owner: u64, target: Target) -> Result<Plan, PlanError> {
         let timelines = self.timelines.iter().filter(|it| it.info.owner == owner).cloned().collect();
         let own = Self { timelines };
-        own.plan(Some(cluster), target).or_else(|error| {
-            if !matches!(error, PlanError::BeforeStart { .. } | PlanError::NoBase { .. } | PlanError::Empty) {
-                return Err(error);
-            }
-            let plan = self.plan(Some(cluster), target)?;
-            if matches!(target, Target::Revision(_)) {
-                return Ok(plan);
-            }
-            Err(PlanError::OtherInstallation { timeline: plan.timeline.id })
-        })
+        match own.plan(Some(cluster), target) {
+            Err(PlanError::BeforeStart { .. } | PlanError::NoBase { .. } | PlanError::Empty) => {}
+            planned => return planned,
+        }
+
+        let plan = self.plan(Some(cluster), target)?;
+        if matches!(target, Target::Revision(_)) {
+            return Ok(plan);
+        }
+        Err(PlanError::OtherInstallation { timeline: plan.timeline.id })
     }
 
     /// The newest timeline with data of the control plane `cluster`.
@@ -230,20 +232,25 @@ impl Timeline {
         accepted: &AcceptedChanges,
     ) -> Result<(), PlanError> {
         // Settings that name this timeline were written after it began, as for a move back.
-        let has_ended = |it: &Self| {
-            source == Some(&self.id) && it.last_active().max(Some(it.info.created)) < Some(self.info.created)
-        };
-        match current
+        let is_named = source == Some(&self.id);
+        let newest_dropped = current
             .into_iter()
-            .filter(|it| it.id != self.id && !has_ended(it))
-            .max_by_key(|it| it.info.created)
-        {
+            .filter(|other| other.id != self.id)
+            .filter(|other| !(is_named && other.ended_before(self.info.created)))
+            .max_by_key(|other| other.info.created);
+
+        match newest_dropped {
             Some(other) if !accepted.allows(Loss::Timeline, &other.id) => Err(PlanError::DropsWork {
                 selected: self.id.clone(),
                 other: other.id.escape_debug().to_string(),
             }),
             _ => Ok(()),
         }
+    }
+
+    /// Whether the timeline began before `time`, and has not been active since.
+    fn ended_before(&self, time: OffsetDateTime) -> bool {
+        self.info.created < time && self.last_active() < Some(time)
     }
 
     /// Whether `target` could mean this timeline although a `newer` one holds it.
@@ -265,31 +272,15 @@ impl Timeline {
 
     /// Plans the restore of `target` from this timeline.
     pub fn plan(&self, target: Target) -> Result<Plan, PlanError> {
-        let no_base = || PlanError::NoBase { timeline: self.id.clone() };
-        let ranges = self.ranges();
-        let earliest = ranges.first().ok_or_else(no_base)?.from;
-        let latest = ranges.last().ok_or_else(no_base)?.to;
-        if target.is_before(earliest) {
-            return Err(PlanError::BeforeStart { target, earliest });
-        }
-        if target.is_after(latest) {
-            return Err(PlanError::AfterEnd { target, latest });
-        }
-        if let Some(gap) =
-            self.gaps().into_iter().find(|it| target.is_after(it.after) && target.is_before(it.before))
-        {
-            return Err(PlanError::InGap { target, gap });
-        }
-        // The log is uploaded in batches, so a bundle or an unfinished base may be ahead of it. A
-        // complete or damaged object that begins after the last restorable state means a loss.
-        let bases = self.bases.iter().map(|base| base.name.start);
-        let known = bases.chain(self.damaged.iter().map(|it| it.1)).fold(self.last_logged(), i64::max);
-        if target == Target::Latest && known > latest.revision {
-            return Err(PlanError::Incomplete { latest, known });
-        }
-        let fits = |base: &&Base| !target.is_before(base.manifest.point) && self.reach(base).is_some();
-        let base = self.bases.iter().rfind(fits).ok_or_else(no_base)?;
+        self.check_restorable(target)?;
+
+        let base = self
+            .bases
+            .iter()
+            .rfind(|base| !target.is_before(base.manifest.point) && self.reach(base).is_some())
+            .ok_or_else(|| self.no_base())?;
         let mut plan = Plan { timeline: self.clone(), base: base.clone(), segments: Vec::new(), target };
+
         // The snapshot's own revision lies somewhere between `name.start` and the manifest's point,
         // so the log is applied from the earlier of the two.
         let mut next = base.name.start + 1;
@@ -301,5 +292,38 @@ impl Timeline {
             plan.segments.push(segment);
         }
         Ok(plan)
+    }
+
+    /// Checks that one of the restorable periods holds `target`.
+    fn check_restorable(&self, target: Target) -> Result<(), PlanError> {
+        let ranges = self.ranges();
+        let earliest = ranges.first().ok_or_else(|| self.no_base())?.from;
+        let latest = ranges.last().ok_or_else(|| self.no_base())?.to;
+        if target.is_before(earliest) {
+            return Err(PlanError::BeforeStart { target, earliest });
+        }
+        if target.is_after(latest) {
+            return Err(PlanError::AfterEnd { target, latest });
+        }
+
+        if let Some(gap) =
+            self.gaps().into_iter().find(|it| target.is_after(it.after) && target.is_before(it.before))
+        {
+            return Err(PlanError::InGap { target, gap });
+        }
+
+        // The log is uploaded in batches, so a bundle or an unfinished base may be ahead of it. A
+        // complete or damaged object that begins after the last restorable state means a loss.
+        let bases = self.bases.iter().map(|base| base.name.start);
+        let damaged = self.damaged.iter().map(|(_, revision)| *revision);
+        let known = bases.chain(damaged).fold(self.last_logged(), i64::max);
+        if target == Target::Latest && known > latest.revision {
+            return Err(PlanError::Incomplete { latest, known });
+        }
+        Ok(())
+    }
+
+    fn no_base(&self) -> PlanError {
+        PlanError::NoBase { timeline: self.id.clone() }
     }
 }

@@ -43,19 +43,24 @@ impl Resolved {
 impl Store {
     /// Returns the state that `plan` restores. Reads at most two segments.
     pub async fn resolve(&self, plan: &Plan, identity: &Identity) -> Result<Resolved, StoreError> {
-        let (timeline, base) = (&plan.timeline, &plan.base.manifest);
+        let timeline = &plan.timeline;
+        let base = &plan.base.manifest;
         let current_at = base.context.current_at;
         let mut resolved = Resolved { point: base.point, not_after: base.context.not_after, current_at };
+
+        // The target is the base itself, or lies in the plan's last segment.
         let mut revisions = match plan.segments.last() {
             Some(last) => self.read_segment(&timeline.id, last.name, identity).await?,
             None => Vec::new(),
         };
-        for it in revisions.iter().filter(|it| it.number > base.point.revision) {
-            let point = Point { revision: it.number, time: it.time };
+        for logged in revisions.iter().filter(|it| it.number > base.point.revision) {
+            let point = Point { revision: logged.number, time: logged.time };
             if plan.includes(point) {
-                (resolved.point, resolved.not_after) = (point, it.not_after);
+                resolved.point = point;
+                resolved.not_after = logged.not_after;
             }
         }
+
         // The next revision tells until when the state was current.
         let revision = resolved.point.revision;
         if matches!(plan.target, Target::Time(_))
@@ -64,6 +69,7 @@ impl Store {
         {
             revisions.extend(self.read_segment(&timeline.id, next.name, identity).await?);
         }
+
         let reads = revisions.iter().filter(|it| it.number <= revision + 1).map(|it| it.not_before);
         resolved.current_at = reads.chain(timeline.checkpoint_at(revision)).fold(current_at, Ord::max);
         Ok(resolved)

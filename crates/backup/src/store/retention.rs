@@ -39,36 +39,69 @@ pub(crate) fn oldest_needed(timeline: &Timeline, cutoff: OffsetDateTime) -> Opti
 /// the revision `kept` on stays too.
 pub(crate) fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) -> Option<Expired> {
     let base = oldest_needed(timeline, cutoff)?;
-    let older = timeline.bases.iter().map(|it| it.name).filter(|name| *name < base.name);
-    let mut paths: Vec<_> = older.flat_map(|name| [name.manifest_path(), name.data_path()]).collect();
-    let logged =
-        timeline.segments.iter().filter(|segment| segment.name.last <= base.name.start.min(kept - 1));
-    paths.extend(logged.take(MAX_DELETES).map(|segment| segment.name.path()));
-    let checkpoints = timeline.checkpoints.iter().filter(|it| it.revision < base.name.start);
+    let start = base.name.start;
+    let mut paths = Vec::new();
+
+    // Older bases add only states from before the cutoff. They are deleted first, so that no listed
+    // base lacks its log or its keys.
+    for older in timeline.bases.iter().filter(|it| it.name < base.name) {
+        paths.extend(base_paths(older.name));
+    }
+
+    // The snapshot contains every revision up to `start`.
+    let last_unneeded = start.min(kept - 1);
+    let unneeded = timeline.segments.iter().filter(|segment| segment.name.last <= last_unneeded);
+    paths.extend(unneeded.take(MAX_DELETES).map(|segment| segment.name.path()));
+
+    // A checkpoint describes only its own revision, and no restore ends before `start`.
+    let checkpoints = timeline.checkpoints.iter().filter(|it| it.revision < start);
     paths.extend(checkpoints.map(Checkpoint::path));
-    let keys = timeline.bundle_at(base.name.start);
-    // The daily copy of a bundle has an old revision, but a bucket may still lock it as a young object.
-    let bundles = timeline.bundles.iter().take_while(|it| Some(*it) < keys && it.time <= cutoff);
+
+    // The remaining states use the bundle at `start` or a later one. The time counts too: the daily
+    // copy of a bundle has an old revision, but a bucket may still lock it as a young object.
+    let first_bundle = timeline.bundle_at(start);
+    let bundles = timeline.bundles.iter().take_while(|it| Some(*it) < first_bundle && it.time <= cutoff);
     paths.extend(bundles.flat_map(BundleName::copies));
-    for (path, _) in timeline.damaged.iter().filter(|(_, revision)| *revision <= base.name.start) {
-        // Until a later bundle covers the base, a marker keeps restores from using older keys.
-        if keys.is_some() || !matches!(ObjectName::parse(path), Some(ObjectName::Bundle(_))) {
+
+    // Damage up to `start` affects no remaining state. A key bundle is the exception: until a later
+    // bundle covers the base, the marker keeps restores from using older keys.
+    for (path, _) in timeline.damaged.iter().filter(|(_, revision)| *revision <= start) {
+        let is_bundle = matches!(ObjectName::parse(path), Some(ObjectName::Bundle(_)));
+        if !is_bundle || first_bundle.is_some() {
             paths.extend(with_marker(path));
         }
     }
+
+    if paths.is_empty() {
+        return None;
+    }
+    Some(Expired { base: base.clone(), segments: required_segments(timeline, base), paths })
+}
+
+/// The segments that lead from the start of `base` to its first restorable state.
+fn required_segments(timeline: &Timeline, base: &Base) -> Vec<Segment> {
     let mut segments = timeline.chain(base.name.start);
     segments.retain(|segment| segment.name.first <= base.manifest.point.revision);
-    (!paths.is_empty()).then(|| Expired { base: base.clone(), segments, paths })
+    segments
 }
 
 /// The paths of incomplete snapshots and of checkpoints that later ones have replaced.
 pub(crate) fn abandoned(timeline: &Timeline) -> Vec<String> {
-    let is_replaced = |name: &&BaseName| {
-        timeline.bases.last().is_some_and(|newest| newest.name.began - name.began > UNFINISHED_AGE)
-    };
-    let snapshots = timeline.unfinished.iter().filter(is_replaced).map(BaseName::data_path);
-    let checkpoints = timeline.checkpoints.windows(2).filter(|pair| pair[0].revision == pair[1].revision);
-    snapshots.chain(checkpoints.map(|pair| pair[0].path())).collect()
+    let mut paths = Vec::new();
+
+    if let Some(newest) = timeline.bases.last() {
+        let replaced = timeline.unfinished.iter().filter(|it| newest.name.began - it.began > UNFINISHED_AGE);
+        paths.extend(replaced.map(BaseName::data_path));
+    }
+
+    // Only the last checkpoint at a revision is used.
+    for (earlier, later) in timeline.checkpoints.iter().zip(timeline.checkpoints.iter().skip(1)) {
+        if earlier.revision == later.revision {
+            paths.push(earlier.path());
+        }
+    }
+
+    paths
 }
 
 /// The earlier timelines whose data `current` continues, oldest first. `ancestors` are the IDs of
@@ -81,14 +114,19 @@ pub(crate) fn predecessors(
     all: &[TimelineInfo],
     ancestors: &BTreeSet<String>,
 ) -> Vec<TimelineInfo> {
-    let known: Vec<_> =
-        ancestors.iter().filter_map(|id| TimelineInfo::parse(id)).chain([current.clone()]).collect();
-    let is_predecessor = |info: &&TimelineInfo| {
-        info.cluster == current.cluster
-            && info.created < current.created
-            && known.iter().any(|it| it.owner == info.owner && it.created >= info.created)
-    };
-    all.iter().filter(is_predecessor).cloned().collect()
+    let mut lineage: Vec<_> = ancestors.iter().filter_map(|id| TimelineInfo::parse(id)).collect();
+    lineage.push(current.clone());
+
+    all.iter()
+        .filter(|info| info.cluster == current.cluster && info.created < current.created)
+        .filter(|info| lineage.iter().any(|known| leads_to(info, known)))
+        .cloned()
+        .collect()
+}
+
+/// Whether `timeline` is `known`, or an earlier timeline of the same control plane.
+fn leads_to(timeline: &TimelineInfo, known: &TimelineInfo) -> bool {
+    timeline.owner == known.owner && timeline.created <= known.created
 }
 
 /// All paths of `old`, if it had ended when `current` began. A timeline that went on belongs to a
@@ -97,8 +135,9 @@ pub(crate) fn ended(old: &Timeline, current: &TimelineInfo) -> Vec<String> {
     if old.last_active() > Some(current.created) {
         return Vec::new();
     }
+
     let bases = old.bases.iter().map(|base| base.name).chain(old.unfinished.iter().copied());
-    let mut paths: Vec<_> = bases.flat_map(|name| [name.manifest_path(), name.data_path()]).collect();
+    let mut paths: Vec<_> = bases.flat_map(base_paths).collect();
     paths.extend(old.segments.iter().take(MAX_DELETES).map(|segment| segment.name.path()));
     paths.extend(old.checkpoints.iter().map(Checkpoint::path));
     paths.extend(old.damaged.iter().flat_map(|(path, _)| with_marker(path)));
@@ -106,12 +145,16 @@ pub(crate) fn ended(old: &Timeline, current: &TimelineInfo) -> Vec<String> {
     paths
 }
 
+/// The two objects of a base. The manifest comes first, because a manifest without its snapshot
+/// counts as damage.
+fn base_paths(name: BaseName) -> [String; 2] {
+    [name.manifest_path(), name.data_path()]
+}
+
 /// The paths that belong to a damaged object. The marker comes last.
 fn with_marker(path: &str) -> Vec<String> {
     let mut paths = match ObjectName::parse(path) {
-        Some(ObjectName::BaseData(name) | ObjectName::BaseManifest(name)) => {
-            vec![name.manifest_path(), name.data_path()]
-        }
+        Some(ObjectName::BaseData(name) | ObjectName::BaseManifest(name)) => base_paths(name).into(),
         Some(ObjectName::Bundle(name)) => name.copies().into(),
         _ => vec![path.to_owned()],
     };

@@ -23,15 +23,22 @@ impl Store {
     /// archived timeline therefore does not block the others. A newer format does, because it may
     /// hide the latest state, the highest revision or a revocation.
     pub async fn catalog(&self) -> Result<Catalog, StoreError> {
-        let (mut timelines, mut denied) = (Vec::new(), None);
+        let mut timelines = Vec::new();
+        let mut denied = None;
         for info in self.timelines().await? {
             let (timeline, error) = self.list(info, &mut |_, _| ()).await?;
             denied = denied.or(error);
-            timelines.extend(Some(timeline).filter(|it| it.has_data() || !it.bundles.is_empty()));
+            if timeline.has_data() || !timeline.bundles.is_empty() {
+                timelines.push(timeline);
+            }
         }
-        denied
-            .filter(|_| timelines.iter().all(|it| it.bases.is_empty()))
-            .map_or(Ok(Catalog { timelines }), Err)
+
+        if let Some(error) = denied
+            && timelines.iter().all(|timeline| timeline.bases.is_empty())
+        {
+            return Err(error);
+        }
+        Ok(Catalog { timelines })
     }
 
     /// Returns the output of `pilothouse backup list`. The text also names the folders that do not count.
@@ -39,12 +46,12 @@ impl Store {
         let mut parts = vec![Listing::from(&self.catalog().await?).render(json)];
         if !json {
             let ignored = self.folders().await?.into_iter().filter(|it| self.key(&it.to_string()).is_err());
-            parts.extend(ignored.map(|it| {
-                format!(
-                    "Ignored:    {it} (these keys cannot verify it; to list the backup of an earlier \
-                                         installation, give --store-url and --identity)\n"
-                )
-            }));
+            for folder in ignored {
+                parts.push(format!(
+                    "Ignored:    {folder} (these keys cannot verify it; to list the backup of an earlier \
+                     installation, give --store-url and --identity)\n"
+                ));
+            }
         }
         Ok(parts.join("\n"))
     }
@@ -95,28 +102,34 @@ impl Store {
             names = self.names(&info, names.damaged, visit).await?;
         }
         let Names { mut timeline, mut snapshots, manifests, mut damaged, .. } = names;
+
         let mut denied = None;
         for name in manifests {
             let json = match self.read(&timeline.id, &name.manifest_path()).await {
                 // Retention has deleted the base since the listing.
                 Err(StoreError::Missing { .. }) => continue,
                 Err(error) if error.is_denied() => {
+                    // Without content, the manifest counts as damaged.
                     denied = Some(error);
                     Vec::new()
                 }
                 read => read?,
             };
+
             let newer =
                 |found| StoreError::Newer { object: self.object(&timeline.id, &name.manifest_path()), found };
-            let manifest = BaseManifest::parse(&json, self.key(&timeline.id)?, &timeline.id, name);
-            match (manifest.map_err(newer)?, snapshots.remove(&name)) {
-                (None, _) => drop(damaged.insert(name.manifest_path())),
-                (Some(manifest), size) if size == Some(manifest.stored_size) => {
+            let parsed =
+                BaseManifest::parse(&json, self.key(&timeline.id)?, &timeline.id, name).map_err(newer)?;
+            let snapshot_size = snapshots.remove(&name);
+            match parsed {
+                Some(manifest) if snapshot_size == Some(manifest.stored_size) => {
                     timeline.add_base(Base { name, manifest });
                 }
-                _ => drop(damaged.insert(name.data_path())),
+                Some(_) => drop(damaged.insert(name.data_path())),
+                None => drop(damaged.insert(name.manifest_path())),
             }
         }
+
         timeline.unfinished = snapshots.into_keys().collect();
         damaged.extend(lost_bundles(&timeline));
         for path in damaged {
@@ -125,13 +138,15 @@ impl Store {
         Ok((timeline, denied))
     }
 
+    /// Collects the authenticated names in a timeline, without the segments that are known as `damaged`.
     async fn names(
         &self,
         info: &TimelineInfo,
         damaged: BTreeSet<String>,
         visit: &mut impl FnMut(&str, OffsetDateTime),
     ) -> Result<Names, StoreError> {
-        let (id, folder) = (info.to_string(), format!("{info}/"));
+        let id = info.to_string();
+        let folder = format!("{info}/");
         let key_index = self.key_index(&id)?;
         let timeline = Timeline { key_index, ..Timeline::new(info.clone()) };
         let mut names = Names {
@@ -141,18 +156,22 @@ impl Store {
             damaged,
             has_dropped: false,
         };
+
         // Servers differ in the order of a listing.
-        let (mut listing, mut count) = (self.objects.list(Some(&Path::from(id.as_str()))), 0);
+        let mut listing = self.objects.list(Some(&Path::from(id.as_str())));
+        let mut count: usize = 0;
         while let Some(object) = listing.try_next().await.map_err(|it| self.failed("list", &id, "", &it))? {
             let path = object.location.as_ref().strip_prefix(&folder).unwrap_or_default();
             let Some(path) = self.keys[key_index].authentic_path(&id, path) else { continue };
             visit(path, SystemTime::from(object.last_modified).into());
             names.add(path, object.size);
+
             count += 1;
-            if count % MAX_REPLACED == 0 {
+            if count.is_multiple_of(MAX_REPLACED) {
                 names.sort_and_trim();
             }
         }
+
         names.sort_and_trim();
         Ok(names)
     }
@@ -182,6 +201,7 @@ impl Names {
         }
     }
 
+    /// Sorts the segments and the checkpoints, and keeps at most [`MAX_REPLACED`] replaced ones of each.
     fn sort_and_trim(&mut self) {
         let timeline = &mut self.timeline;
         timeline.segments.sort_unstable();
@@ -206,16 +226,12 @@ impl Names {
 
 /// The paths of the key bundles that a base names, and that neither exist nor were replaced.
 fn lost_bundles(timeline: &Timeline) -> Vec<String> {
-    let is_lost = |path: &String| match ObjectName::parse(path) {
-        Some(ObjectName::Bundle(name)) => {
-            timeline.bundle_at(name.revision).is_none_or(|it| it.id != name.id && *it < name)
-        }
-        _ => false,
-    };
-    timeline
-        .bases
-        .iter()
-        .filter_map(|base| base.manifest.context.key_bundle.clone())
-        .filter(is_lost)
-        .collect()
+    let named = timeline.bases.iter().filter_map(|base| base.manifest.context.key_bundle.clone());
+    named.filter(|path| is_lost_bundle(timeline, path)).collect()
+}
+
+/// Whether a restore would find no keys, or older ones, in the place of the bundle at `path`.
+fn is_lost_bundle(timeline: &Timeline, path: &str) -> bool {
+    let Some(ObjectName::Bundle(name)) = ObjectName::parse(path) else { return false };
+    timeline.bundle_at(name.revision).is_none_or(|found| found.id != name.id && *found < name)
 }

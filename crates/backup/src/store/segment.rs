@@ -85,42 +85,55 @@ impl SegmentBuilder {
 
     /// Appends the revision that follows the last one. Its time is raised to that of the last one.
     pub(crate) fn push(&mut self, revision: &Revision) {
-        let (number, time) = (revision.number, whole_milliseconds(revision.time));
+        let number = revision.number;
+        let time = whole_milliseconds(revision.time);
         let name =
             self.name.get_or_insert(SegmentName { first: number, last: number, from: time, until: time });
-        (name.last, name.until) = (number, name.until.max(time));
+        name.last = number;
+        name.until = name.until.max(time);
+
         let out = &mut self.encoded;
         out.put_i64(number);
         for time in [name.until, revision.not_before, revision.not_after] {
             out.put_i64(milliseconds(time));
         }
+
         out.put_u32(revision.changes.len() as u32);
         for change in &revision.changes {
-            put_bytes(out, &change.key);
-            let Some(value) = &change.value else {
-                out.put_u8(DELETE);
-                continue;
-            };
-            out.put_u8(if change.lease.is_some() { PUT_WITH_LEASE } else { PUT });
-            put_bytes(out, value);
-            if let Some(lease) = change.lease {
-                out.put_i64(lease.id);
-                out.put_i64(lease.ttl);
-            }
+            put_change(out, change);
         }
     }
 
     /// Compresses and encrypts the revisions, and empties the builder. `None` if it was empty.
     pub(crate) fn seal(&mut self, identity: &Identity) -> Result<Option<SealedSegment>, AgeError> {
         let Some(name) = self.name else { return Ok(None) };
+
         let encrypted = pki_age::encrypting(std::slice::from_ref(identity.recipient()), Vec::new())?;
         let mut compressed = zstd::Encoder::new(encrypted, COMPRESSION_LEVEL)?;
         compressed.set_pledged_src_size(Some((MAGIC.len() + self.encoded.len()) as u64))?;
         compressed.write_all(MAGIC)?;
         compressed.write_all(&self.encoded)?;
         let content = compressed.finish()?.finish()?.into_boxed_slice().into();
+
         *self = Self::default();
         Ok(Some(SealedSegment { name, content }))
+    }
+}
+
+fn put_change(out: &mut Vec<u8>, change: &Change) {
+    put_bytes(out, &change.key);
+    match (&change.value, change.lease) {
+        (None, _) => out.put_u8(DELETE),
+        (Some(value), None) => {
+            out.put_u8(PUT);
+            put_bytes(out, value);
+        }
+        (Some(value), Some(lease)) => {
+            out.put_u8(PUT_WITH_LEASE);
+            put_bytes(out, value);
+            out.put_i64(lease.id);
+            out.put_i64(lease.ttl);
+        }
     }
 }
 
@@ -138,41 +151,73 @@ pub(crate) fn open(
     object: &str,
 ) -> Result<Vec<Revision>, StoreError> {
     let damaged = |reason: String| StoreError::Damaged { object: object.to_owned(), reason };
-    let decrypted = identity.decrypting(content).map_err(|error| damaged(error.to_string()))?;
-    let mut plain = Vec::new();
-    zstd::Decoder::new(decrypted)
-        .and_then(|mut decoder| decoder.read_to_end(&mut plain))
-        .map_err(|error| damaged(AgeError::Corrupt(error.to_string()).to_string()))?;
-    if let Some(found) = format_of(&plain).filter(|it| Some(*it) > format_of(MAGIC)) {
+    let plain = decode(content, identity).map_err(|error| damaged(error.to_string()))?;
+
+    if let Some(found) = format_of(&plain)
+        && Some(found) > format_of(MAGIC)
+    {
         return Err(StoreError::Newer { object: object.to_owned(), found });
     }
     let revisions =
         parse(plain.into()).ok_or_else(|| damaged("the content is not a log segment".to_owned()))?;
-    let times = revisions.first().zip(revisions.last()).map(|(first, last)| (first.time, last.time));
-    if !revisions.iter().map(|it| it.number).eq(name.first..=name.last)
-        || times != Some((name.from, name.until))
-    {
+
+    if !fits_name(&revisions, name) {
         return Err(damaged("the content belongs to another name".to_owned()));
     }
     Ok(revisions)
 }
 
+/// Decrypts and decompresses a segment.
+fn decode(content: &[u8], identity: &Identity) -> Result<Vec<u8>, AgeError> {
+    let decrypted = identity.decrypting(content)?;
+    let mut plain = Vec::new();
+    zstd::Decoder::new(decrypted)
+        .and_then(|mut decoder| decoder.read_to_end(&mut plain))
+        .map_err(|error| AgeError::Corrupt(error.to_string()))?;
+    Ok(plain)
+}
+
+/// Whether `revisions` have exactly the numbers in `name`, and begin and end at its times.
+fn fits_name(revisions: &[Revision], name: SegmentName) -> bool {
+    revisions.iter().map(|revision| revision.number).eq(name.first..=name.last)
+        && revisions.first().is_some_and(|first| first.time == name.from)
+        && revisions.last().is_some_and(|last| last.time == name.until)
+}
+
+/// The number with which the magic bytes end.
 fn format_of(plain: &[u8]) -> Option<u64> {
     str::from_utf8(plain.strip_prefix(b"PHLOG")?.get(..3)?).ok()?.parse().ok()
 }
 
 fn parse(mut input: Bytes) -> Option<Vec<Revision>> {
-    input.starts_with(MAGIC).then(|| input.advance(MAGIC.len()))?;
+    if !input.starts_with(MAGIC) {
+        return None;
+    }
+    input.advance(MAGIC.len());
+
     let mut revisions = Vec::new();
     while !input.is_empty() {
-        let number = input.try_get_i64().ok()?;
-        let mut next_time = || from_milliseconds(input.try_get_i64().ok()?);
-        let (time, not_before, not_after) = (next_time()?, next_time()?, next_time()?);
-        let changes =
-            (0..input.try_get_u32().ok()?).map(|_| parse_change(&mut input)).collect::<Option<_>>()?;
-        revisions.push(Revision { number, time, not_before, not_after, changes });
+        revisions.push(parse_revision(&mut input)?);
     }
     Some(revisions)
+}
+
+fn parse_revision(input: &mut Bytes) -> Option<Revision> {
+    let number = input.try_get_i64().ok()?;
+    let time = parse_time(input)?;
+    let not_before = parse_time(input)?;
+    let not_after = parse_time(input)?;
+
+    let count = input.try_get_u32().ok()?;
+    let mut changes = Vec::new();
+    for _ in 0..count {
+        changes.push(parse_change(input)?);
+    }
+    Some(Revision { number, time, not_before, not_after, changes })
+}
+
+fn parse_time(input: &mut Bytes) -> Option<OffsetDateTime> {
+    from_milliseconds(input.try_get_i64().ok()?)
 }
 
 fn parse_change(input: &mut Bytes) -> Option<Change> {
@@ -191,5 +236,8 @@ fn parse_change(input: &mut Bytes) -> Option<Change> {
 
 fn parse_bytes(input: &mut Bytes) -> Option<Bytes> {
     let length = input.try_get_u32().ok()? as usize;
-    (length <= input.len()).then(|| input.split_to(length))
+    if length > input.len() {
+        return None;
+    }
+    Some(input.split_to(length))
 }

@@ -24,9 +24,11 @@ impl Verifier {
     /// Trusts Mozilla's roots and `trusted`.
     pub(crate) fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, OpenError> {
         let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-        if let (0, 1..) = roots.add_parsable_certificates(trusted.iter().cloned()) {
+        let (added, ignored) = roots.add_parsable_certificates(trusted.iter().cloned());
+        if added == 0 && ignored > 0 {
             return Err(OpenError::InvalidCaFile);
         }
+
         let chains = WebPkiServerVerifier::builder(roots.into()).build()?;
         Ok(Self { chains, trusted })
     }
@@ -35,16 +37,20 @@ impl Verifier {
 /// Checks the validity period, the purpose and the name of a certificate that is itself trusted.
 fn check_trusted(der: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTime) -> Result<(), Error> {
     let (_, certificate) = x509_parser::parse_x509_certificate(der).or(Err(CertificateError::BadEncoding))?;
-    let (validity, now) = (certificate.validity(), now.as_secs().cast_signed());
+
+    let validity = certificate.validity();
+    let now = now.as_secs().cast_signed();
     if now < validity.not_before.timestamp() {
         return Err(CertificateError::NotValidYet.into());
     }
     if now > validity.not_after.timestamp() {
         return Err(CertificateError::Expired.into());
     }
+
     if !certificate.extended_key_usage().is_ok_and(|usage| usage.is_none_or(|it| it.value.server_auth)) {
         return Err(CertificateError::InvalidPurpose.into());
     }
+
     let parsed = ParsedCertificate::try_from(der)?;
     // The common name counts only without alternative names (RFC 6125, section 6.4.4).
     let mut common_names = certificate.subject().iter_common_name().filter_map(|it| it.as_str().ok());
@@ -117,6 +123,7 @@ mod tests {
         net::tls::install_provider();
         let (plain, named) = (self_signed(&[]), self_signed(&["store.test".to_owned()]));
         let verifier = Verifier::new(vec![plain.clone(), named.clone()]).unwrap();
+
         for (certificate, name, year, is_accepted) in [
             (&plain, "common.test", 2020, true),
             (&named, "store.test", 2020, true),

@@ -71,64 +71,82 @@ impl FromStr for StoreUrl {
     type Err = InvalidStoreUrl;
 
     fn from_str(text: &str) -> Result<Self, InvalidStoreUrl> {
-        let invalid = |reason: &str| InvalidStoreUrl(reason.to_owned());
-        let at = |location| Ok(Self { text: text.to_owned(), location });
+        let location = Location::parse(text).map_err(InvalidStoreUrl)?;
+        Ok(Self { text: text.to_owned(), location })
+    }
+}
+
+impl Location {
+    fn parse(text: &str) -> Result<Self, String> {
         if !text.is_empty() && !text.contains(":/") {
-            return at(Location::Directory(text.into()));
+            return Ok(Self::Directory(text.into()));
         }
-        let url = Url::parse(text).map_err(|error| invalid(&error.to_string()))?;
+
+        let url = Url::parse(text).map_err(|error| error.to_string())?;
         if url.fragment().is_some() {
-            return Err(invalid("the text after # would be ignored; remove it"));
+            return Err("the text after # would be ignored; remove it".to_owned());
         }
-        let provider = match url.scheme() {
-            "s3" => Provider::S3,
-            "gs" => Provider::Google,
-            "az" => Provider::Azure,
-            "file" => {
-                let path = url.to_file_path().ok().filter(|_| url.query().is_none());
-                return at(Location::Directory(path.ok_or_else(|| invalid("write file:///PATH"))?));
-            }
-            _ => return Err(invalid("use s3://, gs://, az:// or a directory")),
-        };
+
+        match url.scheme() {
+            "s3" => Self::bucket(Provider::S3, &url),
+            "gs" => Self::bucket(Provider::Google, &url),
+            "az" => Self::bucket(Provider::Azure, &url),
+            "file" => match url.to_file_path() {
+                Ok(path) if url.query().is_none() => Ok(Self::Directory(path)),
+                _ => Err("write file:///PATH".to_owned()),
+            },
+            _ => Err("use s3://, gs://, az:// or a directory".to_owned()),
+        }
+    }
+
+    fn bucket(provider: Provider, url: &Url) -> Result<Self, String> {
         if !url.username().is_empty() || url.password().is_some() || url.port().is_some() {
-            return Err(invalid("write SCHEME://BUCKET/PREFIX?endpoint=URL, without credentials"));
+            return Err("write SCHEME://BUCKET/PREFIX?endpoint=URL, without credentials".to_owned());
         }
-        let bucket = url.host_str().ok_or_else(|| invalid("the bucket is missing"))?.to_owned();
-        let prefix = object_store::path::Path::from_url_path(url.path())
-            .map_err(|error| invalid(&error.to_string()))?
-            .to_string();
-        let options = parse_options(provider, &url).map_err(InvalidStoreUrl)?;
-        at(Location::Bucket { provider, bucket, prefix, options })
+
+        let bucket = url.host_str().ok_or("the bucket is missing")?.to_owned();
+        let prefix =
+            object_store::path::Path::from_url_path(url.path()).map_err(|error| error.to_string())?;
+        let options = parse_options(provider, url)?;
+        Ok(Self::Bucket { provider, bucket, prefix: prefix.to_string(), options })
     }
 }
 
 /// Rejects the options that `object_store` would ignore or misread.
 fn parse_options(provider: Provider, url: &Url) -> Result<Vec<(String, String)>, String> {
     let mut options = BTreeMap::new();
-    for (name, mut value) in url.query_pairs().into_owned() {
+    for (name, text) in url.query_pairs().into_owned() {
         if !provider.options().contains(&name.as_str()) {
             return Err(format!("unknown option {name:?}; valid options: {}", provider.options().join(", ")));
         }
-        if matches!(name.as_str(), "endpoint" | "base_url") {
-            let endpoint = Url::parse(&value)
-                .ok()
-                .filter(|url| matches!(url.scheme(), "http" | "https") && !value.contains(['@', '?', '#']))
-                .ok_or(format!("{name} must be an http:// or https:// URL without credentials or a query"))?;
-            endpoint.as_str().trim_end_matches('/').clone_into(&mut value);
-        } else if value.is_empty()
-            || !value.chars().all(|it| it.is_ascii_alphanumeric() || "-_.:/".contains(it))
-        {
-            return Err(format!("{name} has an empty or invalid value; write NAME=VALUE&NAME=VALUE"));
-        }
+        let value = parse_value(&name, text)?;
         if options.insert(name.clone(), value).is_some() {
             return Err(format!("{name} is given twice; remove one"));
         }
     }
+
     let uses_kms = options.get("server_side_encryption").is_some_and(|it| it.starts_with("aws:kms"));
     if options.contains_key("sse_kms_key_id") && !uses_kms {
         return Err("sse_kms_key_id needs server_side_encryption=aws:kms".to_owned());
     }
     Ok(options.into_iter().collect())
+}
+
+/// Checks the value of the option `name`. An endpoint is returned without a slash at its end.
+fn parse_value(name: &str, text: String) -> Result<String, String> {
+    if matches!(name, "endpoint" | "base_url") {
+        return match Url::parse(&text) {
+            Ok(url) if matches!(url.scheme(), "http" | "https") && !text.contains(['@', '?', '#']) => {
+                Ok(url.as_str().trim_end_matches('/').to_owned())
+            }
+            _ => Err(format!("{name} must be an http:// or https:// URL without credentials or a query")),
+        };
+    }
+
+    if text.is_empty() || !text.chars().all(|it| it.is_ascii_alphanumeric() || "-_.:/".contains(it)) {
+        return Err(format!("{name} has an empty or invalid value; write NAME=VALUE&NAME=VALUE"));
+    }
+    Ok(text)
 }
 
 impl fmt::Display for StoreUrl {

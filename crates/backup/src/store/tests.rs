@@ -50,6 +50,7 @@ fn bundle(revision: i64, id: &str) -> BundleName {
 fn timeline(bases: &[(i64, i64)], segments: &[(i64, i64)]) -> Timeline {
     let mut timeline = Timeline::new(info("demo", 0));
     timeline.add_bundle(bundle(0, "0a"));
+
     for &(start, revision) in bases {
         let (etcd_version, sha256) = Default::default();
         let context = BaseContext { not_after: at(revision), current_at: at(start), key_bundle: None };
@@ -64,6 +65,7 @@ fn timeline(bases: &[(i64, i64)], segments: &[(i64, i64)]) -> Timeline {
         };
         timeline.add_base(Base { name: BaseName { start, began: at(start) }, manifest });
     }
+
     for &(first, last) in segments {
         let name = SegmentName { first, last, from: at(first), until: at(last) };
         timeline.add_segment(Segment { name, size: 1 });
@@ -138,6 +140,7 @@ async fn write_segment(store: &Store, name: SegmentName, history: &[Vec<Change>]
             changes: history[number as usize].clone(),
         });
     }
+
     let sealed = builder.seal(&KEY.identity).unwrap().unwrap();
     assert_eq!(sealed.name, name);
     store.write_segment(&info("demo", 0).to_string(), &sealed).await.unwrap();
@@ -149,6 +152,7 @@ proptest! {
         let expected = restorable(&timeline);
         let listed = timeline.ranges().into_iter().flat_map(|range| range.from.revision..=range.to.revision);
         prop_assert_eq!(listed.collect::<Vec<_>>(), expected.iter().copied().collect::<Vec<_>>());
+
         for revision in 0..90 {
             for target in [Target::Revision(revision), Target::Time(at(revision))] {
                 let plan = timeline.plan(target);
@@ -159,6 +163,7 @@ proptest! {
                 prop_assert!(alone.segments.iter().all(|segment| segment.name.first <= revision));
             }
         }
+
         let known = timeline.bases.iter().map(|it| it.name.start).fold(timeline.last_logged(), i64::max);
         let is_complete = expected.last().is_some_and(|last| *last >= known);
         prop_assert_eq!(timeline.plan(Target::Latest).is_ok(), is_complete);
@@ -167,9 +172,11 @@ proptest! {
     #[test]
     fn retention_keeps_the_period_and_the_latest_state(timeline in any_timeline(), cutoff in 0..100i64) {
         let Some(expired) = retention::expired(&timeline, at(cutoff), i64::MAX) else { return Ok(()) };
+
         let (before, after) = (restorable(&timeline), restorable(&without(&timeline, &expired.paths)));
         prop_assert!(before.range(cutoff..).eq(after.range(cutoff..)));
         prop_assert_eq!(before.last(), after.last());
+
         let verified = Timeline { bases: vec![expired.base], segments: expired.segments, ..timeline.clone() };
         prop_assert!(!restorable(&without(&verified, &expired.paths)).is_empty());
         prop_assert_eq!(retention::expired(&without(&timeline, &expired.paths), at(cutoff), i64::MAX), None);
@@ -196,6 +203,7 @@ proptest! {
             prop_assert_eq!(ObjectName::parse(&format!("{}.damaged", name.path())), None);
             prop_assert_eq!(ObjectName::parse(&name.path()), Some(name));
         }
+
         let info = info("tenant-a.demo", second);
         prop_assert_eq!(TimelineInfo::parse(&info.to_string()), Some(info));
     }
@@ -213,22 +221,26 @@ proptest! {
     ) {
         let targets: Vec<_> = restorable(&timeline).into_iter().collect();
         prop_assume!(!targets.is_empty());
+
         let state_at = |revision: i64| apply(State::new(), history[..=revision as usize].iter().flatten());
         run(async {
             let store = Store::in_memory(&KEY);
             for segment in &timeline.segments {
                 write_segment(&store, segment.name, &history).await;
             }
+
             for (index, pick) in picks.iter().enumerate() {
                 let revision = *pick.get(&targets);
                 let target = [Target::Revision(revision), Target::Time(at(revision))][index % 2];
                 let plan = timeline.plan(target).unwrap();
                 assert_eq!(store.resolve(&plan, &KEY.identity).await.unwrap().point, point(revision));
+
                 let (mut fold, mut changes) = (store.fold(&plan, &KEY.identity), Vec::new());
                 while let Some(batch) = fold.next().await.unwrap() {
                     changes.extend(batch);
                 }
                 assert_eq!(changes.iter().map(|it| &it.key).collect::<BTreeSet<_>>().len(), changes.len());
+
                 // The snapshot can have any revision between the two that bracket it.
                 for snapshot in plan.base.name.start..=plan.base.manifest.point.revision {
                     assert_eq!(apply(state_at(snapshot), &changes), state_at(revision));
@@ -242,10 +254,12 @@ proptest! {
 fn targets_outside_the_ranges_are_rejected_with_the_nearest_states() {
     let timeline = timeline(&[(10, 12), (30, 30)], &[(11, 20), (31, 40), (45, 50)]);
     let error = |target| timeline.plan(target).unwrap_err().to_string();
+
     assert!(error(Target::Revision(11)).ends_with("restorable state is 2027-01-15T08:00:12Z (revision 12)"));
     assert!(error(Target::Time(at(20) + Duration::MILLISECOND)).contains("inside a gap"));
     assert!(error(Target::Time(at(1000))).contains("after the end of the backup"));
     assert!(error(Target::Latest).ends_with("to accept the loss, restore to revision 40"));
+
     let text = Listing::from(&Catalog { timelines: vec![timeline] }).to_string();
     assert!(text.contains("Gap:        revisions 21 to 29") && text.contains("up to revision 50"), "{text}");
 }
@@ -275,6 +289,7 @@ fn a_later_timeline_must_be_ignored_by_name_each_time() {
             .check_replaces(current.iter().map(|it| &timelines[*it]), source, &accepted)
             .is_ok()
     };
+
     assert!(allows(1, &[1], None, None) && allows(0, &[1], None, Some(1)));
     assert!(
         !allows(0, &[1], None, None) && !allows(0, &[1], Some(0), None) && !allows(0, &[1, 2], None, Some(1))
@@ -299,6 +314,7 @@ fn only_an_ancestor_that_has_ended_can_be_deleted() {
     let ancestors = [all[1].to_string(), all[4].to_string()].into();
     assert_eq!(retention::predecessors(&all[6], &all, &ancestors), [0, 1, 5].map(|it| all[it].clone()));
     assert_eq!(retention::predecessors(&all[3], &all, &BTreeSet::new()), [], "a reinstallation");
+
     let mut old = named("demo", 1, 10);
     assert!(!without(&old, &retention::ended(&old, &info("demo", 30))).has_data());
     old.add_checkpoint(Checkpoint { revision: 19, time: at(31) });
@@ -315,6 +331,7 @@ async fn a_listing_holds_few_replaced_objects_and_all_needed_ones() {
     for path in small.chain(joined).chain([path(1, 1000) + ".damaged"]) {
         store.put(&id, &path, Bytes::new()).await.unwrap();
     }
+
     let listed = store.timeline(info("demo", 0)).await.unwrap();
     assert_eq!((listed.chain(0).len(), listed.segments.len()), (1014, 1014 + scan::MAX_REPLACED));
     assert_eq!(
@@ -327,14 +344,17 @@ async fn a_listing_holds_few_replaced_objects_and_all_needed_ones() {
 fn states_without_their_key_bundle_are_not_restorable_until_it_is_stored_again() {
     let mut timeline = timeline(&[(10, 10), (30, 30)], &[(11, 19), (20, 40)]);
     assert_eq!(Timeline { bundles: Vec::new(), ..timeline.clone() }.ranges(), []);
+
     let damaged = bundle(20, "0b").path();
     timeline.add_damaged(&damaged);
     assert_eq!(timeline.ranges(), [Range { from: point(10), to: point(19) }]);
     assert_eq!([timeline.bundle_at(20), timeline.newest_bundle()], [None; 2]);
     assert_eq!(timeline.plan(Target::Latest), Err(PlanError::Incomplete { latest: point(19), known: 40 }));
+
     assert_eq!(timeline.place_bundle(bundle(40, "0c")), bundle(40, "0c"));
     timeline.add_bundle(timeline.place_bundle(BundleName { time: at(0), ..bundle(40, "0b") }));
     assert_eq!(timeline.ranges(), [Range { from: point(10), to: point(40) }]);
+
     assert!(retention::expired(&timeline, at(30), i64::MAX).unwrap().paths.contains(&damaged));
 }
 
@@ -370,6 +390,7 @@ fn a_restore_in_place_reads_no_other_installation_unasked() {
         (named("demo", 1, 10), named("demo", 30, 40), named("demo", 42, 45));
     (own.info.owner, rehearsal.info.owner) = (1, 2);
     let catalog = Catalog { timelines: vec![predecessor.clone(), own.clone(), rehearsal] };
+
     let selected = |target| catalog.plan_own("demo", 1, target).map(|plan| plan.timeline.id);
     for target in [Target::Latest, Target::Time(at(47)), Target::Revision(47)] {
         assert_eq!(selected(target).unwrap(), own.id);
@@ -377,6 +398,7 @@ fn a_restore_in_place_reads_no_other_installation_unasked() {
     for target in [Target::Time(at(52)), Target::Revision(52)] {
         assert!(matches!(selected(target), Err(PlanError::AfterEnd { .. })));
     }
+
     assert_eq!(selected(Target::Revision(15)).unwrap(), predecessor.id);
     assert_eq!(
         selected(Target::Time(at(15))),
@@ -388,15 +410,18 @@ fn a_restore_in_place_reads_no_other_installation_unasked() {
 fn a_target_selects_among_the_timelines_of_one_cluster() {
     let mut catalog = Catalog { timelines: vec![named("demo", 1, 10), named("demo", 30, 40)] };
     let start = |catalog: &Catalog, source, target| catalog.plan(source, target).map(|it| it.base.name.start);
+
     assert_eq!(start(&catalog, None, Target::Latest), Ok(40));
     assert_eq!(start(&catalog, None, Target::Time(at(15))), Ok(10));
     assert_eq!(start(&catalog, Some(&catalog.timelines[0].id), Target::Latest), Ok(10));
     assert!(matches!(start(&catalog, None, Target::Revision(30)), Err(PlanError::AfterEnd { .. })));
+
     let mut with_clone = catalog.clone();
     with_clone.timelines.push(named("clone", 3, 70));
     assert!(matches!(with_clone.plan(None, Target::Latest), Err(PlanError::Ambiguous { .. })));
     assert_eq!(with_clone.plan(Some("demo"), Target::Latest).unwrap().base.name.start, 40);
     assert_eq!(with_clone.highest_revision(&catalog.timelines[0]), 79);
+
     catalog.timelines[1].bases.clear();
     assert!(matches!(catalog.plan(None, Target::Latest), Err(PlanError::NoBase { .. })));
     assert_eq!(Catalog::default().plan(None, Target::Latest), Err(PlanError::Empty));
@@ -417,21 +442,26 @@ async fn damaged_objects_are_found_and_named() {
     let directory = tempfile::tempdir().unwrap();
     let url = directory.path().to_str().unwrap().parse().unwrap();
     let store = Store::open(&StoreConfig { url, credentials: None, ca_file: None }).unwrap().with_key(&KEY);
+
     let mut snapshot: Vec<u8> = (0..10_000u32).flat_map(|seed| Sha256::digest(seed.to_be_bytes())).collect();
     assert!(matches!(write_base(&store, 1, &snapshot).await, Err(StoreError::Encode { .. })), "no hash");
     snapshot.extend(Sha256::digest(&snapshot));
     let base = write_base(&store, 2, &snapshot).await.unwrap();
+
     let history = vec![vec![Change { key: "key".into(), value: Some("value".into()), lease: None }]; 9];
     let names: Vec<_> = timeline(&[], &[(3, 4), (5, 6)]).segments.iter().map(|it| it.name).collect();
     for name in &names {
         write_segment(&store, *name, &history).await;
     }
+
     let (id, keys) = (info("demo", 0).to_string(), bundle(1, "0a"));
     let truncated = store.write_bundle(&id, &bundle(2, "0b"), "0".into()).await;
     assert!(matches!(truncated, Err(StoreError::Damaged { .. })));
     store.write_bundle(&id, &keys, "0a".into()).await.unwrap();
+
     let intact = store.catalog().await.unwrap().timelines.remove(0);
     assert_eq!(intact.ranges(), [Range { from: point(2), to: point(6) }]);
+
     let (mut reader, mut read) = (store.read_base(&intact.id, &base, &KEY.identity), Vec::new());
     while let Some(chunk) = reader.next().await.unwrap() {
         read.extend(chunk);
@@ -459,15 +489,18 @@ async fn damaged_objects_are_found_and_named() {
         assert!(store.catalog().await.unwrap().plan(None, Target::Latest).is_err(), "{path} is missing");
         store.put(&intact.id, &path, original.into()).await.unwrap();
     }
+
     let mut merging = intact.clone();
     merging.add_segment(timeline(&[], &[(3, 3)]).segments[0]);
     assert!(
         store.verify(&merging, &KEY.identity).await.unwrap().is_intact(),
         "a merged segment may disappear"
     );
+
     let stranger = Identity::generate_text().parse().unwrap();
     let (path, error) = store.verify(&intact, &stranger).await.unwrap().failures.pop().unwrap();
     assert!(error.to_string().contains("not encrypted to this age identity"), "{error}");
+
     store.mark_damaged(&intact.id, &path, &error).await.unwrap();
     let marked = store.catalog().await.unwrap().plan(None, Target::Latest);
     assert_eq!(marked, Err(PlanError::Incomplete { latest: point(4), known: 6 }));
@@ -486,11 +519,13 @@ fn every_provider_opens_with_its_credentials_and_rejects_others() {
             |name, value: &str| base_fs::write_private(&directory.path().join(name), value.as_bytes());
         let credentials = Some(directory.path().to_owned());
         let config = StoreConfig { url: url.parse().unwrap(), credentials, ca_file: None };
+
         write(name, value).unwrap();
         if url.starts_with("s3") {
             write("AWS_SECRET_ACCESS_KEY", "secret").unwrap();
         }
         Store::open(&config).unwrap();
+
         write("PASSWORD", "hunter2").unwrap();
         let error = Store::open(&config).unwrap_err().to_string();
         assert!(error.contains("PASSWORD is not a credential") && !error.contains("hunter2"), "{error}");

@@ -29,16 +29,19 @@ impl Store {
                 }
             }
         }
+
         // The bundles of a later timeline may have had the key.
         unopened.retain(|(id, _)| self.key(id).is_err());
         let Some((example, _)) = unopened.last() else { return Ok(self) };
+
         // One archived or planted timeline must not block the others.
-        let mut errors = unopened.iter().filter_map(|(_, error)| error.as_ref());
-        if let Some(error) =
-            errors.find(|it| self.keys.is_empty() || !(it.is_denied() || it.is_invalid_name()))
-        {
-            return Err(error.clone());
+        for error in unopened.iter().filter_map(|(_, error)| error.as_ref()) {
+            let is_archived_or_planted = error.is_denied() || error.is_invalid_name();
+            if self.keys.is_empty() || !is_archived_or_planted {
+                return Err(error.clone());
+            }
         }
+
         if self.keys.is_empty() {
             return Err(StoreError::NoKey { object: self.url.object(example) });
         }
@@ -48,7 +51,11 @@ impl Store {
     /// Fails if a folder without a known key claims to be newer than the `selected` timelines, unless
     /// `source` is a timeline's ID. A reinstallation for another recipient looks like a planted folder.
     pub async fn check_newest(&self, selected: &[&Timeline], source: Option<&str>) -> Result<(), StoreError> {
-        let Some(newest) = selected.last().filter(|it| source != Some(&it.id)) else { return Ok(()) };
+        let Some(newest) = selected.last() else { return Ok(()) };
+        if source == Some(&newest.id) {
+            return Ok(());
+        }
+
         let mut newer = self.folders().await?;
         newer.retain(|it| it.cluster == newest.info.cluster && it.created > newest.info.created);
         match newer.iter().map(ToString::to_string).find(|id| self.key(id).is_err()) {
@@ -80,6 +87,8 @@ impl Store {
         if response.meta.size > MAX_BUNDLE_BYTES {
             return Ok(None);
         }
-        Ok(KeyBundle::open(&response.bytes().await?, operator).and_then(|it| it.data_identity.parse()).ok())
+
+        let bundle = KeyBundle::open(&response.bytes().await?, operator);
+        Ok(bundle.and_then(|opened| opened.data_identity.parse()).ok())
     }
 }

@@ -83,9 +83,11 @@ async fn download(
     if let Some(accepted) = accepted {
         restore.check_destination(CLUSTER, None, accepted).await?;
     }
+
     // A memory file system spares thousands of disk flushes.
     let volume = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     restore.download(volume.path()).await?;
+
     let staging = Staging::on_volume(volume.path());
     let snapshot = std::fs::read(staging.snapshot()).unwrap();
     let mut data: Data = serde_json::Deserializer::from_slice(&snapshot).into_iter().next().unwrap().unwrap();
@@ -97,6 +99,7 @@ async fn download(
             None => data.remove(&text(change.key)),
         };
     }
+
     let open = |keys| serde_json::from_slice::<Keys>(&OPERATOR.decrypt(keys).unwrap()).unwrap();
     let keys = Keys {
         generation: open(&restore.target_keys).generation,
@@ -128,6 +131,7 @@ async fn restore(
     let restored =
         Box::pin(download(store, source, accepted)).await.inspect_err(|_| findings.rejected += 1)?;
     findings.restored += 1;
+
     let periods = periods(world, &restored);
     let example =
         (world.now(), source.target, &restored.timeline, restored.revision, restored.keys, &periods);
@@ -154,9 +158,11 @@ pub(super) async fn backup(world: &mut World, findings: &mut Findings) {
     let store = world.cluster.store.copy();
     let timelines = store.catalog().await.unwrap().timelines;
     retention(world, findings, &timelines);
+
     for timeline in &timelines {
         ranges(world, findings, &store, timeline).await;
     }
+
     for span in [Duration::seconds(30), Duration::seconds(200), world.now() - TrueClock::START].repeat(2) {
         let target = Target::Time(world.now() - span * world.random.random_range(0.0..1.0));
         let _may_fail = restore(world, findings, &store, &source(None, target), None).await;
@@ -172,6 +178,7 @@ async fn ranges(world: &mut World, findings: &mut Findings, store: &Store, timel
         let identity = world.cluster.store.key().identity;
         claimed = store.verify(timeline, &identity).await.unwrap().timeline.ranges();
     }
+
     for range in timeline.ranges() {
         let (from, to) = (range.from.revision, range.to.revision);
         for revision in [from, world.random.random_range(from..=to), to] {
@@ -227,6 +234,7 @@ pub(super) async fn is_complete(world: &World, findings: &mut Findings) {
     let holds = result.as_ref().is_ok_and(|it| it.is(world.state().last())) && status.rpo_seconds < 1.0;
     let example = (world.now(), world.state().revision(), &status, result.map(|it| it.revision));
     findings.require(holds, "the backup does not recover", example);
+
     let timelines = store.catalog().await.unwrap().timelines;
     for timeline in timelines.iter().filter(|it| Some(&it.id) == status.timeline.as_ref()) {
         let identity = world.cluster.store.key().identity;
@@ -249,6 +257,7 @@ pub(super) async fn replacement(
         world.kept_timeline.clone_from(&newest);
     }
     let accepted = AcceptedChanges(vec![Loss::Timeline.entry(&world.kept_timeline)]);
+
     let restored = restore(world, findings, &store, &source(None, target), Some(&accepted)).await.ok()?;
     findings.require(
         world.kept_timeline == newest || restored.timeline == newest,

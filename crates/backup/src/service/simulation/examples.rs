@@ -87,6 +87,7 @@ fn a_lock_that_is_shorter_than_the_retention_is_no_failure() {
             let status = world.writers[0].registry.document().backup.unwrap();
             assert_eq!((status.failure, status.verification_failure), (None, None));
         }
+
         let timeline = world.cluster.store.copy().catalog().await.unwrap().timelines.remove(0);
         assert!(timeline.bases.len() <= 4 && timeline.segments.iter().all(|it| it.name.last > 40));
     });
@@ -112,6 +113,7 @@ fn a_wrong_clock_is_reported_and_expires_nothing() {
         let (status, _) = after(&[Check, Idle(250), skew, Work(9), Idle(150), Check]);
         assert!(status.failure.is_some_and(|it| it.contains("synchronize")), "{skew:?}");
     }
+
     let (_, timelines) =
         after(&[Idle(250), Crash, Skew(EIGHT_DAYS, EIGHT_DAYS), Start, Idle(14), Skew(0, 0), Idle(90)]);
     assert!(timelines[0].ranges()[0].from.revision < 10, "a start with two wrong clocks");
@@ -146,12 +148,14 @@ fn the_defragmentation_of_a_full_etcd_adds_no_timeline() {
         world.write(true);
         pass().await;
         let before = world.writers[0].registry.document().backup.unwrap();
+
         for is_defragmenting in [true, false] {
             world.change(|state| {
                 (state.compacted, state.is_defragmenting) = (state.revision(), is_defragmenting);
             });
             pass().await;
         }
+
         let after = world.writers[0].registry.document().backup.unwrap();
         assert!(after.rpo_seconds < 1.0, "{after:?}");
         assert_eq!((after.timeline, after.gaps, after.failure), (before.timeline, 0, None));
@@ -165,12 +169,15 @@ fn an_urgent_defragmentation_cancels_a_slow_base() {
             tokio::time::sleep(std::time::Duration::from_secs(seconds)).await;
             world.writers[0].registry.document().backup.unwrap()
         };
+
         world.change(|state| state.snapshot_delay = std::time::Duration::from_secs(200));
         let during = status_after(300).await;
+
         world.change(|state| state.needs_defragmentation = true);
         assert_eq!(status_after(3).await.failure, None, "a short wait for etcd is no failure");
         assert!(world.writers[0].registry.signals().awaits_etcd, "the base was not canceled");
         assert!(status_after(20).await.failure.is_some_and(|it| it.contains("defragmented")));
+
         world.change(|state| state.needs_defragmentation = false);
         assert!(status_after(250).await.last_base > during.last_base);
     });
@@ -182,12 +189,14 @@ fn a_timeline_in_a_newer_format_is_reported_and_left_untouched() {
         // The new process has not run yet.
         let store = &world.cluster.store;
         let before = store.paths().await;
+
         let mut timeline = store.copy().catalog().await.unwrap().timelines.remove(0);
         let mut base = timeline.bases.remove(0);
         base.manifest.format = 2;
         let newer = base.manifest.to_json(&store.key(), &timeline.id, base.name).unwrap();
         let path = store.client().location(&timeline.id, &base.name.manifest_path()).unwrap();
         store.put_directly(&path, newer.into()).await;
+
         tokio::time::sleep(std::time::Duration::from_secs(2000)).await;
         assert_eq!(store.paths().await, before);
         let status = format!("{:?}", world.writers[0].registry.document());
@@ -223,16 +232,20 @@ fn the_states_before_a_wrong_recipient_restore_once_older_keys_are_accepted() {
             let (identity, source) = (identity_text(RECIPIENTS[0]).parse().unwrap(), source(None, target));
             Box::pin(Restore::plan_in(world.cluster.store.copy(), identity, &source)).await
         };
+
         let Err(RestoreError::RecipientChanged { last_revision }) = plan(Target::Latest).await else {
             panic!("no earlier state is offered");
         };
+
         let mut restore = plan(Target::Revision(last_revision)).await.unwrap();
         assert!(restore.to_string().contains("lacks the rotations"), "{restore}");
+
         let timeline = restore.timeline().to_owned();
         for entries in [vec![], vec![Loss::NewestKeys.entry("another"), Loss::Timeline.entry(&timeline)]] {
             let checked = restore.check_destination(CLUSTER, None, &AcceptedChanges(entries)).await;
             assert!(matches!(checked, Err(RestoreError::OlderKeys { .. })), "{checked:?}");
         }
+
         let accepted = AcceptedChanges(vec![Loss::NewestKeys.entry(&timeline)]);
         restore.check_destination(CLUSTER, None, &accepted).await.unwrap();
         assert_eq!(restore.admin_kubeconfig, 2);
@@ -255,12 +268,14 @@ fn the_backup_of_another_cluster_is_not_restored_unasked_and_sets_no_number() {
         world.change(|state| (state.data_identity, state.keys.admin_kubeconfig) = (OTHER_CLUSTER, u64::MAX));
         world.start_writer();
         tokio::time::sleep(std::time::Duration::from_secs(20)).await;
+
         let store = world.cluster.store.copy().unlock(&OPERATOR).await.unwrap();
         let [own, other] = &store.catalog().await.unwrap().timelines[..] else { panic!("two timelines") };
         let plan = async |name: &str| {
             Box::pin(Restore::plan_in(store.clone(), OPERATOR.clone(), &source(Some(name), Target::Latest)))
                 .await
         };
+
         assert!(matches!(plan(CLUSTER).await, Err(RestoreError::Plan(PlanError::AmbiguousTimeline { .. }))));
         let mut restore = plan(&own.id).await.unwrap();
         let accepted = AcceptedChanges(vec![Loss::Timeline.entry(&other.id)]);

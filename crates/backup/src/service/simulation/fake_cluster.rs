@@ -127,6 +127,7 @@ impl Environment for FakeCluster {
         let (operator, json) =
             (identity_text(keys.recipient).parse::<Identity>()?, serde_json::to_vec(&keys).unwrap());
         let bundle = KeyBundle::encrypt(std::slice::from_ref(operator.recipient()), &identity, &json)?;
+
         let mut generations = self.published().key_sets;
         generations.insert(PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), keys.admin_kubeconfig);
         let bundle = base64::engine::general_purpose::STANDARD.encode(bundle);

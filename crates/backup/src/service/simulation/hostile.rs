@@ -25,10 +25,12 @@ pub(super) async fn plant(world: &World, findings: &mut Findings, seed: u64) {
     let (before, existing) = (copy.client().catalog().await.unwrap(), copy.paths().await);
     // A copy of a planted object could get back the name of one that has expired.
     let originals = copy.authentic_paths().await;
+
     let other_key: DataKey = identity_text(OTHER_CLUSTER).parse().unwrap();
     let recipients = [OPERATOR.recipient().clone()];
     let other_bundle =
         Bytes::from(KeyBundle::encrypt(&recipients, &identity_text(OTHER_CLUSTER), b"{}").unwrap());
+
     for _ in 0..20 {
         let Some((timeline, original)) = before.timelines.choose(random).zip(originals.choose(random)) else {
             return;
@@ -36,6 +38,7 @@ pub(super) async fn plant(world: &World, findings: &mut Findings, seed: u64) {
         let Some((path, tag)) = original.as_ref().split_once('/').unwrap().1.rsplit_once('.') else {
             continue;
         };
+
         let contents = [copy.content(original).await, Bytes::new(), "garbage".into(), other_bundle.clone()];
         let content = contents.choose(random).unwrap();
         let revision = *[1, timeline.highest_revision() + 1, i64::MAX / 2 - 1].choose(random).unwrap();
@@ -51,16 +54,19 @@ pub(super) async fn plant(world: &World, findings: &mut Findings, seed: u64) {
             Checkpoint { revision, time }.path(),
         ];
         let path = paths.choose(random).unwrap();
+
         let created = if random.random_bool(0.2) { time } else { timeline.info.created };
         let folder = TimelineInfo { created, ..timeline.info.clone() }.to_string();
         let tags =
             [String::new(), format!(".{tag}"), format!(".{}", other_key.tag(Subject::Name(&folder, path)))];
         let planted = Path::from(format!("{folder}/{path}{}", tags.choose(random).unwrap()));
+
         if !existing.contains(&planted) {
             store.put_directly(&planted, content.clone()).await;
             copy.put_directly(&planted, content.clone()).await;
         }
     }
+
     let after = copy.client().unlock(&OPERATOR).await.unwrap().catalog().await;
     findings.require(after == Ok(before), "a planted object changes the catalog", seed);
 }

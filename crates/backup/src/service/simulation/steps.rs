@@ -66,6 +66,7 @@ impl Step {
         use Fault::*;
         let random = &mut XorShiftRng::seed_from_u64(seed);
         let kinds: Vec<_> = (0..18).filter(|kind| *kind < 3 || random.random_bool(0.5)).collect();
+
         let mut steps = Vec::new();
         for _ in 0..25 {
             let part = *["/log/", "/bases/", "/keys/", "/"].choose(random).unwrap();
@@ -94,6 +95,7 @@ impl Step {
                 _ => vec![Self::Recover],
             });
         }
+
         let harm = [Self::Rename, Self::Overwrite].into_iter().filter(|_| seed.is_multiple_of(3));
         for step in random.random::<[u64; 3]>().map(Self::Plant).into_iter().chain(harm) {
             steps.insert(random.random_range(0..=steps.len()), step);
@@ -156,6 +158,7 @@ impl Step {
             Self::Recover => recover(world, findings).await,
             Self::Check => check::backup(world, findings).await,
         }
+
         assert!(world.writers.iter().all(|it| !it.task.is_finished()), "a writer has panicked");
     }
 }
@@ -166,6 +169,7 @@ async fn harm(world: &mut World, step: Step, part: &str) {
     let mut paths = store.authentic_paths().await;
     paths.retain(|path| path.as_ref().contains(part));
     let Some(path) = paths.choose(&mut world.random) else { return };
+
     (world.is_harmed, world.has_hidden_harm) = (true, true);
     match step {
         Step::Lose(_) => store.lose(path).await,
@@ -184,6 +188,7 @@ async fn harm(world: &mut World, step: Step, part: &str) {
 async fn disaster(world: &mut World, findings: &mut Findings, ago: Option<u64>) {
     let target = ago.map_or(world.kept_target, |ago| Target::Time(world.now() - Duration::from_secs(ago)));
     let Some(restored) = check::replacement(world, findings, target, ago.is_some()).await else { return };
+
     world.writers.clear();
     world.kept_target = target;
     let revision = i64::from(world.state().id) * 1_000_000;
@@ -200,6 +205,7 @@ async fn recover(world: &mut World, findings: &mut Findings) {
     if world.writers.is_empty() {
         world.start_writer();
     }
+
     // Every object is read again within 24 rounds. The rest covers the longest backoff.
     sleep(VERIFY_INTERVAL * if std::mem::take(&mut world.has_hidden_harm) { 30 } else { 5 }).await;
     check::is_complete(world, findings).await;

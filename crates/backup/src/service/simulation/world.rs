@@ -74,6 +74,7 @@ impl World {
             keys: Keys { generation: 1, admin_kubeconfig: 1, recipient: RECIPIENTS[0] },
             record_id: None,
         };
+
         let store = FakeStore::new(clock, identity_text(state.data_identity));
         let mut world = Self {
             cluster: FakeCluster { clock, store, state: watch::Sender::new(state) },
@@ -86,6 +87,7 @@ impl World {
             kept_timeline: String::new(),
             promised: BTreeSet::new(),
         };
+
         world.start_writer();
         world
     }
@@ -113,10 +115,12 @@ impl World {
             verify_interval: VERIFY_INTERVAL,
             max_upload_delay: Duration::from_secs(2),
         };
+
         let (registry, id) = (StatusRegistry::new("etcd-backup", Component::EtcdBackup, ""), self.state().id);
         let key = identity_text(self.state().data_identity).parse().unwrap();
         let service =
             Service::new(settings, Box::new(self.cluster.clone()), registry.clone(), key, id.into());
+
         let stop = CancellationToken::new();
         let stopped = stop.clone();
         let task = tokio::task::spawn_local(async move {
@@ -138,6 +142,7 @@ impl World {
     /// comes into use with it.
     pub(super) fn write(&mut self, is_delete: bool) {
         self.revoked = self.revoked.max(self.confirmed(PublishedGenerations::ADMIN_KUBECONFIG));
+
         let mut entry = self.state().last().clone();
         let deleted = entry
             .data
@@ -153,6 +158,7 @@ impl World {
             },
             |key| (key, None),
         );
+
         entry.data.extend(value.clone().map(|value| (key.clone(), value)));
         let changes = vec![Change { key: key.into(), value: value.map(Into::into), lease: None }];
         entry.transaction =
