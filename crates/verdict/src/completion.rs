@@ -1,15 +1,17 @@
 //! Decides when a change is complete, for `pilothouse wait` and for the chart's wait Job.
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use base_names::{Component, Serving};
-use base_telemetry::{error_chain, printable};
+use base_telemetry::printable;
 use net::health::{HealthClient, OnWait};
 use net::management_api::ManagementApi;
 use time::OffsetDateTime;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use crate::helm_test::{INTERVAL, TestOutcome, observe};
+use crate::poll::{TestOutcome, poll_release};
+use crate::release::Observation;
 use crate::row::ControlPlaneStatus;
 use crate::table::table;
 use crate::verdict::{Finding, Verdict};
@@ -17,40 +19,32 @@ use crate::verdict::{Finding, Verdict};
 /// How long a problem must last to fail the wait. A process needs a moment to notice a rollback.
 const FAIL_AFTER: Duration = Duration::from_secs(10);
 
-/// Waits like `pilothouse wait --ignore-rotations`, from a Pod in the release's namespace. Returns the last
-/// outcome.
+/// Waits like `pilothouse wait --ignore-rotations`, from a Pod in the release's namespace. Returns
+/// the last outcome.
 pub async fn wait_for_change(
     api: &ManagementApi,
     health: &HealthClient,
     release: &str,
     timeout: Duration,
 ) -> TestOutcome {
-    let deadline = Instant::now() + timeout;
     let mut blocked = Blocked::default();
-
-    loop {
-        let (outcome, is_blocked) = match Box::pin(observe(api, health, release)).await {
-            Ok(observation) => {
-                let now = OffsetDateTime::now_utc();
-                let status = observation.status(now);
-                let verdict = Verdict::of(&status, now);
-
-                let passed = verdict.outstanding(false).next().is_none() && reaches_etcd(&status);
-                let output = printable(&table(&status, &verdict, now));
-                (TestOutcome { passed, output }, blocked.check(&verdict, Instant::now()).is_some())
-            }
-            Err(error) => (TestOutcome { passed: false, output: error_chain(&error) + "\n" }, false),
-        };
-
-        if outcome.passed || is_blocked || Instant::now() >= deadline {
-            return outcome;
-        }
-        sleep(INTERVAL).await;
-    }
+    poll_release(api, health, release, timeout, |observation| judge(observation, &mut blocked)).await
 }
 
-/// Returns false if API servers are ready and none of them reaches etcd. The last API server stays ready for
-/// some seconds without etcd. A sleeping one reports no state.
+/// Ends the wait once the change is complete, or needs the operator.
+fn judge(observation: Observation, blocked: &mut Blocked) -> ControlFlow<TestOutcome, TestOutcome> {
+    let now = OffsetDateTime::now_utc();
+    let status = observation.status(now);
+    let verdict = Verdict::of(&status, now);
+
+    let passed = verdict.outstanding(false).next().is_none() && reaches_etcd(&status);
+    let outcome = TestOutcome { passed, output: printable(&table(&status, &verdict, now)) };
+    let is_blocked = blocked.check(&verdict, Instant::now()).is_some();
+    if passed || is_blocked { ControlFlow::Break(outcome) } else { ControlFlow::Continue(outcome) }
+}
+
+/// Returns false if API servers are ready and none of them reaches etcd. The last API server stays
+/// ready for some seconds without etcd. A sleeping one reports no state.
 pub fn reaches_etcd(status: &ControlPlaneStatus) -> bool {
     let ready = status.instances.iter().filter(|it| it.component == Component::KubeApiserver && it.ready);
     ready.filter_map(|it| it.signals.serving).max().is_none_or(|best| best >= Serving::Slowly)
@@ -97,6 +91,7 @@ mod tests {
                 ..Default::default()
             })
         };
+
         assert!(!reaches(&[Some(Serving::InDoubt), Some(Serving::No)]));
         assert!(reaches(&[Some(Serving::InDoubt), Some(Serving::Slowly)]));
         assert!(reaches(&[None]), "a sleeping API server reports no state");
@@ -110,6 +105,7 @@ mod tests {
         let rejected = verdict(vec![Problem::rejected("network.serviceSubnets has changed")]);
         let start = Instant::now();
         let mut blocked = Blocked::default();
+
         assert_eq!(blocked.check(&rejected, start), None);
         assert_eq!(blocked.check(&verdict(Vec::new()), start + FAIL_AFTER), None);
         assert_eq!(blocked.check(&rejected, start + FAIL_AFTER * 2), None);

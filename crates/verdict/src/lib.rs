@@ -7,6 +7,7 @@
 
 mod completion;
 mod helm_test;
+mod poll;
 mod release;
 mod remedy;
 mod row;
@@ -14,7 +15,8 @@ mod table;
 mod verdict;
 
 pub use completion::{Blocked, reaches_etcd, wait_for_change};
-pub use helm_test::{TestOutcome, check_release};
+pub use helm_test::check_release;
+pub use poll::TestOutcome;
 pub use release::{Answer, NoAnswer, Observation, component_of_pod, main_container, status_port};
 pub use remedy::{Cause, Installation};
 pub use row::{ControlPlaneStatus, InstanceStatus, RowState};

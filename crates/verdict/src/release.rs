@@ -46,18 +46,16 @@ impl Observation {
     pub fn status(self, now: OffsetDateTime) -> ControlPlaneStatus {
         let replicas = self.workloads().map(|it| (it.component, it.desired())).collect();
         let installation = self.installation();
+
         let mut problems = Vec::new();
         if self.is_paused() {
             let message = "the API is unavailable, because the value `paused` is set";
             problems.push(Problem::new(Reason::Paused, message, "to resume, set `paused` to false"));
             problems.extend(self.incomplete_backup());
         } else {
-            problems.extend(Component::ALL.into_iter().filter_map(|component| {
-                let pods: Vec<&Pod> = self.pods_of(component).collect();
-                let message = evictions::describe(component, &pods, &self.evictions, now)?;
-                Some(Problem::new(Reason::PodsEvicted, message, installation.prevent_evictions(component)))
-            }));
+            problems.extend(self.repeated_evictions(&installation, now));
         }
+
         ControlPlaneStatus {
             instances: rows(self, now),
             replicas,
@@ -87,14 +85,35 @@ impl Observation {
             && self.pods_of(Component::EtcdBackup).all(Pod::is_finished)
     }
 
+    /// Returns a problem for each component whose Pods a kubelet keeps evicting.
+    fn repeated_evictions(&self, installation: &Installation, now: OffsetDateTime) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        for component in Component::ALL {
+            let pods: Vec<&Pod> = self.pods_of(component).collect();
+            if let Some(message) = evictions::describe(component, &pods, &self.evictions, now) {
+                let remedy = installation.prevent_evictions(component);
+                problems.push(Problem::new(Reason::PodsEvicted, message, remedy));
+            }
+        }
+        problems
+    }
+
     fn incomplete_backup(&self) -> Option<Problem> {
-        let record = self.pause_record.as_ref().filter(|_| self.needs_pause_record())?;
-        let failure = record.data.as_ref().and_then(|data| data.get(PAUSE_RECORD_KEY));
-        let why = failure.map_or("etcd-backup has not confirmed them", String::as_str);
-        let message = format!("the backup may lack the last writes before the pause: {why}");
-        let remedy =
-            "keep etcd's volumes; set `paused` to false, wait until the backup works, and pause again";
-        (!why.is_empty()).then(|| Problem::new(Reason::BackupIncomplete, message, remedy))
+        if !self.needs_pause_record() {
+            return None;
+        }
+
+        let record = self.pause_record.as_ref()?;
+        let why = match record.data.as_ref().and_then(|data| data.get(PAUSE_RECORD_KEY)) {
+            None => "etcd-backup has not confirmed them",
+            Some(failure) if failure.is_empty() => return None,
+            Some(failure) => failure.as_str(),
+        };
+        Some(Problem::new(
+            Reason::BackupIncomplete,
+            format!("the backup may lack the last writes before the pause: {why}"),
+            "keep etcd's volumes; set `paused` to false, wait until the backup works, and pause again",
+        ))
     }
 
     fn pods_of(&self, component: Component) -> impl Iterator<Item = &Pod> {
@@ -105,6 +124,7 @@ impl Observation {
         let deployments = self.deployments.iter().map(|it| &it.metadata);
         let sets = self.stateful_sets.iter().map(|it| &it.metadata);
         let objects = deployments.chain(sets).chain(self.pods.iter().map(|it| &it.metadata));
+
         let values_of =
             |key: &'static str| objects.clone().filter_map(move |it| it.labels.as_ref()?.get(key));
         Installation::Release {
@@ -122,43 +142,64 @@ impl Observation {
 
 /// Returns a row for each Pod, each missing Pod and each rollout, in the components' startup order.
 fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
-    let workloads: Vec<Workload> = observation.workloads().collect();
+    let all_workloads: Vec<Workload> = observation.workloads().collect();
     let installation = observation.installation();
-    let Observation { mut pods, mut answers, .. } = observation;
-    let failed_nodes = node::failures(&pods, &answers, now);
-    pods.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
+    let Observation { pods: mut all_pods, mut answers, .. } = observation;
+    let failed_nodes = node::failures(&all_pods, &answers, now);
+    all_pods.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
+
     let mut rows = Vec::new();
     for component in Component::ALL {
-        let pods: Vec<&Pod> = pods.iter().filter(|pod| component_of_pod(pod) == Some(component)).collect();
-        let workloads: Vec<&Workload> =
-            workloads.iter().filter(|workload| workload.component == component).collect();
-        let alive = pods.iter().filter(|pod| pod::is_alive(pod)).count();
-        let desired: usize = workloads.iter().map(|workload| workload.desired()).sum();
-        for pod in &pods {
-            // An evicted Pod stays in the API, but is irrelevant once it has been replaced.
-            if !pod.is_finished() || alive < desired {
-                let answer = answers.remove(name_of(&pod.metadata));
-                let is_current = pod::is_alive(pod) && workloads.iter().any(|it| it.has_template_of(pod));
-                let mut row =
-                    InstanceStatus { superseded: !is_current, ..pod::row(pod, component, answer, now) };
-                row.problems.extend(container::out_of_memory(pod, component, &installation, now));
-                let failure = row.node.as_ref().and_then(|node| failed_nodes.get(node));
-                row.problems.extend(failure.filter(|_| !row.ready).cloned());
-                rows.push(row);
-            }
-        }
+        let pods: Vec<&Pod> =
+            all_pods.iter().filter(|pod| component_of_pod(pod) == Some(component)).collect();
+        let workloads: Vec<&Workload> = all_workloads.iter().filter(|it| it.component == component).collect();
+
         // The supervisor that drives a rollout reports its progress.
-        let mut of_component = rows.iter().filter(|row| row.component == component);
-        let progress = of_component.find_map(|row| row.details.get("update").cloned());
-        rows.extend(workloads.iter().flat_map(|workload| workload.rows(&pods, progress.as_deref(), now)));
+        let mut progress = None;
+        for pod in relevant_pods(&pods, &workloads) {
+            let answer = answers.remove(name_of(&pod.metadata));
+            let mut row = pod::row(pod, component, answer, now);
+            row.superseded = !is_current(pod, &workloads);
+
+            row.problems.extend(container::out_of_memory(pod, component, &installation, now));
+            if !row.ready
+                && let Some(node) = &row.node
+            {
+                row.problems.extend(failed_nodes.get(node).cloned());
+            }
+
+            if progress.is_none() {
+                progress = row.details.get("update").cloned();
+            }
+            rows.push(row);
+        }
+
+        for workload in workloads {
+            rows.extend(workload.rows(&pods, progress.as_deref(), now));
+        }
     }
     rows
 }
 
+/// Returns the Pods of a component that get a row. An evicted Pod stays in the API, but is irrelevant
+/// once it has been replaced.
+fn relevant_pods<'a>(pods: &[&'a Pod], workloads: &[&Workload]) -> Vec<&'a Pod> {
+    let alive = pods.iter().filter(|pod| pod::is_alive(pod)).count();
+    let desired: usize = workloads.iter().map(|workload| workload.desired()).sum();
+    pods.iter().copied().filter(|pod| !pod.is_finished() || alive < desired).collect()
+}
+
+/// Returns whether a Pod is alive and has the template of one of its component's workloads.
+fn is_current(pod: &Pod, workloads: &[&Workload]) -> bool {
+    pod::is_alive(pod) && workloads.iter().any(|workload| workload.has_template_of(pod))
+}
+
 /// Returns the health port of a Pod if its supervisor is running.
 pub fn status_port(pod: &Pod) -> Option<u16> {
-    component_of_pod(pod)?;
-    pod::is_running(pod).then(|| health_port(main_container(pod.spec.as_ref()?)?)).flatten()
+    if component_of_pod(pod).is_none() || !pod::is_running(pod) {
+        return None;
+    }
+    health_port(main_container(pod.spec.as_ref()?)?)
 }
 
 /// Returns the component that a Pod runs, if it runs one.

@@ -87,17 +87,17 @@ impl Installation {
         let section = component.descriptor().values_key;
         let resources = self.setting(format!("{section}.resources"), "the containers' resources");
         let kubectl = self.kubectl();
+
         match cause {
             Cause::Rollout | Cause::Terminating => String::new(),
             Cause::StalledRollout => format!(
                 "look for errors with `{kubectl} events --types=Warning`, and check that the management \
                  cluster's kube-controller-manager runs"
             ),
-            Cause::Cordoned => {
-                "uncordon the node after its maintenance; if it will not return, see \"A node has \
-                                failed\" in the troubleshooting guide"
-                    .to_owned()
-            }
+            Cause::Cordoned => String::from(
+                "uncordon the node after its maintenance; if it will not return, see \"A node has failed\" \
+                 in the troubleshooting guide",
+            ),
             Cause::Missing => {
                 format!("look for a quota or admission error with `{kubectl} events --types=Warning`")
             }
@@ -151,13 +151,13 @@ impl Installation {
     /// Returns the remedy for a supervisor that does not respond. Its own log has stopped too.
     pub(crate) fn await_restart(&self, name: &str) -> String {
         match self {
-            Self::Local { .. } => {
-                "`pilothouse up` restarts an unresponsive supervisor, and `pilothouse logs pilothouse` then says so"
-                    .to_owned()
-            }
+            Self::Local { .. } => String::from(
+                "`pilothouse up` restarts an unresponsive supervisor, and `pilothouse logs pilothouse` then \
+                 says so",
+            ),
             Self::Release { .. } => format!(
-                "the kubelet restarts an unresponsive container within 2 minutes; if it does not, find the node \
-                 and the Events with `{} describe pod {name}`",
+                "the kubelet restarts an unresponsive container within 2 minutes; if it does not, find the \
+                 node and the Events with `{} describe pod {name}`",
                 self.kubectl()
             ),
         }
@@ -176,7 +176,8 @@ impl Installation {
         let Self::Release { name, is_custom: false, .. } = self else { return None };
         let kubectl = self.kubectl();
         let selector = format!("-l {NAME}={CHART},{INSTANCE}={name}");
-        // The StatefulSet controller does not watch quotas, and waits up to 17 minutes between attempts.
+        // The StatefulSet controller does not watch quotas, and waits up to 17 minutes between
+        // attempts.
         Some(format!(
             "; if you have lowered the resources and old Pods still fill the quota, restart all Pods with \
              `{kubectl} delete replicasets --cascade=foreground {selector} && \
@@ -184,13 +185,15 @@ impl Installation {
         ))
     }
 
-    /// Returns the remedy for an out-of-memory kill. Without a limit, the whole machine was out of memory.
+    /// Returns the remedy for an out-of-memory kill. Without a limit, the whole machine was out of
+    /// memory.
     pub(crate) fn more_memory(&self, component: Component, has_limit: bool) -> String {
         let value = |kind| format!("{}.resources.{kind}.memory", component.descriptor().values_key);
         match (self, has_limit) {
             (Self::Release { is_custom: false, .. }, true) if component == Component::KubeApiserver => {
                 format!(
-                    "raise {}; if bursts of lists take the memory, limit them with apiServer.listConcurrencyShares",
+                    "raise {}; if bursts of lists take the memory, limit them with \
+                     apiServer.listConcurrencyShares",
                     value("limits")
                 )
             }
@@ -228,26 +231,40 @@ impl Installation {
             let separator = if problem.remedy.is_empty() { "" } else { "; " };
             problem.remedy = format!("{}{separator}`pilothouse logs {name}` has the details", problem.remedy);
         }
+
+        problem.remedy = self.with_selecting_flags(&problem.remedy);
+
+        if problem.reason == Reason::ChangeRejected {
+            problem.remedy += self.how_to_undo();
+        }
+    }
+
+    /// Appends the flags that select this control plane to the `pilothouse` commands in backticks.
+    fn with_selecting_flags(&self, remedy: &str) -> String {
         let flags = match self {
             Self::Local { flags } => flags.clone(),
             Self::Release { namespace, name, .. } => format!(" -n {namespace} --release {name}"),
         };
-        let select = |text: &str| {
-            let command = text.strip_prefix("pilothouse ").and_then(|it| it.split(' ').next());
-            let selects = command.is_some_and(|it| SELECTING_COMMANDS.contains(&it));
-            if selects && !text.ends_with(&flags) { format!("{text}{flags}") } else { text.to_owned() }
-        };
-        problem.remedy = problem.remedy.split('`').map(select).collect::<Vec<_>>().join("`");
-        if problem.reason == Reason::ChangeRejected {
-            problem.remedy += match self {
-                Self::Local { .. } => "; `pilothouse up` applies values when it starts",
-                Self::Release { is_custom: false, .. } => {
-                    "; `helm rollback` to the last working revision undoes the change"
-                }
-                Self::Release { is_custom: true, .. } => {
-                    "; your chart passes values as the container's arguments, and extraArgs after --"
-                }
-            };
+
+        let mut parts: Vec<String> = remedy.split('`').map(str::to_owned).collect();
+        for part in &mut parts {
+            if is_selecting_command(part) && !part.ends_with(&flags) {
+                part.push_str(&flags);
+            }
+        }
+        parts.join("`")
+    }
+
+    /// Returns the end of the remedy for a rejected change.
+    fn how_to_undo(&self) -> &'static str {
+        match self {
+            Self::Local { .. } => "; `pilothouse up` applies values when it starts",
+            Self::Release { is_custom: false, .. } => {
+                "; `helm rollback` to the last working revision undoes the change"
+            }
+            Self::Release { is_custom: true, .. } => {
+                "; your chart passes values as the container's arguments, and extraArgs after --"
+            }
         }
     }
 
@@ -263,4 +280,9 @@ impl Installation {
             Self::Release { namespace, .. } => format!("kubectl -n {namespace}"),
         }
     }
+}
+
+fn is_selecting_command(text: &str) -> bool {
+    let Some(arguments) = text.strip_prefix("pilothouse ") else { return false };
+    arguments.split(' ').next().is_some_and(|command| SELECTING_COMMANDS.contains(&command))
 }

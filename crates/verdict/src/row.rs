@@ -232,13 +232,18 @@ impl InstanceStatus {
     /// Returns the child's last crash while the next child is starting. Before that, the reason has
     /// the crash.
     pub fn unexplained_crash(&self) -> Option<&str> {
-        self.details.get(LAST_CRASH_DETAIL).map(String::as_str).filter(|_| self.is_starting_after_crash())
+        if !self.is_starting_after_crash() {
+            return None;
+        }
+        self.details.get(LAST_CRASH_DETAIL).map(String::as_str)
     }
 
     /// Returns the reason with all that is known about its cause.
     pub(crate) fn explanation(&self) -> String {
-        let seen = self.last_observation.as_ref().filter(|seen| !self.ready && !self.reason.contains(*seen));
-        let seen = seen.map(|seen| format!(" (last seen: {seen})")).unwrap_or_default();
+        let seen = match &self.last_observation {
+            Some(seen) if !self.ready && !self.reason.contains(seen) => format!(" (last seen: {seen})"),
+            _ => String::new(),
+        };
         let crash = self.unexplained_crash().map(|it| format!("; last crash: {it}")).unwrap_or_default();
         format!("{}{seen}{crash}", self.reason)
     }
@@ -269,6 +274,7 @@ impl InstanceStatus {
         };
         let has_exited = document.signals.crashed
             || matches!(document.state, State::Restarting | State::Draining | State::Stopped);
+
         let reported = Self {
             cause: if has_exited { Cause::Exited } else { Cause::Waiting },
             state: RowState::Reported(document.state),
@@ -291,11 +297,13 @@ impl InstanceStatus {
             details: document.details,
             ..self
         };
-        if !(reported.ready && reported.signals.rejects_writes) {
-            return reported;
-        }
+
         // Readiness probes check only reads. The observation of an earlier wait is unrelated.
-        Self { ready: false, reason: "etcd rejects writes".to_owned(), last_observation: None, ..reported }
+        if reported.ready && reported.signals.rejects_writes {
+            let reason = "etcd rejects writes".to_owned();
+            return Self { ready: false, reason, last_observation: None, ..reported };
+        }
+        reported
     }
 }
 

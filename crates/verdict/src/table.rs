@@ -13,7 +13,8 @@ use crate::verdict::{Finding, Health, Verdict};
 /// The reason comes last, so that it can be cut.
 const HEADINGS: [&str; 9] =
     ["NAME", "STATE", "READY", "LEADER", "RESTARTS", "SINCE", "CERT EXPIRY", "NODE", "REASON"];
-/// The columns that a narrow terminal loses, in that order. The problems repeat every reason that matters.
+/// The columns that a narrow terminal loses, in that order. The problems repeat every reason that
+/// matters.
 const OPTIONAL: [&str; 6] = ["CERT EXPIRY", "SINCE", "NODE", "RESTARTS", "REASON", "STATE"];
 /// The most columns of the text around the table.
 const TEXT_WIDTH: usize = 100;
@@ -46,8 +47,8 @@ pub fn table(status: &ControlPlaneStatus, verdict: &Verdict, now: OffsetDateTime
     table_for_terminal(status, verdict, now, None)
 }
 
-/// Like [`table`], but leaves out what does not fit on the screen. The verdict, the leaders and the first
-/// problem always stay.
+/// Like [`table`], but leaves out what does not fit on the screen. The verdict, the leaders and the
+/// first problem always stay.
 pub fn table_for_terminal(
     status: &ControlPlaneStatus,
     verdict: &Verdict,
@@ -56,48 +57,115 @@ pub fn table_for_terminal(
 ) -> String {
     let columns = screen.map(|it| it.columns);
     let width = columns.map_or(TEXT_WIDTH, |columns| columns.clamp(MIN_REASON_WIDTH, TEXT_WIDTH));
-    let (steps, problems): (Vec<_>, Vec<_>) =
-        verdict.problems.iter().partition(|it| it.problem.reason == Reason::RollingOut);
-    let is_at_fault = |row: &InstanceStatus| {
-        problems.iter().any(|it| it.problem.effect.is_fault() && it.instances.contains(&row.name))
-    };
+
     let mut instances: Vec<_> = status.instances.iter().collect();
-    instances.sort_by_key(|it| !is_at_fault(it));
-    let problems: Vec<_> = problems.iter().copied().filter(|it| !verdict.is_quoted_by_outage(it)).collect();
-    let join =
-        |parts: [String; 4]| parts.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join("\n");
-    let steps: String = steps.iter().map(|it| wrapped(&format!("In progress: {it}"), "", width)).collect();
-    let mut text = join([
+    instances.sort_by_key(|row| !is_at_fault(row, verdict));
+
+    let (steps, mut problems): (Vec<_>, Vec<_>) =
+        verdict.problems.iter().partition(|it| it.problem.reason == Reason::RollingOut);
+    problems.retain(|finding| !verdict.is_quoted_by_outage(finding));
+    let progress: String = steps.iter().map(|it| wrapped(&format!("In progress: {it}"), "", width)).collect();
+
+    let mut text = join_sections(&[
         headline(verdict),
         rows(&instances, now, columns),
-        notes(status, width) + &steps,
+        notes(status, width) + &progress,
         paragraphs(&problems, width, usize::MAX),
     ]);
     let Some(screen) = screen else { return text };
 
-    // First the notes and the other instances go, then the later problems, and then the instances at fault.
-    let mut ranked = instances.clone();
-    ranked.sort_by_key(|it| (it.leader != Some(true), !is_at_fault(it), it.ready));
-    let leaders = ranked.iter().filter(|it| it.leader == Some(true)).count();
-    let important = ranked.iter().filter(|it| it.leader == Some(true) || is_at_fault(it)).count();
-    let sizes = (important..=ranked.len()).rev().map(|rows| (rows, problems.len()));
-    let sizes = sizes.chain((1..problems.len()).rev().map(|problems| (important, problems)));
-    let sizes = sizes.chain((leaders..important).rev().map(|rows| (rows, problems.len().min(1))));
-    for (row_count, problem_count) in sizes {
+    for Extent { row_count, problem_count } in shrinking_extents(&instances, problems.len(), verdict) {
         if screen.fits(&text) {
             break;
         }
-        let is_kept = |row: &&InstanceStatus| ranked[..row_count].iter().any(|it| std::ptr::eq(*it, *row));
-        let kept: Vec<_> = instances.iter().copied().filter(is_kept).collect();
-        let omitted = format!(
-            "Showing {row_count} of {} rows, {problem_count} of {} problems. Add `| less` to see everything.\n",
-            ranked.len(),
+
+        let footer = format!(
+            "Showing {row_count} of {} rows, {problem_count} of {} problems. Add `| less` to see \
+             everything.\n",
+            instances.len(),
             problems.len()
         );
-        let problems = paragraphs(&problems[..problem_count], width, HEADLINE_LENGTH);
-        text = join([headline(verdict), rows(&kept, now, columns), problems, omitted]);
+        text = join_sections(&[
+            headline(verdict),
+            rows(&most_important(&instances, row_count, verdict), now, columns),
+            paragraphs(&problems[..problem_count], width, HEADLINE_LENGTH),
+            footer,
+        ]);
     }
     text
+}
+
+/// How much a shortened table shows. It has no notes.
+struct Extent {
+    row_count: usize,
+    problem_count: usize,
+}
+
+/// Returns the extents to try, from the largest to the smallest.
+fn shrinking_extents(instances: &[&InstanceStatus], all_problems: usize, verdict: &Verdict) -> Vec<Extent> {
+    let leaders = instances.iter().filter(|row| is_leader(row)).count();
+    let important = instances.iter().filter(|row| is_leader(row) || is_at_fault(row, verdict)).count();
+    let mut extents = Vec::new();
+
+    // First the instances go that neither lead nor are at fault.
+    for row_count in (important..=instances.len()).rev() {
+        extents.push(Extent { row_count, problem_count: all_problems });
+    }
+
+    // Then all problems but the first.
+    for problem_count in (1..all_problems).rev() {
+        extents.push(Extent { row_count: important, problem_count });
+    }
+
+    // Then the instances at fault, except the leaders.
+    for row_count in (leaders..important).rev() {
+        extents.push(Extent { row_count, problem_count: all_problems.min(1) });
+    }
+    extents
+}
+
+/// The order in which rows keep their place on a small screen. The lowest stays longest.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Dispensability {
+    is_no_leader: bool,
+    has_no_fault: bool,
+    is_ready: bool,
+}
+
+/// Returns the `count` least dispensable of `instances`, in their given order.
+fn most_important<'a>(
+    instances: &[&'a InstanceStatus],
+    count: usize,
+    verdict: &Verdict,
+) -> Vec<&'a InstanceStatus> {
+    let mut indexes: Vec<usize> = (0..instances.len()).collect();
+    indexes.sort_by_key(|index| {
+        let row = instances[*index];
+        Dispensability {
+            is_no_leader: !is_leader(row),
+            has_no_fault: !is_at_fault(row, verdict),
+            is_ready: row.ready,
+        }
+    });
+
+    indexes.truncate(count);
+    indexes.sort_unstable();
+    indexes.into_iter().map(|index| instances[index]).collect()
+}
+
+fn is_leader(row: &InstanceStatus) -> bool {
+    row.leader == Some(true)
+}
+
+fn is_at_fault(row: &InstanceStatus, verdict: &Verdict) -> bool {
+    verdict.problems.iter().any(|Finding { problem, instances }| {
+        problem.reason != Reason::RollingOut && problem.effect.is_fault() && instances.contains(&row.name)
+    })
+}
+
+/// Puts a blank line between the sections that are not empty.
+fn join_sections(sections: &[String]) -> String {
+    sections.iter().map(String::as_str).filter(|section| !section.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
 /// Formats a wrapped paragraph for each problem.
@@ -105,23 +173,25 @@ pub fn problem_list<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Stri
     paragraphs(&findings.into_iter().collect::<Vec<_>>(), TEXT_WIDTH, usize::MAX)
 }
 
-/// Cuts each heading and message to `max_length` characters. An outage shares the remedy of its cause, which is shown once.
+/// Cuts each heading and message to `max_length` characters.
 fn paragraphs(findings: &[&Finding], width: usize, max_length: usize) -> String {
-    let paragraph = |(index, Finding { problem, instances }): (usize, &&Finding)| {
+    let mut texts = Vec::new();
+    for (index, Finding { problem, instances }) in findings.iter().copied().enumerate() {
         let place = if instances.is_empty() { String::new() } else { format!(": {}", instances.join(", ")) };
-        let mut text =
-            wrapped(&cut(&format!("{} ({}){place}", problem.effect, problem.reason), max_length), "", width);
+        let heading = format!("{} ({}){place}", problem.effect, problem.reason);
+        let mut text = wrapped(&cut(&heading, max_length), "", width);
         text += &wrapped(&cut(&problem.message, max_length), "  ", width);
-        if !problem.remedy.is_empty()
-            && findings[..index].iter().all(|it| it.problem.remedy != problem.remedy)
-        {
+
+        // An outage shares the remedy of its cause, which is shown once.
+        let is_repeated = findings[..index].iter().any(|earlier| earlier.problem.remedy == problem.remedy);
+        if !problem.remedy.is_empty() && !is_repeated {
             let label =
                 if problem.effect.is_fault() && problem.reason != Reason::Paused { "Remedy" } else { "Hint" };
             text += &advice(&format!("{label}: {}", problem.remedy), width);
         }
-        text
-    };
-    findings.iter().enumerate().map(paragraph).collect::<Vec<_>>().join("\n")
+        texts.push(text);
+    }
+    texts.join("\n")
 }
 
 /// Keeps each command in backticks on one line. A line break could separate a deletion from its check.
@@ -161,22 +231,27 @@ fn rows(instances: &[&InstanceStatus], now: OffsetDateTime, columns: Option<usiz
     if instances.is_empty() {
         return String::new();
     }
+
     let cells: Vec<_> = instances.iter().map(|status| cells(status, now)).collect();
     let has_nodes = instances.iter().any(|status| status.node.is_some());
     let mut omitted = if has_nodes { Vec::new() } else { vec!["NODE"] };
-    let min_width = |text: &str| {
-        let heading = text.lines().next().unwrap_or_default();
-        heading.find("REASON").map_or(heading.len(), |start| start + MIN_REASON_WIDTH)
-    };
     let mut text = aligned(&cells, &omitted);
+
     for heading in OPTIONAL {
         if columns.is_some_and(|columns| min_width(&text) > columns) {
             omitted.push(heading);
             text = aligned(&cells, &omitted);
         }
     }
+
     let width = columns.unwrap_or(TABLE_WIDTH.max(min_width(&text))).max(MIN_REASON_WIDTH);
     text.lines().map(|line| cut(line.trim_end(), width) + "\n").collect()
+}
+
+/// Returns the width that aligned rows need if their reasons are cut to [`MIN_REASON_WIDTH`].
+fn min_width(aligned_rows: &str) -> usize {
+    let heading = aligned_rows.lines().next().unwrap_or_default();
+    heading.find("REASON").map_or(heading.len(), |start| start + MIN_REASON_WIDTH)
 }
 
 fn aligned(rows: &[[String; 9]], omitted: &[&str]) -> String {
@@ -187,17 +262,23 @@ fn aligned(rows: &[[String; 9]], omitted: &[&str]) -> String {
         // Writing to a Vec cannot fail.
         let _ = writeln!(writer, "{}", shown.join("\t"));
     }
+
     String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
 }
 
 /// Formats the facts that are no problems, and do not fit into the table.
 fn notes(status: &ControlPlaneStatus, width: usize) -> String {
     let mut notes = Vec::new();
-    let agents = status.agents().filter(|_| !status.is_asleep());
-    if let Some(nodes) = status.nodes().filter(|nodes| nodes.total > 0) {
-        let agents = agents.map(|it| format!(" Konnectivity agents: {it} connected.")).unwrap_or_default();
+    if let Some(nodes) = status.nodes()
+        && nodes.total > 0
+    {
+        let agents = match status.agents() {
+            Some(count) if !status.is_asleep() => format!(" Konnectivity agents: {count} connected."),
+            _ => String::new(),
+        };
         notes.push(format!("Nodes: {} of {} ready.{agents}", nodes.ready, nodes.total));
     }
+
     for instance in status.instances.iter().filter(|it| it.ready && it.is_in(State::Running)) {
         if instance.component == Component::EtcdBackup {
             notes.push(format!("Backup: {}", instance.reason));
@@ -206,11 +287,13 @@ fn notes(status: &ControlPlaneStatus, width: usize) -> String {
             notes.push(format!("{} is awake: {need}", instance.name));
         }
     }
+
     for instance in &status.instances {
         if let Some(restart) = instance.details.get(LAST_RESTART_DETAIL) {
             notes.push(format!("{} last restarted at {restart}", instance.name));
         }
     }
+
     notes.iter().map(|note| wrapped(note, "", width)).collect()
 }
 
@@ -238,12 +321,19 @@ fn wrapped(text: &str, indent: &str, width: usize) -> String {
 fn cells(status: &InstanceStatus, now: OffsetDateTime) -> [String; 9] {
     let leader = status.leader.map_or("", |leads| if leads { "yes" } else { "no" });
     let since = status.since.map_or(String::new(), |since| rounded(now - since));
-    let expires = status.certificates.iter().map(|certificate| certificate.not_after).min().map_or(
-        String::new(),
-        |end| {
-            if end <= now { "EXPIRED".into() } else { format!("in {}", rounded(end - now)) }
-        },
-    );
+    let expires = match status.certificates.iter().map(|certificate| certificate.not_after).min() {
+        None => String::new(),
+        Some(end) if end <= now => "EXPIRED".to_owned(),
+        Some(end) => format!("in {}", rounded(end - now)),
+    };
+    let reason = if status.signals.unresponsive {
+        "it does not respond"
+    } else if status.ready && status.signals.is_slow() {
+        "slow to respond"
+    } else {
+        status.reason.as_str()
+    };
+
     [
         status.name.clone(),
         status.state.to_string(),
@@ -253,13 +343,7 @@ fn cells(status: &InstanceStatus, now: OffsetDateTime) -> [String; 9] {
         since,
         expires,
         status.node.clone().unwrap_or_default(),
-        if status.signals.unresponsive {
-            "it does not respond".to_owned()
-        } else if status.ready && status.signals.is_slow() {
-            "slow to respond".to_owned()
-        } else {
-            status.reason.clone()
-        },
+        reason.to_owned(),
     ]
 }
 
@@ -274,7 +358,10 @@ fn restarts(status: &InstanceStatus) -> String {
 /// Formats a duration with its two largest units, like the ages in kubectl.
 fn rounded(duration: time::Duration) -> String {
     let seconds = duration.whole_seconds().max(0);
-    let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
+    let days = seconds / 86_400;
+    let hours = seconds / 3600 % 24;
+    let minutes = seconds / 60 % 60;
+
     match (days, hours, minutes) {
         (0, 0, 0) => format!("{seconds}s"),
         (0, 0, minutes) => format!("{minutes}m{}s", seconds % 60),

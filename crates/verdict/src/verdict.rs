@@ -12,7 +12,7 @@ use serde::Serialize;
 use time::OffsetDateTime;
 
 use self::causes::Causes;
-use self::problems::{Located, severity};
+use self::problems::{Located, Priority};
 use crate::row::{ControlPlaneStatus, InstanceStatus};
 
 /// The health of a control plane. Every command that judges health uses this.
@@ -29,7 +29,8 @@ pub struct Verdict {
 /// The first of these that applies to a control plane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Health {
-    /// The value `paused` is set, and Degraded is false. Progressing is true until the last Pod has stopped.
+    /// The value `paused` is set, and Degraded is false. Progressing is true until the last Pod has
+    /// stopped.
     Paused,
     /// Available is false, without a pause.
     Unavailable,
@@ -94,40 +95,35 @@ impl Verdict {
     /// Judges a control plane.
     pub fn of(status: &ControlPlaneStatus, now: OffsetDateTime) -> Self {
         let all = all_problems(status, now);
+        if status.is_stopped() || status.is_paused() {
+            return Self::from_problems(status, all);
+        }
+
         let causes = Causes::new(status, &all, now);
         let attributed = all.iter().map(|(problem, instance)| match causes.of(problem, *instance) {
             // The cause takes over the consequences, so neither a condition nor `wait` changes.
-            Some(cause) if !status.is_stopped() && !status.is_paused() => {
+            Some(cause) => {
                 (Problem { effect: problem.effect, on_wait: problem.on_wait, ..cause.clone() }, None)
             }
-            _ => (problem.clone(), *instance),
+            None => (problem.clone(), *instance),
         });
         Self::from_problems(status, attributed.collect())
     }
 
     fn from_problems(status: &ControlPlaneStatus, all: Vec<Located<'_>>) -> Self {
-        let mut problems = Vec::new();
+        let mut findings = Vec::new();
         for (mut problem, instance) in all {
-            status.installation.adapt(&mut problem, instance.map(|it| it.name.as_str()));
-            problems
-                .push(Finding { problem, instances: instance.iter().map(|it| it.name.clone()).collect() });
+            let name = instance.map(|it| it.name.as_str());
+            status.installation.adapt(&mut problem, name);
+            findings.push(Finding { problem, instances: name.into_iter().map(str::to_owned).collect() });
         }
-        problems.sort_by_key(|it| (severity(it.problem.effect), it.problem.reason));
-        let is_degraded = problems.iter().any(|it| it.problem.effect == Effect::Degraded);
-        let health = match problems.first().map(|it| it.problem.effect) {
-            _ if status.is_paused() && is_degraded => Health::Degraded,
-            _ if status.is_paused() => Health::Paused,
-            Some(Effect::Unavailable) => Health::Unavailable,
-            Some(Effect::Degraded) => Health::Degraded,
-            Some(Effect::Progressing) => Health::Progressing,
-            Some(Effect::Notice) | None if status.is_asleep() => Health::Asleep,
-            Some(Effect::Notice) | None => Health::Ready,
-        };
+        findings.sort_by_key(|finding| Priority::of(&finding.problem));
+
         let conditions = [ConditionType::Available, ConditionType::Degraded, ConditionType::Progressing];
         Self {
-            health,
-            conditions: conditions.map(|kind| Condition::new(kind, &problems)),
-            problems: merged(problems),
+            health: Health::of(status, &findings),
+            conditions: conditions.map(|kind| Condition::new(kind, &findings)),
+            problems: merged(findings),
         }
     }
 
@@ -164,6 +160,7 @@ impl Condition {
             ConditionType::Degraded => (Effect::Degraded, "True", "False"),
             ConditionType::Progressing => (Effect::Progressing, "True", "False"),
         };
+
         let cause = problems.iter().map(|it| &it.problem).find(|it| it.effect == effect);
         Self {
             kind,
@@ -171,6 +168,24 @@ impl Condition {
             reason: cause.map_or_else(|| "AsExpected".to_owned(), |it| it.reason.to_string()),
             message: cause.map(|it| it.message.clone()).unwrap_or_default(),
             remedy: cause.map(|it| it.remedy.clone()).unwrap_or_default(),
+        }
+    }
+}
+
+impl Health {
+    /// `findings` has the most severe problem first.
+    fn of(status: &ControlPlaneStatus, findings: &[Finding]) -> Self {
+        if status.is_paused() {
+            let is_degraded = findings.iter().any(|it| it.problem.effect == Effect::Degraded);
+            return if is_degraded { Self::Degraded } else { Self::Paused };
+        }
+
+        match findings.first().map(|it| it.problem.effect) {
+            Some(Effect::Unavailable) => Self::Unavailable,
+            Some(Effect::Degraded) => Self::Degraded,
+            Some(Effect::Progressing) => Self::Progressing,
+            Some(Effect::Notice) | None if status.is_asleep() => Self::Asleep,
+            Some(Effect::Notice) | None => Self::Ready,
         }
     }
 }

@@ -40,6 +40,7 @@ async fn unavailable(client: &Client) -> kube::Result<Vec<String>> {
             names.push(format!("{:.253}", service.text("/metadata/name")));
         }
     };
+
     let mut query = Query::new(PATH, ListParams::default().labels(SELECTOR), Projection::new(&FIELDS, 8192));
     query.page(client, &mut inspect).await?;
     Ok(names)

@@ -63,8 +63,9 @@ pub(crate) fn request(
 pub(crate) async fn write(client: &Client, request: http::Request<Vec<u8>>) -> Result<()> {
     let body = client.request_stream(request).await?;
     // The connection is reused only if the body is read to its end.
-    let (body, mut sink) = (body.take(MAX_STRING_BYTES as u64), futures_util::io::sink());
-    futures_util::io::copy_buf(body, &mut sink).await.map(drop).map_err(service_error)
+    let mut sink = futures_util::io::sink();
+    let copied = futures_util::io::copy_buf(body.take(MAX_STRING_BYTES as u64), &mut sink).await;
+    copied.map(drop).map_err(service_error)
 }
 
 /// Sends a [`request`], and returns some fields of the response.
@@ -113,7 +114,10 @@ impl<'a> Query<'a> {
             let kind = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
             request.headers_mut().insert(ACCEPT, http::HeaderValue::from_static(kind));
         }
-        let ((sender, mut items), fields) = (mpsc::channel(1), self.fields.clone());
+
+        // The parser runs on another thread, and sends the items to this task one by one.
+        let (sender, mut items) = mpsc::channel(1);
+        let fields = self.fields.clone();
         let read = move |json: &mut Json| {
             let list = List { item: &fields, max_items, each: &|item| drop(sender.blocking_send(item)) };
             list.deserialize(json).map(|value| Projected { value, is_complete: true })
@@ -124,8 +128,9 @@ impl<'a> Query<'a> {
             }
         };
         let metadata = tokio::join!(parse(client, request, Box::new(read)), receive).0?;
-        self.parameters.continue_token =
-            Some(metadata.text("/continue").to_owned()).filter(|it| !it.is_empty());
+
+        let token = metadata.text("/continue");
+        self.parameters.continue_token = if token.is_empty() { None } else { Some(token.to_owned()) };
         self.remaining = metadata.value["remainingItemCount"].as_u64().unwrap_or(0);
         Ok(metadata.text("/resourceVersion").to_owned())
     }
@@ -159,6 +164,7 @@ pub(crate) fn object_path(api_version: &str, plural: &str, namespace: &str, name
             .map(|it| if is_plain(it) { char::from(it).into() } else { format!("%{it:02X}") })
             .collect()
     };
+
     let scope =
         if namespace.is_empty() { String::new() } else { format!("/namespaces/{}", escape(namespace)) };
     format!("{}{scope}/{plural}/{}", api_path(api_version), escape(name))
@@ -182,6 +188,7 @@ pub(crate) fn one_line(text: &str) -> String {
     if length <= MAX_MESSAGE {
         return characters().collect();
     }
+
     let start = characters().take(MAX_MESSAGE - END - GAP.len());
     start.chain(GAP.chars()).chain(characters().skip(length - END)).collect()
 }
@@ -216,7 +223,8 @@ pub(crate) fn short_failure(error: &(dyn std::error::Error + 'static)) -> Failur
 /// and policies choose their status code, so only the API server's wording identifies them.
 pub(crate) fn is_denial(error: &Error) -> bool {
     const WORDING: [&str; 3] = ["admission webhook", "failed calling webhook", "denied request"];
-    matches!(error, Error::Api(status) if status.code == 403 || WORDING.iter().any(|it| status.message.contains(it)))
+    let Error::Api(status) = error else { return false };
+    status.code == 403 || WORDING.iter().any(|wording| status.message.contains(wording))
 }
 
 pub(crate) fn service_error(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
@@ -233,13 +241,20 @@ async fn parse(client: &Client, request: http::Request<Vec<u8>>, parser: Parser)
     let chunks = Chunks { receiver, current: Cursor::default() };
     let result =
         tokio::task::spawn_blocking(|| parser(&mut Deserializer::from_reader(BufReader::new(chunks))));
+
     let mut limits = TokenLimits::default();
     loop {
         let chunk = body.fill_buf().await.map_err(service_error)?.to_vec();
         body.consume_unpin(chunk.len());
-        if !chunk.iter().all(|byte| limits.accept(*byte)) {
-            return Err(service_error("the response has a string that is too long, or is nested too deeply"));
+        for byte in &chunk {
+            if !limits.accept(*byte) {
+                return Err(service_error(
+                    "the response has a string that is too long, or is nested too deeply",
+                ));
+            }
         }
+
+        // The body has ended, or the parser has stopped reading.
         if chunk.is_empty() || sender.send(chunk).await.is_err() {
             drop(sender);
             return result.await.map_err(service_error)?.map_err(Error::SerdeError);
@@ -266,18 +281,25 @@ impl Read for Chunks {
 struct TokenLimits {
     /// The length of the current string. An escape sequence counts as one byte.
     string: Option<usize>,
-    /// The bytes that remain of an escape sequence, or 5 right after its backslash.
+    /// The bytes that remain of an escape sequence, or [`Self::AFTER_BACKSLASH`].
     escape: u8,
     depth: usize,
 }
 
 impl TokenLimits {
+    /// The longest escape sequence has `u` and four digits after its backslash.
+    const AFTER_BACKSLASH: u8 = 5;
+
+    /// Takes the next byte of the response. Returns false if it exceeds a limit.
     fn accept(&mut self, byte: u8) -> bool {
         match (&mut self.string, byte) {
-            (Some(_), _) if self.escape == 5 && byte != b'u' => self.escape = 0,
+            (Some(_), _) if self.escape == Self::AFTER_BACKSLASH && byte != b'u' => self.escape = 0,
             (Some(_), _) if self.escape > 0 => self.escape -= 1,
             (Some(_), b'"') => self.string = None,
-            (Some(length), _) => (*length, self.escape) = (*length + 1, if byte == b'\\' { 5 } else { 0 }),
+            (Some(length), _) => {
+                *length += 1;
+                self.escape = if byte == b'\\' { Self::AFTER_BACKSLASH } else { 0 };
+            }
             (None, b'"') => self.string = Some(0),
             (None, b'[' | b'{') => self.depth += 1,
             (None, b']' | b'}') => self.depth = self.depth.saturating_sub(1),
@@ -310,6 +332,7 @@ mod tests {
             "/list" => (200, json!({"items": vec![json!({}); 101]})),
             _ => (200, json!({"a": "\u{1}".repeat(1 << 20), "b": "read"})),
         };
+
         against(answer, async |_, client| {
             let (client, fields) = (net::tls::limit_responses(client), Projection::new(&["b"], 1024));
             assert_eq!(get(&client, "/large", &fields).await.unwrap().unwrap().text("/b"), "read");

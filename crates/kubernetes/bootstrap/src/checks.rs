@@ -32,8 +32,8 @@ pub(crate) const NODE_OBJECTS: Check = Check::retried(
 pub(crate) const ENDPOINT_NAMES: Check = Check::new(
     "endpointNames",
     Reason::NodeObjectsFailed,
-    "create a DNS record that the management cluster can resolve, or set apiServer.endpointAddresses to IPs at \
-     which Pods reach the API servers",
+    "create a DNS record that the management cluster can resolve, or set apiServer.endpointAddresses to IPs \
+     at which Pods reach the API servers",
 );
 pub(crate) const MANIFESTS: Check = Check::retried(
     "manifests",
@@ -51,13 +51,14 @@ pub(crate) const ADDONS: Check = Check::retried(
 pub(crate) const DNS: Check = Check::new(
     "dns",
     Reason::DNSUnavailable,
-    "in the hosted cluster, check the network plugin, and run `kubectl -n kube-system describe pods -l k8s-app=kube-dns`",
+    "in the hosted cluster, check the network plugin, and run `kubectl -n kube-system describe pods -l \
+     k8s-app=kube-dns`",
 );
 pub(crate) const NODES: Check = Check::new(
     "nodes",
     Reason::NodesNotReady,
-    "in the hosted cluster, run `kubectl describe nodes`; repair the node's kubelet or network plugin, or delete \
-     the Node if its machine is gone",
+    "in the hosted cluster, run `kubectl describe nodes`; repair the node's kubelet or network plugin, or \
+     delete the Node if its machine is gone",
 );
 pub(crate) const NEW_NODES: Check = Check::new(
     "newNodes",
@@ -99,14 +100,16 @@ pub(crate) const CLUSTER_API: Check = Check::retried(
 pub(crate) const REENCRYPTION: Check = Check::retried(
     "reencryption",
     Reason::ReencryptionFailed,
-    "correct the cause in the message, such as a broken webhook; the old key stays in use until this succeeds",
+    "correct the cause in the message, such as a broken webhook; the old key stays in use until this \
+     succeeds",
 );
 pub(crate) const RETIRED_AUTHORITY: Check =
     Check::retried("retiredAuthority", Reason::RetiredCATrusted, REMOVE_BLOCKER);
 pub(crate) const API_SERVICES: Check = Check::new(
     "apiServices",
     Reason::APIServiceUnavailable,
-    "run `kubectl get apiservices` in the hosted cluster; repair the Pods of its Service, or delete the APIService",
+    "run `kubectl get apiservices` in the hosted cluster; repair the Pods of its Service, or delete the \
+     APIService",
 );
 pub(crate) const CONTROLLER_ROLES: Check = Check::of_tenant(
     "controllerRoles",
@@ -118,14 +121,16 @@ pub(crate) const POD_WEBHOOKS: Check = Check::of_tenant(
     "podWebhooks",
     Reason::WebhookUnavailable,
     "start or repair the webhook's server, or delete its configuration, which `kubectl get \
-     validatingwebhookconfigurations,mutatingwebhookconfigurations` lists in the hosted cluster; the controllers \
-     then retry within 17 minutes",
+     validatingwebhookconfigurations,mutatingwebhookconfigurations` lists in the hosted cluster; the \
+     controllers then retry within 17 minutes",
 );
 
-const CHECK_ADMISSION: &str = "check the admission webhooks, policies and quotas in the hosted cluster, with \
-     `kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations,validatingadmissionpolicybindings`";
-const REMOVE_BLOCKER: &str = "remove the admission webhook, policy or finalizer in the hosted cluster that blocks the \
-     change; `kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations` lists the webhooks";
+const CHECK_ADMISSION: &str = "check the admission webhooks, policies and quotas in the hosted cluster, \
+     with `kubectl get \
+     validatingwebhookconfigurations,mutatingwebhookconfigurations,validatingadmissionpolicybindings`";
+const REMOVE_BLOCKER: &str = "remove the admission webhook, policy or finalizer in the hosted cluster that \
+     blocks the change; `kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations` lists \
+     the webhooks";
 const CHECK_API: &str = "check the hosted cluster's admission webhooks and flow control";
 
 impl Check {
@@ -144,7 +149,8 @@ impl Check {
     /// Sets the problem to what the check has found, or clears it if `message` is empty. For an error,
     /// use [`Self::report_failure`].
     pub(crate) fn report(self, registry: &StatusRegistry, message: &str) {
-        self.report_failure(registry, (!message.is_empty()).then(|| Failure::new(message)));
+        let failure = if message.is_empty() { None } else { Some(Failure::new(message)) };
+        self.report_failure(registry, failure);
     }
 
     /// Sets the problem, or clears it if there is no failure.
@@ -160,8 +166,13 @@ impl Check {
     /// Like [`Self::report`], for something that is usually created after the install. It changes no
     /// condition, so that `helm test` passes.
     pub(crate) fn notice(self, registry: &StatusRegistry, message: &str) {
+        if message.is_empty() {
+            registry.problem(self.name, None);
+            return;
+        }
+
         let notice = Problem { effect: Effect::Notice, ..Problem::new(self.reason, message, self.remedy) };
-        registry.problem(self.name, (!message.is_empty()).then_some(notice));
+        registry.problem(self.name, Some(notice));
     }
 
     /// Reports that the check has no result yet. `pilothouse wait` waits for the next report.
@@ -205,8 +216,10 @@ mod tests {
         for check in [MANIFESTS, NODE_OBJECTS, NODE_MONITOR, OUTAGE_GUARD, BINDINGS] {
             check.report_failure(&registry, Some(error.context(check.name)));
         }
+
         tokio::time::pause();
         tokio::time::advance(Duration::from_mins(1)).await;
+
         let mut problems = registry.document().problems;
         problems.dedup();
         let [only] = &problems[..] else { panic!("{problems:#?}") };
@@ -231,6 +244,7 @@ mod tests {
         let error = connection_error(None).await;
         assert_eq!(error.message().matches("refused").count(), 1, "{error}");
         NODE_MONITOR.report_failure(&registry, Some(error.clone()));
+
         for (check, failure) in [
             (MANIFESTS, Failure::new("line 1: invalid YAML")),
             (OBJECTS, Failure::new(format!("a webhook responded {error}"))),

@@ -82,11 +82,14 @@ impl<'a> ClientBindings<'a> {
         follow::<Secret>(api, &objects.scoped_kubeconfig(client), |followed| {
             let uid = match followed {
                 // A finalizer must not delay a revocation.
-                Followed::Present(it) => it.metadata.uid.filter(|_| it.metadata.deletion_timestamp.is_none()),
+                Followed::Present(secret) if secret.metadata.deletion_timestamp.is_some() => None,
+                Followed::Present(secret) => secret.metadata.uid,
                 Followed::Absent => None,
                 Followed::Unavailable(_) => return,
             };
-            if self.secrets.borrow_mut().insert(client.to_owned(), uid.clone()) != Some(uid) {
+
+            let previous = self.secrets.borrow_mut().insert(client.to_owned(), uid.clone());
+            if previous != Some(uid) {
                 self.set_pending();
                 self.changed.notify_one();
             }
@@ -99,17 +102,21 @@ impl<'a> ClientBindings<'a> {
         if self.support.release.is_none() {
             return;
         }
+
         let mut backoff = Backoff::new(MIN_PAUSE, MAX_BACKOFF);
         loop {
             let round = timeout(ROUND_TIMEOUT, self.round()).await;
             let round = round.unwrap_or(Err(RoundError::Timeout));
+
             // The main loop reports API servers that are starting or down.
             let api_is_up = self.support.registry.summary().is_responsive();
             if round.is_ok() || api_is_up {
                 self.report(round.as_ref().err().map(|error| Failure::of(error)));
             }
+
             let Ok((client, versions)) = round else {
-                // An install waits for the bindings, and the backoff grows to 16 s while the API starts.
+                // An install waits for the bindings, and the backoff grows to 16 s while the API
+                // starts.
                 tokio::select! {
                     () = sleep(backoff.next_delay()) => {}
                     () = self.changed.notified() => {}
@@ -117,6 +124,7 @@ impl<'a> ClientBindings<'a> {
                 }
                 continue;
             };
+
             backoff.reset();
             let drift = |list: usize| {
                 next_change(&client, LISTS[list], WatchParams::default().labels(LABEL), &versions[list])
@@ -156,11 +164,13 @@ impl<'a> ClientBindings<'a> {
         let secrets = self.secrets.borrow().clone();
         let unlisted = |error| failed("list the bindings of the kubeconfigs", error);
         let (mut plan, mut versions) = self.plan(&client, &secrets).await.map_err(unlisted)?;
+
         let written = write(&client, &plan).await;
         if plan.first().is_some() {
             // A webhook or a finalizer can undo a write that succeeds.
             (plan, versions) = self.plan(&client, &secrets).await.map_err(unlisted)?;
         }
+
         self.is_pending.set(plan.revokes() || *self.secrets.borrow() != secrets);
         let Some(path) = plan.first() else { return Ok((client, versions)) };
         written?;
@@ -198,11 +208,13 @@ async fn write(client: &Client, plan: &Plan) -> Result<(), RequestError> {
     let send = async |method, path: &str, content_type, body| {
         bounded::write(client, bounded::request(method, path, content_type, body)?).await
     };
+
     let mut result = Ok(());
     for path in &plan.delete {
         let deleted = send(Method::DELETE, path, "application/json", String::new()).await;
         result = result.and(deleted.map_err(|error| failed(&format!("delete {path}"), error)));
     }
+
     for (path, body) in &plan.apply {
         let url = format!("{path}?fieldManager={FIELD_MANAGER}&force=true");
         let applied = send(Method::PATCH, &url, bounded::APPLY, body.to_string()).await;

@@ -2,14 +2,14 @@
 
 pub(crate) mod objects;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::time::Duration;
 
 use base_fs::FileChanges;
 use base_names::files;
 use base_wait::Backoff;
 use net::failure::Failure;
-use net::health::{ProbeOutcome, SLOW_INTERVAL, State, StatusRegistry};
+use net::health::{ProbeOutcome, SLOW_INTERVAL, State};
 use pki_certificates::{PublishedGenerations, RuntimeDirectory};
 use supervisor_runtime::Context;
 use tokio::time::{Instant, sleep};
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use self::objects::HostedObjects;
 use crate::bounded::short_failure;
 use crate::checks;
-use crate::endpoints::source::{EndpointSource, missing_record};
+use crate::endpoints::source::{AddressError, EndpointSource, Found, missing_record};
 use crate::rbac::components;
 use crate::reconcile::drift::Drift;
 use crate::reconcile::{Outcome, Reconciler};
@@ -49,110 +49,181 @@ const NOT_BOUND: &str = "cannot confirm the update of ClusterRoleBinding pilotho
 /// Reconciles all objects forever, with endpoint addresses from `source`. The future can be dropped
 /// at any time.
 pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &EndpointSource, context: &Context) {
-    let Context { config, published, registry, authority, .. } = context;
-    let generations_file = published.join(files::GENERATIONS);
     let last = RefCell::new(Last {
         good: None,
         denied_since: None,
         error: "the first round has not finished".to_owned(),
     });
-    let cloud = &config.cloud_controller_manager;
-    let (watch, number) = (RefCell::new(FileChanges::default()), Cell::new(None));
-    let inputs = async || {
-        let addresses = source.addresses().await;
-        checks::ENDPOINT_NAMES.notice(registry, &missing_record(&addresses));
-        let found = addresses.as_ref().ok();
-        if watch.borrow_mut().take() {
-            number.set(RuntimeDirectory::published_generations(published).admin_kubeconfig);
+    let mut rounds = Rounds {
+        reconciler,
+        source,
+        context,
+        last: &last,
+        pauses: RetryDelays::new(),
+        file_changes: FileChanges::default(),
+        published_number: None,
+        bound_number: None,
+    };
+
+    let reporting = async {
+        loop {
+            context.registry.readiness(last.borrow().readiness());
+            context.registry.next_check(READINESS_INTERVAL).await;
         }
-        let objects = HostedObjects {
+    };
+    tokio::join!(rounds.run(), reporting, source.watch());
+}
+
+/// The state of the reconcile loop.
+struct Rounds<'a> {
+    reconciler: &'a Reconciler,
+    source: &'a EndpointSource,
+    context: &'a Context,
+    last: &'a RefCell<Last>,
+    pauses: RetryDelays,
+    file_changes: FileChanges,
+    /// The number of the valid admin kubeconfigs, as the certificate authority has published it.
+    published_number: Option<u64>,
+    /// The number whose binding was last confirmed.
+    bound_number: Option<u64>,
+}
+
+impl Rounds<'_> {
+    async fn run(&mut self) {
+        loop {
+            let (addresses, inputs) = self.read_inputs().await;
+            let objects = inputs.desired();
+            let drift = Drift::from_now(self.reconciler, &objects).await;
+            let outcomes = self.reconciler.round(&objects).await;
+            self.confirm_admin_binding(inputs.admin_kubeconfig).await;
+
+            let is_unbound = self.bound_number < inputs.admin_kubeconfig;
+            let lacks_number = inputs.admin_kubeconfig.is_none() && self.context.authority.is_some();
+            let has_inputs = addresses.is_ok() && !lacks_number;
+            let (failure, responded) = match (outcomes, addresses) {
+                (Err(error), _) => (short_failure(&error), error.is_rejection()),
+                (Ok(_), _) if is_unbound => (Failure::new(NOT_BOUND), true),
+                // The authority can issue certificates before it publishes the number. Without the
+                // number, the binding is neither created nor repaired, so administrators may get 403.
+                (Ok(_), _) if lacks_number => (self.missing_number(), true),
+                (Ok(_), Err(lacking)) => (Failure::of(&lacking), true),
+                (Ok(outcomes), Ok(_)) => {
+                    self.report_success(&outcomes);
+                    self.pauses.has_succeeded = true;
+                    self.until_change(drift, &inputs, &outcomes).await;
+                    continue;
+                }
+            };
+
+            self.report_failure(&failure, has_inputs).await;
+            sleep(self.pauses.next(responded)).await;
+        }
+    }
+
+    /// Returns the result of the search for the API servers' addresses, and the inputs of a round.
+    async fn read_inputs(&mut self) -> (Result<Found, AddressError>, HostedObjects) {
+        let Context { config, published, registry, .. } = self.context;
+
+        let addresses = self.source.addresses().await;
+        checks::ENDPOINT_NAMES.notice(registry, &missing_record(&addresses));
+
+        if self.file_changes.take() {
+            self.published_number = RuntimeDirectory::published_generations(published).admin_kubeconfig;
+        }
+
+        let found = addresses.as_ref().ok();
+        let cloud = &config.cloud_controller_manager;
+        let inputs = HostedObjects {
             // Without an address the endpoints stay as they are.
             api_server_addresses: found.map(|it| it.addresses.clone()).unwrap_or_default(),
             api_server_port: found.and_then(|it| it.port).unwrap_or(config.advertise.endpoints.port),
             anonymous_issuer_discovery: config.api_server.anonymous_issuer_discovery,
             list_concurrency_shares: config.api_server.list_concurrency_shares,
             cloud_accounts: if cloud.enabled { cloud.service_accounts.clone() } else { Vec::new() },
-            admin_kubeconfig: number.get(),
+            admin_kubeconfig: self.published_number,
         };
-        (addresses, objects)
-    };
-    let rounds = async {
-        let mut pauses = RetryDelays::new();
-        let mut bound = None;
-        loop {
-            let (addresses, applied) = inputs().await;
-            let (admin_kubeconfig, objects) = (applied.admin_kubeconfig, applied.desired());
-            let drift = Drift::from_now(reconciler, &objects).await;
-            let outcomes = reconciler.round(&objects).await;
-            // The stored kubeconfig follows this report, so only the binding itself counts. A round
-            // can fail for another object, or succeed although a webhook has undone the change.
-            if let Some(number) = admin_kubeconfig.filter(|_| bound != admin_kubeconfig)
-                && (reconciler.has_read() || bound.is_some())
-                && reconciler.is_applied(&components::administrators(number)).await
-            {
-                registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, number);
-                bound = admin_kubeconfig;
-            }
-            let lacks_number = admin_kubeconfig.is_none() && authority.is_some();
-            let has_inputs = addresses.is_ok() && !lacks_number;
-            let (failure, responded) = match (outcomes, addresses) {
-                (Ok(_), _) if bound < admin_kubeconfig => (Failure::new(NOT_BOUND), true),
-                // The authority can issue certificates before it publishes the number. Without the
-                // number, the binding is neither created nor repaired, so administrators may get 403.
-                (Ok(_), _) if lacks_number => {
-                    let failure = format!(
-                        "found no admin kubeconfig number in {}; check the logs of cluster-bootstrap and the \
-                         certificate authority",
-                        generations_file.display()
-                    );
-                    (Failure::new(failure), true)
-                }
-                (Ok(outcomes), Ok(_)) => {
-                    succeeded(&last, registry, &outcomes);
-                    pauses.has_succeeded = true;
-                    let drift = async { tokio::join!(drift.wait(reconciler), sleep(ROUND_INTERVAL)) };
-                    let other_inputs = async {
-                        sleep(ROUND_INTERVAL).await;
-                        while matches!(inputs().await, (Ok(_), now) if now == applied) {
-                            succeeded(&last, registry, &outcomes);
-                            base_wait::next_tick(SLOW_INTERVAL).await;
-                        }
-                    };
-                    tokio::select! {
-                        biased;
-                        _ = drift => {}
-                        () = other_inputs => {}
-                    }
-                    continue;
-                }
-                (Ok(_), Err(lacking)) => (Failure::of(&lacking), true),
-                (Err(error), _) => (short_failure(&error), error.is_rejection()),
-            };
-            let probed = Instant::now();
-            // A webhook can respond with any status or with none, so the error does not show its origin.
-            let is_denied = has_inputs && reconciler.has_read() && reconciler.is_server_ready().await;
-            let is_reported = is_denied && probed.elapsed() < SLOW_AFTER;
-            checks::OBJECTS.report_failure(registry, is_reported.then(|| failure.clone()));
+        (addresses, inputs)
+    }
 
-            if last.borrow_mut().tolerate(is_denied) {
-                registry.enter(State::Running, failure.message());
-            }
-            let changed = last.borrow().error != failure.message();
-            if changed {
-                tracing::info!(error = failure.message(), "reconciliation failed; retrying");
-                registry.observed(failure.message());
-            }
-            last.borrow_mut().error = failure.to_string();
-            sleep(pauses.next(responded)).await;
+    /// Reports the number of the admin kubeconfigs once their binding has been read back.
+    ///
+    /// The stored kubeconfig follows this report, so only the binding itself counts. A round can fail
+    /// for another object, or succeed although a webhook has undone the change.
+    async fn confirm_admin_binding(&mut self, wanted: Option<u64>) {
+        let Some(number) = wanted else { return };
+        if self.bound_number == Some(number) {
+            return;
         }
-    };
-    let reporting = async {
-        loop {
-            registry.readiness(last.borrow().readiness());
-            registry.next_check(READINESS_INTERVAL).await;
+
+        let has_reached_api = self.reconciler.has_read() || self.bound_number.is_some();
+        if has_reached_api && self.reconciler.is_applied(&components::administrators(number)).await {
+            self.context.registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, number);
+            self.bound_number = Some(number);
         }
-    };
-    tokio::join!(rounds, reporting, source.watch());
+    }
+
+    fn missing_number(&self) -> Failure {
+        Failure::new(format!(
+            "found no admin kubeconfig number in {}; check the logs of cluster-bootstrap and the \
+             certificate authority",
+            self.context.published.join(files::GENERATIONS).display()
+        ))
+    }
+
+    /// Resolves when an object may have drifted, or the inputs are no longer `applied`. That takes at
+    /// least [`ROUND_INTERVAL`]. The service stays ready in the meantime.
+    async fn until_change(&mut self, drift: Drift, applied: &HostedObjects, outcomes: &[Outcome]) {
+        let reconciler = self.reconciler;
+        let has_drifted = async { tokio::join!(drift.wait(reconciler), sleep(ROUND_INTERVAL)) };
+
+        let has_other_inputs = async {
+            sleep(ROUND_INTERVAL).await;
+            while matches!(self.read_inputs().await, (Ok(_), inputs) if inputs == *applied) {
+                self.report_success(outcomes);
+                base_wait::next_tick(SLOW_INTERVAL).await;
+            }
+        };
+
+        tokio::select! {
+            biased;
+            _ = has_drifted => {}
+            () = has_other_inputs => {}
+        }
+    }
+
+    fn report_success(&self, outcomes: &[Outcome]) {
+        let mut last = self.last.borrow_mut();
+        last.good = Some(Instant::now());
+        last.denied_since = None;
+        last.error.clear();
+
+        let registry = &self.context.registry;
+        checks::OBJECTS.report(registry, "");
+        registry.enter(State::Running, &format!("all {} objects are reconciled", outcomes.len()));
+        registry.readiness(ProbeOutcome::Passed);
+    }
+
+    /// Reports a failed round. It counts as a denial if the round had its inputs and the API works.
+    async fn report_failure(&self, failure: &Failure, has_inputs: bool) {
+        let registry = &self.context.registry;
+
+        // A webhook can respond with any status or with none, so the error does not show its origin.
+        let probed = Instant::now();
+        let is_denied = has_inputs && self.reconciler.has_read() && self.reconciler.is_server_ready().await;
+        let is_reported = is_denied && probed.elapsed() < SLOW_AFTER;
+        checks::OBJECTS.report_failure(registry, is_reported.then(|| failure.clone()));
+
+        let mut last = self.last.borrow_mut();
+        if last.tolerate(is_denied) {
+            registry.enter(State::Running, failure.message());
+        }
+
+        if last.error != failure.message() {
+            tracing::info!(error = failure.message(), "reconciliation failed; retrying");
+            registry.observed(failure.message());
+        }
+        last.error = failure.to_string();
+    }
 }
 
 /// The back-off after failed rounds.
@@ -183,6 +254,7 @@ impl RetryDelays {
     }
 }
 
+/// The results of the latest rounds, which decide readiness.
 struct Last {
     good: Option<Instant>,
     denied_since: Option<Instant>,
@@ -193,9 +265,13 @@ impl Last {
     /// Records a failed round. Returns whether it counts as a success for readiness
     /// (`docs/design/supervisors.md#denials`).
     fn tolerate(&mut self, is_denied: bool) -> bool {
-        self.denied_since = is_denied.then(|| self.denied_since.unwrap_or_else(Instant::now));
-        let is_ready = self.readiness().passed();
-        let is_tolerated = self.denied_since.is_some_and(|at| is_ready || at.elapsed() >= DENIAL_PATIENCE);
+        if !is_denied {
+            self.denied_since = None;
+            return false;
+        }
+
+        let denied_since = *self.denied_since.get_or_insert_with(Instant::now);
+        let is_tolerated = self.readiness().passed() || denied_since.elapsed() >= DENIAL_PATIENCE;
         if is_tolerated {
             self.good = Some(Instant::now());
         }
@@ -210,16 +286,6 @@ impl Last {
     }
 }
 
-fn succeeded(last: &RefCell<Last>, registry: &StatusRegistry, outcomes: &[Outcome]) {
-    let mut last = last.borrow_mut();
-    last.good = Some(Instant::now());
-    last.denied_since = None;
-    last.error.clear();
-    checks::OBJECTS.report(registry, "");
-    registry.enter(State::Running, &format!("all {} objects are reconciled", outcomes.len()));
-    registry.readiness(ProbeOutcome::Passed);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -230,11 +296,14 @@ mod tests {
         for _round in 0..100 {
             assert!(pauses.next(false) <= 2 * MAX_BACKOFF);
         }
+
         for _round in 0..FAST_RETRY_ROUNDS {
             assert!(pauses.next(true) <= 2 * MAX_BACKOFF);
         }
+
         assert_eq!(pauses.next(true), ROUND_INTERVAL);
         assert!(pauses.next(false) <= 2 * MAX_BACKOFF);
+
         pauses.has_succeeded = true;
         assert_eq!(pauses.next(false), ROUND_INTERVAL);
     }

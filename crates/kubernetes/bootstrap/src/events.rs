@@ -24,18 +24,24 @@ impl Warning {
 
     /// Creates the Event or updates its time. Returns whether that succeeded.
     pub(crate) async fn publish(&self, client: &kube::Client) -> bool {
-        let (name, now) = (self.name(), Time(Timestamp::now()));
+        let name = self.name();
+        let now = Time(Timestamp::now());
         let event = json!({
             "apiVersion": "v1", "kind": "Event", "metadata": { "name": name }, "type": "Warning",
             "involvedObject": self.object, "reason": self.reason, "message": self.message,
             "source": { "component": "cluster-bootstrap" },
             "firstTimestamp": now, "lastTimestamp": now, "count": 1,
         });
+
         // Events of cluster-scoped objects belong in `default`.
         let path = object_path("v1", "events", self.object["namespace"].as_str().unwrap_or("default"), &name);
         let path = format!("{path}?fieldManager=pilothouse&force=true");
         let write =
             async { bounded::write(client, request(Method::PATCH, &path, APPLY, event.to_string())?).await };
-        write.await.map_err(|error| tracing::debug!("{}", failed("create an Event", error))).is_ok()
+        if let Err(error) = write.await {
+            tracing::debug!("{}", failed("create an Event", error));
+            return false;
+        }
+        true
     }
 }

@@ -18,12 +18,14 @@ pub(crate) async fn against(
     net::tls::install_provider();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = format!("http://{}", listener.local_addr().unwrap());
+
     let handler = move |request: Request| {
         let (code, body) = answer(&request);
         let response: Response =
             respond(StatusCode::from_u16(code).unwrap(), "application/json", body.to_string());
         ready(response)
     };
+
     let client = kube::Client::try_from(kube::Config::new(server.parse().unwrap())).unwrap();
     let stop = CancellationToken::new();
     let serving = serve(listener, None, Limits::default(), handler, stop.clone());

@@ -43,7 +43,10 @@ fn schema(name: &str, group: &str, precedence: u16) -> Desired {
         "matchingPrecedence": precedence,
         "priorityLevelConfiguration": { "name": name },
         "distinguisherMethod": { "type": "ByUser" },
-        "rules": [{ "subjects": [{ "kind": "Group", "group": { "name": group } }], "resourceRules": [lists] }],
+        "rules": [{
+            "subjects": [{ "kind": "Group", "group": { "name": group } }],
+            "resourceRules": [lists],
+        }],
     });
     object(Resource::FlowSchema, None, name, json!({ "spec": spec }))
 }

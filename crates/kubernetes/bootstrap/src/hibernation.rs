@@ -25,6 +25,7 @@ pub(crate) async fn while_awake<T>(
         let authorities = bundle_fingerprints(&read(bundle)).unwrap_or_default();
         has_change() || is_awaited(&registry.document(), &generations, &authorities)
     };
+
     loop {
         let why = tokio::select! {
             _never = work() => continue,
@@ -38,15 +39,25 @@ pub(crate) async fn while_awake<T>(
 
 /// Returns whether a change, a revocation or a rotation waits for the instance with this status.
 fn is_awaited(status: &StatusDocument, published: &PublishedGenerations, authorities: &[String]) -> bool {
+    let is_applying = status.problems.iter().any(|problem| problem.reason == Reason::ApplyingObjects);
+
+    // Nothing would retry the connection during sleep, so `pilothouse wait` would never return.
+    let is_disconnected = status
+        .problems
+        .iter()
+        .any(|it| it.reason == Reason::ConnectionFailed && it.effect == Effect::Degraded);
+
     let lacks = |name: &str, generation| status.key_generations.get(name).copied() < generation;
-    let nodes = status.signals.nodes_on_old_authority.as_ref();
-    status.problems.iter().any(|problem| problem.reason == Reason::ApplyingObjects)
-        // Nothing would retry the connection during sleep, so `pilothouse wait` would never return.
-        || status.problems.iter().any(|it| it.reason == Reason::ConnectionFailed && it.effect == Effect::Degraded)
-        || lacks(PublishedGenerations::ADMIN_KUBECONFIG, published.admin_kubeconfig)
+    let lacks_generation = lacks(PublishedGenerations::ADMIN_KUBECONFIG, published.admin_kubeconfig)
         || lacks(PublishedGenerations::REWRITTEN, published.rewrite_stored)
-        || lacks(PublishedGenerations::RETIRED_AUTHORITY, published.retired_authority)
-        || matches!(authorities, [_, .., new] if nodes.is_none_or(|it| it.new_authority != *new))
+        || lacks(PublishedGenerations::RETIRED_AUTHORITY, published.retired_authority);
+
+    // During a rotation, the bundle holds the old CA and then the new one.
+    let report = status.signals.nodes_on_old_authority.as_ref();
+    let lacks_node_report =
+        matches!(authorities, [_, .., new] if report.is_none_or(|it| it.new_authority != *new));
+
+    is_applying || is_disconnected || lacks_generation || lacks_node_report
 }
 
 #[cfg(test)]
@@ -67,14 +78,17 @@ mod tests {
         let all = || {
             [awaited(Some(2), None, &["a"]), awaited(None, Some(3), &["a"]), awaited(None, None, &["a", "b"])]
         };
+
         registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, 1);
         assert!(!awaited(Some(1), None, &["a"]));
         assert_eq!(all(), [true; 3]);
+
         registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, 2);
         registry.key_generation(PublishedGenerations::REWRITTEN, 3);
         let report = NodesOnOldAuthority { new_authority: "b".to_owned(), count: 0, names: String::new() };
         registry.signal(|it| it.nodes_on_old_authority = Some(report));
         assert_eq!(all(), [false; 3]);
+
         crate::checks::MANIFESTS.pending(&registry, "applying the manifests");
         assert_eq!(all(), [true; 3]);
     }

@@ -53,6 +53,7 @@ pub(crate) async fn run(support: &NodeSupport, manifest_files: &manifests::ReadF
             NodeMonitor::new(support, &shared).run()
         );
     };
+
     // The guard must not wait for readiness, which needs the address that may have just failed.
     let guard = Box::pin(outage_guard::run(support, &shared));
     tokio::join!(

@@ -107,18 +107,20 @@ pub(crate) enum ReconcileError {
     /// More writes could make etcd reject all writes.
     #[error(
         "re-encryption is paused, because etcd's database is near its quota; it continues after a compaction \
-         and a defragmentation; if this lasts for 15 minutes, raise the quota, or delete objects and defragment etcd"
+         and a defragmentation; if this lasts for 15 minutes, raise the quota, or delete objects and \
+         defragment etcd"
     )]
     EtcdAlmostFull,
     /// The room in etcd cannot be checked.
     #[error(
-        "re-encryption is paused, because no API server's supervisor reports the size of etcd; check that etcd \
-         is ready, and that cluster-bootstrap can reach the API servers' health port"
+        "re-encryption is paused, because no API server's supervisor reports the size of etcd; check that \
+         etcd is ready, and that cluster-bootstrap can reach the API servers' health port"
     )]
     EtcdSizeUnknown,
     /// The round timed out.
     #[error(
-        "the round timed out after {limit:?} while waiting for the API server at {server} to respond about {object}",
+        "the round timed out after {limit:?} while waiting for the API server at {server} to respond about \
+         {object}",
         limit = ROUND_TIMEOUT
     )]
     Timeout {
@@ -186,6 +188,7 @@ impl Reconciler {
         let mut outcomes = Vec::with_capacity(list.len());
         let mut first_rejection = None;
         let deadline = Instant::now() + ROUND_TIMEOUT;
+
         for desired in list {
             match self.reconcile_before(deadline, client, desired).await {
                 Ok(outcome) => {
@@ -200,6 +203,7 @@ impl Reconciler {
                 Err(error) => return Err(first_rejection.unwrap_or(error)),
             }
         }
+
         match first_rejection {
             Some(rejection) => Err(rejection),
             None => Ok(outcomes),
@@ -240,10 +244,12 @@ impl Reconciler {
         let path = desired.path();
         let is_reported = self.reached(desired).is_some();
         self.reached.borrow_mut().remove(&path);
+
         let Some(live) = live.filter(may_delete) else { return Ok(Outcome::Unchanged) };
-        if let Some(workload) = &desired.configures {
+
+        if let Some(workload_path) = &desired.configures {
             // Without our workload, the tenant's own may be using the object.
-            let workload = bounded::get(client, workload, &fields(desired)).await?;
+            let workload = bounded::get(client, workload_path, &fields(desired)).await?;
             if is_edited(&live) || !workload.as_ref().is_some_and(may_delete) {
                 if is_reported || kept_event(desired, &live).publish(client).await {
                     self.remember(desired, None);
@@ -251,6 +257,7 @@ impl Reconciler {
                 return Ok(Outcome::Unchanged);
             }
         }
+
         delete(client, &path, &live).await?;
         Ok(Outcome::Repaired)
     }
@@ -329,11 +336,12 @@ pub(crate) async fn conflicts(client: &Client, desired: &Desired, body: &str) ->
     let Some(conflict) = rejection_with(StatusCode::CONFLICT, &result) else {
         return result.map(|_| Conflicts::default());
     };
+
     let causes = conflict.details.iter().flat_map(|details| &details.causes);
     let (ours, others): (Vec<_>, Vec<_>) =
         causes.partition(|cause| cause.message.contains(&format!("\"{FIELD_MANAGER}\"")));
-    let ours = ours.iter().map(|cause| cause.field.clone()).collect();
-    let reverted = edits::give_way(&mut Value::Null, &desired.editable, ours);
+    let our_fields = ours.iter().map(|cause| cause.field.clone()).collect();
+    let reverted = edits::give_way(&mut Value::Null, &desired.editable, our_fields);
     Ok(Conflicts { reverted, with_tenant: !others.is_empty() })
 }
 
@@ -346,7 +354,9 @@ pub(crate) async fn is_released(client: &Client, desired: &Desired, manager: &st
 /// Removes the fields that only `manager` has set, and leaves the object to its other managers.
 pub(crate) async fn release(client: &Client, desired: &Desired, manager: &str) -> kube::Result<()> {
     let Desired { resource, name, .. } = desired;
-    let empty = json!({ "apiVersion": resource.api_version(), "kind": resource.kind(), "metadata": { "name": name } });
+    let empty = json!({
+        "apiVersion": resource.api_version(), "kind": resource.kind(), "metadata": { "name": name },
+    });
     let path = format!("{}?fieldManager={manager}", desired.path());
     bounded::write(client, request(Method::PATCH, &path, APPLY, empty.to_string())?).await
 }
@@ -364,6 +374,7 @@ async fn take_back(client: &Client, desired: &Desired, live: &Projected) -> kube
         }
         merged?;
     }
+
     release(client, desired, MANIFESTS_MANAGER).await?;
     // The editable fields that the manifest had set get their defaults again.
     repair(client, desired, None).await.map(drop)
@@ -515,8 +526,8 @@ fn reverted_event(desired: &Desired, live: &Projected, fields: &[String]) -> War
         object: reference(desired, live),
         reason: "Reverted",
         message: format!(
-            "Reverted a change to {what}, which the control plane manages. Ask the control plane's operator to \
-             change the Helm values instead."
+            "Reverted a change to {what}, which the control plane manages. Ask the control plane's operator \
+             to change the Helm values instead."
         ),
     }
 }
@@ -605,6 +616,7 @@ mod tests {
             object
         })
         .await;
+
         assert!(error.is_rejection() && error.to_string().ends_with(REJECTED), "{error}");
         let others = list().into_iter().filter(|desired| desired.exists && desired.name != REJECTED);
         assert_eq!(*written.borrow(), others.map(|desired| desired.name).collect::<Vec<_>>());

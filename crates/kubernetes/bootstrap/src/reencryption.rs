@@ -37,7 +37,8 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 /// While a rotation waits after a pass: the time until the next one. A pass misses objects if their
 /// resource is briefly not served.
 const REPEAT_AFTER: Duration = Duration::from_mins(10);
-/// The fewest objects per list request. The API server decodes a whole page, and a Secret can have 1 MiB.
+/// The fewest objects per list request. The API server decodes a whole page, and a Secret can have
+/// 1 MiB.
 const MIN_PAGE: u32 = 10;
 /// The most objects per list request, as in kubectl.
 const MAX_PAGE: u32 = 500;
@@ -105,22 +106,23 @@ impl Reencryptor {
 
     /// Runs forever. The future can be dropped at any time, and the next process starts a new pass.
     pub(crate) async fn run(&self) {
-        let (mut in_progress, mut files) = (None, FileChanges::default());
+        let mut in_progress = None;
+        let mut files = FileChanges::default();
         let mut backoff = Backoff::new(POLL_INTERVAL, MAX_BACKOFF);
         let mut recorded = self.resources.is_empty();
+
         loop {
             // The reconcile loop reports an API server that does not respond.
-            recorded = recorded || self.record_resources().await.is_some();
+            if !recorded {
+                recorded = self.record_resources().await;
+            }
+
             if let Some(generation) = self.requested() {
                 let pass = Pass::resume(&mut in_progress, generation);
                 let written_before = pass.written;
                 match self.reencrypt(pass).await {
                     Ok(()) => {
-                        let count = pass.written;
-                        tracing::info!(generation, count, "re-encrypted all Secrets");
-                        self.registry.key_generation(PublishedGenerations::REWRITTEN, generation);
-                        self.registry.detail(DETAIL, "");
-                        self.report_failure(None);
+                        self.report_completion(pass);
                         let _repeat = tokio::time::timeout(REPEAT_AFTER, self.until_outdated(pass)).await;
                         in_progress = None;
                         backoff.reset();
@@ -128,11 +130,12 @@ impl Reencryptor {
                     Err(error) => {
                         let failure = short_failure(&error);
                         self.report_failure(Some(&failure));
+                        pass.last_failure = Some(failure.to_string());
+                        self.registry.detail(DETAIL, &pass.summary());
+
                         if pass.written > written_before {
                             backoff.reset();
                         }
-                        pass.last_failure = Some(failure.to_string());
-                        self.registry.detail(DETAIL, &pass.summary());
                         tokio::time::sleep(backoff.next_delay()).await;
                     }
                 }
@@ -143,8 +146,16 @@ impl Reencryptor {
                     files.changed().await;
                 }
             }
+
             base_wait::next_tick(POLL_INTERVAL).await;
         }
+    }
+
+    fn report_completion(&self, pass: &Pass) {
+        tracing::info!(generation = pass.generation, count = pass.written, "re-encrypted all Secrets");
+        self.registry.key_generation(PublishedGenerations::REWRITTEN, pass.generation);
+        self.registry.detail(DETAIL, "");
+        self.report_failure(None);
     }
 
     /// Sets or clears the failure. The certificate authority quotes the detail in its rotation.
@@ -167,9 +178,10 @@ impl Reencryptor {
         }
     }
 
-    async fn record_resources(&self) -> Option<()> {
-        let client = kubernetes_client(&self.server, None, &self.identity).ok()?;
-        resources::record(&client, &self.resources).await.ok()
+    /// Returns whether the record has all configured resources now.
+    async fn record_resources(&self) -> bool {
+        let Ok(client) = kubernetes_client(&self.server, None, &self.identity) else { return false };
+        resources::record(&client, &self.resources).await.is_ok()
     }
 
     fn requested(&self) -> Option<u64> {
@@ -192,17 +204,20 @@ impl Reencryptor {
     async fn reencrypt_with(&self, client: &kube::Client, pass: &mut Pass) -> Result<(), ReconcileError> {
         self.registry.detail(DETAIL, &pass.summary());
         self.list_more(client, pass).await?;
+
         let mut batch = Batch::default();
         while let Some((index, namespace, name)) = pass.left.front() {
             if let Some(quota) = &self.quota {
                 Box::pin(quota.reserve(&mut batch)).await?;
             }
+
             let written = self.reencrypt_one(client, &pass.resources[*index], namespace, name).await;
             // Move it to the back, so that a rejected Secret does not block the others.
             pass.left.rotate_left(1);
             written?;
             pass.left.pop_back();
             pass.written += 1;
+
             if pass.left.is_empty() {
                 self.list_more(client, pass).await?;
             }
@@ -214,9 +229,10 @@ impl Reencryptor {
     /// Continues the lists until they are complete or the names fill their memory. Objects that are
     /// created later use the current key anyway.
     async fn list_more(&self, client: &kube::Client, pass: &mut Pass) -> Result<(), ReconcileError> {
-        let size = |entry: &(usize, String, String)| size_of_val(entry) + entry.1.len() + entry.2.len();
-        let mut bytes: usize = pass.left.iter().map(size).sum();
-        while let Some(resource) = pass.resources.get(pass.listed).filter(|_| bytes < MAX_NAME_BYTES) {
+        let mut bytes: usize = pass.left.iter().map(entry_bytes).sum();
+        while bytes < MAX_NAME_BYTES
+            && let Some(resource) = pass.resources.get(pass.listed)
+        {
             let path = format!("{}/{}", api_path(&resource.api_version), resource.plural);
             let parameters = ListParams {
                 continue_token: pass.continue_token.clone(),
@@ -225,42 +241,49 @@ impl Reencryptor {
             };
             let fields = Projection::new(&["metadata.namespace", "metadata.name"], 8192);
             let mut query = Query { metadata_only: true, ..Query::new(&path, parameters, fields) };
+
             let mut page = Vec::new();
-            let mut add = |it: Projected| {
-                page.push((
-                    pass.listed,
-                    it.text("/metadata/namespace").to_owned(),
-                    it.text("/metadata/name").to_owned(),
-                ));
+            let mut add = |object: Projected| {
+                let namespace = object.text("/metadata/namespace").to_owned();
+                let name = object.text("/metadata/name").to_owned();
+                page.push((pass.listed, namespace, name));
             };
             let result = query.page(client, &mut add).await;
             // After a failure, the next page is a small one.
             pass.unlisted = query.remaining;
+
             // An aggregated API server can send empty pages or errors forever.
             if page.is_empty() && pass.continue_token.is_some() {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
+
             match result {
                 Ok(_) => pass.continue_token = query.parameters.continue_token,
-                // A token expires after five to ten minutes. The error has one for the rest of the list.
+                // A token expires after five to ten minutes. The error has one for the rest of the
+                // list.
                 Err(kube::Error::Api(status)) if status.code == 410 && pass.continue_token.is_some() => {
                     pass.continue_token = status.metadata.and_then(|it| it.continue_);
                     continue;
                 }
-                // The tenant has deleted the CustomResourceDefinition. The scan of etcd finds what remains.
+                // The tenant has deleted the CustomResourceDefinition. The scan of etcd finds what
+                // remains.
                 Err(kube::Error::Api(status)) if status.code == 404 && pass.listed > 0 => {
                     pass.continue_token = None;
                 }
                 Err(error) => return Err(self.failed(format!("the list of {}", resource.plural), error)),
             }
-            pass.listed += usize::from(pass.continue_token.is_none());
-            bytes += page.iter().map(size).sum::<usize>();
+
+            if pass.continue_token.is_none() {
+                pass.listed += 1;
+            }
+            bytes += page.iter().map(entry_bytes).sum::<usize>();
             pass.left.extend(page);
         }
         Ok(())
     }
 
-    /// Sends an empty patch. The API server stores the object again if it was encrypted with another key.
+    /// Sends an empty patch. The API server stores the object again if it was encrypted with
+    /// another key.
     async fn reencrypt_one(
         &self,
         client: &kube::Client,
@@ -272,8 +295,10 @@ impl Reencryptor {
         let write =
             async { bounded::write(client, request(Method::PATCH, &path, MERGE, "{}".to_owned())?).await };
         let object = || format!("{} {namespace}/{name}", resource.kind);
+
         match write.await {
-            // Before Kubernetes 1.37, admission rejects the update of an object that has outlived its namespace.
+            // Before Kubernetes 1.37, admission rejects the update of an object that has outlived
+            // its namespace.
             Err(kube::Error::Api(status)) if !namespace.is_empty() && is_missing_namespace(&status) => {
                 Err(ReconcileError::MissingNamespace { object: object(), namespace: namespace.to_owned() })
             }
@@ -288,8 +313,14 @@ impl Reencryptor {
     }
 }
 
-/// Returns the number of objects to request. For each page, the API server or etcd visits all `unlisted`
-/// objects, so pages of a fixed size would make the work quadratic.
+/// Returns the memory of an entry in [`Pass::left`].
+fn entry_bytes(entry: &(usize, String, String)) -> usize {
+    let (_, namespace, name) = entry;
+    size_of_val(entry) + namespace.len() + name.len()
+}
+
+/// Returns the number of objects to request. For each page, the API server or etcd visits all
+/// `unlisted` objects, so pages of a fixed size would make the work quadratic.
 fn page_size(unlisted: u64) -> u32 {
     u32::try_from(unlisted / PAGE_SHARE).unwrap_or(MAX_PAGE).clamp(MIN_PAGE, MAX_PAGE)
 }
@@ -322,15 +353,15 @@ impl Pass {
 
     /// Returns the progress, for the status.
     fn summary(&self) -> String {
-        let (left, all) = (self.left.len(), self.left.len() + self.written);
-        let left = (self.listed == self.resources.len()).then(|| format!(", {left} of {all} left"));
-        let failure = self.last_failure.as_ref().map(|why| format!("; last failure: {why}"));
-        format!(
-            "for generation {} of the encryption keys{}{}",
-            self.generation,
-            left.unwrap_or_default(),
-            failure.unwrap_or_default()
-        )
+        let mut summary = format!("for generation {} of the encryption keys", self.generation);
+        if self.listed == self.resources.len() {
+            let left = self.left.len();
+            summary = format!("{summary}, {left} of {} left", left + self.written);
+        }
+        if let Some(why) = &self.last_failure {
+            summary = format!("{summary}; last failure: {why}");
+        }
+        summary
     }
 }
 
@@ -428,6 +459,7 @@ mod tests {
                 failures.push(error.to_string());
                 assert!(failures.len() < 10, "{failures:?}");
             }
+
             // Both are retried after all others, and s300 fails twice.
             let status: Vec<bool> = ["s7", "s300", "s300"]
                 .iter()
@@ -508,6 +540,7 @@ mod tests {
         let mut in_progress = None;
         let pass = Pass::resume(&mut in_progress, 3);
         assert_eq!(pass.summary(), "for generation 3 of the encryption keys");
+
         pass.left = VecDeque::from([(0, "n".to_owned(), "s".to_owned())]);
         (pass.listed, pass.written, pass.last_failure) = (1, 2, Some("refused".to_owned()));
         let status = "for generation 3 of the encryption keys, 1 of 3 left; last failure: refused";

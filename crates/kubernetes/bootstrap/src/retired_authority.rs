@@ -33,15 +33,20 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Follows the requests of the certificate authority forever. The future can be dropped at any time.
 pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, registry, .. }: &Context) {
-    let (mut removal, mut due) = (Removal::default(), None::<Instant>);
-    let (mut files, mut number) = (base_fs::FileChanges::default(), 0);
+    let mut files = base_fs::FileChanges::default();
+    let mut number = 0;
+    let mut removal = Removal::default();
+    let mut due: Option<Instant> = None;
+
     loop {
         if files.take() {
             number = RuntimeDirectory::published_generations(published).retired_authority.unwrap_or(0);
         }
         if number > removal.number {
-            (removal, due) = (Removal { number, deleted: None }, Some(Instant::now()));
+            removal = Removal { number, deleted: None };
+            due = Some(Instant::now());
         }
+
         // A failed read says nothing about the CA, and other checks report an unavailable API.
         if due.is_some_and(|at| at <= Instant::now())
             && let Ok(client) = kubernetes_client(server, None, identity)
@@ -55,12 +60,14 @@ pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, 
                 Ok(false) => Some(Failure::new(format!("ConfigMap kube-system/{NAME} is not replaced yet"))),
                 Ok(true) => {
                     registry.key_generation(PublishedGenerations::RETIRED_AUTHORITY, removal.number);
-                    (removal.deleted, due) = (None, Some(Instant::now() + RESYNC_INTERVAL));
+                    removal.deleted = None;
+                    due = Some(Instant::now() + RESYNC_INTERVAL);
                     None
                 }
             };
             checks::RETIRED_AUTHORITY.report_failure(registry, failure);
         }
+
         registry.next_check(INTERVAL).await;
     }
 }
@@ -86,16 +93,21 @@ impl Removal {
     /// Deletes the old ConfigMap, or marks the new one. Returns whether the removal is complete.
     async fn step(&mut self, client: &Client, live: Option<&Projected>) -> kube::Result<bool> {
         let Some(live) = live else { return Ok(false) };
-        let (path, number) = (format!("{CONFIG_MAPS}/{NAME}"), self.number.to_string());
-        let uid = live.text("/metadata/uid");
+        let number = self.number.to_string();
         if live.value["metadata"]["annotations"][ANNOTATION] == number {
             return Ok(true);
         }
-        if self.deleted.as_ref().is_some_and(|deleted| deleted != uid) {
+
+        let path = format!("{CONFIG_MAPS}/{NAME}");
+        let uid = live.text("/metadata/uid");
+        let is_recreated = self.deleted.as_ref().is_some_and(|deleted| deleted != uid);
+        if is_recreated {
             return bounded::patch(client, &path, &self.mark()).await;
         }
+
         check_creation(client).await?;
         let options = json!({"preconditions": {"uid": uid}}).to_string();
+        // A deletion can take effect although its request fails or times out.
         self.deleted = Some(uid.to_owned());
         bounded::write(client, request(Method::DELETE, &path, JSON, options)?).await?;
         Ok(false)
@@ -104,7 +116,8 @@ impl Removal {
 
 /// Fails if admission would reject the new ConfigMap. Without one, aggregated API servers cannot start.
 async fn check_creation(client: &Client) -> kube::Result<()> {
-    let (path, body) = (format!("{CONFIG_MAPS}?dryRun=All"), json!({"metadata": {"name": NAME}}));
+    let path = format!("{CONFIG_MAPS}?dryRun=All");
+    let body = json!({"metadata": {"name": NAME}});
     match bounded::write(client, request(Method::POST, &path, JSON, body.to_string())?).await {
         // The API server looks for an existing object only after admission.
         Err(kube::Error::Api(status)) if status.reason == "AlreadyExists" => Ok(()),

@@ -43,9 +43,11 @@ impl Service for ClusterBootstrap {
         let has_other_source = !endpoints.names.is_empty() || endpoints.service.is_some();
         let problem = "remove either `addresses`, or `names` and `service`";
         ensure(endpoints.addresses.is_empty() || !has_other_source, "advertise.endpoints", problem)?;
+
         let needs_release = config.cluster_api.enabled || !config.kubeconfigs.is_empty();
         let problem = "missing; clusterAPI and kubeconfigs need the name of the release";
         ensure(!needs_release || config.management.release.is_some(), "management.release", problem)?;
+
         let addresses =
             endpoints.addresses.iter().map(|it| parse("advertise.endpoints.addresses", &it.to_string()));
         Ok(Self {
@@ -64,9 +66,10 @@ impl Service for ClusterBootstrap {
     }
 
     async fn serve(self, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
-        let (config, endpoints) = (&context.config, &context.config.advertise.endpoints);
+        let config = &context.config;
         // No failover depends on this process.
         context.registry.set_low_power(true);
+
         let settings = SettingsCheck::new(&context)?;
         if let Some(settings) = &settings {
             let accepted = settings.until_accepted(Component::ClusterBootstrap, config, &[]);
@@ -74,31 +77,21 @@ impl Service for ClusterBootstrap {
                 return Ok(());
             }
         }
-        let service = match &endpoints.service {
-            Some(name) => Some(Box::new(EndpointService::new(context.management.api()?, name))),
-            None => None,
-        };
-        let mut source = if self.endpoint_names.is_empty() {
-            service.map_or(EndpointSource::Given(self.endpoint_addresses), EndpointSource::Service)
-        } else {
-            EndpointSource::Named { names: self.endpoint_names, last: RefCell::default(), fallback: service }
-        };
-        if matches!(&source, EndpointSource::Given(addresses) if addresses.is_empty()) {
-            tracing::info!(
-                "not managing the endpoints of the `kubernetes` Service; set advertise.endpoints to enable this"
-            );
-        }
+
+        let mut source = endpoint_source(self.endpoint_addresses, self.endpoint_names, &context)?;
+
         let identity = context.paths.tls_files(Profile::ClusterBootstrapClient, Authority::Cluster);
         let settings_record = settings.map(|check| check.record);
         let mut nodes = node_support(self.api_server.clone(), identity.clone(), settings_record, &context)?;
         source.share_watch_with(&mut nodes.join);
+
         let reconciler = Reconciler::new(self.api_server.clone(), identity.clone());
+        let encrypted = config.api_server.encryption.resources.iter().map(|it| it.0.clone()).collect();
         let reencryptor =
             Reencryptor::new(self.api_server, identity, context.published.clone(), context.registry.clone())
                 .with_quota(Quota::new(config)?)
-                .with_resources(
-                    config.api_server.encryption.resources.iter().map(|it| it.0.clone()).collect(),
-                );
+                .with_resources(encrypted);
+
         let bindings = ClientBindings::new(&nodes);
         nodes::report_pending(&nodes);
         let manifest_files = ReadFiles::default();
@@ -113,10 +106,11 @@ impl Service for ClusterBootstrap {
                 nodes::run(&nodes, &manifest_files),
             )
         };
+
         let hibernation = Hibernation::new(&context)?;
         let bundle = context.paths.trust(Authority::Cluster);
         let has_change = || bindings.is_pending() || manifest_files.have_changed(&config.manifests);
-        let keep = Box::pin(while_awake(
+        let jobs = Box::pin(while_awake(
             &hibernation,
             &context.registry,
             &context.published,
@@ -124,9 +118,35 @@ impl Service for ClusterBootstrap {
             has_change,
             work,
         ));
-        let _stopped = stop.run_until_cancelled(async { tokio::join!(keep, bindings.watch_secrets()) }).await;
+        let _stopped = stop.run_until_cancelled(async { tokio::join!(jobs, bindings.watch_secrets()) }).await;
         Ok(())
     }
+}
+
+/// Chooses the source of the endpoints of the `kubernetes` Service.
+fn endpoint_source(
+    addresses: Vec<ApiServerAddress>,
+    names: Vec<String>,
+    context: &Context,
+) -> Result<EndpointSource, RuntimeError> {
+    let service = match &context.config.advertise.endpoints.service {
+        Some(name) => Some(Box::new(EndpointService::new(context.management.api()?, name))),
+        None => None,
+    };
+
+    if !names.is_empty() {
+        return Ok(EndpointSource::Named { names, last: RefCell::default(), fallback: service });
+    }
+    if let Some(service) = service {
+        return Ok(EndpointSource::Service(service));
+    }
+
+    if addresses.is_empty() {
+        tracing::info!(
+            "not managing the endpoints of the `kubernetes` Service; set advertise.endpoints to enable this"
+        );
+    }
+    Ok(EndpointSource::Given(addresses))
 }
 
 fn node_support(
@@ -142,9 +162,11 @@ fn node_support(
         }
         None => Ok(Advertised::new(address)),
     };
+
     // The control plane answers at its own address even if nodes use another.
     let mut reserved_names = advertise.reserved_names;
     reserved_names.extend(advertise.join.address.iter().map(|address| address.host.to_string()));
+
     Ok(NodeSupport {
         server,
         identity,

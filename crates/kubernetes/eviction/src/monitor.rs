@@ -71,24 +71,32 @@ impl Monitor {
     async fn discover(&self) -> Infallible {
         loop {
             for service in [self.objects.apiserver_addresses(), self.objects.konnectivity_addresses()] {
-                let host = format!("{service}.{}.svc", self.api.namespace());
-                let found = tokio::net::lookup_host((host.as_str(), 0)).await;
-                let mut found: BTreeSet<IpAddr> = found.into_iter().flatten().map(|it| it.ip()).collect();
-                found.extend(net::address_hints::of(&host));
-                if found.len() < 2 {
-                    continue;
-                }
-                for address in found {
-                    let is_new = !self.monitored.borrow().contains(&address);
-                    if is_new && self.client.is_ready(&health_url(address)).await {
-                        self.monitored.borrow_mut().insert(address);
-                        self.discovered.notify_one();
-                    }
-                }
+                self.discover_service(&format!("{service}.{}.svc", self.api.namespace())).await;
             }
+
             let monitored: Vec<_> = self.monitored.borrow().iter().map(IpAddr::to_string).collect();
             self.registry.detail("monitored", &monitored.join(", "));
             next_tick(DISCOVERY_INTERVAL).await;
+        }
+    }
+
+    /// Starts to monitor the ready Pods behind the name `host`.
+    async fn discover_service(&self, host: &str) {
+        let resolved = tokio::net::lookup_host((host, 0)).await;
+        let mut addresses: BTreeSet<IpAddr> = resolved.into_iter().flatten().map(|it| it.ip()).collect();
+        addresses.extend(net::address_hints::of(host));
+
+        // A single replica is never evicted.
+        if addresses.len() < 2 {
+            return;
+        }
+
+        for address in addresses {
+            let is_new = !self.monitored.borrow().contains(&address);
+            if is_new && self.client.is_ready(&health_url(address)).await {
+                self.monitored.borrow_mut().insert(address);
+                self.discovered.notify_one();
+            }
         }
     }
 
@@ -96,6 +104,7 @@ impl Monitor {
         let mut planner = Planner::default();
         let mut backoff = Backoff::growing(Duration::from_millis(100), LONGEST_RETRY, 2.0);
         let mut disconnected = None;
+
         loop {
             let failed = match disconnected.take() {
                 Some(address) => vec![address],
@@ -103,23 +112,27 @@ impl Monitor {
             };
             let problem = blocked(self.investigate(&failed, &mut planner).await);
             self.registry.problem("eviction", problem.clone());
-            if problem.is_none() {
-                backoff.reset();
-                if failed.is_empty() {
-                    disconnected = self.next_disconnect().await;
-                } else {
-                    next_tick(PROBE_INTERVAL).await;
-                }
-            } else {
+
+            if problem.is_some() {
                 tokio::time::sleep(backoff.next_delay()).await;
+                continue;
+            }
+
+            backoff.reset();
+            if failed.is_empty() {
+                disconnected = self.next_disconnect().await;
+            } else {
+                next_tick(PROBE_INTERVAL).await;
             }
         }
     }
 
     async fn unresponsive(&self) -> Vec<IpAddr> {
         let monitored = self.monitored.borrow().clone();
-        let fails = async |address| (!self.client.is_alive(&health_url(address)).await).then_some(address);
-        join_all(monitored.into_iter().map(fails)).await.into_iter().flatten().collect()
+        let probe_address = async |address| {
+            if self.client.is_alive(&health_url(address)).await { None } else { Some(address) }
+        };
+        join_all(monitored.into_iter().map(probe_address)).await.into_iter().flatten().collect()
     }
 
     /// Returns the first address whose connection breaks, or `None` when there is a new address. TCP
@@ -135,6 +148,7 @@ impl Monitor {
                 tokio::time::sleep_until(earliest).await;
             }
         };
+
         tokio::select! {
             Err(address) = try_join_all(monitored.into_iter().map(hold)) => Some(address),
             () = self.discovered.notified() => None,
@@ -150,52 +164,73 @@ impl Monitor {
         if failed.is_empty() {
             return Ok(Vec::new());
         }
+
         let selector = labels::selector(&self.objects, &Component::ALL);
         let mut all: Vec<_> =
             list::<Pod>(&self.api, &selector).await?.into_iter().filter_map(replica).collect();
-        let serves = |pod: &Replica, address: &IpAddr| pod.in_service && pod.addresses.contains(address);
-        self.monitored
-            .borrow_mut()
-            .retain(|it| !failed.contains(it) || all.iter().any(|pod| serves(pod, it)));
-        let has_any = |pod: &Replica, addresses: &[IpAddr]| addresses.iter().any(|it| serves(pod, it));
-        if !all.iter().any(|pod| has_any(pod, failed)) {
+        self.forget_out_of_service(failed, &all);
+        if !all.iter().any(|pod| pod.serves_any(failed)) {
             return Ok(Vec::new());
         }
+
         // A connection can break because of one lost packet, and a dead node can have further Pods.
-        let ((), failed) = join(probe(&mut all), self.unresponsive()).await;
-        let is_suspect = |pod: &Replica| has_any(pod, &failed);
+        let ((), confirmed) = join(probe(&mut all), self.unresponsive()).await;
         // The statuses come second, so that a Pod has had time to notice that it has lost etcd.
+        self.wait_for_survivors(&mut all, &confirmed, planner).await;
+
+        self.evict_suspects(&all, &confirmed, planner).await
+    }
+
+    /// Stops monitoring the `failed` addresses to which no Service sends connections.
+    fn forget_out_of_service(&self, failed: &[IpAddr], all: &[Replica]) {
+        let mut monitored = self.monitored.borrow_mut();
+        for address in failed {
+            if !all.iter().any(|pod| pod.serves(*address)) {
+                monitored.remove(address);
+            }
+        }
+    }
+
+    /// Reads the Pods' statuses until no eviction lacks working Pods, or until [`ELECTION_TIMEOUT`].
+    async fn wait_for_survivors(&self, all: &mut [Replica], failed: &[IpAddr], planner: &Planner) {
         let deadline = Instant::now() + ELECTION_TIMEOUT;
         loop {
-            read_statuses(&self.client, &mut all).await;
-            let may_clear = all.iter().filter(|pod| is_suspect(pod)).any(|pod| {
-                let checked = planner.check(pod, &all, self.started.elapsed());
+            read_statuses(&self.client, all).await;
+
+            let lacks_survivors = all.iter().filter(|pod| pod.serves_any(failed)).any(|suspect| {
+                let checked = planner.check(suspect, all, self.started.elapsed());
                 matches!(checked, Err(Obstacle::NoMajority | Obstacle::NoSurvivor))
             });
-            if !may_clear || Instant::now() >= deadline {
-                break;
+            if !lacks_survivors || Instant::now() >= deadline {
+                return;
             }
+
             tokio::time::sleep(ELECTION_POLL_INTERVAL).await;
         }
+    }
+
+    /// Evicts each Pod with a `failed` address if the planner allows it. Returns those that remain.
+    async fn evict_suspects(
+        &self,
+        all: &[Replica],
+        failed: &[IpAddr],
+        planner: &mut Planner,
+    ) -> Result<Vec<Remaining>, ManagementError> {
         let mut remaining = Vec::new();
-        for pod in all.iter().filter(|pod| is_suspect(pod)) {
-            let obstacle = match planner.check(pod, &all, self.started.elapsed()) {
-                Err(obstacle) => obstacle.to_string(),
-                Ok(()) => match evict(&self.api, &pod.name, &pod.uid).await? {
-                    Evicted::NotNow(message) => message,
-                    Evicted::Gone => continue,
-                    Evicted::Yes => {
-                        planner.record_eviction(pod.component, self.started.elapsed());
-                        tracing::warn!(
-                            pod = pod.name,
-                            node = pod.node,
-                            "evicted Pod from an unreachable node"
-                        );
-                        continue;
-                    }
-                },
-            };
-            remaining.push(Remaining { pod: pod.name.clone(), obstacle });
+        for pod in all.iter().filter(|pod| pod.serves_any(failed)) {
+            if let Err(obstacle) = planner.check(pod, all, self.started.elapsed()) {
+                remaining.push(Remaining { pod: pod.name.clone(), obstacle: obstacle.to_string() });
+                continue;
+            }
+
+            match evict(&self.api, &pod.name, &pod.uid).await? {
+                Evicted::Yes => {
+                    planner.record_eviction(pod.component, self.started.elapsed());
+                    tracing::warn!(pod = pod.name, node = pod.node, "evicted Pod from an unreachable node");
+                }
+                Evicted::NotNow(obstacle) => remaining.push(Remaining { pod: pod.name.clone(), obstacle }),
+                Evicted::Gone => {}
+            }
         }
         Ok(remaining)
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use base_names::{Component, labels, ports};
 use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
-use net::health::{HealthClient, State};
+use net::health::{HealthClient, State, StatusDocument};
 use net::management_api::PodExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -25,9 +25,11 @@ pub(crate) fn health_url(address: IpAddr) -> String {
 
 /// Returns `None` for a Pod that is no component. [`probe`] sets the health.
 pub(crate) fn replica(pod: Pod) -> Option<Replica> {
-    let (in_service, addresses) = (pod.is_in_service(), pod.addresses());
+    let in_service = pod.is_in_service();
+    let addresses = pod.addresses();
     let mut pod_labels = pod.metadata.labels?;
     let terminating = pod.metadata.deletion_timestamp.is_some();
+
     Some(Replica {
         name: pod.metadata.name?,
         uid: pod.metadata.uid?,
@@ -57,12 +59,15 @@ pub(crate) async fn probe(all: &mut [Replica]) {
 pub(crate) async fn read_statuses(client: &HealthClient, all: &mut [Replica]) {
     let read = async |pod: &mut Replica| {
         let Some(address) = pod.addresses.first() else { return };
-        let works = client.status(&health_url(*address)).await.is_ok_and(|it| {
-            it.name == pod.name && (it.is_working() || (it.ready && it.state == State::Asleep))
-        });
+        let status = client.status(&health_url(*address)).await;
+        let works = status.is_ok_and(|status| status.name == pod.name && works_or_sleeps(&status));
         pod.health = if works { Health::Working } else { Health::Reachable };
     };
     join_all(all.iter_mut().filter(|pod| pod.health != Health::Unreachable).map(read)).await;
+}
+
+fn works_or_sleeps(status: &StatusDocument) -> bool {
+    status.is_working() || (status.ready && status.state == State::Asleep)
 }
 
 /// Whether a connection to `address` is accepted or refused. A kernel accepts or refuses a

@@ -40,6 +40,17 @@ pub(crate) struct Replica {
     pub(crate) health: Health,
 }
 
+impl Replica {
+    /// Whether Services send connections for `address` to this Pod.
+    pub(crate) fn serves(&self, address: IpAddr) -> bool {
+        self.in_service && self.addresses.contains(&address)
+    }
+
+    pub(crate) fn serves_any(&self, addresses: &[IpAddr]) -> bool {
+        addresses.iter().any(|address| self.serves(*address))
+    }
+}
+
 /// Why a Pod is not evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Obstacle {
@@ -71,39 +82,65 @@ pub(crate) struct Planner {
 impl Planner {
     /// Checks that `suspect` may be evicted. `all` holds every Pod of the release.
     pub(crate) fn check(&self, suspect: &Replica, all: &[Replica], now: Duration) -> Result<(), Obstacle> {
-        let require = |holds: bool, obstacle| if holds { Ok(()) } else { Err(obstacle) };
-        let replicas = || all.iter().filter(|pod| pod.component == suspect.component && !pod.terminating);
-        // A single replica has two Pods during a rollout, and its budget protects neither of them.
-        let is_replicated =
-            replicas().any(|one| replicas().filter(|other| other.revision == one.revision).count() > 1);
+        let replicas: Vec<&Replica> =
+            all.iter().filter(|pod| pod.component == suspect.component && !pod.terminating).collect();
         let is_exposed = matches!(suspect.component, Component::KubeApiserver | Component::Konnectivity);
-        require(is_exposed && is_replicated && suspect.in_service, Obstacle::NotEvictable)?;
-        let mut on_node = all.iter().filter(|pod| pod.node == suspect.node);
-        require(on_node.all(|pod| pod.health == Health::Unreachable), Obstacle::NodeResponds)?;
-        require(sees_majority(all), Obstacle::NoMajority)?;
-        require(replicas().any(|pod| pod.in_service && pod.health == Health::Working), Obstacle::NoSurvivor)?;
-        let recent =
-            self.evictions.iter().filter(|(of, at)| *of == suspect.component && now < *at + EVICTION_WINDOW);
-        require(recent.count() < MAX_EVICTIONS, Obstacle::TooManyEvictions)
+        if !is_exposed || !suspect.in_service || !is_replicated(&replicas) {
+            return Err(Obstacle::NotEvictable);
+        }
+
+        // After a crash or under overload, the node's kernel still responds.
+        if all.iter().any(|pod| pod.node == suspect.node && pod.health != Health::Unreachable) {
+            return Err(Obstacle::NodeResponds);
+        }
+
+        // The observer itself may be the one that is cut off.
+        if !sees_majority(all) {
+            return Err(Obstacle::NoMajority);
+        }
+
+        if !replicas.iter().any(|pod| pod.in_service && pod.health == Health::Working) {
+            return Err(Obstacle::NoSurvivor);
+        }
+
+        if self.recent_evictions(suspect.component, now) >= MAX_EVICTIONS {
+            return Err(Obstacle::TooManyEvictions);
+        }
+        Ok(())
     }
 
     pub(crate) fn record_eviction(&mut self, component: Component, now: Duration) {
         self.evictions.retain(|(_, at)| now < *at + EVICTION_WINDOW);
         self.evictions.push((component, now));
     }
+
+    fn recent_evictions(&self, component: Component, now: Duration) -> usize {
+        self.evictions.iter().filter(|(of, at)| *of == component && now < *at + EVICTION_WINDOW).count()
+    }
+}
+
+/// Whether several Pods have the same template. A single replica has two Pods during a rollout, and
+/// its budget protects neither of them.
+fn is_replicated(replicas: &[&Replica]) -> bool {
+    let revisions: BTreeSet<&str> = replicas.iter().map(|pod| pod.revision.as_str()).collect();
+    revisions.len() < replicas.len()
 }
 
 /// Whether a majority of etcd's members work, because only that side of a partition can serve. With
 /// an external etcd, a majority of the nodes must be reachable instead.
 fn sees_majority(all: &[Replica]) -> bool {
-    let members = || all.iter().filter(|pod| pod.component == Component::Etcd);
-    if members().next().is_some() {
-        return 2 * members().filter(|pod| pod.health == Health::Working).count() > members().count();
+    let members: Vec<&Replica> = all.iter().filter(|pod| pod.component == Component::Etcd).collect();
+    if members.is_empty() {
+        let reachable = all.iter().filter(|pod| pod.health != Health::Unreachable);
+        return 2 * count_nodes(reachable) > count_nodes(all.iter());
     }
-    let nodes = |counts: fn(&&Replica) -> bool| {
-        all.iter().filter(counts).filter_map(|pod| pod.node.as_ref()).collect::<BTreeSet<_>>().len()
-    };
-    2 * nodes(|pod| pod.health != Health::Unreachable) > nodes(|_| true)
+
+    let working = members.iter().filter(|member| member.health == Health::Working).count();
+    2 * working > members.len()
+}
+
+fn count_nodes<'a>(pods: impl Iterator<Item = &'a Replica>) -> usize {
+    pods.filter_map(|pod| pod.node.as_ref()).collect::<BTreeSet<_>>().len()
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use base_wait::next_tick;
 use etcd_planner::stranded::{Activity, MemberPod, Planner, View};
 use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, PodSpec, PodStatus};
+use k8s_openapi::api::core::v1::{ConfigMap, ContainerStatus, Pod, PodSpec, PodStatus};
 use kube::ResourceExt as _;
 use net::health::{
     HealthClient, HealthClientError, Problem, Reason, SLOW_INTERVAL, State, StatusDocument, StatusRegistry,
@@ -79,26 +79,32 @@ impl StrandedPods {
         Ok(())
     }
 
+    /// Returns the planner's input, or `None` if no Pod may be replaced.
     async fn observe(&self) -> Result<Option<View>, ManagementError> {
         let any_member =
             format!("http://{}.{}.svc:{}", self.objects.etcd_peers(), self.api.namespace(), ports::HEALTH);
         if self.client.is_ready(&any_member).await {
             return Ok(None);
         }
+
         let Some(set) = find::<StatefulSet>(&self.api, &self.stateful_set).await? else { return Ok(None) };
         let Some(revision) = pending_revision(&set) else { return Ok(None) };
+
         let pods = list::<Pod>(&self.api, &labels::selector(&self.objects, &[Component::Etcd])).await?;
         let ends_restore = removes_restore(&set, &pods);
-        let mut pods =
+        let mut members =
             join_all(pods.iter().map(async |pod| member_pod(pod, self.status(pod).await.as_ref()))).await;
+
+        // A terminating claim is deleted together with its Pod, like an ephemeral volume.
         let mut problem = None;
-        for pod in &mut pods {
-            if is_claim_terminating(&self.api, &pod.name).await? {
-                pod.ephemeral = true;
-                problem = Some(deleted_claim(&pod.name));
+        for member in &mut members {
+            if is_claim_terminating(&self.api, &member.name).await? {
+                member.ephemeral = true;
+                problem = Some(deleted_claim(&member.name));
             }
         }
         self.registry.problem(CLAIM_CHECK, problem);
+
         // Read last, so that it is at least as recent as the state of the Pods.
         let is_bootstrapped = find::<ConfigMap>(&self.api, &self.objects.cluster_record()).await?.is_some();
         if ends_restore && !is_bootstrapped {
@@ -106,11 +112,12 @@ impl StrandedPods {
             tracing::warn!("keeping the etcd Pods of an unfinished restore; set the restore values again");
             return Ok(None);
         }
+
         Ok(Some(View {
             revision,
             replicas: set.spec.and_then(|spec| spec.replicas?.try_into().ok()).unwrap_or(1),
             is_bootstrapped,
-            pods,
+            pods: members,
         }))
     }
 
@@ -124,17 +131,24 @@ fn deleted_claim(pod: &str) -> Problem {
     Problem::new(
         Reason::EtcdClaimDeleted,
         format!("Pod {pod} is not replaced, because its volume claim is being deleted and no member serves"),
-        "keep the Pod until its PersistentVolume has the reclaim policy Retain; follow \"A volume claim is being \
-         deleted\" in the troubleshooting guide",
+        "keep the Pod until its PersistentVolume has the reclaim policy Retain; follow \"A volume claim is \
+         being deleted\" in the troubleshooting guide",
     )
 }
 
 /// Returns the update revision if it is current, a Pod lacks it, and no Pod is Ready.
 fn pending_revision(set: &StatefulSet) -> Option<String> {
-    let status = set.status.as_ref().filter(|it| it.observed_generation >= set.metadata.generation)?;
-    let is_stuck =
-        status.updated_replicas.unwrap_or(0) < status.replicas && status.ready_replicas.unwrap_or(0) == 0;
-    status.update_revision.clone().filter(|_| is_stuck)
+    let status = set.status.as_ref()?;
+    if status.observed_generation < set.metadata.generation {
+        return None;
+    }
+
+    let has_outdated_pod = status.updated_replicas.unwrap_or(0) < status.replicas;
+    let has_ready_pod = status.ready_replicas.unwrap_or(0) != 0;
+    if !has_outdated_pod || has_ready_pod {
+        return None;
+    }
+    status.update_revision.clone()
 }
 
 /// Whether a Pod has the chart's init container for a restore, and the template does not.
@@ -151,6 +165,7 @@ fn member_pod(pod: &Pod, document: Option<&StatusDocument>) -> MemberPod {
     // After a deletion of the data directory, only the running etcd still has the data.
     let is_deleted =
         document.iter().flat_map(|it| &it.problems).any(|it| it.reason == Reason::EtcdDataDeleted);
+
     MemberPod {
         name: pod.name_any(),
         uid: pod.uid().unwrap_or_default(),
@@ -170,25 +185,33 @@ fn was_ready(status: &PodStatus) -> bool {
 }
 
 fn activity(status: &PodStatus, document: Option<&StatusDocument>) -> Activity {
-    // The kubelet reports a container in its restart backoff as waiting or as terminated. The reason
-    // `Unknown` follows a reboot of the node, which is no crash.
-    let is_restarting = status.container_statuses.iter().flatten().any(|container| {
-        let last_exit = container.last_state.as_ref().and_then(|it| it.terminated.as_ref());
-        let state = container.state.clone().unwrap_or_default();
-        state.waiting.is_some_and(|it| it.reason.as_deref() == Some("CrashLoopBackOff"))
-            || (last_exit.is_some()
-                && state.terminated.is_some_and(|it| it.reason.as_deref() != Some("Unknown")))
-    });
-    match document {
-        Some(it) if it.ready => Activity::Serving,
-        Some(it) if it.signals.recovering => Activity::Recovering,
-        Some(it) if it.state == State::Stopped || (it.signals.crashed && it.pid.is_none()) => {
-            Activity::Crashed
-        }
-        Some(_) => Activity::Waiting,
-        None if is_restarting => Activity::Crashed,
-        None => Activity::Unresponsive,
+    let Some(document) = document else {
+        let is_crashing = status.container_statuses.iter().flatten().any(is_in_restart_backoff);
+        return if is_crashing { Activity::Crashed } else { Activity::Unresponsive };
+    };
+
+    if document.ready {
+        Activity::Serving
+    } else if document.signals.recovering {
+        Activity::Recovering
+    } else if document.state == State::Stopped || (document.signals.crashed && document.pid.is_none()) {
+        Activity::Crashed
+    } else {
+        Activity::Waiting
     }
+}
+
+/// The kubelet reports a container in its restart backoff as waiting or as terminated.
+fn is_in_restart_backoff(container: &ContainerStatus) -> bool {
+    let Some(state) = &container.state else { return false };
+    if state.waiting.as_ref().is_some_and(|it| it.reason.as_deref() == Some("CrashLoopBackOff")) {
+        return true;
+    }
+
+    // The reason `Unknown` follows a reboot of the node, which is no crash.
+    let has_crashed = state.terminated.as_ref().is_some_and(|it| it.reason.as_deref() != Some("Unknown"));
+    let has_exited_before = container.last_state.as_ref().is_some_and(|it| it.terminated.is_some());
+    has_crashed && has_exited_before
 }
 
 #[cfg(test)]
@@ -204,6 +227,7 @@ mod tests {
             serde_json::from_value(json!({"startTime": "2026-01-01T00:00:00Z", "conditions": [ready]}))
                 .unwrap()
         };
+
         assert!(!was_ready(&PodStatus::default()));
         assert!(!was_ready(&unready_since("2026-01-01T00:00:00Z")));
         assert!(was_ready(&unready_since("2026-01-01T00:00:09Z")));

@@ -17,52 +17,65 @@ const EXIT_CODE_KILLED: i32 = 137;
 
 /// Returns the problem of a Pod whose process has last exited because of its settings.
 pub(super) fn rejection(pod: &Pod, component: Component) -> Option<Problem> {
+    let status = main_status(pod)?;
     // A container that runs again reports for itself.
-    let status = main_status(pod).filter(|it| it.state.as_ref().is_none_or(|it| it.running.is_none()))?;
-    let exit =
-        [&status.state, &status.last_state].into_iter().flatten().find_map(|it| it.terminated.as_ref());
-    let exit = exit.filter(|exit| exit.exit_code == EXIT_CODE_CONFIG)?;
+    if status.state.as_ref().is_some_and(|state| state.running.is_some()) {
+        return None;
+    }
+
+    let exit = exits(status).next()?;
+    if exit.exit_code != EXIT_CODE_CONFIG {
+        return None;
+    }
+
     let line = last_line(exit).unwrap_or("the settings are invalid; see the Pod's log");
     // Without the program's name, the same mistake in several components is one problem.
     let prefix = format!("{}: ", component.supervisor());
     Some(Problem::rejected(line.strip_prefix(&prefix).unwrap_or(line)))
 }
 
-/// Returns the problem of a Pod in which the kernel has recently killed a whole container. On cgroup v2,
-/// the supervisor dies with its child, so only the kubelet knows.
+/// Returns the problem of a Pod in which the kernel has recently killed a whole container. On
+/// cgroup v2, the supervisor dies with its child, so only the kubelet knows.
 pub(super) fn out_of_memory(
     pod: &Pod,
     component: Component,
     installation: &Installation,
     now: OffsetDateTime,
 ) -> Option<Problem> {
-    let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
-    // On cgroup v1, a container that has survived its child's kill keeps that reason for any later exit.
-    let is_recent_kill = |exit: &ContainerStateTerminated| {
-        exit.reason.as_deref() == Some("OOMKilled")
-            && exit.exit_code == EXIT_CODE_KILLED
-            && exit
-                .finished_at
-                .as_ref()
-                .and_then(timestamp)
-                .is_some_and(|at| now - at < OutOfMemory::REPORTED_FOR)
-    };
+    let spec = pod.spec.as_ref()?;
+    let status = pod.status.as_ref()?;
+
     let mut statuses = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
-    let killed = statuses.find(|it| {
-        it.state.iter().chain(&it.last_state).filter_map(|it| it.terminated.as_ref()).any(is_recent_kill)
-    })?;
+    let killed = statuses.find(|container| exits(container).any(|exit| is_recent_oom_kill(exit, now)))?;
     let name = &killed.name;
-    let container =
-        spec.containers.iter().chain(spec.init_containers.iter().flatten()).find(|it| it.name == *name)?;
+
+    let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    let container = containers.find(|container| container.name == *name)?;
     let limit = container.resources.as_ref().and_then(|it| it.limits.as_ref()?.get("memory"));
-    // A restore's init container shares the main container's resources. An operator's sidecar has its own.
+
+    // A restore's init container shares the main container's resources. An operator's sidecar has
+    // its own.
     let remedy = if container.resources == main_container(spec)?.resources {
         installation.more_memory(component, limit.is_some())
     } else {
         format!("give container {name} more memory")
     };
-    let limit = limit.map(|it| format!(" with a limit of {}", it.0)).unwrap_or_default();
-    Some(Problem::new(Reason::OutOfMemory, format!("container {name} ran out of memory{limit}"), remedy))
+    let with_limit = limit.map(|it| format!(" with a limit of {}", it.0)).unwrap_or_default();
+    let message = format!("container {name} ran out of memory{with_limit}");
+    Some(Problem::new(Reason::OutOfMemory, message, remedy))
+}
+
+/// Returns the exits of a container that the kubelet still reports, the latest first.
+fn exits(container: &ContainerStatus) -> impl Iterator<Item = &ContainerStateTerminated> {
+    container.state.iter().chain(&container.last_state).filter_map(|state| state.terminated.as_ref())
+}
+
+fn is_recent_oom_kill(exit: &ContainerStateTerminated, now: OffsetDateTime) -> bool {
+    // On cgroup v1, a container that has survived its child's kill keeps that reason for any later
+    // exit.
+    let is_oom_kill = exit.reason.as_deref() == Some("OOMKilled") && exit.exit_code == EXIT_CODE_KILLED;
+    let finished_at = exit.finished_at.as_ref().and_then(timestamp);
+    is_oom_kill && finished_at.is_some_and(|at| now - at < OutOfMemory::REPORTED_FOR)
 }
 
 /// Describes the last restart of the main container. The new supervisor does not know about it.
@@ -116,6 +129,7 @@ pub(super) fn in_its_container(pod: &Pod) -> Option<PodState> {
 fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<PodState> {
     let state = container.state.clone().unwrap_or_default();
     let since_not_ready = pod.condition("Ready").and_then(since);
+
     if let Some(terminated) = state.terminated {
         let text = format!("{kind} {} {}", container.name, describe_exit(&terminated));
         let word = terminated.reason.clone().unwrap_or_else(|| "Error".to_owned());
@@ -126,6 +140,7 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
             terminated.finished_at.as_ref().and_then(timestamp),
         ));
     }
+
     let waiting = state.waiting?;
     let word = waiting.reason.unwrap_or_else(|| "Pending".to_owned());
     if matches!(word.as_str(), "ContainerCreating" | "PodInitializing" | "Pending") {
@@ -136,6 +151,7 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
         let text = format!("{} is preparing volumes, network and images", node(pod));
         return Some(PodState::new(Cause::Preparing, RowState::Pending, text, since_not_ready));
     }
+
     let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
     let text = match (last, waiting.message) {
         // The kubelet's message gives only the backoff time, not the cause.
@@ -143,6 +159,7 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
         (None, Some(message)) => format!("{kind} {}: {message}", container.name),
         (None, None) => format!("{kind} {} is not starting", container.name),
     };
+
     let since = last.and_then(|last| timestamp(last.finished_at.as_ref()?)).or(since_not_ready);
     let cause = match word.as_str() {
         "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => Cause::Image,
@@ -159,14 +176,24 @@ fn has_sandbox(pod: &Pod) -> bool {
 
 /// Describes a container's exit.
 pub(super) fn describe_exit(terminated: &ContainerStateTerminated) -> String {
-    let how = match terminated.signal {
+    let mut text = match terminated.signal {
         Some(signal) if signal != 0 => format!("was killed by signal {signal}"),
         _ => format!("exited with code {}", terminated.exit_code),
     };
-    let why = terminated.reason.as_deref().filter(|reason| !matches!(*reason, "Error" | "Completed"));
+
+    if let Some(reason) = terminated.reason.as_deref()
+        && !matches!(reason, "Error" | "Completed")
+    {
+        text = format!("{text}: {reason}");
+    }
+
     // A killed process has not logged why.
-    let line = last_line(terminated).filter(|_| terminated.exit_code != EXIT_CODE_KILLED);
-    [why, line].into_iter().flatten().fold(how, |text, more| text + ": " + more)
+    if terminated.exit_code != EXIT_CODE_KILLED
+        && let Some(line) = last_line(terminated)
+    {
+        text = format!("{text}: {line}");
+    }
+    text
 }
 
 /// A Pod's state according to Kubernetes.

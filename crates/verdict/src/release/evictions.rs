@@ -39,31 +39,45 @@ pub(super) fn is_new(pod: &Pod, now: OffsetDateTime) -> bool {
 /// evicted Pods. They stop counting when no live Pod has their template, because the change may
 /// have removed the cause.
 fn of_finished_pod<'a>(pod: &'a Pod, all: &[&Pod]) -> Option<(OffsetDateTime, &'a str)> {
-    let status =
-        pod.status.as_ref().filter(|it| pod.is_finished() && it.reason.as_deref() == Some(EVICTED))?;
-    let created = created(pod)?;
+    let status = pod.status.as_ref()?;
+    if !pod.is_finished() || status.reason.as_deref() != Some(EVICTED) {
+        return None;
+    }
+
     // A Pod that the kubelet did not admit has no conditions.
-    let at = status.conditions.iter().flatten().filter_map(since).max().unwrap_or(created);
+    let created_at = created(pod)?;
+    let evicted_at = status.conditions.iter().flatten().filter_map(since).max().unwrap_or(created_at);
+    if evicted_at - created_at >= SHORT_LIFE {
+        return None;
+    }
+
     // Each template has its own ReplicaSet.
-    let is_current =
-        all.iter().any(|it| is_alive(it) && it.metadata.owner_references == pod.metadata.owner_references);
-    (is_current && at - created < SHORT_LIFE).then(|| (at, status.message.as_deref().unwrap_or_default()))
+    let owners = &pod.metadata.owner_references;
+    if !all.iter().any(|other| is_alive(other) && other.metadata.owner_references == *owners) {
+        return None;
+    }
+    Some((evicted_at, status.message.as_deref().unwrap_or_default()))
 }
 
 /// Returns the time and the message of the eviction of a short-lived earlier Pod with this name. A
 /// StatefulSet deletes an evicted Pod and reuses its name, so only Events remain. They do not have
 /// the Pod's age, which follows from the eviction before.
 fn of_predecessor<'a>(pod: &Pod, events: &'a [Event]) -> Option<(OffsetDateTime, &'a str)> {
-    let evictions = events.iter().filter_map(|event| {
-        let is_match = event.reason.as_deref() == Some(EVICTED)
-            && event.involved_object.name.as_deref() == Some(name_of(&pod.metadata));
-        Some((timestamp(event.last_timestamp.as_ref().filter(|_| is_match)?)?, event))
-    });
-    let (at, last) = evictions.clone().max_by_key(|(at, _)| *at)?;
-    let mut earlier = evictions.filter(|(_, it)| it.involved_object.uid != last.involved_object.uid);
-    earlier
-        .any(|(before, _)| at - before < SHORT_LIFE)
-        .then(|| (at, last.message.as_deref().unwrap_or_default()))
+    let evictions = events
+        .iter()
+        .filter(|event| is_eviction_of(event, name_of(&pod.metadata)))
+        .filter_map(|event| Some((timestamp(event.last_timestamp.as_ref()?)?, event)));
+    let (evicted_at, last) = evictions.clone().max_by_key(|(at, _)| *at)?;
+
+    let mut earlier = evictions.filter(|(_, event)| event.involved_object.uid != last.involved_object.uid);
+    if !earlier.any(|(before, _)| evicted_at - before < SHORT_LIFE) {
+        return None;
+    }
+    Some((evicted_at, last.message.as_deref().unwrap_or_default()))
+}
+
+fn is_eviction_of(event: &Event, pod_name: &str) -> bool {
+    event.reason.as_deref() == Some(EVICTED) && event.involved_object.name.as_deref() == Some(pod_name)
 }
 
 fn created(pod: &Pod) -> Option<OffsetDateTime> {

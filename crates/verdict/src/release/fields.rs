@@ -18,9 +18,8 @@ pub fn main_container(spec: &PodSpec) -> Option<&Container> {
 }
 
 pub(super) fn health_port(container: &Container) -> Option<u16> {
-    let ports = container.ports.iter().flatten();
-    let mut numbers = ports.map(|port| port.container_port).filter(|port| *port == i32::from(ports::HEALTH));
-    numbers.next().map(|_| ports::HEALTH)
+    let has_port = container.ports.iter().flatten().any(|it| it.container_port == i32::from(ports::HEALTH));
+    has_port.then_some(ports::HEALTH)
 }
 
 pub(super) fn name_of(metadata: &ObjectMeta) -> &str {

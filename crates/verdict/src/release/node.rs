@@ -27,6 +27,7 @@ pub(super) fn failures(
             by_node.entry(node).or_default().push(pod);
         }
     }
+
     by_node
         .into_iter()
         .filter_map(|(node, pods)| Some((node.to_owned(), failure(node, &pods, answers, now)?)))
@@ -49,23 +50,37 @@ fn failure(
             ),
         ));
     }
-    // Kubernetes takes almost a minute to mark the Pods. If no Pod responds on any node, the cause may
-    // be the reader's own network.
-    let responds = |pod: &Pod| answers.get(name_of(&pod.metadata)).map(Result::is_ok);
-    let unresponsive = pods.iter().filter(|pod| responds(pod) == Some(false) && should_respond(pod, now));
-    let is_suspect = unresponsive.count() > 1
-        && !pods.iter().any(|pod| responds(pod) == Some(true))
-        && answers.values().any(Result::is_ok);
-    is_suspect.then(|| {
-        Problem::new(
-            Reason::ManagementNodeNotReady,
-            format!("no Pod on management node {node} responds"),
-            format!(
-                "ask the management cluster's administrator to check the node, its kubelet and its network, \
-                 starting with `kubectl describe node {node}`"
-            ),
-        )
-    })
+
+    // Kubernetes takes almost a minute to mark the Pods.
+    if !seems_unreachable(pods, answers, now) {
+        return None;
+    }
+    Some(Problem::new(
+        Reason::ManagementNodeNotReady,
+        format!("no Pod on management node {node} responds"),
+        format!(
+            "ask the management cluster's administrator to check the node, its kubelet and its network, \
+             starting with `kubectl describe node {node}`"
+        ),
+    ))
+}
+
+/// Returns whether several of a node's `pods` should respond, and none does.
+fn seems_unreachable(pods: &[&Pod], answers: &BTreeMap<String, Answer>, now: OffsetDateTime) -> bool {
+    // If no Pod responds on any node, the cause may be the reader's own network.
+    if !answers.values().any(Result::is_ok) {
+        return false;
+    }
+
+    let mut unresponsive = 0;
+    for pod in pods {
+        match answers.get(name_of(&pod.metadata)) {
+            Some(Ok(_)) => return false,
+            Some(Err(_)) if should_respond(pod, now) => unresponsive += 1,
+            Some(Err(_)) | None => {}
+        }
+    }
+    unresponsive > 1
 }
 
 /// Returns whether the kubelet has last reported the Pod as ready, and the Pod was not just deleted.

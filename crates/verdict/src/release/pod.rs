@@ -38,6 +38,7 @@ pub(super) fn row(
         Some(Err(failure)) => (None, Some(failure.to_string())),
         None => (None, None),
     };
+
     let PodState { cause, state, reason, since } = pod_state(pod, component, failure, now);
     let known = InstanceStatus {
         cause,
@@ -45,17 +46,20 @@ pub(super) fn row(
         since: since.or_else(|| timestamp(pod.metadata.creation_timestamp.as_ref()?)),
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         endpoint: endpoint(pod),
-        data_directory: data_directory(pod).filter(|_| component == Component::Etcd).map(Into::into),
+        data_directory: data_directory(pod, component).map(Into::into),
         supervisor_restarts: main_status(pod).map_or(0, |status| status.restart_count.max(0).cast_unsigned()),
         ..InstanceStatus::new(name_of(&pod.metadata), component, state, reason)
     };
+
     let Some(document) = document else {
         return InstanceStatus { problems: rejection(pod, component).into_iter().collect(), ..known };
     };
+
     let mut reported = known.reported_by(*document, now);
     if let Some(restart) = last_restart(pod) {
         reported.details.entry(LAST_RESTART_DETAIL.to_owned()).or_insert(restart);
     }
+
     match unready_reason(pod, component, now) {
         // The observation of an earlier wait is unrelated to this reason.
         Some((cause, reason)) if reported.ready => {
@@ -81,9 +85,11 @@ fn unready_reason(pod: &Pod, component: Component, now: OffsetDateTime) -> Optio
     if let Some(pod_state) = kubernetes {
         return Some((pod_state.cause, pod_state.reason));
     }
+
     if pod.is_ready() {
         return None;
     }
+
     let ready = pod.condition("Ready");
     let reason = ready.and_then(|ready| ready.message.as_deref()).unwrap_or("not probed yet");
     Some((Cause::Preparing, format!("the supervisor is ready, but the Pod is not: {reason}")))
@@ -97,17 +103,17 @@ fn pod_state(pod: &Pod, component: Component, failure: Option<String>, now: Offs
         .or_else(|| on_lost_node(pod, component))
         .or_else(|| in_an_init_container(pod))
         .or_else(|| in_its_container(pod))
-        .unwrap_or_else(|| {
-            let failure = failure.unwrap_or_else(|| "no request was sent".to_owned());
-            let began = main_status(pod).and_then(|status| status.state.as_ref()?.running.as_ref());
-            let began = began.and_then(|running| running.started_at.as_ref()).and_then(timestamp);
-            PodState::new(
-                Cause::Waiting,
-                RowState::Unresponsive,
-                format!("its health endpoints do not respond: {failure}"),
-                began,
-            )
-        })
+        .unwrap_or_else(|| unresponsive(pod, failure))
+}
+
+/// Returns the state of a Pod that runs according to Kubernetes.
+fn unresponsive(pod: &Pod, failure: Option<String>) -> PodState {
+    let failure = failure.unwrap_or_else(|| "no request was sent".to_owned());
+    let reason = format!("its health endpoints do not respond: {failure}");
+
+    let running = main_status(pod).and_then(|status| status.state.as_ref()?.running.as_ref());
+    let started_at = running.and_then(|running| timestamp(running.started_at.as_ref()?));
+    PodState::new(Cause::Waiting, RowState::Unresponsive, reason, started_at)
 }
 
 fn terminating(pod: &Pod, now: OffsetDateTime) -> Option<PodState> {
@@ -115,6 +121,7 @@ fn terminating(pod: &Pod, now: OffsetDateTime) -> Option<PodState> {
     let due = timestamp(pod.metadata.deletion_timestamp.as_ref()?)?;
     let grace = Duration::seconds(pod.metadata.deletion_grace_period_seconds.unwrap_or(0));
     let is_overdue = now > due + DELETION_MARGIN;
+
     let reason = if is_overdue {
         format!(
             "{} has not confirmed the deletion; if the node is dead, delete the Node object, or taint it \
@@ -131,10 +138,15 @@ fn terminating(pod: &Pod, now: OffsetDateTime) -> Option<PodState> {
 }
 
 fn finished(pod: &Pod) -> Option<PodState> {
-    let status = pod.status.as_ref().filter(|_| pod.is_finished())?;
+    if !pod.is_finished() {
+        return None;
+    }
+
+    let status = pod.status.as_ref()?;
     let terminated = main_status(pod).and_then(|status| status.state.as_ref()?.terminated.as_ref());
     let reported = status.message.clone().or_else(|| terminated.map(describe_exit));
     let phase = status.phase.clone().unwrap_or_default();
+
     Some(PodState::new(
         Cause::Kubelet,
         RowState::Kubernetes(status.reason.clone().unwrap_or(phase)),
@@ -147,6 +159,7 @@ fn unscheduled(pod: &Pod) -> Option<PodState> {
     if pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some()) {
         return None;
     }
+
     let scheduled = pod.condition("PodScheduled");
     let state = scheduled.and_then(|condition| condition.reason.clone());
     let reason = scheduled.and_then(|condition| condition.message.clone());
@@ -184,7 +197,9 @@ fn on_lost_node(pod: &Pod, component: Component) -> Option<PodState> {
 /// Detects a lost node by the mark of the node controller: the Pod is not ready, has no reason, and
 /// its containers are ready. A kubelet never reports that combination.
 pub(super) fn lost_node_condition(pod: &Pod) -> Option<&PodCondition> {
-    pod.condition("ContainersReady").filter(|containers| containers.status == "True")?;
+    if pod.condition("ContainersReady")?.status != "True" {
+        return None;
+    }
     pod.condition("Ready").filter(|ready| ready.status != "True" && ready.reason.is_none())
 }
 
@@ -199,7 +214,11 @@ fn endpoint(pod: &Pod) -> Option<String> {
 }
 
 /// Returns an etcd member's data directory inside its container.
-fn data_directory(pod: &Pod) -> Option<&str> {
+fn data_directory(pod: &Pod, component: Component) -> Option<&str> {
+    if component != Component::Etcd {
+        return None;
+    }
+
     let mut mounts = main_container(pod.spec.as_ref()?)?.volume_mounts.iter().flatten();
     mounts.find(|mount| mount.name == "data").map(|mount| mount.mount_path.as_str())
 }
@@ -224,8 +243,10 @@ impl fmt::Display for NoAnswer {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The container runtime wraps the error of a port forward in several lines' worth of IDs.
         let chain = error_chain(self.cause.as_ref());
-        let cause = chain.rsplit_once(": ").filter(|_| chain.contains("error forwarding port"));
-        formatter.write_str(cause.map_or(&chain, |(_, cause)| cause))
+        match chain.rsplit_once(": ") {
+            Some((_, cause)) if chain.contains("error forwarding port") => formatter.write_str(cause),
+            _ => formatter.write_str(&chain),
+        }
     }
 }
 

@@ -32,8 +32,8 @@ pub(super) struct Workload {
     updated: i32,
     /// Whether the controller has observed the latest spec.
     observed: bool,
-    /// How long the controller waits after a Pod has become ready. `None` if it does not drive the rollout,
-    /// or the operator has paused it.
+    /// How long the controller waits after a Pod has become ready. `None` if it does not drive the
+    /// rollout, or the operator has paused it.
     min_ready: Option<Duration>,
     /// The reason why the rollout is blocked or paused.
     blocked_by: Option<String>,
@@ -61,7 +61,13 @@ impl Workload {
             .into_iter()
             .flatten()
             .find(|condition| condition.type_ == "ReplicaFailure" && condition.status == "True");
-        let paused = spec.paused.unwrap_or(false).then(|| "the rollout is paused".to_owned());
+
+        let (min_ready, pause_notice) = if spec.paused == Some(true) {
+            (None, Some("the rollout is paused".to_owned()))
+        } else {
+            (Some(Duration::seconds(spec.min_ready_seconds.unwrap_or(0).into())), None)
+        };
+
         Some(Self {
             component: component_of(&deployment.metadata, spec.template.spec.as_ref()?)?,
             is_paused: is_paused(&deployment.metadata, spec.replicas),
@@ -72,12 +78,10 @@ impl Workload {
             pods: status.replicas.unwrap_or(0),
             updated: status.updated_replicas.unwrap_or(0),
             observed: is_observed(&deployment.metadata, status.observed_generation),
-            min_ready: paused
-                .is_none()
-                .then(|| Duration::seconds(spec.min_ready_seconds.unwrap_or(0).into())),
+            min_ready,
             rejection: failed.as_ref().map(rejection),
             changed: last_change(&deployment.metadata),
-            blocked_by: failed.and_then(|condition| condition.message).or(paused),
+            blocked_by: failed.and_then(|condition| condition.message).or(pause_notice),
         })
     }
 
@@ -85,6 +89,7 @@ impl Workload {
     pub(super) fn of_stateful_set(set: &StatefulSet) -> Option<Self> {
         let spec = set.spec.as_ref()?;
         let status = set.status.clone().unwrap_or_default();
+
         Some(Self {
             component: component_of(&set.metadata, spec.template.spec.as_ref()?)?,
             is_paused: is_paused(&set.metadata, spec.replicas),
@@ -117,10 +122,11 @@ impl Workload {
             containers(pod.spec.as_ref())
                 .any(|it| it.name == wanted.name && it.image == wanted.image && it.args == wanted.args)
         };
+        let has_containers = containers(self.template.spec.as_ref()).all(is_in_pod);
+
         let mut annotations = self.template.metadata.iter().flat_map(|it| it.annotations.iter().flatten());
-        let found = |key| pod.metadata.annotations.as_ref()?.get(key);
-        containers(self.template.spec.as_ref()).all(is_in_pod)
-            && annotations.all(|(key, value)| found(key) == Some(value))
+        let value_in_pod = |key| pod.metadata.annotations.as_ref()?.get(key);
+        has_containers && annotations.all(|(key, value)| value_in_pod(key) == Some(value))
     }
 
     /// Returns the rows for missing Pods and for a rollout. `progress` comes from the supervisor that
@@ -172,11 +178,15 @@ impl Workload {
             }
         };
         let old = usize::try_from(self.pods - self.updated).unwrap_or(0).saturating_sub(terminating);
+
         let reason = if !self.observed {
             "the controller has not observed the latest spec yet".to_owned()
         } else if old > 0 {
-            let settings = format!("{old} of {} Pods are not updated yet", self.pods);
-            progress.map_or(settings.clone(), |progress| format!("{settings}; {progress}"))
+            let count = format!("{old} of {} Pods are not updated yet", self.pods);
+            match progress {
+                Some(progress) => format!("{count}; {progress}"),
+                None => count,
+            }
         } else {
             return None;
         };
@@ -185,8 +195,8 @@ impl Workload {
         Some(self.row(&self.name, cause, RowState::Updating, &self.explained(&reason)))
     }
 
-    /// Returns whether the controller should have taken its next step long ago. An unready or stopping Pod
-    /// has its own row and its own limit.
+    /// Returns whether the controller should have taken its next step long ago. An unready or
+    /// stopping Pod has its own row and its own limit.
     fn is_stalled(&self, pods: &[&Pod], now: OffsetDateTime) -> bool {
         let wait = if self.observed { self.min_ready } else { Some(Duration::ZERO) };
         let (Some(wait), Some(changed)) = (wait, self.changed) else { return false };
@@ -195,8 +205,8 @@ impl Workload {
 
         // The controller updates its status a moment after a Pod has become ready.
         let ready_times = pods.iter().filter_map(|pod| since(pod.condition("Ready")?));
-        let changed = ready_times.fold(changed, OffsetDateTime::max);
-        all_serve && now - changed >= wait + LONG_WAIT
+        let last_step = ready_times.fold(changed, OffsetDateTime::max);
+        all_serve && now - last_step >= wait + LONG_WAIT
     }
 
     fn row(&self, name: &str, cause: Cause, state: RowState, reason: &str) -> InstanceStatus {

@@ -64,6 +64,7 @@ fn rows() -> [InstanceStatus; 3] {
         signals: Signals::default(),
         ..leading_etcd()
     };
+
     let row = |name, component, reason| InstanceStatus::new(name, component, RowState::Absent, reason);
     [
         row("etcd-0", Component::Etcd, "").reported_by(leading_etcd(), now()),
@@ -101,6 +102,7 @@ fn the_guide_shows_the_current_format() {
     let rows = rows.map(|(name, it)| {
         InstanceStatus::new(name, it.component, RowState::Absent, "").reported_by(it, now())
     });
+
     let table = table(&rows, now());
     let guide = include_str!("../../../../docs/how-to/run-on-one-machine.md");
     assert!(guide.contains(&table), "put this into run-on-one-machine.md:\n{table}");
@@ -176,6 +178,7 @@ fn the_objects_have_the_fields_that_programs_rely_on() {
             assert!(row.as_object().unwrap().contains_key(field), "{field}");
         }
     }
+
     assert_eq!(json[0]["leader"], true);
     assert_eq!(json[1]["leader"], serde_json::Value::Null);
 }

@@ -49,29 +49,19 @@ pub(super) struct Causes<'a> {
 
 impl<'a> Causes<'a> {
     pub(super) fn new(status: &'a ControlPlaneStatus, all: &'a [Located<'a>], now: OffsetDateTime) -> Self {
-        let outage = |reason: Reason| {
-            all.iter().map(|(it, _)| it).find(|it| it.reason == reason && it.effect == Effect::Unavailable)
-        };
-        // A disk can be slow for good, and explains nothing while the API is fast enough.
-        let api_works =
-            status.of(KubeApiserver).any(|it| it.ready && !it.signals.is_slow() && root_cause(it).is_none());
-        let of_authority = |(problem, instance): &&Located<'_>| {
-            problem.effect.is_fault() && instance.is_some_and(|it| it.component == CertificateAuthority)
-        };
-        let authority = all.iter().filter(of_authority).map(|(it, _)| it).min_by_key(|it| it.reason);
-        let authority = authority.filter(|_| status.ready(CertificateAuthority) == 0);
+        let authority = of_authority(status, all);
         let quorum = blocks_quorum(status, all);
-        let etcd = of_quorum(status)
-            .filter(|it| !(api_works && it.reason == Reason::EtcdDiskSlow))
-            .or(authority.filter(|_| lacks_certificates(status)))
-            .or(quorum)
-            .or_else(|| outage(Reason::EtcdUnavailable))
-            .or_else(|| outage(Reason::EtcdRejectsWrites));
+        let etcd = of_etcd(status, authority, quorum)
+            .or_else(|| find_outage(all, Reason::EtcdUnavailable))
+            .or_else(|| find_outage(all, Reason::EtcdRejectsWrites));
         let tunnel = find(all, Reason::NoKonnectivityAgent, None);
         let etcd_stall = find(all, Reason::Stalled, Some(Etcd));
+
+        // The causes of the API servers depend on those above.
         let causes = Self { status, now, authority, quorum, etcd, api: None, tunnel, etcd_stall };
-        let api =
-            etcd.or_else(|| causes.of_all(KubeApiserver)).or_else(|| outage(Reason::APIServerUnavailable));
+        let api = etcd
+            .or_else(|| causes.of_all(KubeApiserver))
+            .or_else(|| find_outage(all, Reason::APIServerUnavailable));
         Self { api, ..causes }
     }
 
@@ -83,14 +73,7 @@ impl<'a> Causes<'a> {
             Reason::APIServerOverloaded => of_quorum(self.status),
             Reason::BackupFailing if instance?.signals.awaits_etcd => self.etcd,
             Reason::APIServerUnavailable => self.of_all(KubeApiserver),
-            // What an instance reports with this reason is about another Pod.
-            Reason::InstanceNotReady | Reason::RollingOut => {
-                let instance = instance.filter(|it| !it.ready && !it.problems.contains(problem))?;
-                self.of_instance(instance)
-                    .or_else(|| keeps_service_unready(instance))
-                    .or_else(|| self.lost_volume(instance))
-                    .or_else(|| self.stalled_rollout(instance))
-            }
+            Reason::InstanceNotReady | Reason::RollingOut => self.of_unreadiness(problem, instance?),
             // The other components report only their connection to the management cluster.
             Reason::ConnectionFailed if instance?.component == Component::ClusterBootstrap => self.api,
             Reason::EvictionBlocked => {
@@ -105,6 +88,19 @@ impl<'a> Causes<'a> {
         }
     }
 
+    /// Returns the cause of `problem`, which says that `instance` is not ready.
+    fn of_unreadiness(&self, problem: &Problem, instance: &'a InstanceStatus) -> Option<&'a Problem> {
+        // What an instance itself reports with such a reason is about another Pod.
+        if instance.ready || instance.problems.contains(problem) {
+            return None;
+        }
+
+        self.of_instance(instance)
+            .or_else(|| keeps_service_unready(instance))
+            .or_else(|| self.lost_volume(instance))
+            .or_else(|| self.stalled_rollout(instance))
+    }
+
     /// Returns a cause if every instance of the component has one.
     fn of_all(&self, component: Component) -> Option<&'a Problem> {
         let instances = self.status.of(component).filter(|it| !it.cause.is_rollout());
@@ -112,28 +108,59 @@ impl<'a> Causes<'a> {
         causes?.first().copied()
     }
 
+    /// Returns the problem that keeps an instance from working.
     fn of_instance(&self, instance: &'a InstanceStatus) -> Option<&'a Problem> {
-        let cause = match instance.component {
-            CertificateAuthority => None,
-            _ if instance.is_in(State::Bootstrapping) => return failed_node(instance).or(self.authority),
-            // A member that does not run may be asking for a recovery.
-            Etcd => root_cause(instance)
-                .or_else(|| of_quorum(self.status).filter(|_| instance.is_in(State::Running)))
-                .or(self.etcd.filter(|it| is_quorum_loss(it) && awaits_quorum(instance))),
-            // During a restore, etcd can be waiting for the backup, so its outage does not explain every wait.
-            EtcdBackup => of_quorum(self.status).or(self.etcd.filter(|_| instance.signals.awaits_etcd)),
-            KubeApiserver => self
-                .etcd
-                .or_else(|| root_cause(instance))
-                .or_else(|| instance.problems.iter().find(|it| it.reason == Reason::APIServerStorageFailing)),
-            _ => self.api,
-        };
-        failed_node(instance)
-            .or(cause.filter(|_| only_waits(instance)))
-            .or_else(|| self.of_replacement(instance))
+        if let Some(node_failure) = failed_node(instance) {
+            return Some(node_failure);
+        }
+
+        // The instance is waiting for its first certificates.
+        if instance.component != CertificateAuthority && instance.is_in(State::Bootstrapping) {
+            return self.authority;
+        }
+
+        if only_waits(instance)
+            && let Some(cause) = self.of_wait(instance)
+        {
+            return Some(cause);
+        }
+        self.of_replacement(instance)
     }
 
-    /// Returns the leader's report about a member that no node can take. It has the remedy that keeps the data.
+    /// Returns the problem of what the instance depends on.
+    fn of_wait(&self, instance: &'a InstanceStatus) -> Option<&'a Problem> {
+        match instance.component {
+            CertificateAuthority => None,
+            Etcd => self.of_waiting_member(instance),
+            EtcdBackup if instance.signals.awaits_etcd => of_quorum(self.status).or(self.etcd),
+            // During a restore, etcd can be waiting for the backup, so its outage does not explain
+            // every wait.
+            EtcdBackup => of_quorum(self.status),
+            KubeApiserver => self.etcd.or_else(|| root_cause(instance)).or_else(|| failing_storage(instance)),
+            _ => self.api,
+        }
+    }
+
+    fn of_waiting_member(&self, member: &'a InstanceStatus) -> Option<&'a Problem> {
+        if let Some(cause) = root_cause(member) {
+            return Some(cause);
+        }
+
+        // A member that does not run may be asking for a recovery.
+        if member.is_in(State::Running)
+            && let Some(cause) = of_quorum(self.status)
+        {
+            return Some(cause);
+        }
+
+        if !awaits_quorum(member) {
+            return None;
+        }
+        self.etcd.filter(|cause| is_quorum_loss(cause))
+    }
+
+    /// Returns the leader's report about a member that no node can take. It has the remedy that
+    /// keeps the data.
     fn lost_volume(&self, instance: &InstanceStatus) -> Option<&'a Problem> {
         if !matches!(instance.cause, Cause::Unschedulable | Cause::Cordoned) {
             return None;
@@ -152,15 +179,17 @@ impl<'a> Causes<'a> {
 
     /// Returns the failed node whose Pod this one replaces. An etcd Pod has no such successor.
     fn of_replacement(&self, instance: &InstanceStatus) -> Option<&'a Problem> {
+        if instance.ready || instance.component == Etcd {
+            return None;
+        }
+
         let is_starting =
             matches!(instance.cause, Cause::Missing | Cause::Preparing | Cause::Pulling | Cause::Waiting)
                 && instance.since.is_none_or(|since| self.now - since < LONG_WAIT);
-        if instance.ready
-            || instance.component == Etcd
-            || !(is_starting || instance.cause == Cause::Unschedulable)
-        {
+        if !is_starting && instance.cause != Cause::Unschedulable {
             return None;
         }
+
         self.status.of(instance.component).filter(|it| it.superseded).find_map(failed_node)
     }
 }
@@ -169,6 +198,46 @@ impl<'a> Causes<'a> {
 fn find<'a>(all: &'a [Located<'a>], reason: Reason, component: Option<Component>) -> Option<&'a Problem> {
     let mut found = all.iter().filter(|(_, instance)| instance.map(|it| it.component) == component);
     found.find(|(problem, _)| problem.reason == reason).map(|(problem, _)| problem)
+}
+
+/// Returns the first problem with this reason that makes the API unavailable.
+fn find_outage<'a>(all: &'a [Located<'a>], reason: Reason) -> Option<&'a Problem> {
+    let mut problems = all.iter().map(|(problem, _)| problem);
+    problems.find(|problem| problem.reason == reason && problem.effect == Effect::Unavailable)
+}
+
+/// Returns why no certificate authority is ready.
+fn of_authority<'a>(status: &ControlPlaneStatus, all: &'a [Located<'a>]) -> Option<&'a Problem> {
+    if status.ready(CertificateAuthority) > 0 {
+        return None;
+    }
+
+    all.iter()
+        .filter(|(_, instance)| instance.is_some_and(|it| it.component == CertificateAuthority))
+        .map(|(problem, _)| problem)
+        .filter(|problem| problem.effect.is_fault())
+        .min_by_key(|problem| problem.reason)
+}
+
+/// Returns what holds up etcd: a node or disk, or else the cause for `authority` or for `quorum`.
+fn of_etcd<'a>(
+    status: &'a ControlPlaneStatus,
+    authority: Option<&'a Problem>,
+    quorum: Option<&'a Problem>,
+) -> Option<&'a Problem> {
+    if let Some(cause) = of_quorum(status) {
+        // A disk can be slow for good, and explains nothing while the API is fast enough.
+        let is_harmless = cause.reason == Reason::EtcdDiskSlow && is_api_fast(status);
+        if !is_harmless {
+            return Some(cause);
+        }
+    }
+
+    if lacks_certificates(status) { authority.or(quorum) } else { quorum }
+}
+
+fn is_api_fast(status: &ControlPlaneStatus) -> bool {
+    status.of(KubeApiserver).any(|it| it.ready && !it.signals.is_slow() && root_cause(it).is_none())
 }
 
 /// Returns the node or disk that holds up all of etcd. A minority of followers does not.
@@ -207,14 +276,21 @@ fn lacks_certificates(status: &ControlPlaneStatus) -> bool {
     status.of(Etcd).next().is_some() && status.of(Etcd).all(|it| it.is_in(State::Bootstrapping))
 }
 
-/// Returns the problem with which a running service cannot get ready. Readiness of a supervisor depends on
-/// its child instead.
+/// Returns the problem with which a running service cannot get ready. Readiness of a supervisor
+/// depends on its child instead.
 fn keeps_service_unready(instance: &InstanceStatus) -> Option<&Problem> {
     let is_service = matches!(instance.component, CertificateAuthority | Component::ClusterBootstrap);
-    let problems = instance.problems.iter().filter(|_| is_service && only_waits(instance));
-    let causes =
-        problems.filter(|it| matches!(it.reason, Reason::ConnectionFailed | Reason::NodeObjectsFailed));
-    causes.min_by_key(|it| it.reason)
+    if !is_service || !only_waits(instance) {
+        return None;
+    }
+
+    let blocks =
+        |problem: &&Problem| matches!(problem.reason, Reason::ConnectionFailed | Reason::NodeObjectsFailed);
+    instance.problems.iter().filter(blocks).min_by_key(|problem| problem.reason)
+}
+
+fn failing_storage(instance: &InstanceStatus) -> Option<&Problem> {
+    instance.problems.iter().find(|it| it.reason == Reason::APIServerStorageFailing)
 }
 
 fn denial(instance: &InstanceStatus) -> Option<&Problem> {

@@ -3,42 +3,87 @@
 use base_names::Component::{self, Etcd, KubeApiserver};
 use net::health::{Problem, Reason, State};
 
-use super::problems::{Located, severity};
+use super::problems::{Located, Priority};
 use crate::remedy::Cause;
 use crate::row::{ControlPlaneStatus, InstanceStatus, RowState};
+
+/// The start of an outage's message.
+#[derive(Clone, Copy)]
+struct Summaries {
+    /// For a component in which an instance has a fault.
+    failed: &'static str,
+    /// For a component that is only starting.
+    starting: &'static str,
+}
+
+/// An instance of the unavailable component, with its most severe problem.
+struct Suspect<'a> {
+    instance: &'a InstanceStatus,
+    problem: &'a Problem,
+}
+
+/// The order in which suspects explain an outage. The lowest is quoted.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    has_no_fault: bool,
+    only_waits: bool,
+    reason: Reason,
+}
+
+impl Suspect<'_> {
+    fn rank(&self) -> Rank {
+        Rank {
+            has_no_fault: !self.problem.effect.is_fault(),
+            only_waits: self.instance.cause == Cause::Waiting,
+            reason: self.problem.reason,
+        }
+    }
+
+    fn is_unresponsive(&self) -> bool {
+        self.instance.state == RowState::Unresponsive || self.instance.signals.unresponsive
+    }
+}
 
 /// Returns the problem of a control plane in which no etcd member or no API server works.
 pub(super) fn find(status: &ControlPlaneStatus, problems: &[Located<'_>]) -> Option<Problem> {
     // A member is ready only with a quorum. API servers stay ready for a while without one, or sleep.
     if status.has(Etcd) && status.ready(Etcd) == 0 {
         // The row of a member with an alarm is not ready, and has its own problem.
-        let has_alarm = status.of(Etcd).any(|it| it.signals.rejects_writes);
+        if status.of(Etcd).any(|member| member.signals.rejects_writes) {
+            return None;
+        }
+
         let failed = if status.desired(Etcd) > 1 { "etcd has no quorum" } else { "etcd is down" };
-        let texts = [failed, "etcd is not ready yet"];
-        return (!has_alarm).then(|| describe(status, Etcd, Reason::EtcdUnavailable, texts, problems));
+        let summaries = Summaries { failed, starting: "etcd is not ready yet" };
+        return Some(describe(status, Etcd, Reason::EtcdUnavailable, summaries, problems));
     }
+
     // A custom chart can consist of etcd alone.
-    let needs_server = status.has(KubeApiserver) || !status.has(Etcd);
+    let is_etcd_alone = status.has(Etcd) && !status.has(KubeApiserver);
+    if is_etcd_alone || status.of(KubeApiserver).any(InstanceStatus::responds) {
+        return None;
+    }
+
     let failed =
         if status.ready(KubeApiserver) == 0 { "no API server is ready" } else { "no API server responds" };
-    let texts = [failed, "no API server is ready yet"];
-    (needs_server && !status.of(KubeApiserver).any(InstanceStatus::responds))
-        .then(|| describe(status, KubeApiserver, Reason::APIServerUnavailable, texts, problems))
+    let summaries = Summaries { failed, starting: "no API server is ready yet" };
+    Some(describe(status, KubeApiserver, Reason::APIServerUnavailable, summaries, problems))
 }
 
-/// Returns whether an etcd member would serve if enough others did. A starting etcd answers nothing without a
-/// quorum.
+/// Returns whether an etcd member would serve if enough others did. A starting etcd answers nothing
+/// without a quorum.
 pub(super) fn awaits_quorum(member: &InstanceStatus) -> bool {
     member.component == Etcd
         && (member.signals.awaits_etcd || (member.is_in(State::Starting) && !member.signals.crashed))
 }
 
-/// Builds the problem from that of the first instance at fault. Without one, the component is only starting.
+/// Builds the problem from that of the first instance at fault. Without one, the component is only
+/// starting.
 fn describe(
     status: &ControlPlaneStatus,
     component: Component,
     reason: Reason,
-    [failed, starting]: [&str; 2],
+    summaries: Summaries,
     problems: &[Located<'_>],
 ) -> Problem {
     if status.has(component) && status.desired(component) == 0 {
@@ -46,50 +91,57 @@ fn describe(
         return Problem::new(reason, message, status.installation.scale_up(component));
     }
 
-    let mut rows = Vec::new();
+    let mut suspects = Vec::new();
     for instance in status.of(component).filter(|it| !it.cause.is_rollout()) {
-        rows.extend(main_problem(instance, problems).map(|problem| (instance, problem)));
+        if let Some(problem) = main_problem(instance, problems) {
+            suspects.push(Suspect { instance, problem });
+        }
     }
-    let is_failure = rows.iter().any(|(_, problem)| problem.effect.is_fault());
-    if rows.iter().any(|(it, _)| !awaits_quorum(it)) {
-        rows.retain(|(it, _)| !awaits_quorum(it));
+    let is_failure = suspects.iter().any(|it| it.problem.effect.is_fault());
+
+    // The members that only await the quorum are named only if there is no other suspect.
+    if suspects.iter().any(|it| !awaits_quorum(it.instance)) {
+        suspects.retain(|it| !awaits_quorum(it.instance));
     }
-    rows.sort_by_key(|(it, problem)| {
-        (!problem.effect.is_fault(), it.cause == Cause::Waiting, problem.reason)
-    });
-    let Some((first, problem)) = rows.first() else { return Problem::new(reason, failed, "") };
-    let names: Vec<_> = rows.iter().map(|(it, _)| it.name.as_str()).collect();
-    let none_responds =
-        rows.iter().all(|(it, _)| it.state == RowState::Unresponsive || it.signals.unresponsive);
+    suspects.sort_by_key(Suspect::rank);
+    let Some(first) = suspects.first() else { return Problem::new(reason, summaries.failed, "") };
+
+    let none_responds = suspects.iter().all(Suspect::is_unresponsive);
+    let has_reports = status.instances.iter().any(|it| matches!(it.state, RowState::Reported(_)));
+    let summary = if !is_failure {
+        summaries.starting
+    } else if none_responds && !has_reports {
+        // The cause may be the reader's own network, and a recovery would destroy a healthy
+        // cluster's data.
+        "no instance reports its status, so either all are down, or this client cannot reach them"
+    } else {
+        summaries.failed
+    };
+
+    let names: Vec<_> = suspects.iter().map(|it| it.instance.name.as_str()).collect();
+    let Problem { message, remedy, .. } = first.problem;
     let cause = match names.split_last() {
         Some((last, others @ [_, ..])) if none_responds => {
             format!("{} and {last} do not respond", others.join(", "))
         }
         Some((_, [_, ..])) if is_failure => {
-            format!("{} ({}; also not ready: {})", problem.message, first.name, names[1..].join(", "))
+            format!("{message} ({}; also not ready: {})", first.instance.name, names[1..].join(", "))
         }
-        _ => format!("{} ({})", problem.message, first.name),
-    };
-    // The cause may then be the reader's own network, and a recovery would destroy a healthy cluster's data.
-    let is_unknown =
-        none_responds && !status.instances.iter().any(|it| matches!(it.state, RowState::Reported(_)));
-    let summary = match (is_failure, is_unknown) {
-        (true, true) => {
-            "no instance reports its status, so either all are down, or this client cannot reach them"
-        }
-        (true, false) => failed,
-        (false, _) => starting,
+        _ => format!("{message} ({})", first.instance.name),
     };
 
-    let quoted = rows
-        .iter()
-        .filter(|(_, own)| !none_responds && own == problem && own.reason == Reason::InstanceNotReady);
-    let quoted = quoted.map(|(it, _)| it.name.clone()).collect();
-    Problem::new(reason, format!("{summary}: {cause}"), &problem.remedy).about(quoted)
+    let outage = Problem::new(reason, format!("{summary}: {cause}"), remedy);
+    if none_responds || first.problem.reason != Reason::InstanceNotReady {
+        return outage;
+    }
+
+    // The table does not repeat a problem that the outage quotes.
+    let quoted = suspects.iter().filter(|it| it.problem == first.problem);
+    outage.about(quoted.map(|it| it.instance.name.clone()).collect())
 }
 
 /// Returns the most severe of the instance's problems.
 fn main_problem<'a>(instance: &InstanceStatus, problems: &'a [Located<'_>]) -> Option<&'a Problem> {
     let own = problems.iter().filter(|(_, of)| of.is_some_and(|it| std::ptr::eq(it, instance)));
-    own.map(|(problem, _)| problem).min_by_key(|it| (severity(it.effect), it.reason))
+    own.map(|(problem, _)| problem).min_by_key(|problem| Priority::of(problem))
 }

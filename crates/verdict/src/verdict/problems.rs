@@ -71,7 +71,8 @@ fn confirm_a_stalled_rollout(problem: &mut Problem, instance: &InstanceStatus, s
 
 /// After a rollback, the Pod with the rejected values is about to go, so its rejection fails no wait.
 fn outlast_a_rollback(problem: &mut Problem, instance: &InstanceStatus) {
-    // etcd's leader judges the new template before it replaces a Pod, so its own Pod is always outdated.
+    // etcd's leader judges the new template before it replaces a Pod, so its own Pod is always
+    // outdated.
     let drives_rollout = instance.component == Component::Etcd && instance.ready;
     if problem.on_wait == OnWait::Fail && instance.superseded && !drives_rollout {
         problem.on_wait = OnWait::Wait;
@@ -192,7 +193,8 @@ fn may_reject_its_arguments(instance: &InstanceStatus) -> bool {
         return signals.crashed && signals.has_extra_arguments && !signals.lost_lease;
     }
 
-    // Such crashes end the supervisor within seconds, and then nothing reports whether it has arguments.
+    // Such crashes end the supervisor within seconds, and then nothing reports whether it has
+    // arguments.
     instance.supervisor_restarts > 0
 }
 
@@ -236,12 +238,16 @@ pub(super) fn of_control_plane(status: &ControlPlaneStatus, now: OffsetDateTime)
         }
         return problems;
     }
+
     problems.extend(etcd_members(status));
     problems.extend(konnectivity(status, now));
     problems.extend(RotationTarget::ALL.into_iter().filter_map(|target| rotation(status, target)));
+
     for component in Component::ALL {
         problems.extend(no_leader(status, component, now));
-        let (ready, desired) = (status.ready(component), status.desired(component));
+
+        let ready = status.ready(component);
+        let desired = status.desired(component);
         // A rollout also has surplus Pods.
         if ready > desired && status.of(component).all(|it| !it.cause.is_rollout()) {
             let message = format!("{component} is scaling down from {ready} to {desired} Pods");
@@ -280,7 +286,8 @@ fn no_leader(status: &ControlPlaneStatus, component: Component, now: OffsetDateT
     let can_write =
         has_working_api_server(status) && (!status.has(Component::Etcd) || status.ready(Component::Etcd) > 0);
     let is_awake = !status.is_asleep() && status.of(component).all(|it| !it.is_in(State::Asleep));
-    if !(is_elected && all_follow && can_write && is_awake) || status.ready(component) == 0 {
+    let needs_leader = is_elected && is_awake && status.ready(component) > 0;
+    if !needs_leader || !all_follow || !can_write {
         return None;
     }
 
@@ -298,18 +305,29 @@ fn no_leader(status: &ControlPlaneStatus, component: Component, now: OffsetDateT
 
 fn konnectivity(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Problem> {
     const MESSAGE: &str = "no agent is connected, so logs, exec, webhooks and aggregated APIs fail";
-    let nodes = status.nodes().filter(|_| status.agents() == Some(0) && !status.is_asleep())?;
+    if status.agents() != Some(0) || status.is_asleep() {
+        return None;
+    }
+
+    let nodes = status.nodes()?;
     if nodes.total == 0 {
         return Some(Problem::new(Reason::NoNodes, MESSAGE, "add a node with `pilothouse join-command`"));
     }
+
     if status.of(Component::ClusterBootstrap).any(|it| it.signals.new_nodes == nodes.total) {
         return Some(Problem::new(Reason::NodesJoining, MESSAGE, ""));
     }
-    (nodes.ready > 0 && status.of(Component::Konnectivity).any(|it| it.ready && has_settled(it, now))).then(|| {
-        let remedy = "in the hosted cluster, run `kubectl -n kube-system describe daemonset konnectivity-agent`, and \
-                      check that the nodes can reach the address in their arguments";
-        Problem::new(Reason::NoKonnectivityAgent, MESSAGE, remedy)
-    })
+
+    let has_settled_server = status.of(Component::Konnectivity).any(|it| it.ready && has_settled(it, now));
+    if nodes.ready == 0 || !has_settled_server {
+        return None;
+    }
+    Some(Problem::new(
+        Reason::NoKonnectivityAgent,
+        MESSAGE,
+        "in the hosted cluster, run `kubectl -n kube-system describe daemonset konnectivity-agent`, and \
+         check that the nodes can reach the address in their arguments",
+    ))
 }
 
 /// Returns whether an instance has been running for a while.
@@ -327,8 +345,22 @@ fn rotation(status: &ControlPlaneStatus, target: RotationTarget) -> Option<Probl
     Some(Problem::new(Reason::RotationInProgress, message, ""))
 }
 
+/// The order of problems. The lowest is listed first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Priority {
+    severity: u8,
+    /// Likely causes come before their effects.
+    reason: Reason,
+}
+
+impl Priority {
+    pub(super) fn of(problem: &Problem) -> Self {
+        Self { severity: severity(problem.effect), reason: problem.reason }
+    }
+}
+
 /// Returns 0 for the most severe effect.
-pub(super) fn severity(effect: Effect) -> u8 {
+fn severity(effect: Effect) -> u8 {
     match effect {
         Effect::Unavailable => 0,
         Effect::Degraded => 1,

@@ -10,7 +10,8 @@ use time::OffsetDateTime;
 use crate::remedy::{Cause, Installation};
 use crate::row::{ControlPlaneStatus, InstanceStatus, RowState};
 
-/// How long a step may take that normally takes a few seconds, such as the creation of a Pod or a volume.
+/// How long a step may take that normally takes a few seconds, such as the creation of a Pod or a
+/// volume.
 const SHORT_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a Pod may stay in one state while it stops, or while all desired replicas serve.
 const ROLLOUT_PATIENCE: Duration = Duration::from_mins(5);
@@ -21,13 +22,21 @@ pub(super) fn is_expected(
     status: &ControlPlaneStatus,
     now: OffsetDateTime,
 ) -> bool {
-    let is_within = |patience: Duration| instance.since.is_none_or(|since| now - since < patience);
-    let is_surplus = status.ready(instance.component) >= status.desired(instance.component);
-    let patience = patience(instance, &status.installation);
     // The kubelet's grace period limits a termination. After that, the row has another cause.
-    matches!(instance.cause, Cause::Rollout | Cause::Terminating)
-        || patience.is_some_and(is_within)
-        || (is_surplus && (instance.superseded || patience == Some(LONG_WAIT)) && is_within(ROLLOUT_PATIENCE))
+    if matches!(instance.cause, Cause::Rollout | Cause::Terminating) {
+        return true;
+    }
+
+    let is_within = |patience: Duration| instance.since.is_none_or(|since| now - since < patience);
+    let patience = patience(instance, &status.installation);
+    if patience.is_some_and(is_within) {
+        return true;
+    }
+
+    // An old or starting Pod gets more time while all desired replicas serve.
+    let is_surplus = status.ready(instance.component) >= status.desired(instance.component);
+    let is_old_or_starting = instance.superseded || patience == Some(LONG_WAIT);
+    is_surplus && is_old_or_starting && is_within(ROLLOUT_PATIENCE)
 }
 
 /// Returns how long the instance's current step may take, or `None` if it is not a normal step.
@@ -38,6 +47,7 @@ fn patience(instance: &InstanceStatus, installation: &Installation) -> Option<Du
         && instance.supervisor_restarts > 0
         && instance.restarts == 0
         && !instance.signals.restart_pending;
+
     match (instance.cause, &instance.state) {
         _ if instance.signals.crashed => None,
         _ if instance.signals.defragmenting => Some(ROLLOUT_PATIENCE),
@@ -47,7 +57,8 @@ fn patience(instance: &InstanceStatus, installation: &Installation) -> Option<Du
         _ if follows_crash || instance.signals.unready_since.is_some() => None,
         (Cause::Missing | Cause::NoVolume, _)
         | (Cause::Waiting, RowState::Unresponsive | RowState::Reported(State::Running)) => {
-            instance.since.map(|_| SHORT_PATIENCE)
+            // Without a start, the step could never take too long.
+            instance.since.is_some().then_some(SHORT_PATIENCE)
         }
         (Cause::Preparing | Cause::Waiting, _) => Some(LONG_WAIT),
         // A kubelet does not report how far a pull is. A pull that fails has another cause.

@@ -148,11 +148,13 @@ fn ready_instances_are_not_enough_awake_or_asleep() {
             "Progressing RevocationPending, waits",
         ),
     ];
+
     for (component, fault, expected) in faults {
         for is_asleep in [false, true] {
             assert_eq!(summary(&with_fault(is_asleep, component, fault)), expected);
         }
     }
+
     let not_due = with_fault(false, Etcd, |it| it.certificates.push(unrenewed(NOW + time::Duration::SECOND)));
     assert_eq!(summary(&not_due), "Ready");
 }
@@ -175,10 +177,12 @@ fn a_tenant_cannot_block_a_wait_but_manifests_and_revocations_can() {
     ] {
         assert_eq!(reporting(reason), format!("Degraded {reason}"));
     }
+
     for reason in [Reason::ManifestFailed, Reason::RevocationBlocked, Reason::HostNameTaken, Reason::Unknown]
     {
         assert_eq!(reporting(reason), format!("Degraded {reason}, waits"));
     }
+
     assert_eq!(reporting(Reason::ApplyingObjects), "Progressing ApplyingObjects, waits");
     assert_eq!(reporting(Reason::DeprecatedAPIsInUse), "Ready");
 }
@@ -191,6 +195,7 @@ fn nodes_that_send_no_heartbeats_are_not_counted() {
         assert_eq!(summary(&status), "Degraded NodesUnreachable");
         assert_eq!(status.nodes(), Some(NodeCount { ready: 1, total: 3 }));
     }
+
     // Without its nodes' connections, the control plane has fallen asleep.
     let status =
         with_fault(true, ClusterBootstrap, |it| it.signals.nodes = Some(NodeCount { ready: 2, total: 2 }));
@@ -231,6 +236,7 @@ fn only_etcd_can_be_external_and_controllers_need_replicas() {
         status.replicas.extend(keeps_workload.then_some((component, 0)));
         summary(&status)
     };
+
     assert_eq!(without(Etcd, false), "Ready");
     assert_eq!(without(Etcd, true), "Unavailable EtcdUnavailable, waits");
     assert_eq!(without(KubeApiserver, true), "Unavailable APIServerUnavailable, waits");
@@ -248,6 +254,7 @@ fn an_external_etcd_is_an_outage_only_if_no_api_server_can_use_it() {
         });
         assert_eq!(summary(&status), format!("Unavailable {reason}, waits"));
         assert_eq!(Verdict::of(&status, NOW).problems.len(), 1, "the Lease is not the cause");
+
         status.instances.extend(plane(is_asleep, |_| ()).of(KubeApiserver).cloned());
         assert_eq!(summary(&status), format!("Degraded {reason}, waits"));
     }
@@ -287,6 +294,7 @@ fn one_failed_connection_is_one_problem() {
         let findings: Vec<_> = Verdict::of(&status, NOW).problems.iter().map(ToString::to_string).collect();
         assert_eq!(findings, ["cluster-bootstrap: cannot connect"]);
     }
+
     for (component, is_listed) in [(ClusterBootstrap, false), (CertificateAuthority, true)] {
         let without_api = plane(false, |it| {
             it.ready = it.component != KubeApiserver;
@@ -294,6 +302,7 @@ fn one_failed_connection_is_one_problem() {
         });
         assert_eq!(reasons(&without_api).contains(&Reason::ConnectionFailed), is_listed);
     }
+
     let due = ["etcd-server", "etcd-peer"].map(|profile| CertificateStatus {
         profile: profile.into(),
         last_failure: Some(format!("no response from /certificates/{profile}")),
@@ -410,16 +419,19 @@ proptest! {
             status.instances[index].ready = ready;
             status.instances[index].problems.push(Problem::new(reason, index.to_string(), ""));
         }
+
         let (verdict, all) = (Verdict::of(&status, NOW), all_problems(&status, NOW));
         for on_wait in [&[OnWait::Fail][..], &[OnWait::Fail, OnWait::Wait][..]] {
             let counts = |it: &Problem| on_wait.contains(&it.on_wait) && it.reason != Reason::RotationInProgress;
             let expected = all.iter().any(|(it, _)| counts(it));
             prop_assert_eq!(verdict.outstanding(false).any(|it| counts(&it.problem)), expected);
         }
+
         for (problem, _) in all.iter().filter(|(it, _)| INDEPENDENT.contains(&it.reason)) {
             let is_same = |it: &Problem| it.reason == problem.reason && it.message == problem.message;
             prop_assert!(verdict.problems.iter().any(|it| is_same(&it.problem)));
         }
+
         let complete = Verdict::from_problems(&status, all);
         prop_assert_eq!(verdict.health, complete.health);
         prop_assert_eq!(verdict.conditions.map(|it| it.status), complete.conditions.map(|it| it.status));
@@ -446,6 +458,7 @@ proptest! {
             let row = InstanceStatus::new(format!("pod-{index}"), Component::ALL[component], state, "");
             status.instances.push(InstanceStatus { ready, superseded, ..row });
         }
+
         let verdict = Verdict::of(&status, NOW);
         prop_assert_eq!(verdict.outstanding(false).next().is_none(), rows.is_empty());
         for instance in status.instances.iter().filter(|it| !it.ready) {
@@ -466,6 +479,7 @@ fn a_frozen_last_api_server_is_an_outage_although_it_is_ready() {
                 .extend(is_reported.then(|| Problem::new(Reason::InstanceNotReady, "no response", "")));
         })
     };
+
     let mut frozen = with_server(Serving::No, true);
     assert_eq!(summary(&frozen), "Unavailable APIServerUnavailable, waits");
 

@@ -28,14 +28,17 @@ pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> Vec<D
     // Only the names matter for a deletion.
     let unused = ProxyAddresses { address: api_server.clone(), node_address: Ipv4Addr::UNSPECIFIED.into() };
     let addresses = given.unwrap_or(&unused);
+
     let file = configuration(addresses);
     let map = object(Resource::ConfigMap, KUBE_SYSTEM, NAME, json!({ "data": { "haproxy.cfg": file } }));
     existing_if(given.is_some(), [service_account(NAME), map, daemon_set(objects, addresses, &file)])
 }
 
 fn configuration(ProxyAddresses { address, node_address }: &ProxyAddresses) -> String {
-    let (host, family) = (&address.host, if node_address.is_ipv4() { "ipv4" } else { "ipv6" });
+    let host = &address.host;
+    let family = if node_address.is_ipv4() { "ipv4" } else { "ipv6" };
     let Keepalive { idle_seconds, timeout_seconds } = Keepalive::API_CLIENT;
+
     let servers = |options: &str| {
         format!(
             "# This TLS layer only carries the host name. The Pod verifies the API server in its own.
@@ -48,6 +51,7 @@ fn configuration(ProxyAddresses { address, node_address }: &ProxyAddresses) -> S
     // HAProxy 2.6 accepts tcp-ut in `default-server`, but does not apply it.
     let http2_servers = servers(&format!(" tcp-ut {}s", Keepalive::API_CLIENT.total_seconds()));
     let http1_servers = servers("");
+
     format!(
         "global
   maxconn 4000
@@ -105,6 +109,7 @@ fn daemon_set(objects: &NodeObjects<'_>, addresses: &ProxyAddresses, configurati
             "readOnlyRootFilesystem": true,
         })
     };
+
     let workload = Workload {
         resource: Resource::DaemonSet,
         name: NAME,
@@ -143,6 +148,7 @@ fn daemon_set(objects: &NodeObjects<'_>, addresses: &ProxyAddresses, configurati
             "volumeMounts": [{ "name": "configuration", "mountPath": DIRECTORY, "readOnly": true }],
         }),
     };
+
     // The proxy reads no CA bundle, so a rotation need not cut its connections.
     workload.desired(
         &NodeObjects { pod_bundle_hash: "unused".to_owned(), ..objects.clone() },

@@ -1,5 +1,7 @@
 //! CoreDNS, as kubeadm installs it.
 
+use std::net::IpAddr;
+
 use base_names::images::CORE_DNS;
 use serde_json::json;
 
@@ -22,29 +24,43 @@ pub(super) fn desired(objects: &NodeObjects<'_>) -> Vec<Desired> {
     ];
     let mut list = vec![service_account(NAME)];
     list.extend(grant(None, "system:coredns", &rules, &[subject("ServiceAccount", NAME)]));
+
     let deployment = deployment(objects);
-    let corefile = settings.corefile.clone().unwrap_or_else(|| default_corefile(&objects.network.dns_domain));
-    list.push(Desired {
-        editable: Vec::from_iter(settings.corefile.is_none().then(|| ".data.Corefile".to_owned())),
-        configures: Some(deployment.path()),
-        ..object(Resource::ConfigMap, KUBE_SYSTEM, NAME, json!({ "data": { "Corefile": corefile } }))
-    });
-    list.extend(objects.network.dns_address().map(|address| {
-        let port = |name, port, protocol| json!({ "name": name, "port": port, "protocol": protocol });
-        let ports = [port("dns", 53, "UDP"), port("dns-tcp", 53, "TCP"), port("metrics", 9153, "TCP")];
-        let spec = json!({ "clusterIP": address, "selector": { "k8s-app": KUBE_DNS }, "ports": ports });
-        let mut service = object(Resource::Service, KUBE_SYSTEM, KUBE_DNS, json!({ "spec": spec }));
-        let labels = &mut service.body["metadata"]["labels"];
-        labels["k8s-app"] = KUBE_DNS.into();
-        // `kubectl cluster-info` reads these two.
-        labels["kubernetes.io/cluster-service"] = "true".into();
-        labels["kubernetes.io/name"] = "CoreDNS".into();
-        service
-    }));
+    list.push(config_map(objects, &deployment));
+    list.extend(objects.network.dns_address().map(service));
     list.push(deployment);
+
     let mut list = existing_if(settings.enabled, list);
     list.push(Desired { exists: settings.enabled && !objects.dns_budget_blocks, ..budget() });
     list
+}
+
+/// Returns the ConfigMap with the Corefile. A tenant may edit the default Corefile, but not a given
+/// one.
+fn config_map(objects: &NodeObjects<'_>, deployment: &Desired) -> Desired {
+    let (corefile, editable) = match &objects.settings.addons.core_dns.corefile {
+        Some(given) => (given.clone(), Vec::new()),
+        None => (default_corefile(&objects.network.dns_domain), vec![".data.Corefile".to_owned()]),
+    };
+    Desired {
+        editable,
+        configures: Some(deployment.path()),
+        ..object(Resource::ConfigMap, KUBE_SYSTEM, NAME, json!({ "data": { "Corefile": corefile } }))
+    }
+}
+
+fn service(address: IpAddr) -> Desired {
+    let port = |name, port, protocol| json!({ "name": name, "port": port, "protocol": protocol });
+    let ports = [port("dns", 53, "UDP"), port("dns-tcp", 53, "TCP"), port("metrics", 9153, "TCP")];
+    let spec = json!({ "clusterIP": address, "selector": { "k8s-app": KUBE_DNS }, "ports": ports });
+    let mut service = object(Resource::Service, KUBE_SYSTEM, KUBE_DNS, json!({ "spec": spec }));
+
+    let labels = &mut service.body["metadata"]["labels"];
+    labels["k8s-app"] = KUBE_DNS.into();
+    // `kubectl cluster-info` reads these two.
+    labels["kubernetes.io/cluster-service"] = "true".into();
+    labels["kubernetes.io/name"] = "CoreDNS".into();
+    service
 }
 
 fn budget() -> Desired {
@@ -63,6 +79,7 @@ fn deployment(objects: &NodeObjects<'_>) -> Desired {
         "labelSelector": { "matchLabels": { "k8s-app": KUBE_DNS } },
         "topologyKey": "kubernetes.io/hostname",
     });
+
     let workload = Workload {
         resource: Resource::Deployment,
         name: NAME,
@@ -102,8 +119,11 @@ fn deployment(objects: &NodeObjects<'_>) -> Desired {
             "volumeMounts": [{ "name": "config-volume", "mountPath": "/etc/coredns", "readOnly": true }],
         }),
     };
+
     let mut deployment = workload.desired(objects, &settings.pod);
-    deployment.editable.extend(settings.replicas.is_none().then(|| ".spec.replicas".to_owned()));
+    if settings.replicas.is_none() {
+        deployment.editable.push(".spec.replicas".to_owned());
+    }
     deployment
 }
 

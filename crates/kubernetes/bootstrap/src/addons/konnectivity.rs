@@ -18,10 +18,12 @@ const HEALTH_PORT: u16 = 8093;
 
 /// Servers review the agents' tokens, and each holds a Lease by which agents count them.
 pub(crate) fn server_permissions(tunnel: bool) -> Vec<Desired> {
-    let (name, server) = ("pilothouse:konnectivity-server", [subject("User", KONNECTIVITY_USER)]);
+    let name = "pilothouse:konnectivity-server";
+    let server = [subject("User", KONNECTIVITY_USER)];
     let reviews = rule("authentication.k8s.io", &["tokenreviews"], &["create"]);
     let leases =
         rule("coordination.k8s.io", &["leases"], &["get", "list", "watch", "create", "update", "delete"]);
+
     let grants = [grant(None, name, &[reviews], &server), grant(KUBE_SYSTEM, name, &[leases], &server)];
     existing_if(tunnel, grants.into_iter().flatten())
 }
@@ -36,8 +38,10 @@ pub(super) fn agents(objects: &NodeObjects<'_>, api_server: &HostPort) -> Vec<De
         &[leases],
         &[subject("ServiceAccount", AGENT)],
     ));
+
     match &objects.tunnel_address {
         Some(server) => list.push(daemon_set(objects, api_server, server)),
+        // While the servers' address is unknown, the agents are left alone.
         None if enabled => {}
         // Only the name matters for a deletion.
         None => list.push(daemon_set(objects, api_server, api_server)),
@@ -53,6 +57,7 @@ fn daemon_set(objects: &NodeObjects<'_>, api_server: &HostPort, server: &HostPor
         if matches!(objects.network.service_subnets.first(), Some(IpNet::V6(_))) { "ipv6" } else { "ipv4" };
     let probe = |path| json!({ "host": "127.0.0.1", "port": HEALTH_PORT, "path": path });
     let token = json!({ "path": "token", "audience": KONNECTIVITY_USER, "expirationSeconds": 3600 });
+
     let workload = Workload {
         resource: Resource::DaemonSet,
         name: AGENT,

@@ -15,6 +15,7 @@ const DIRECTORY: &str = "/var/lib/kube-proxy";
 
 pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> [Desired; 6] {
     let settings = &objects.settings.addons.kube_proxy;
+
     // kube-proxy implements the `kubernetes` Service, so it needs the external address.
     let kubeconfig = yaml(&json!({
         "apiVersion": "v1",
@@ -27,6 +28,7 @@ pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> [Desi
         "contexts": [{ "name": "default", "context": { "cluster": "default", "user": "default" } }],
         "current-context": "default",
     }));
+
     let mut configuration = json!({
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
         "kind": "KubeProxyConfiguration",
@@ -37,6 +39,7 @@ pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> [Desi
     });
     merge(&mut configuration, &settings.configuration);
     let data = json!({ "config.conf": yaml(&configuration), "kubeconfig.conf": kubeconfig });
+
     let daemon_set = Workload {
         resource: Resource::DaemonSet,
         name: NAME,
@@ -50,7 +53,10 @@ pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> [Desi
             "tolerations": [{ "operator": "Exists" }],
             "volumes": [
                 { "name": "kube-proxy", "configMap": { "name": NAME } },
-                { "name": "xtables-lock", "hostPath": { "path": "/run/xtables.lock", "type": "FileOrCreate" } },
+                {
+                    "name": "xtables-lock",
+                    "hostPath": { "path": "/run/xtables.lock", "type": "FileOrCreate" },
+                },
                 { "name": "lib-modules", "hostPath": { "path": "/lib/modules" } },
             ],
         }),
@@ -71,6 +77,7 @@ pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> [Desi
         }),
     };
     let daemon_set = daemon_set.desired(objects, &settings.pod);
+
     // `kubeadm join` prints a warning if it may not read the configuration.
     let [role, readers] =
         grant(KUBE_SYSTEM, NAME, &[read_config_map(NAME)], &[subject("Group", JOINING_NODES_GROUP)]);

@@ -40,14 +40,18 @@ pub(super) struct Workload<'a> {
 impl Workload<'_> {
     pub(super) fn desired(self, objects: &NodeObjects<'_>, scheduling: &Scheduling) -> Desired {
         let Self { mut spec, mut pod, mut container, .. } = self;
+
         container["name"] = self.name.into();
         container["imagePullPolicy"] = "IfNotPresent".into();
         container["resources"] = self.resources;
         let is_api_client = pod["automountServiceAccountToken"] != false;
         let mut editable = if is_api_client { add_keepalive(&mut container, self.name) } else { Vec::new() };
+
         pod["containers"] = json!([container]);
         pod["serviceAccountName"] = self.name.into();
         pod["nodeSelector"] = json!({ "kubernetes.io/os": "linux" });
+
+        // A tenant may set each scheduling field that the operator has left empty.
         for (path, given) in [
             (".spec.template.spec.nodeSelector", json!(scheduling.node_selector)),
             (".spec.template.spec.tolerations", json!(scheduling.tolerations)),
@@ -59,10 +63,12 @@ impl Workload<'_> {
                 pod[path.trim_start_matches(".spec.template.spec.")] = given;
             }
         }
+
         let secrets = &objects.settings.addons.image_pull_secrets;
         if !secrets.is_empty() {
             pod["imagePullSecrets"] = secrets.iter().map(|name| json!({ "name": name })).collect();
         }
+
         let labels = json!({ "k8s-app": self.app });
         let annotations = json!({
             "pilothouse.io/ca-bundle-hash": objects.pod_bundle_hash,
@@ -71,6 +77,7 @@ impl Workload<'_> {
         spec["selector"] = json!({ "matchLabels": labels });
         spec["template"] =
             json!({ "metadata": { "labels": labels, "annotations": annotations }, "spec": pod });
+
         // A comparison with the live object ignores extra fields, so it misses a removed setting.
         let hash = short_hash(&spec.to_string());
         let mut desired = object(self.resource, KUBE_SYSTEM, self.name, json!({ "spec": spec }));

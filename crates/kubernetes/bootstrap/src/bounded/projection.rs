@@ -133,7 +133,10 @@ impl<'de> Visitor<'de> for Selector<'_> {
     }
 
     fn visit_str<E>(mut self, text: &str) -> Result<Value, E> {
-        Ok(self.reserve(text.len()).then_some(text).into())
+        if !self.reserve(text.len()) {
+            return Ok(Value::Null);
+        }
+        Ok(text.into())
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Value, A::Error> {
@@ -144,17 +147,22 @@ impl<'de> Visitor<'de> for Selector<'_> {
                 None => return Ok(selected.into()),
             }
         }
+
         IgnoredAny.visit_seq(items).map(|_| selected.into())
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut entries: A) -> Result<Value, A::Error> {
         let mut selected = Map::new();
         self.reserve(MAP_BYTES);
+
         while let Some(name) = entries.next_key::<String>()? {
+            // A leaf of the tree selects everything below it.
             let inner = if self.fields.0.is_empty() { Some(self.fields) } else { self.fields.0.get(&name) };
-            if let Some(fields) = inner.filter(|_| self.reserve(name.len() + 2 * VALUE_BYTES)) {
-                selected
-                    .insert(name, entries.next_value_seed(Selector { fields, bytes_left: self.bytes_left })?);
+            if let Some(fields) = inner
+                && self.reserve(name.len() + 2 * VALUE_BYTES)
+            {
+                let value = entries.next_value_seed(Selector { fields, bytes_left: self.bytes_left })?;
+                selected.insert(name, value);
             } else {
                 entries.next_value::<IgnoredAny>()?;
             }
@@ -201,10 +209,14 @@ impl<'de> Visitor<'de> for List<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
-        let (mut metadata, mut has_items) = (Value::Null, false);
+        let mut metadata = Value::Null;
+        let mut has_items = false;
         while let Some(name) = entries.next_key::<String>()? {
             match name.as_str() {
-                "items" if !has_items => has_items = entries.next_value_seed(self).map(|_| true)?,
+                "items" if !has_items => {
+                    entries.next_value_seed(self)?;
+                    has_items = true;
+                }
                 "metadata" => match entries.next_value_seed(&Projection::new(&[], 32 * 1024))? {
                     Projected { value, is_complete: true } => metadata = value,
                     _ => return Err(Error::custom("the list's continue token is too long")),

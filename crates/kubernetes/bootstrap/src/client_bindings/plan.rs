@@ -45,6 +45,7 @@ impl Plan {
                     body["kind"] = json!("RoleBinding");
                     body["metadata"]["namespace"] = json!(namespace);
                 }
+
                 match secrets.get(client) {
                     Some(Some(uid)) => {
                         body["subjects"] = json!([subject("User", &client_user(client, uid))]);
@@ -63,6 +64,7 @@ impl Plan {
         let path = path(live);
         let mut subjects = live["subjects"].as_array().into_iter().flatten();
         let has_client = subjects.any(|subject| subject["name"].as_str().is_some_and(is_client_user));
+
         // The role of a binding is immutable.
         match self.apply.get(&path).filter(|desired| desired["roleRef"] == live["roleRef"]) {
             Some(desired) if desired["subjects"] == live["subjects"] => drop(self.apply.remove(&path)),
@@ -89,8 +91,8 @@ impl Plan {
 }
 
 fn path(binding: &Value) -> String {
-    let [namespace, name] =
-        ["namespace", "name"].map(|it| binding["metadata"][it].as_str().unwrap_or_default());
+    let namespace = binding["metadata"]["namespace"].as_str().unwrap_or_default();
+    let name = binding["metadata"]["name"].as_str().unwrap_or_default();
     let plural = if namespace.is_empty() { "clusterrolebindings" } else { "rolebindings" };
     object_path("rbac.authorization.k8s.io/v1", plural, namespace, name)
 }
@@ -131,9 +133,11 @@ mod tests {
                 }
                 plan
             };
+
             let (plan, mut cluster) = (planned(&old), old.clone());
             cluster.retain(|path, _| !plan.delete.contains(path));
             cluster.extend(plan.apply);
+
             prop_assert!(planned(&cluster).first().is_none());
             for (path, live) in old.iter().chain(&cluster) {
                 let client = live["metadata"]["labels"][LABEL].as_str().unwrap();

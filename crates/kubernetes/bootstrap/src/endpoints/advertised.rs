@@ -70,16 +70,21 @@ impl Advertised {
 
     /// Returns all hosts that the servers answer for, or `None` until the Service has been read.
     pub(crate) fn hosts(&self) -> Option<Vec<SubjectAltName>> {
-        let watched = self.service.as_ref().map_or(Some(Vec::new()), |it| it.addresses.borrow().clone())?;
+        let watched = match &self.service {
+            Some(service) => service.addresses.borrow().clone()?,
+            None => Vec::new(),
+        };
         Some(watched.into_iter().chain(self.given.clone()).map(|address| address.host).collect())
     }
 
     /// Keeps the Service's addresses up to date. Never returns.
     pub(crate) async fn watch(&self) {
-        let Some(watched) = self.service.as_ref().filter(|_| !self.shares_watch) else {
-            return std::future::pending().await;
-        };
-        follow::<Service>(&watched.api, &watched.name, |followed| watched.update(&followed)).await;
+        match &self.service {
+            Some(watched) if !self.shares_watch => {
+                follow::<Service>(&watched.api, &watched.name, |followed| watched.update(&followed)).await;
+            }
+            _ => std::future::pending().await,
+        }
     }
 }
 
@@ -97,18 +102,18 @@ impl WatchedService {
 
 /// Returns the load balancer's IPs and host names, or the cluster IP for other types. A pending load
 /// balancer has no fallback, because a node keeps the address with which it joined.
-fn addresses_of(service: &Service, port: &str) -> Vec<HostPort> {
-    let port = port_of(service, port);
+fn addresses_of(service: &Service, port_name: &str) -> Vec<HostPort> {
+    let Some(port) = port_of(service, port_name) else { return Vec::new() };
+
     let ingress = load_balancer(service);
-    let inside = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("LoadBalancer"));
     let addresses = ingress.iter().filter_map(|entry| entry.ip.as_deref());
     let names = ingress.iter().filter_map(|entry| entry.hostname.as_deref());
+
+    let inside = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("LoadBalancer"));
     let cluster_ip = inside.and_then(|spec| spec.cluster_ip.as_deref()).filter(|ip| *ip != "None");
-    addresses
-        .chain(names)
-        .chain(cluster_ip)
-        .filter_map(|host| Some(HostPort { host: host.parse().ok()?, port: port? }))
-        .collect()
+
+    let hosts = addresses.chain(names).chain(cluster_ip);
+    hosts.filter_map(|host| Some(HostPort { host: host.parse().ok()?, port })).collect()
 }
 
 /// Returns the port `name`, or else the first.
@@ -146,6 +151,7 @@ mod tests {
                 .map(ToString::to_string)
                 .collect::<Vec<_>>()
         };
+
         assert!(hosts("LoadBalancer", json!([])).is_empty());
         let both = json!([{"hostname": "lb.example"}, {"ip": "192.0.2.7"}]);
         assert_eq!(hosts("LoadBalancer", both), ["192.0.2.7:443", "lb.example:443"]);

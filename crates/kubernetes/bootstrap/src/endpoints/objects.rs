@@ -30,12 +30,14 @@ impl FromStr for ApiServerAddress {
     fn from_str(text: &str) -> Result<Self, ApiServerAddressError> {
         let rejected = |reason| ApiServerAddressError { address: text.to_owned(), reason };
         let address: IpAddr = text.parse().map_err(|_not_an_address| rejected("it is not an IP address"))?;
+
         if address.is_loopback() {
             return Err(rejected("Kubernetes rejects loopback addresses; use one that Pods can reach"));
         }
         if address.is_unspecified() {
             return Err(rejected("it is the unspecified address; use one that Pods can reach"));
         }
+
         let link_local = match address {
             IpAddr::V4(address) => address.is_link_local(),
             IpAddr::V6(address) => address.is_unicast_link_local(),
@@ -66,20 +68,21 @@ pub(crate) fn desired(addresses: &[ApiServerAddress], port: u16) -> Vec<Desired>
     if addresses.is_empty() {
         return Vec::new();
     }
+
     let mut addresses = addresses.to_vec();
     // Kubernetes stores them sorted, so any other order would look like drift.
     addresses.sort_by_key(ToString::to_string);
     addresses.dedup();
-    let (first, second): (Vec<_>, Vec<_>) =
-        addresses.iter().copied().partition(|address| address.0.is_ipv4());
+    let (ipv4, ipv6): (Vec<_>, Vec<_>) = addresses.iter().copied().partition(|address| address.0.is_ipv4());
+
     let mut list = vec![endpoints(&addresses, port)];
     // The slice of the only or first family has the name that kube-apiserver gives it.
-    if first.is_empty() {
-        list.push(slice(SERVICE, "IPv6", &second, port));
+    if ipv4.is_empty() {
+        list.push(slice(SERVICE, "IPv6", &ipv6, port));
         list.push(slice(SECOND_SLICE, "IPv6", &[], port));
     } else {
-        list.push(slice(SERVICE, "IPv4", &first, port));
-        list.push(slice(SECOND_SLICE, "IPv6", &second, port));
+        list.push(slice(SERVICE, "IPv4", &ipv4, port));
+        list.push(slice(SECOND_SLICE, "IPv6", &ipv6, port));
     }
     list
 }
@@ -96,8 +99,12 @@ fn endpoints(addresses: &[ApiServerAddress], port: u16) -> Desired {
             // The slices are managed here, so the mirroring controller must not add its own.
             "labels": { "endpointslice.kubernetes.io/skip-mirror": "true" },
         },
-        "subsets": [{ "addresses": addresses, "ports": [{ "name": "https", "port": port, "protocol": "TCP" }] }],
+        "subsets": [{
+            "addresses": addresses,
+            "ports": [{ "name": "https", "port": port, "protocol": "TCP" }],
+        }],
     });
+
     Desired {
         resource: Resource::Endpoints,
         namespace: Some(NAMESPACE),
@@ -127,6 +134,7 @@ fn slice(name: &str, family: &str, addresses: &[ApiServerAddress], port: u16) ->
         "endpoints": endpoints,
         "ports": [{ "name": "https", "port": port, "protocol": "TCP" }],
     });
+
     Desired {
         resource: Resource::EndpointSlice,
         namespace: Some(NAMESPACE),
@@ -166,6 +174,7 @@ mod tests {
             let addresses: Vec<ApiServerAddress> = texts.iter().map(|text| text.parse().unwrap()).collect();
             desired(&addresses, 6443).iter().filter(|it| it.exists).map(Desired::describe).collect()
         };
+
         assert_eq!(
             names(&["192.0.2.1"]),
             ["Endpoints default/kubernetes", "EndpointSlice default/kubernetes"]
@@ -174,6 +183,7 @@ mod tests {
             names(&["2001:db8::1"]),
             ["Endpoints default/kubernetes", "EndpointSlice default/kubernetes"]
         );
+
         let lone = desired(&["192.0.2.1".parse().unwrap()], 6443);
         assert!(lone.iter().any(|it| !it.exists && it.name == SECOND_SLICE), "a leftover slice is deleted");
         assert_eq!(

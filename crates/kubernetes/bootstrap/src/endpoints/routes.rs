@@ -37,12 +37,18 @@ enum Responder {
 pub(crate) async fn check_routes(config: &Config, bundle: &Path, registry: &StatusRegistry) {
     let mut routes: Vec<_> = config.advertise.routes.iter().map(|it| (it, Responder::Unknown)).collect();
     while !routes.is_empty() {
-        let checks = routes.iter_mut().map(async |(address, last)| {
-            let before = std::mem::replace(last, responder(address, bundle).await);
-            // A router responds with its own certificate until it has loaded a new route.
-            ([before, *last] == [Responder::Other; 2]).then(|| address.to_string())
-        });
-        let taken: Vec<_> = join_all(checks).await.into_iter().flatten().collect();
+        let responders = join_all(routes.iter().map(|(address, _)| responder(address, bundle))).await;
+
+        let mut taken = Vec::new();
+        for ((address, last), current) in routes.iter_mut().zip(responders) {
+            // A router responds with its own certificate until it has loaded a new route, so one
+            // foreign response is not enough.
+            if *last == Responder::Other && current == Responder::Other {
+                taken.push(address.to_string());
+            }
+            *last = current;
+        }
+
         if !taken.is_empty() {
             checks::ROUTES.report(registry, &format!("another server responds at {}", taken.join(", ")));
         } else if routes.iter().any(|(_, last)| *last == Responder::Other) {
@@ -50,8 +56,11 @@ pub(crate) async fn check_routes(config: &Config, bundle: &Path, registry: &Stat
         } else {
             checks::ROUTES.report(registry, "");
         }
+
         // Each further handshake would keep the API servers awake.
-        routes.retain(|(_, last)| !(config.hibernates() && *last == Responder::Own));
+        if config.hibernates() {
+            routes.retain(|(_, last)| *last != Responder::Own);
+        }
         sleep(INTERVAL).await;
     }
 }
@@ -65,6 +74,7 @@ async fn responder(address: &HostPort, bundle: &Path) -> Responder {
         let stream = TcpStream::connect(address.to_string()).await?;
         TlsConnector::from(Arc::new(configuration)).connect(name, stream).await?.shutdown().await
     };
+
     match timeout(TIMEOUT, handshake).await {
         Ok(Ok(())) => Responder::Own,
         Ok(Err(error)) => match error.get_ref().and_then(|cause| cause.downcast_ref()) {

@@ -103,12 +103,19 @@ impl EndpointSource {
             Self::Given(addresses) => (addresses.clone(), None, None),
             Self::Service(service) => (service.addresses().await?, None, None),
             Self::Named { names, last, fallback } => {
-                let unresolved = resolved(names).await.map(|addresses| last.replace(Some(addresses))).err();
-                let last = last.borrow().clone();
-                match (last, fallback, unresolved) {
+                let unresolved = match resolved(names).await {
+                    Ok(addresses) => {
+                        last.replace(Some(addresses));
+                        None
+                    }
+                    Err(why) => Some(why),
+                };
+
+                let known = last.borrow().clone();
+                match (known, fallback, unresolved) {
                     (None, Some(service), why) => (service.addresses().await?, service.port.get(), why),
                     (None, None, Some(why)) => return Err(AddressError::Names(why)),
-                    (last, _, why) => (last.unwrap_or_default(), None, why),
+                    (known, _, why) => (known.unwrap_or_default(), None, why),
                 }
             }
         };
@@ -124,8 +131,7 @@ impl EndpointSource {
     }
 }
 
-/// Describes a name that does not resolve, or returns an empty text. The verdict recognizes this text in
-/// the reason of an unready cluster-bootstrap.
+/// Describes a name that does not resolve, or returns an empty text.
 pub(crate) fn missing_record(found: &Result<Found, AddressError>) -> String {
     match found {
         Ok(Found { addresses, unresolved: Some(why), .. }) => {
@@ -158,6 +164,7 @@ impl EndpointService {
             if let Followed::Present(service) = &followed {
                 self.port.set(port_of(service, "https"));
             }
+
             let before = self.seen.borrow().clone();
             let now = after(before.clone(), followed);
             if now != before {
@@ -205,39 +212,52 @@ fn after(before: Seen, followed: Followed<Service>) -> Seen {
 
 /// Returns the load balancer's IPs, or else its hostnames, or else the Service's cluster IPs.
 fn reached(service: &Service) -> Result<Reached, String> {
-    let spec = service.spec.as_ref();
     let ingress = load_balancer(service);
     let mut rejected = Vec::new();
-    let mut usable = |texts: Vec<&str>| {
-        let mut addresses: Vec<ApiServerAddress> = Vec::new();
-        for text in texts {
-            match text.parse() {
-                Ok(address) => addresses.push(address),
-                Err(error) => rejected.push(format!("{error}")),
-            }
-        }
-        addresses
-    };
-    let balanced = usable(ingress.iter().filter_map(|entry| entry.ip.as_deref()).collect());
+
+    let balanced = parse_usable(ingress.iter().filter_map(|entry| entry.ip.as_deref()), &mut rejected);
     if !balanced.is_empty() {
         return Ok(Reached::At(balanced));
     }
+
     let names: Vec<String> = ingress.iter().filter_map(|entry| entry.hostname.clone()).collect();
     if !names.is_empty() {
         return Ok(Reached::By(names));
     }
-    let inside: Vec<&str> = spec
-        .map(|spec| match spec.cluster_ips.as_deref() {
-            Some([]) | None => spec.cluster_ip.as_deref().into_iter().collect(),
-            Some(several) => several.iter().map(String::as_str).collect(),
-        })
-        .unwrap_or_default();
-    let inside = usable(inside.into_iter().filter(|address| !["", "None"].contains(address)).collect());
-    if inside.is_empty() {
-        rejected.insert(0, "it has no address that Pods can reach".to_owned());
-        return Err(rejected.join("; "));
+
+    let inside = parse_usable(cluster_ips(service), &mut rejected);
+    if !inside.is_empty() {
+        return Ok(Reached::At(inside));
     }
-    Ok(Reached::At(inside))
+
+    rejected.insert(0, "it has no address that Pods can reach".to_owned());
+    Err(rejected.join("; "))
+}
+
+/// Returns the addresses that can be endpoints, and adds the objections to the others to `rejected`.
+fn parse_usable<'a>(
+    texts: impl IntoIterator<Item = &'a str>,
+    rejected: &mut Vec<String>,
+) -> Vec<ApiServerAddress> {
+    let mut addresses = Vec::new();
+    for text in texts {
+        match text.parse::<ApiServerAddress>() {
+            Ok(address) => addresses.push(address),
+            Err(error) => rejected.push(error.to_string()),
+        }
+    }
+    addresses
+}
+
+/// Returns no address for a headless Service.
+fn cluster_ips(service: &Service) -> Vec<&str> {
+    let Some(spec) = &service.spec else { return Vec::new() };
+    let mut addresses: Vec<&str> = match spec.cluster_ips.as_deref() {
+        Some([]) | None => spec.cluster_ip.as_deref().into_iter().collect(),
+        Some(several) => several.iter().map(String::as_str).collect(),
+    };
+    addresses.retain(|address| !["", "None"].contains(address));
+    addresses
 }
 
 /// Resolves names, because endpoints can hold only IP addresses. The cluster IP is not an
@@ -256,6 +276,7 @@ async fn resolved(names: &[String]) -> Result<Vec<ApiServerAddress>, ResolveErro
             Err(_elapsed) => return Err(ResolveError::Timeout { name: name.clone() }),
         }
     }
+
     addresses.sort();
     addresses.dedup();
     if addresses.is_empty() { Err(ResolveError::Unusable { names: names.to_vec() }) } else { Ok(addresses) }
@@ -320,6 +341,7 @@ mod tests {
         let expected: Vec<ApiServerAddress> =
             ["192.0.2.7", "2001:db8::7"].map(|address| address.parse().unwrap()).into();
         assert_eq!(of(&known).await.unwrap(), expected);
+
         let why = error_chain(&of(&["127.0.0.1"]).await.unwrap_err());
         assert!(why.contains("127.0.0.1 has no usable address"), "{why}");
     }

@@ -30,46 +30,64 @@ pub(super) async fn check(
     let fields = Projection::new(&["spec.replicas", "status"], MAX_OBJECT_BYTES);
     let mut unready = Unready::default();
     let all_are_new = signals.nodes.is_some_and(|nodes| nodes.total == signals.new_nodes);
+
     for desired in list.iter().filter(|it| it.exists) {
         let counts = match desired.resource {
             Resource::Deployment => ["/status/readyReplicas", "/spec/replicas"],
             Resource::DaemonSet => ["/status/numberReady", "/status/desiredNumberScheduled"],
             _ => continue,
         };
-        let failed = |error| failed(&format!("check {}", desired.describe()), error);
+        let is_daemon_set = desired.resource == Resource::DaemonSet;
+
+        let failure = |error| failed(&format!("check {}", desired.describe()), error);
         // The reconciler reports a missing workload.
-        let Some(live) = bounded::get(client, &desired.path(), &fields).await.map_err(failed)? else {
+        let Some(live) = bounded::get(client, &desired.path(), &fields).await.map_err(failure)? else {
             continue;
         };
         let [ready, wanted] = counts.map(|it| live.value.pointer(it).and_then(Value::as_u64).unwrap_or(0));
-        // A DaemonSet that selects no node is how network plugins turn kube-proxy off.
-        if wanted == 0 && desired.resource == Resource::DaemonSet && desired.name != "kube-proxy" {
-            let list = if all_are_new { &mut unready.starting } else { &mut unready.others };
-            list.push(format!(
-                "{} runs on no node (check its node selector, affinity and tolerations)",
-                desired.name
-            ));
-        } else if ready < wanted || (wanted == 0 && desired.resource == Resource::Deployment) {
-            let cause = match condition(&live, "ReplicaFailure", "True") {
-                Some(message) => Some(message),
-                None => first_cause(client, desired).await.map_err(failed)?,
-            };
-            let cause = cause.map(|it| quoted(&format!("{it:.200}")));
-            let cause = cause.unwrap_or_else(|| format!("see the Events of {}", desired.describe()));
-            let message = format!("{} has {ready} of {wanted} Pods ready ({cause})", desired.name);
-            // A new node explains one Pod of a DaemonSet. Otherwise, an autoscaler would hide every failure.
-            let is_on_new_nodes =
-                desired.resource == Resource::DaemonSet && wanted - ready <= signals.new_nodes as u64;
-            if wanted > 0 && (all_are_new || is_on_new_nodes) {
-                unready.starting.push(message);
-            } else if desired.name == "coredns" && ready == 0 {
-                unready.dns = message;
-            } else {
-                unready.others.push(message);
+        if wanted > 0 && ready >= wanted {
+            continue;
+        }
+
+        if wanted == 0 && is_daemon_set {
+            // A DaemonSet that selects no node is how network plugins turn kube-proxy off.
+            if desired.name != "kube-proxy" {
+                let messages = if all_are_new { &mut unready.starting } else { &mut unready.others };
+                messages.push(format!(
+                    "{} runs on no node (check its node selector, affinity and tolerations)",
+                    desired.name
+                ));
             }
+            continue;
+        }
+
+        let cause = explain(client, desired, &live).await.map_err(failure)?;
+        let message = format!("{} has {ready} of {wanted} Pods ready ({cause})", desired.name);
+
+        // A new node explains one Pod of a DaemonSet. Otherwise, an autoscaler would hide every
+        // failure.
+        let is_on_new_nodes = is_daemon_set && wanted - ready <= signals.new_nodes as u64;
+        if wanted > 0 && (all_are_new || is_on_new_nodes) {
+            unready.starting.push(message);
+        } else if desired.name == "coredns" && ready == 0 {
+            unready.dns = message;
+        } else {
+            unready.others.push(message);
         }
     }
     Ok(unready)
+}
+
+/// Returns why a workload lacks ready Pods, or else where to find out.
+async fn explain(client: &Client, workload: &Desired, live: &Projected) -> kube::Result<String> {
+    let cause = match condition(live, "ReplicaFailure", "True") {
+        Some(message) => Some(message),
+        None => first_cause(client, workload).await?,
+    };
+    Ok(match cause {
+        Some(cause) => quoted(&format!("{cause:.200}")),
+        None => format!("see the Events of {}", workload.describe()),
+    })
 }
 
 /// Reads one page of Pods, which is enough if most of them fail.
@@ -81,13 +99,20 @@ async fn first_cause(client: &Client, workload: &Desired) -> kube::Result<Option
         "status.initContainerStatuses.state.waiting",
         "status.containerStatuses.state.waiting",
     ];
-    let (selection, mut cause) = (ListParams::default().labels(&format!("k8s-app={app}")), None);
+    let selection = ListParams::default().labels(&format!("k8s-app={app}"));
     let mut query = Query::new(
         "/api/v1/namespaces/kube-system/pods",
         selection,
         Projection::new(&paths, MAX_OBJECT_BYTES),
     );
-    query.page(client, &mut |pod| cause = cause.take().or_else(|| why_unready(&pod))).await?;
+
+    let mut cause = None;
+    let mut inspect = |pod: Projected| {
+        if cause.is_none() {
+            cause = why_unready(&pod);
+        }
+    };
+    query.page(client, &mut inspect).await?;
     Ok(cause)
 }
 
@@ -97,6 +122,7 @@ fn why_unready(pod: &Projected) -> Option<String> {
         let waiting = &container["state"]["waiting"];
         Some(format!("{} {}", waiting["reason"].as_str()?, waiting["message"].as_str().unwrap_or_default()))
     });
+
     let unready = || condition(pod, "Ready", "False").map(|_| "not ready".to_owned());
     let why = condition(pod, "PodScheduled", "False").or(waiting).or_else(unready)?;
     Some(one_line(&format!("Pod {}: {}", pod.text("/metadata/name"), why.trim_end())))

@@ -13,6 +13,7 @@ use net::failure::Failure;
 use net::management_api::{Followed, ManagementApi, ManagementError, follow, merge_patch};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use supervisor_runtime::config::HostPort;
 use tokio::time::sleep;
 
 use self::contract::KIND;
@@ -61,13 +62,12 @@ custom_resource!(Cluster, "cluster.x-k8s.io", "v1beta2", "clusters");
 
 /// Runs forever if `clusterAPI.enabled` is set.
 pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
-    let (true, Some((api, objects))) = (support.settings.cluster_api.enabled, &support.release) else {
+    if !support.settings.cluster_api.enabled {
         return;
-    };
+    }
+    let Some((api, objects)) = &support.release else { return };
     let name = objects.release();
-    // The message of the failure is empty until the first response.
-    let plane = RefCell::new(Err(Failure::default()));
-    let cluster = RefCell::new(Err(Failure::default()));
+
     // The object is never created here, because Cluster API deletes it with the Cluster.
     let no_plane =
         format!("{KIND} {name} was deleted; run `helm upgrade` to create it, or uninstall the release");
@@ -76,15 +76,23 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
          Machines, and otherwise create it",
         api.namespace()
     );
+
+    // The message of the failure is empty until the first response.
+    let plane = RefCell::new(Err(Failure::default()));
+    let cluster_spec = RefCell::new(Err(Failure::default()));
+    let store_plane = |seen: Followed<PilothouseControlPlane>| *plane.borrow_mut() = found(seen, &no_plane);
+    let store_cluster = |seen: Followed<Cluster>| {
+        *cluster_spec.borrow_mut() = found(seen, &no_cluster).map(|cluster| cluster.spec);
+    };
+
     let rounds = async {
         let mut backoff = Backoff::new(INPUT_INTERVAL, MAX_BACKOFF);
         loop {
             base_wait::next_tick(INPUT_INTERVAL).await;
-            // Cluster API copies the endpoint only once, so it must be the verified one.
-            let address =
-                shared.join_address.borrow().clone().filter(|_| !shared.published_bundle.borrow().is_empty());
-            let (Some(address), Some(version)) = (address, shared.version.get()) else { continue };
-            let live: Result<Box<PilothouseControlPlane>, _> = plane.borrow().clone();
+            let Some(address) = verified_address(shared) else { continue };
+            let Some(version) = shared.version.get() else { continue };
+
+            let live: Result<Box<PilothouseControlPlane>, Failure> = plane.borrow().clone();
             if let Ok(live) = &live
                 && let Err(error) =
                     publish(api, name, live, contract::endpoint(&address), contract::status(version)).await
@@ -94,11 +102,9 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
                 continue;
             }
             backoff.reset();
-            let spec = live.and_then(|_| cluster.borrow().clone());
-            let checked = spec.and_then(|spec| {
-                contract::check_cluster(name, &spec, &address).map_err(|mistake| Failure::of(&mistake))
-            });
-            match checked.err().filter(|it| !it.message().is_empty()) {
+
+            let failure = live.err().or_else(|| check_cluster(name, &cluster_spec.borrow(), &address));
+            match failure.filter(|it| !it.message().is_empty()) {
                 // The Cluster is created after the install.
                 Some(why) if why.message() == no_cluster && !support.has_nodes() => {
                     CLUSTER_API.notice(&support.registry, why.message());
@@ -107,10 +113,28 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
             }
         }
     };
+
     tokio::select! {
         () = rounds => {}
-        never = follow(api, name, |seen| *plane.borrow_mut() = found(seen, &no_plane)) => never,
-        never = follow::<Cluster>(api, name, |seen| *cluster.borrow_mut() = found(seen, &no_cluster).map(|it| it.spec)) => never,
+        never = follow(api, name, store_plane) => never,
+        never = follow(api, name, store_cluster) => never,
+    }
+}
+
+/// Returns the address for nodes once cluster-info is published. Cluster API copies the endpoint only
+/// once, so it must be the verified one.
+fn verified_address(shared: &Shared) -> Option<HostPort> {
+    if shared.published_bundle.borrow().is_empty() {
+        return None;
+    }
+    shared.join_address.borrow().clone()
+}
+
+/// Returns why the Cluster's spec is unknown or wrong.
+fn check_cluster(name: &str, spec: &Result<Value, Failure>, address: &HostPort) -> Option<Failure> {
+    match spec {
+        Ok(spec) => contract::check_cluster(name, spec, address).err().map(|mistake| Failure::of(&mistake)),
+        Err(failure) => Some(failure.clone()),
     }
 }
 
@@ -125,6 +149,7 @@ async fn publish(
         let patch = json!({ "spec": { "controlPlaneEndpoint": endpoint } });
         merge_patch::<PilothouseControlPlane>(api, name, None, &patch).await?;
     }
+
     // A newer CRD may have more fields.
     if status.as_object().into_iter().flatten().any(|(field, value)| live.status[field] != *value) {
         merge_patch::<PilothouseControlPlane>(api, name, Some("status"), &json!({ "status": status }))

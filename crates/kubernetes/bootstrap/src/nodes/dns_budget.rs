@@ -22,6 +22,7 @@ pub(super) async fn would_block(client: &Client) -> kube::Result<bool> {
         blocks |= object.items("/status/conditions").iter().any(|it| it["reason"] == "Unschedulable")
             || selects_core_dns(&object.value["spec"]["selector"]);
     };
+
     let without_node = ListParams::default().labels(&format!("k8s-app={KUBE_DNS}")).fields("spec.nodeName=");
     let other_budgets = ListParams::default().fields(&format!("metadata.name!={BUDGET}"));
     for (path, selection) in [(PODS, without_node), (BUDGETS, other_budgets)] {

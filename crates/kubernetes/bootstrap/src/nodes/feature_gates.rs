@@ -45,6 +45,7 @@ pub(super) async fn check(
     if all.is_empty() {
         return Ok(());
     }
+
     let client = http_client(&identity.authority, Some(identity), TIMEOUT)?;
     let url = format!("{}/metrics", server.trim_end_matches('/'));
     let response = client.get(url).send().await?.error_for_status()?;
@@ -56,10 +57,12 @@ fn check_metrics(metrics: &str, version: Release, all: &[NodeGates]) -> Result<(
     if !metrics.contains(METRIC) {
         return Ok(());
     }
+
     // During an upgrade, a new API server knows gates that would stop the nodes' older kube-proxy.
     if metrics.contains(VERSION_METRIC) && !metrics.contains(&format!("emulation=\"{}", version.series())) {
         return Err(GateError::OtherVersion(version));
     }
+
     for program in all {
         if let Some(gate) = program.gates.keys().find(|gate| !metrics.contains(&format!("{METRIC}{gate}\"")))
         {

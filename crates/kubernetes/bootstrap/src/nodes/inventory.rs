@@ -1,8 +1,9 @@
 //! Remembers the machines whose Node objects a restore has removed or set back
 //! (`docs/design/backup.md#missing-nodes`). No I/O.
 //!
-//! A Node that disappears within one epoch of etcd's data was deleted on purpose. A Node that disappears
-//! together with a change of the epoch was removed by a restore, and its machine probably still runs.
+//! A Node that disappears within one epoch of etcd's data was deleted on purpose. A Node that
+//! disappears together with a change of the epoch was removed by a restore, and its machine
+//! probably still runs.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +13,8 @@ use supervisor_runtime::records::{NodeAddresses, NodeInventory};
 
 use super::node::Node;
 
-/// The space for names and addresses, which is enough for about 200 nodes. A tenant chooses the names, and a
-/// restore passes up to 18 records with their keys through one ConfigMap of 1 MiB.
+/// The space for names and addresses, which is enough for about 200 nodes. A tenant chooses the
+/// names, and a restore passes up to 18 records with their keys through one ConfigMap of 1 MiB.
 const MAX_BYTES: usize = 16 * 1024;
 /// The indentation, quotes and separators of one entry in a key bundle.
 const ENTRY_OVERHEAD_BYTES: usize = 24;
@@ -28,8 +29,8 @@ pub(super) fn epoch(resource_version: &str) -> u64 {
 
 /// Returns the inventory after `nodes` were listed in `epoch`.
 ///
-/// `forgets_missing` is the operator's consent to stop waiting for removed Nodes. `address_of` returns the
-/// address that a Node object stands for, if that is a known one.
+/// `forgets_missing` is the operator's consent to stop waiting for removed Nodes. `address_of`
+/// returns the address that a Node object stands for, if that is a known one.
 pub(super) fn next_inventory(
     recorded: NodeInventory,
     nodes: &[Node],
@@ -39,13 +40,16 @@ pub(super) fn next_inventory(
 ) -> NodeInventory {
     let kubelets: BTreeMap<&str, &Node> =
         with_kubelet(nodes).map(|node| (node.name.as_str(), node)).collect();
-    let (mut awaited, mut awaits_unnamed) = (recorded.awaited, recorded.awaits_unnamed);
+
+    let mut awaited = recorded.awaited;
+    let mut awaits_unnamed = recorded.awaits_unnamed;
     if epoch != recorded.epoch {
         // A restore removes the newest Nodes first. If all named ones remain, the older ones do too.
         let has_lost_nodes = recorded.joined.keys().any(|name| !kubelets.contains_key(name.as_str()));
         awaits_unnamed |= recorded.is_truncated && (has_lost_nodes || recorded.joined.is_empty());
         awaited.extend(recorded.joined);
     }
+
     awaited.retain(|name, address| match kubelets.get(name.as_str()) {
         // The recorder has yet to write the recorded address into the annotation.
         Some(node) => address.is_some() && node.api_address != *address,
@@ -55,6 +59,7 @@ pub(super) fn next_inventory(
     let mut current: Vec<&Node> =
         with_kubelet(nodes).filter(|node| !awaited.contains_key(&node.name)).collect();
     current.sort_by_key(|node| Reverse(node.created_at));
+
     let mut bytes: usize = awaited.iter().map(|(name, address)| entry_bytes(name, address.as_deref())).sum();
     let mut joined = NodeAddresses::new();
     for node in &current {
@@ -65,6 +70,7 @@ pub(super) fn next_inventory(
         }
         joined.insert(node.name.clone(), address);
     }
+
     let is_truncated = joined.len() < current.len();
     NodeInventory { epoch, joined, awaited, is_truncated, awaits_unnamed: awaits_unnamed && !forgets_missing }
 }

@@ -23,6 +23,7 @@ pub(crate) fn desired(objects: &NodeObjects<'_>, address: &HostPort) -> Vec<Desi
     let nodes = [subject("Group", NODES_GROUP)];
     let both = [joining.as_slice(), &nodes].concat();
     let anonymous = [subject("User", "system:anonymous")];
+
     let mut list = vec![
         binding(None, "kubeadm:kubelet-bootstrap", "system:node-bootstrapper", &joining),
         binding(None, "kubeadm:node-autoapprove-bootstrap", &format!("{APPROVED}:nodeclient"), &joining),
@@ -34,37 +35,43 @@ pub(crate) fn desired(objects: &NodeObjects<'_>, address: &HostPort) -> Vec<Desi
         ),
     ];
     list.extend(grant(None, "kubeadm:get-nodes", &[rule("", &["nodes"], &["get"])], &joining));
-    for (namespace, name, key, document, role, readers) in [
-        (
-            KUBE_SYSTEM,
-            "kubeadm-config",
-            "ClusterConfiguration",
-            cluster_configuration(objects, address),
-            "kubeadm:nodes-kubeadm-config",
-            both.as_slice(),
-        ),
-        (
-            KUBE_SYSTEM,
-            "kubelet-config",
-            "kubelet",
-            kubelet_configuration(objects),
-            "kubeadm:kubelet-config",
-            &both,
-        ),
-        // kube-controller-manager adds a key with a signature for each token.
-        (
-            KUBE_PUBLIC,
-            CLUSTER_INFO,
-            "kubeconfig",
-            cluster_info(objects, address),
-            "kubeadm:bootstrap-signer-clusterinfo",
-            &anonymous,
-        ),
-    ] {
-        list.extend(grant(namespace, role, &[read_config_map(name)], readers));
-        list.push(object(Resource::ConfigMap, namespace, name, json!({ "data": { key: yaml(&document) } })));
-    }
+
+    list.extend(readable_config_map(
+        KUBE_SYSTEM,
+        "kubeadm-config",
+        &json!({ "ClusterConfiguration": yaml(&cluster_configuration(objects, address)) }),
+        "kubeadm:nodes-kubeadm-config",
+        &both,
+    ));
+    list.extend(readable_config_map(
+        KUBE_SYSTEM,
+        "kubelet-config",
+        &json!({ "kubelet": yaml(&kubelet_configuration(objects)) }),
+        "kubeadm:kubelet-config",
+        &both,
+    ));
+
+    // kube-controller-manager adds a key with a signature for each token.
+    list.extend(readable_config_map(
+        KUBE_PUBLIC,
+        CLUSTER_INFO,
+        &json!({ "kubeconfig": yaml(&cluster_info(objects, address)) }),
+        "kubeadm:bootstrap-signer-clusterinfo",
+        &anonymous,
+    ));
     list
+}
+
+/// Returns a Role and a binding that let `readers` get a ConfigMap, and then that ConfigMap.
+fn readable_config_map(
+    namespace: Option<&'static str>,
+    name: &str,
+    data: &Value,
+    role_name: &str,
+    readers: &[Value],
+) -> [Desired; 3] {
+    let [role, role_binding] = grant(namespace, role_name, &[read_config_map(name)], readers);
+    [role, role_binding, object(Resource::ConfigMap, namespace, name, json!({ "data": data }))]
 }
 
 fn cluster_info(objects: &NodeObjects<'_>, address: &HostPort) -> Value {

@@ -111,36 +111,45 @@ impl ReadFiles {
 /// Runs forever, unless there are no manifests. The future can be dropped at any time.
 pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &ReadFiles) {
     let sources = &support.settings.manifests;
-    let inputs = || (files::list(sources), shared.join_address.borrow().clone());
-    let mut backoff = Backoff::new(POLL_INTERVAL / 2, RESYNC_INTERVAL / 2);
-    let mut unrecorded = None;
     if sources.is_empty() {
         return;
     }
+
     // The add-ons go first, so that a manifest meets them in their final state.
     while shared.object_rounds.get() == 0 {
         sleep(POLL_INTERVAL / 10).await;
     }
+
+    let read_inputs = || (files::list(sources), shared.join_address.borrow().clone());
+    let mut backoff = Backoff::new(POLL_INTERVAL / 2, RESYNC_INTERVAL / 2);
+    let mut unrecorded = None;
     loop {
-        let current = inputs();
-        if last_read.listing.replace(current.0.clone()) != current.0 {
+        let inputs = read_inputs();
+        let (listing, address) = &inputs;
+        let previous_listing = last_read.listing.replace(listing.clone());
+        if previous_listing != *listing {
             checks::MANIFESTS.pending(&support.registry, "applying the manifests");
         }
-        let (managed, object_rounds) = (shared.objects.borrow().clone(), shared.object_rounds.get());
+
+        let managed = shared.objects.borrow().clone();
+        let object_rounds = shared.object_rounds.get();
         let mut catalog = last_read.catalog.take();
-        let result = round(support, &current, &managed, &mut catalog, &mut unrecorded).await;
+        let result = round(support, &inputs, &managed, &mut catalog, &mut unrecorded).await;
+
         // An unreadable file could define any object.
         let is_complete = result.is_ok() && catalog.problems.is_empty();
-        let defined = catalog.definitions.iter().filter_map(|it| it.find_in(&managed));
-        let defined: BTreeSet<_> = defined.map(Desired::path).collect();
-        let others = managed.iter().map(Desired::path).filter(|it| is_complete && !defined.contains(it));
-        shared.without_manifest.replace(others.collect());
+        let undefined = if is_complete { without_manifest(&catalog, &managed) } else { BTreeSet::new() };
+        shared.without_manifest.replace(undefined);
         last_read.catalog.replace(catalog);
+
         let (problems, denials) = result.unwrap_or_else(|error| (vec![Failure::of(&error)], 0));
         let check = if denials == problems.len() { checks::DENIED_MANIFESTS } else { checks::MANIFESTS };
         check.report_failure(&support.registry, summarize(&problems));
-        let until = Instant::now() + if problems.is_empty() { RESYNC_INTERVAL } else { backoff.next_delay() };
-        while Instant::now() < until && inputs() == current {
+
+        // The pause ends early for new inputs, or for a round of add-ons that a manifest also defines.
+        let pause = if problems.is_empty() { RESYNC_INTERVAL } else { backoff.next_delay() };
+        let until = Instant::now() + pause;
+        while Instant::now() < until && read_inputs() == inputs {
             if shared.object_rounds.get() != object_rounds
                 && last_read.define_any_of(&shared.objects.borrow())
             {
@@ -148,13 +157,22 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
             }
             sleep(POLL_INTERVAL).await;
         }
-        if inputs().1 != current.1 {
+
+        let (_, new_address) = read_inputs();
+        if new_address != *address {
             checks::MANIFESTS.pending(&support.registry, "applying the manifests with the new address");
         }
         if problems.is_empty() || Instant::now() < until {
             backoff.reset();
         }
     }
+}
+
+/// Returns the paths of the `managed` objects that no manifest defines.
+fn without_manifest(catalog: &Catalog, managed: &[Desired]) -> BTreeSet<String> {
+    let defined: BTreeSet<String> =
+        catalog.definitions.iter().filter_map(|it| it.find_in(managed)).map(Desired::path).collect();
+    managed.iter().map(Desired::path).filter(|path| !defined.contains(path)).collect()
 }
 
 /// Joins the first problems into one, and counts the others.
@@ -179,6 +197,7 @@ async fn round(
     let stored =
         read_record(client).await.map_err(|error| failed("read the record of applied manifests", error))?;
     let mut record = unrecorded.take().unwrap_or_else(|| stored.clone());
+
     let needed = needed_names(catalog, &record, managed);
     let lacks_body = catalog.definitions.iter().any(|it| it.body.is_empty() && needed.contains(&it.name));
     if lacks_body || catalog.inputs.as_ref() != Some(inputs) {
@@ -204,15 +223,19 @@ async fn round(
             problems.push(Failure::caused_by(&why, message));
         }
     }
+
     // An object whose source is briefly unavailable must not be applied again when it returns.
     if problems.is_empty() {
         let present = hashes(catalog);
         record.retain(|hash, _| present.contains(hash));
     }
+
+    // Free the bodies that the next round does not need.
     let needed = needed_names(catalog, &record, managed);
     for definition in catalog.definitions.iter_mut().filter(|it| !needed.contains(&it.name)) {
         definition.body = String::new();
     }
+
     if record != stored {
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": { "name": RECORD },
@@ -269,14 +292,17 @@ struct Applier<'a> {
 impl Applier<'_> {
     /// Applies the object of `definition`, together with its other definitions.
     async fn apply(&mut self, definition: &Definition) -> Result<(), ApplyError> {
-        let (client, Definition { api_version, kind, name, .. }) = (self.client, definition);
+        let client = self.client;
+        let Definition { api_version, kind, name, .. } = definition;
         let action = format!("apply {kind} {name}");
         let failure = |error| failed(&action, error);
+
         let resources = within(bounded::resources(client, api_version)).await.map_err(failure)?;
-        let resource = resources.iter().find(|it| it["kind"] == *kind).ok_or_else(|| {
-            ApplyError::UnknownKind { kind: kind.clone(), api_version: api_version.clone() }
-        })?;
+        let Some(resource) = resources.iter().find(|it| it["kind"] == *kind) else {
+            return Err(ApplyError::UnknownKind { kind: kind.clone(), api_version: api_version.clone() });
+        };
         let is_namespaced = resource["namespaced"] == true;
+
         let identity = definition.identity(is_namespaced);
         let object = short_hash(&identity.join("/"));
         if !self.visited.insert(object.clone()) {
@@ -286,17 +312,22 @@ impl Applier<'_> {
         let namesakes = self.catalog.definitions.iter().filter(|it| it.name == *name);
         let parts: Vec<_> = namesakes.filter(|it| it.identity(is_namespaced) == identity).collect();
         let current: BTreeSet<_> = parts.iter().map(|it| &it.hash).collect();
-        let recorded: BTreeSet<_> =
-            self.record.iter().filter(|(_, it)| **it == object).map(|(hash, _)| hash).collect();
-        if recorded.len() > 1 && !recorded.is_subset(&current) && !self.catalog.problems.is_empty() {
+        let recorded = hashes_of_object(self.record, &object);
+
+        // An apply without one of the definitions would remove its fields.
+        let has_lost_part = recorded.len() > 1 && !recorded.is_subset(&current);
+        if has_lost_part && !self.catalog.problems.is_empty() {
             return Err(ApplyError::PartlyUnreadable { kind: kind.clone(), name: name.clone() });
         }
+
         let body = document::combine(&parts)?;
         let is_secret = kind == "Secret" || parts.iter().any(|it| it.origin.is_secret);
 
         let managed = definition.find_in(self.managed);
         let mut is_applied = recorded == current;
-        if let Some(enabled) = managed.filter(|it| it.exists) {
+        if let Some(enabled) = managed
+            && enabled.exists
+        {
             let conflicts = match within(reconcile::conflicts(client, enabled, &body)).await {
                 Ok(conflicts) => conflicts,
                 // Nothing needs a write, so a webhook that is down must not make the object fail.
@@ -308,21 +339,27 @@ impl Applier<'_> {
                 let fields = one_line(&conflicts.reverted.join(", "));
                 return Err(ApplyError::Managed { fields, kind: kind.clone(), name: name.clone() });
             }
+
             // A Pod without this manifest removes its fields, for example the old Pod during a rollout.
             if is_applied && !conflicts.with_tenant {
                 let is_removed = reconcile::is_released(client, enabled, MANIFESTS_MANAGER);
                 is_applied = !within(is_removed).await.map_err(failure)?;
             }
         }
-        let replaced = match managed.filter(|it| !it.exists) {
-            Some(it)
-                if !within(reconcile::is_released(client, it, FIELD_MANAGER)).await.map_err(failure)? =>
-            {
-                Some(it)
+
+        // The manifest takes over the object of a disabled add-on, which then gives up its own fields.
+        let mut replaced = None;
+        if let Some(disabled) = managed
+            && !disabled.exists
+        {
+            let is_released = reconcile::is_released(client, disabled, FIELD_MANAGER);
+            if !within(is_released).await.map_err(failure)? {
+                replaced = Some(disabled);
             }
-            _ if is_applied => return Ok(()),
-            _ => None,
-        };
+        }
+        if is_applied && replaced.is_none() {
+            return Ok(());
+        }
 
         let namespace = if is_namespaced { definition.namespace.as_str() } else { "" };
         let path = object_path(api_version, resource["name"].as_str().unwrap_or_default(), namespace, name);
@@ -333,10 +370,16 @@ impl Applier<'_> {
         };
         write.await.map_err(|error| rejected(&action, error, is_secret))?;
         tracing::info!(kind, namespace, name, "applied an object from a manifest");
+
         self.record.retain(|_, it| *it != object);
         self.record.extend(current.into_iter().map(|hash| (hash.clone(), object.clone())));
         Ok(())
     }
+}
+
+/// Returns the hashes of the texts with which an object was last applied.
+fn hashes_of_object<'a>(record: &'a Record, object: &str) -> BTreeSet<&'a String> {
+    record.iter().filter(|(_, identity)| *identity == object).map(|(hash, _)| hash).collect()
 }
 
 /// Describes a failed write. The API server quotes invalid values, which can be long or secret.

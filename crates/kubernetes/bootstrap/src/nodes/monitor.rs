@@ -84,36 +84,39 @@ impl<'a> NodeMonitor<'a> {
         loop {
             let started = Instant::now();
             let passed = timeout(PASS_TIMEOUT, self.pass()).await.unwrap_or(Err(PassError::Timeout));
-            // While many nodes join, spend at most half of the time on passes. A watch can also end at once.
+            // While many nodes join, spend at most half of the time on passes. A watch can also end
+            // at once.
             sleep(started.elapsed().clamp(MIN_PAUSE / 4, MIN_PAUSE * 5)).await;
-            let request_changed = async {
-                match &passed {
-                    Ok((client, version))
-                        if bounded::next_change(client, REQUESTS, WatchParams::default(), version)
-                            .await
-                            .is_ok() => {}
-                    _ => std::future::pending().await,
-                }
-            };
+
             let registry = &self.support.registry;
             let failure = passed.as_ref().err().map(|error| Failure::of(error));
             checks::NODE_MONITOR.report_failure(registry, failure);
             if passed.is_err() {
                 // An outdated report could let a CA rotation continue, or show dead nodes as ready.
-                registry.signal(|it| (it.nodes_on_old_authority, it.nodes) = (None, None));
+                registry.signal(|signals| {
+                    signals.nodes_on_old_authority = None;
+                    signals.nodes = None;
+                });
                 // Nothing is watched now, so a joining node waits for the next pass.
                 pause = pause.min(MIN_PAUSE * 4);
             }
+
             let nodes = registry.document().signals.nodes;
             if nodes.is_none_or(|it| it.total == 0) {
-                checks::DNS.report(registry, "");
-                checks::ADDONS.report(registry, "");
-                checks::NEW_ADDONS.report(registry, "");
-                registry.problem(tunnel_webhooks::CHECK, None);
+                self.clear_addon_problems();
             }
             if nodes.is_some_and(|it| it.ready < it.total) {
                 pause = pause.min(MAX_PAUSE / 4);
             }
+
+            let request_changed = async {
+                if let Ok((client, version)) = &passed
+                    && bounded::next_change(client, REQUESTS, WatchParams::default(), version).await.is_ok()
+                {
+                    return;
+                }
+                std::future::pending::<()>().await;
+            };
             pause = tokio::select! {
                 () = request_changed => MIN_PAUSE,
                 () = self.shared.changed.notified() => MIN_PAUSE,
@@ -122,55 +125,48 @@ impl<'a> NodeMonitor<'a> {
         }
     }
 
+    /// The add-ons are checked only while there are nodes, so nothing else would clear these problems.
+    fn clear_addon_problems(&self) {
+        let registry = &self.support.registry;
+        checks::DNS.report(registry, "");
+        checks::ADDONS.report(registry, "");
+        checks::NEW_ADDONS.report(registry, "");
+        registry.problem(tunnel_webhooks::CHECK, None);
+    }
+
     /// Returns the client, and the resource version from which to watch the requests.
     async fn pass(&mut self) -> Result<(Client, String), PassError> {
         let NodeSupport { registry, settings, .. } = self.support;
         let bundle = self.support.bundle()?;
         let authorities = bundle_fingerprints(bundle.as_bytes()).unwrap_or_default();
         // During a rotation, the bundle holds the old CA and then the new one.
-        let new_ca = authorities.last().filter(|_| authorities.len() > 1);
+        let new_ca = if authorities.len() > 1 { authorities.last() } else { None };
         let client = self.support.watching_client()?;
         // A node that joins gets the new CA only if cluster-info is current.
-        let published_ca = new_ca.filter(|_| *self.shared.published_bundle.borrow() == bundle);
+        let is_published = *self.shared.published_bundle.borrow() == bundle;
+
         let mut sample = Sample::default();
         let version = list(&client, SERVING_SIGNER, Sample::fields(), &mut |it| sample.add(it)).await?;
-        let sample = if settings.nodes.serving_certificates.approve { sample } else { Sample::default() };
-        let (all_pending, pending) = (sample.count, sample.parse());
-        let (nodes, epoch) = self.list_nodes(&client, &pending).await?;
+        if !settings.nodes.serving_certificates.approve {
+            sample = Sample::default();
+        }
+        let all_pending = sample.count;
+        let pending = sample.parse();
 
-        let mut problems = Vec::new();
+        let (nodes, epoch) = self.list_nodes(&client, &pending).await?;
         let mut events = self.check_versions(&nodes);
-        for (object, request) in &pending {
-            let name = quoted(&format!("{:.63}", object.text("/metadata/name")));
-            let request = request.as_ref().map_err(|invalid| NotApproved::Invalid(*invalid));
-            match request.and_then(|it| self.check(it, &nodes)) {
-                Ok(()) => problems.extend(approve(&client, object).await.err().map(|it| Failure::of(&it))),
-                Err(reason) => {
-                    let reason = one_line(&reason.to_string());
-                    let message = format!("CertificateSigningRequest {name} is not approved: {reason}");
-                    problems.push(Failure::new(message));
-                    events.push(not_approved(object, &reason));
-                }
+        let mut problems = self.approve_requests(&client, &pending, &nodes, &mut events).await;
+
+        let mut on_old_ca: Vec<&Node> = Vec::new();
+        if let Some(ca) = new_ca {
+            on_old_ca.extend(nodes.iter().filter(|node| node.needs_older_ca(ca)));
+            if is_published && !on_old_ca.is_empty() {
+                problems.extend(mark_rejoined(&client, &bundle, ca, &mut on_old_ca).await?);
             }
         }
-        let mut on_old_ca: Vec<&Node> =
-            nodes.iter().filter(|it| new_ca.is_some_and(|ca| it.needs_older_ca(ca))).collect();
-        if let Some(ca) = published_ca.filter(|_| !on_old_ca.is_empty()) {
-            let (fields, mut rejoined) =
-                (Projection::new(&["spec.username", "status.certificate"], 64 * 1024), Vec::new());
-            let mut add = |request| {
-                let name = joined_with(&request, &bundle, ca);
-                rejoined.extend(on_old_ca.extract_if(.., |node| name.as_ref() == Some(&node.name)));
-            };
-            list(&client, CLIENT_SIGNER, fields, &mut add).await?;
-            for node in rejoined {
-                if let Err(problem) = mark(&client, node, ca).await {
-                    problems.push(Failure::of(&problem));
-                    on_old_ca.push(node);
-                }
-            }
-        }
-        // Without the record, machines could be missing unnoticed. The rotation then waits for a report.
+
+        // Without the record, machines could be missing unnoticed. The rotation then waits for a
+        // report.
         let missing = self.recorder.update(&client, &nodes, epoch).await;
         let report = new_ca.zip(missing).map(|(ca, missing)| NodesOnOldAuthority {
             new_authority: ca.clone(),
@@ -178,11 +174,43 @@ impl<'a> NodeMonitor<'a> {
             names: list_names(on_old_ca.iter().map(|node| &node.name).chain(&missing).map(String::as_str)),
         });
         registry.signal(|it| it.nodes_on_old_authority = report);
+
+        // The requests outside the sample are also still pending.
         let count = problems.len() + all_pending - pending.len();
         let summary = problems.first().map(|it| Failure::caused_by(it, first_of(&[it.to_string()], count)));
         checks::KUBELET_CERTIFICATES.report_failure(registry, summary);
+
         self.create_events(&client, events).await;
         Ok((client, version))
+    }
+
+    /// Approves the requests that the policy allows, and adds an Event for each other one. Returns why
+    /// requests stay pending.
+    async fn approve_requests(
+        &self,
+        client: &Client,
+        pending: &[Pending],
+        nodes: &[Node],
+        events: &mut Vec<Warning>,
+    ) -> Vec<Failure> {
+        let mut problems = Vec::new();
+        for (object, request) in pending {
+            let checked = match request {
+                Ok(request) => self.check(request, nodes),
+                Err(invalid) => Err(NotApproved::Invalid(*invalid)),
+            };
+
+            if let Err(objection) = checked {
+                let name = quoted(&format!("{:.63}", object.text("/metadata/name")));
+                let reason = one_line(&objection.to_string());
+                let message = format!("CertificateSigningRequest {name} is not approved: {reason}");
+                problems.push(Failure::new(message));
+                events.push(not_approved(object, &reason));
+            } else if let Err(error) = approve(client, object).await {
+                problems.push(Failure::of(&error));
+            }
+        }
+        problems
     }
 
     /// Reports the Nodes' readiness. Returns them with only the addresses that matter to `pending`, and
@@ -192,8 +220,11 @@ impl<'a> NodeMonitor<'a> {
         client: &Client,
         pending: &[Pending],
     ) -> Result<(Vec<Node>, u64), node::ListError> {
-        let (mut nodes, mut claims) = (Vec::new(), Claims::new(pending));
-        let (mut first_unready, mut first_joining, now) = (None, None, time::OffsetDateTime::now_utc());
+        let now = time::OffsetDateTime::now_utc();
+        let mut nodes = Vec::new();
+        let mut claims = Claims::new(pending);
+        let mut first_unready = None;
+        let mut first_joining = None;
         let mut add = |mut node: Node| {
             claims.reduce(&mut node, pending);
             let message = std::mem::take(&mut node.message);
@@ -206,15 +237,19 @@ impl<'a> NodeMonitor<'a> {
             nodes.push(node);
         };
         let version = node::list(client, &mut add).await?;
-        let (ready, total) = (nodes.iter().filter(|node| node.ready).count(), nodes.len());
-        let new = || nodes.iter().filter(|node| node.is_new(now));
-        let joining = new().filter(|node| !node.ready).count();
-        self.support
-            .registry
-            .signal(|it| (it.nodes, it.new_nodes) = (Some(NodeCount { ready, total }), new().count()));
-        checks::NEW_NODES.report(&self.support.registry, &first_of(first_joining.as_slice(), joining));
-        checks::NODES
-            .report(&self.support.registry, &first_of(first_unready.as_slice(), total - ready - joining));
+
+        let total = nodes.len();
+        let ready = nodes.iter().filter(|node| node.ready).count();
+        let new = nodes.iter().filter(|node| node.is_new(now)).count();
+        let joining = nodes.iter().filter(|node| node.is_new(now) && !node.ready).count();
+
+        let registry = &self.support.registry;
+        registry.signal(|signals| {
+            signals.nodes = Some(NodeCount { ready, total });
+            signals.new_nodes = new;
+        });
+        checks::NEW_NODES.report(registry, &first_of(first_joining.as_slice(), joining));
+        checks::NODES.report(registry, &first_of(first_unready.as_slice(), total - ready - joining));
         Ok((nodes, inventory::epoch(&version)))
     }
 
@@ -223,6 +258,7 @@ impl<'a> NodeMonitor<'a> {
         let (Some(join), Some(tunnel)) = (join.hosts(), tunnel.hosts()) else {
             return Err(NotApproved::AddressesUnknown);
         };
+
         let mut reserved = reserved_names.clone();
         reserved.extend(join.iter().chain(&tunnel).map(ToString::to_string));
         let policy = Policy { network, settings: &settings.nodes.serving_certificates, reserved: &reserved };
@@ -238,10 +274,12 @@ impl<'a> NodeMonitor<'a> {
         };
         let remedy =
             format!("install kubelet and kubeadm {}, or upgrade the control plane", version.series());
+
         let too_new: Vec<&Node> = nodes.iter().filter(|node| node.is_newer_than(version)).collect();
         let summary =
             if too_new.is_empty() { String::new() } else { message(&names(too_new.iter().copied())) };
         checks::KUBELET_VERSIONS.report(&self.support.registry, &summary);
+
         let event = |node: &Node| Warning {
             object: json!({ "apiVersion": "v1", "kind": "Node", "name": node.name, "uid": node.uid }),
             reason: "KubeletTooNew",
@@ -261,13 +299,43 @@ impl<'a> NodeMonitor<'a> {
     }
 }
 
+/// Marks the nodes that have joined again with `new_ca`, and removes them from `on_old_ca`. A node
+/// whose mark fails stays there. Returns those failures.
+async fn mark_rejoined(
+    client: &Client,
+    bundle: &str,
+    new_ca: &str,
+    on_old_ca: &mut Vec<&Node>,
+) -> Result<Vec<Failure>, RequestError> {
+    let fields = Projection::new(&["spec.username", "status.certificate"], 64 * 1024);
+    let mut rejoined = Vec::new();
+    let mut add = |request: Projected| {
+        if let Some(name) = joined_with(&request, bundle, new_ca) {
+            rejoined.extend(on_old_ca.extract_if(.., |node| node.name == name));
+        }
+    };
+    list(client, CLIENT_SIGNER, fields, &mut add).await?;
+
+    let mut failures = Vec::new();
+    for node in rejoined {
+        if let Err(error) = mark(client, node, new_ca).await {
+            failures.push(Failure::of(&error));
+            on_old_ca.push(node);
+        }
+    }
+    Ok(failures)
+}
+
 /// Returns the node that has joined with this request, if the CA `new_ca` signed it.
 ///
 /// A node that presents a bootstrap token has just read the bundle from cluster-info. A renewal proves
 /// nothing, because the kubelet keeps the bundle with which it joined.
 fn joined_with(request: &Projected, bundle: &str, new_ca: &str) -> Option<String> {
-    let by_token = request.text("/spec/username").starts_with("system:bootstrap:");
-    let issued = STANDARD.decode(request.text("/status/certificate")).ok().filter(|_| by_token)?;
+    if !request.text("/spec/username").starts_with("system:bootstrap:") {
+        return None;
+    }
+
+    let issued = STANDARD.decode(request.text("/status/certificate")).ok()?;
     let info = CertificateInfo::parse(&issued, None, Some(bundle.as_bytes())).ok()?;
     let node = info.contents.common_name.strip_prefix(NODE_USER_PREFIX)?;
     (info.issued_by.as_deref() == Some(new_ca)).then(|| node.to_owned())
@@ -282,7 +350,8 @@ fn not_approved(request: &Projected, reason: &str) -> Warning {
         }),
         reason: "NotApproved",
         message: format!(
-            "Not approved automatically: {reason}. If the request is correct, run `kubectl certificate approve`."
+            "Not approved automatically: {reason}. If the request is correct, run `kubectl certificate \
+             approve`."
         ),
     }
 }
@@ -297,6 +366,7 @@ async fn approve(client: &Client, request: &Projected) -> Result<(), RequestErro
             "message": "cluster-bootstrap checked the names against the requesting Node",
         }] },
     });
+
     let object = object_path("certificates.k8s.io/v1", "certificatesigningrequests", "", name);
     let written = bounded::patch(client, &format!("{object}/approval"), &patch).await;
     if written.map_err(|error| failed(&format!("approve CertificateSigningRequest {name:.63}"), error))? {

@@ -21,6 +21,8 @@ pub(crate) const MAX_NODES: usize = 10_000;
 const MAX_NODE_BYTES: usize = 1024 * 1024;
 /// A DNS name, a colon and a port.
 const MAX_ADDRESS_BYTES: usize = 259;
+/// An annotation that is longer cannot be the fingerprint of a CA.
+const MAX_AUTHORITY_BYTES: usize = 128;
 /// How many nodes a status message names before it only counts the rest.
 const MAX_NAMED: usize = 5;
 /// How long a new node may take to pull and start its network plugin and the add-ons.
@@ -66,12 +68,10 @@ pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> R
         "status.conditions.message", "status.addresses.address", "status.nodeInfo.kubeletVersion",
         "spec.taints.key", "spec.podCIDRs", "metadata.creationTimestamp",
     ];
-    let annotation = json!({ "metadata": { "annotations": { NODE_AUTHORITY: "", NODE_API_ADDRESS: "" } } });
-    let query = Query::new(
-        NODES,
-        ListParams::default(),
-        Projection::new(&paths, MAX_NODE_BYTES).with_fields_of(&annotation),
-    );
+    let annotations = json!({ "metadata": { "annotations": { NODE_AUTHORITY: "", NODE_API_ADDRESS: "" } } });
+    let fields = Projection::new(&paths, MAX_NODE_BYTES).with_fields_of(&annotations);
+    let query = Query::new(NODES, ListParams::default(), fields);
+
     let mut count = 0;
     let mut add = |object| {
         count += 1;
@@ -80,6 +80,7 @@ pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> R
         }
     };
     let version = query.all(client, &mut add).await.map_err(|error| failed("list the Nodes", error))?;
+
     if count > MAX_NODES {
         return Err(ListError::TooMany);
     }
@@ -89,28 +90,34 @@ pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> R
 impl From<&Projected> for Node {
     fn from(object: &Projected) -> Self {
         let ready = object.items("/status/conditions").iter().find(|it| it["type"] == "Ready");
+        let message = ready.and_then(|it| it["message"].as_str()).unwrap_or("no kubelet has reported");
+        let has_reports = ready.is_some_and(|it| it["status"] != "Unknown");
+        let created_at = OffsetDateTime::parse(object.text("/metadata/creationTimestamp"), &Rfc3339).ok();
+
         let addresses = object.items("/status/addresses").iter().filter_map(|it| it["address"].as_str());
-        let authority = object.value["metadata"]["annotations"][NODE_AUTHORITY].as_str();
-        let api_address = object.value["metadata"]["annotations"][NODE_API_ADDRESS].as_str();
         let pod_cidrs = object.items("/spec/podCIDRs").iter().filter_map(|it| it.as_str()?.parse().ok());
-        let created = OffsetDateTime::parse(object.text("/metadata/creationTimestamp"), &Rfc3339).ok();
+
         Self {
-            created_at: created,
-            joined_at: created.filter(|_| ready.is_some_and(|it| it["status"] != "Unknown")),
-            api_address: api_address.filter(|it| it.len() <= MAX_ADDRESS_BYTES).map(str::to_owned),
-            pod_cidrs: pod_cidrs.take(2).collect(),
             name: object.text("/metadata/name").to_owned(),
             uid: object.text("/metadata/uid").to_owned(),
             ready: ready.is_some_and(|it| it["status"] == "True"),
+            created_at,
+            joined_at: if has_reports { created_at } else { None },
             has_guard_taint: object.items("/spec/taints").iter().any(|taint| taint["key"] == GUARD_TAINT),
-            message: one_line(
-                ready.and_then(|it| it["message"].as_str()).unwrap_or("no kubelet has reported"),
-            ),
+            message: one_line(message),
             addresses: addresses.map(str::to_owned).collect(),
             kubelet: Release::parse(object.text("/status/nodeInfo/kubeletVersion")).ok(),
-            authority: authority.filter(|it| it.len() <= 128).map(str::to_owned),
+            authority: annotation(object, NODE_AUTHORITY, MAX_AUTHORITY_BYTES),
+            api_address: annotation(object, NODE_API_ADDRESS, MAX_ADDRESS_BYTES),
+            pod_cidrs: pod_cidrs.take(2).collect(),
         }
     }
+}
+
+/// Returns the value of an annotation, unless it is longer than `max_bytes`.
+fn annotation(object: &Projected, key: &str, max_bytes: usize) -> Option<String> {
+    let value = object.value["metadata"]["annotations"][key].as_str()?;
+    (value.len() <= max_bytes).then(|| value.to_owned())
 }
 
 impl Node {

@@ -38,6 +38,7 @@ mod tests {
         let mut settings = settings.clone();
         settings["advertise"]["apiServerProxy"] =
             json!({"address": "pods.example.com:443", "nodeAddress": "240.0.0.1"});
+
         let mut objects = NodeObjects {
             cluster_name: "demo",
             network: &network,
@@ -64,6 +65,7 @@ mod tests {
     fn every_add_on_notices_a_dead_api_server() {
         let variables = Keepalive::API_CLIENT.client_go_variables();
         let variables = variables.map(|(name, value)| json!({"name": name, "value": value}));
+
         let mut without_variables = Vec::new();
         for object in list(&json!({}), |_| {}) {
             let containers = object.body["spec"]["template"]["spec"]["containers"].as_array();
@@ -74,6 +76,7 @@ mod tests {
                 }
             }
         }
+
         // HAProxy has the timings in its configuration file.
         assert_eq!(without_variables, ["apiserver-proxy"]);
     }

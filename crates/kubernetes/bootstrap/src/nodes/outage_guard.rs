@@ -31,7 +31,8 @@ const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/le
 /// `RENEW_TIME/SECONDS`: how long the Lease has been guarded. It is void once a kubelet has changed
 /// `renewTime`. It keeps a restart of this process from extending the guard.
 const GUARDED_FOR: &str = "pilothouse.io/guarded-for";
-/// Tells the next process that a probe of the API's address has succeeded. It is void with [`GUARDED_FOR`].
+/// Tells the next process that a probe of the API's address has succeeded. It is void with
+/// [`GUARDED_FOR`].
 const ADDRESS_WORKED: &str = "pilothouse.io/address-worked";
 /// Timeout of a probe, and of the changes to taints in one poll. Neither may delay the renewals much.
 const SIDE_TASK_TIMEOUT: Duration = Duration::from_secs(4);
@@ -76,35 +77,46 @@ struct Guard<'a> {
 
 /// Runs forever, unless the guard is off. The future can be dropped at any time.
 pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
-    let observed = Instant::now();
+    let began = Instant::now();
     let mut guard = Guard {
         support,
         shared,
         planner: Planner::default(),
-        observed,
+        observed: began,
         probed: None,
         ready: BTreeSet::new(),
         tainted: BTreeSet::new(),
         listed: None,
         is_guarding: false,
     };
+
     if support.settings.nodes.outage_guard.0.is_zero() {
         while !matches!(timeout(POLL_TIMEOUT, guard.remove_taints()).await, Ok(Ok(true))) {
             sleep(IDLE_INTERVAL).await;
         }
         return;
     }
+
     loop {
         let started = Instant::now();
         let result = timeout(POLL_TIMEOUT, guard.poll()).await.unwrap_or(Err(PollError::Timeout));
+
         // Until the first response, the reconcile loop reports the API server.
-        let failure =
-            result.as_ref().err().filter(|_| guard.observed > observed || observed.elapsed() > IDLE_INTERVAL);
-        let failure = failure.map(|error| Failure::of(error).context("the outage guard fails"));
+        let is_reported = guard.observed > began || began.elapsed() > IDLE_INTERVAL;
+        let failure = match &result {
+            Err(error) if is_reported => Some(Failure::of(error).context("the outage guard fails")),
+            _ => None,
+        };
         checks::OUTAGE_GUARD.report_failure(&support.registry, failure);
+
         if result.is_err() {
-            support.registry.signal(|it| it.node_outage.iter_mut().for_each(|outage| outage.guarded = 0));
+            support.registry.signal(|signals| {
+                if let Some(outage) = &mut signals.node_outage {
+                    outage.guarded = 0;
+                }
+            });
         }
+
         sleep_until(started + result.unwrap_or(POLL_INTERVAL)).await;
     }
 }
@@ -115,32 +127,38 @@ impl Guard<'_> {
         let client = &self.support.client(None)?;
         let leases = list_leases(client).await?;
         let interval = if leases.len() < 2 { IDLE_INTERVAL } else { POLL_INTERVAL };
-        self.planner.observe(leases, std::mem::replace(&mut self.observed, Instant::now()).elapsed());
+        let previous = std::mem::replace(&mut self.observed, Instant::now());
+        self.planner.observe(leases, previous.elapsed());
+
         // A list of Nodes that outlasts the poll must not stop the renewals of a running guard.
-        let renews_first = self.is_guarding;
-        let mut listed = if renews_first { Ok(()) } else { self.refresh_nodes(client).await };
+        let was_guarding = self.is_guarding;
+        let mut listed = if was_guarding { Ok(()) } else { self.refresh_nodes(client).await };
+
         let (outage, renewals) = self.planner.plan(&self.ready, self.support.settings.nodes.outage_guard.0);
         let nodes = outage.map_or(0, |it| it.guarded);
-        match (std::mem::replace(&mut self.is_guarding, nodes > 0), nodes) {
-            (false, 1..) => {
-                tracing::warn!(nodes, "most nodes stopped sending heartbeats; keeping them ready");
-            }
-            (true, 0) => tracing::info!(outage_continues = outage.is_some(), "stopped keeping nodes ready"),
-            _ => {}
+        self.is_guarding = nodes > 0;
+        if self.is_guarding && !was_guarding {
+            tracing::warn!(nodes, "most nodes stopped sending heartbeats; keeping them ready");
+        } else if was_guarding && !self.is_guarding {
+            tracing::info!(outage_continues = outage.is_some(), "stopped keeping nodes ready");
         }
         self.support.registry.signal(|it| it.node_outage = outage);
+
         let writes = stream::iter(renewals).map(|(name, lease)| renew(client, name, lease));
         let written =
             writes.buffer_unordered(CONCURRENT_WRITES).fold(Ok(()), async |all, one| all.and(one)).await;
         if written.is_err() {
             self.planner.retry();
         }
-        if renews_first {
+
+        if was_guarding {
             listed = self.refresh_nodes(client).await;
         }
+
         // The next poll continues after a timeout.
         let _ = timeout(SIDE_TASK_TIMEOUT, self.update_taints(client)).await;
         self.probe_address().await;
+
         written?;
         listed?;
         Ok(interval)
@@ -150,10 +168,12 @@ impl Guard<'_> {
         if !self.planner.needs_probe(self.probed.map_or(Duration::MAX, |at| at.elapsed())) {
             return;
         }
+
         let mut addresses = self.shared.node_addresses.borrow().clone();
         if addresses.is_empty() {
             addresses.extend(self.support.join.address().ok().flatten());
         }
+
         // A load balancer that has lost its address counts as a failure.
         let mut succeeded = false;
         if !addresses.is_empty() {
@@ -175,6 +195,7 @@ impl Guard<'_> {
         };
         let changes = self.planner.taint_changes(&self.tainted);
         let mut writes = stream::iter(changes).map(write).buffer_unordered(CONCURRENT_WRITES);
+
         while let Some((result, name, is_tainted)) = writes.next().await {
             match result {
                 Ok(true) if is_tainted => _ = self.tainted.insert(name),
@@ -193,28 +214,45 @@ impl Guard<'_> {
         Ok(self.tainted.is_empty())
     }
 
-    /// Nodes are much larger than Leases, so they are read only at the start and while heartbeats are missing.
+    /// Nodes are much larger than Leases, so they are read only at the start and while heartbeats
+    /// are missing.
     async fn refresh_nodes(&mut self, client: &Client) -> Result<(), node::ListError> {
         let unresponsive: Vec<String> = self.planner.unresponsive().cloned().collect();
-        let is_current = self.listed.as_ref().is_some_and(|(at, before)| {
-            let is_due =
-                at.elapsed() >= NODES_INTERVAL && unresponsive.iter().any(|name| self.ready.contains(name));
-            unresponsive == *before && !is_due
-        });
-        if is_current {
+        if self.is_listing_current(&unresponsive) {
             return Ok(());
         }
-        let (mut ready, mut tainted) = (BTreeSet::new(), BTreeSet::new());
+
+        let mut ready = BTreeSet::new();
+        let mut tainted = BTreeSet::new();
         let mut add = |node: Node| {
-            tainted.extend(node.has_guard_taint.then(|| node.name.clone()));
-            ready.extend(node.ready.then_some(node.name));
+            if node.has_guard_taint {
+                tainted.insert(node.name.clone());
+            }
+            if node.ready {
+                ready.insert(node.name);
+            }
         };
         node::list(client, &mut add).await?;
+
         if ready != self.ready || unresponsive.is_empty() {
             self.shared.changed.notify_one();
         }
-        (self.ready, self.tainted, self.listed) = (ready, tainted, Some((Instant::now(), unresponsive)));
+
+        self.ready = ready;
+        self.tainted = tainted;
+        self.listed = Some((Instant::now(), unresponsive));
         Ok(())
+    }
+
+    /// Whether the last list of Nodes still applies, now that these nodes are `unresponsive`.
+    fn is_listing_current(&self, unresponsive: &[String]) -> bool {
+        let Some((listed_at, unresponsive_then)) = &self.listed else { return false };
+        if unresponsive != unresponsive_then.as_slice() {
+            return false;
+        }
+
+        let may_become_unready = unresponsive.iter().any(|name| self.ready.contains(name));
+        !may_become_unready || listed_at.elapsed() < NODES_INTERVAL
     }
 }
 
@@ -222,11 +260,17 @@ async fn list_leases(client: &Client) -> Result<BTreeMap<String, Lease>, PollErr
     let paths = ["metadata.name", "metadata.resourceVersion", "spec.renewTime", "spec.leaseDurationSeconds"];
     let fields = Projection::new(&paths, 8192)
         .with_fields_of(&json!({"metadata": {"annotations": {GUARDED_FOR: "", ADDRESS_WORKED: ""}}}));
+
     let mut leases = BTreeMap::new();
     let mut add = |object: Projected| {
-        let lease = parse(&object, Timestamp::now()).filter(|_| leases.len() <= MAX_NODES);
-        leases.extend(lease.map(|lease| (object.text("/metadata/name").to_owned(), lease)));
+        // One Lease above the limit is enough to notice the excess.
+        if leases.len() <= MAX_NODES
+            && let Some(lease) = parse(&object, Timestamp::now())
+        {
+            leases.insert(object.text("/metadata/name").to_owned(), lease);
+        }
     };
+
     let query = Query::new(LEASES, ListParams::default().limit(500), fields);
     query.all(client, &mut add).await.map_err(|error| failed("list the nodes' Leases", error))?;
     if leases.len() > MAX_NODES {
@@ -239,6 +283,7 @@ fn parse(object: &Projected, now: Timestamp) -> Option<Lease> {
     let renewed: Timestamp = object.text("/spec/renewTime").parse().ok()?;
     let annotation = object.value["metadata"]["annotations"][GUARDED_FOR].as_str().unwrap_or_default();
     let guarded_for = annotation.strip_prefix(&format!("{renewed}/")).and_then(|it| it.parse::<u32>().ok());
+
     Some(Lease {
         resource_version: object.text("/metadata/resourceVersion").parse().ok()?,
         renewed: renewed.as_microsecond(),

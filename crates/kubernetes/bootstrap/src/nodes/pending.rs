@@ -1,6 +1,7 @@
 //! A bounded, fair sample of the pending requests for serving certificates. No I/O.
 //!
-//! One node can create any number of requests. It must not keep those of other nodes from being checked.
+//! One node can create any number of requests. It must not keep those of other nodes from being
+//! checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -59,24 +60,31 @@ impl Sample {
             return;
         }
         self.count += 1;
+
         let requests = self.by_user.entry(self.order.hash_one(request.text("/spec/username"))).or_default();
         requests.push(request);
         requests
             .sort_by_key(|it| std::cmp::Reverse(it.text("/metadata/resourceVersion").parse::<u64>().ok()));
         requests.truncate(MAX_PER_USER);
+
         if self.by_user.len() > MAX_USERS {
             self.by_user.pop_last();
         }
     }
 
     pub(super) fn parse(self) -> Vec<Pending> {
+        let mut pending = Vec::new();
         let mut names = 0;
-        let parse = |object| {
-            let request = (names < MAX_NAMES).then(|| content(&object))?;
+        for object in self.by_user.into_values().flatten() {
+            if names >= MAX_NAMES {
+                break;
+            }
+
+            let request = content(&object);
             names += request.as_ref().map_or(0, |it| it.content.names.len());
-            Some((object, request))
-        };
-        self.by_user.into_values().flatten().map_while(parse).collect()
+            pending.push((object, request));
+        }
+        pending
     }
 }
 
@@ -84,6 +92,7 @@ fn content(object: &Projected) -> Result<Request, InvalidRequest> {
     if !object.is_complete {
         return Err(InvalidRequest::TooLarge);
     }
+
     let texts =
         |pointer| object.items(pointer).iter().filter_map(|it| Some(it.as_str()?.to_owned())).collect();
     let pem = STANDARD.decode(object.text("/spec/request")).unwrap_or_default();
@@ -111,16 +120,27 @@ impl Claims {
     pub(super) fn reduce(&mut self, node: &mut Node, pending: &[Pending]) {
         let user = format!("{NODE_USER_PREFIX}{}", node.name);
         let addresses: BTreeSet<String> = node.addresses.iter().map(|it| normalized(it)).collect();
-        let matters = |address: &String| {
-            let Some(claim) = self.0.get_mut(address) else { return false };
+
+        let mut kept = Vec::new();
+        for address in addresses {
+            let Some(claim) = self.0.get_mut(&address) else { continue };
             claim.ready_nodes += usize::from(node.ready);
-            (node.ready && claim.ready_nodes <= 2)
-                || claim
-                    .requests
-                    .iter()
-                    .any(|index| pending[*index].1.as_ref().is_ok_and(|it| it.user == user))
-        };
-        node.addresses = addresses.into_iter().filter(matters).collect();
+
+            let is_witness = node.ready && claim.ready_nodes <= 2;
+            if is_witness || claim.is_made_by(&user, pending) {
+                kept.push(address);
+            }
+        }
+        node.addresses = kept;
+    }
+}
+
+impl Claim {
+    fn is_made_by(&self, user: &str, pending: &[Pending]) -> bool {
+        self.requests.iter().any(|index| {
+            let (_, request) = &pending[*index];
+            request.as_ref().is_ok_and(|request| request.user == user)
+        })
     }
 }
 

@@ -44,7 +44,8 @@ impl<'a> Recorder<'a> {
 
     /// Brings the record and the annotations up to date. The next pass repeats what has failed.
     ///
-    /// Returns the names of the Nodes that a restore has removed, or `None` if the record was never read.
+    /// Returns the names of the Nodes that a restore has removed, or `None` if the record was never
+    /// read.
     pub(super) async fn update(
         &mut self,
         client: &Client,
@@ -52,32 +53,43 @@ impl<'a> Recorder<'a> {
         epoch: u64,
     ) -> Option<Vec<String>> {
         let Some(record) = &self.support.settings_record else { return Some(Vec::new()) };
+
         let next = self.cached.as_ref().map(|cached| self.next(cached, nodes, epoch));
         let is_current = next == self.cached && self.stored_at.is_some_and(|at| at.elapsed() < CACHE_TTL);
         if !is_current {
             // After a failure, each pass tries again. That also clears a problem whose cause is gone.
             // Meanwhile, the nodes are tracked in memory, so that a CA rotation can continue.
-            (self.cached, self.stored_at) = (next, None);
+            self.cached = next;
+            self.stored_at = None;
             if let Some(written) = self.write(record, nodes, epoch).await {
-                (self.cached, self.stored_at) = (Some(written), Some(Instant::now()));
+                self.cached = Some(written);
+                self.stored_at = Some(Instant::now());
             }
         }
+
         let used = self.cached.as_ref()?.nodes.as_ref();
-        let mut addresses = used.into_iter().flat_map(|settings| &settings.addresses);
-        self.shared.node_addresses.replace(addresses.clone().filter_map(|text| text.parse().ok()).collect());
+        let addresses: Vec<&String> = used.into_iter().flat_map(|settings| &settings.addresses).collect();
+        self.shared.node_addresses.replace(addresses.iter().filter_map(|text| text.parse().ok()).collect());
+
         let missing = used.map(|settings| missing_nodes(&settings.inventory, nodes)).unwrap_or_default();
         let problem = (!missing.is_empty()).then(|| nodes_are_missing(&missing, epoch));
         self.support.registry.problem(MISSING_CHECK, problem);
-        if let Some(configured) = self.configured_names() {
-            let removed = addresses.find(|address| !is_configured(address, &configured));
-            self.support
-                .registry
-                .problem(CHECK, removed.map(|address| address_is_used(address, nodes, &missing)));
-        }
-        if let Some(used) = used.filter(|_| self.stored_at.is_some()) {
+        self.report_removed_address(&addresses, nodes, &missing);
+
+        if self.stored_at.is_some()
+            && let Some(used) = used
+        {
             self.annotate(client, nodes, used).await;
         }
         Some(missing)
+    }
+
+    /// Reports the first of the nodes' `addresses` that the API servers no longer have.
+    fn report_removed_address(&self, addresses: &[&String], nodes: &[Node], missing: &[String]) {
+        let Some(configured) = self.configured_names() else { return };
+        let removed = addresses.iter().find(|address| !is_configured(address, &configured));
+        let problem = removed.map(|address| address_is_used(address, nodes, missing));
+        self.support.registry.problem(CHECK, problem);
     }
 
     fn next(&self, stored: &RecordedSettings, nodes: &[Node], epoch: u64) -> RecordedSettings {
@@ -88,10 +100,12 @@ impl<'a> Recorder<'a> {
             join_address: self.shared.join_address.borrow().as_ref().map(ToString::to_string),
             configured_addresses: settings.api_addresses(),
         };
+
         let cloud = &settings.cloud_controller_manager;
+        let cloud_name = if cloud.enabled { cloud_cluster_name(settings, &cloud.extra_args) } else { None };
         RecordedSettings {
             nodes: used_settings(stored.nodes.as_ref(), nodes, network, &inputs),
-            cloud_cluster_name: cloud_cluster_name(settings, &cloud.extra_args).filter(|_| cloud.enabled),
+            cloud_cluster_name: cloud_name,
             ..stored.clone()
         }
     }
@@ -104,6 +118,7 @@ impl<'a> Recorder<'a> {
             result = Some(self.next(&stored, nodes, epoch));
             result.clone().filter(|next| *next != stored)
         };
+
         match record.try_update(update).await {
             Ok(Update::Written | Update::Skipped) => return result,
             Ok(Update::Conflict) => self.shared.changed.notify_one(),
@@ -113,30 +128,38 @@ impl<'a> Recorder<'a> {
         None
     }
 
-    /// Returns the names that the values and the load balancer give the API servers, once they are known.
+    /// Returns the names that the values and the load balancer give the API servers, once they are
+    /// known.
     fn configured_names(&self) -> Option<Vec<String>> {
         let hosts = self.support.join.hosts()?;
         Some(hosts.iter().map(ToString::to_string).chain(self.support.reserved_names.clone()).collect())
     }
 
-    /// Gives each new Node the join address, and each Node that a restore has changed its recorded address.
+    /// Gives each new Node the join address, and each Node that a restore has changed its recorded
+    /// address.
     async fn annotate(&self, client: &Client, nodes: &[Node], used: &NodeSettings) {
-        let changes = nodes.iter().filter_map(|node| {
-            let recorded = used.inventory.awaited.get(&node.name).and_then(Option::as_ref);
-            let default = used.join_address.as_ref().filter(|_| node.needs_address_annotation());
-            let address = recorded.or(default)?;
-            (node.api_address.as_ref() != Some(address)).then_some((node, address))
-        });
+        let changes = nodes.iter().filter_map(|node| Some((node, new_annotation(node, used)?)));
         for (node, address) in changes.take(MAX_ANNOTATIONS_PER_PASS) {
             let patch = json!({ "metadata": { "annotations": { NODE_API_ADDRESS: address } } });
             if let Err(error) = bounded::patch(client, &format!("{NODES}/{}", node.name), &patch).await {
                 tracing::debug!(node = node.name, error = error_chain(&error), "cannot annotate the Node");
                 return;
             }
+
             // The next pass moves the record on to the current join address.
             self.shared.changed.notify_one();
         }
     }
+}
+
+/// Returns the address with which a Node must be annotated, unless it already is.
+fn new_annotation<'a>(node: &Node, used: &'a NodeSettings) -> Option<&'a String> {
+    let address = match used.inventory.awaited.get(&node.name) {
+        Some(Some(recorded)) => recorded,
+        _ if node.needs_address_annotation() => used.join_address.as_ref()?,
+        _ => return None,
+    };
+    (node.api_address.as_ref() != Some(address)).then_some(address)
 }
 
 fn nodes_are_missing(missing: &[String], epoch: u64) -> Problem {
@@ -147,8 +170,9 @@ fn nodes_are_missing(missing: &[String], epoch: u64) -> Problem {
             list_names(missing.iter().map(String::as_str))
         ),
         format!(
-            "restart the kubelet on each machine, so that it registers again. Until then, a CA rotation waits, and \
-             the settings that nodes use cannot change. If the remaining machines are gone, add {} to acceptedChanges",
+            "restart the kubelet on each machine, so that it registers again. Until then, a CA rotation \
+             waits, and the settings that nodes use cannot change. If the remaining machines are gone, add \
+             {} to acceptedChanges",
             Loss::Nodes.entry(&epoch.to_string())
         ),
     )
@@ -167,9 +191,9 @@ fn address_is_used(address: &str, nodes: &[Node], missing: &[String]) -> Problem
             list_names(users.map(String::as_str))
         ),
         format!(
-            "revert the values that removed the address, with those of its Service or route. If {address} still \
-             leads to the API servers, append it to apiServer.externalAddresses. Or move each node with \
-             `pilothouse join-command --refresh`, and then remove its annotation {NODE_API_ADDRESS}"
+            "revert the values that removed the address, with those of its Service or route. If {address} \
+             still leads to the API servers, append it to apiServer.externalAddresses. Or move each node \
+             with `pilothouse join-command --refresh`, and then remove its annotation {NODE_API_ADDRESS}"
         ),
     )
 }

@@ -72,71 +72,82 @@ impl Policy<'_> {
     /// Returns `Ok` if the request may be approved. `nodes` must be all Nodes of the cluster.
     pub(crate) fn check(&self, request: &Request, nodes: &[Node]) -> Result<(), Objection> {
         let Request { user, groups, usages, content } = request;
-        let name = user.strip_prefix(NODE_USER_PREFIX).filter(|_| groups.iter().any(|it| it == NODES_GROUP));
-        let name = name.ok_or_else(|| Objection::NotANode(user.clone()))?;
+        let is_in_group = groups.iter().any(|group| group == NODES_GROUP);
+        let name = match user.strip_prefix(NODE_USER_PREFIX) {
+            Some(name) if is_in_group => name,
+            _ => return Err(Objection::NotANode(user.clone())),
+        };
+
         if content.common_name != *user || content.organization != NODES_GROUP {
             return Err(Objection::Subject(user.clone()));
         }
-        if !REQUIRED_USAGES.iter().all(|required| usages.iter().any(|usage| usage == required))
-            || !usages
-                .iter()
-                .all(|usage| REQUIRED_USAGES.contains(&usage.as_str()) || usage == OPTIONAL_USAGE)
-        {
+        if !are_serving_usages(usages) {
             return Err(Objection::Usages);
         }
         if content.names.is_empty() {
             return Err(Objection::NoNames);
         }
-        let own = nodes.iter().find(|node| node.name == name);
-        let own = own.ok_or_else(|| Objection::NoNode(name.to_owned()))?;
+
+        let Some(own) = nodes.iter().find(|node| node.name == name) else {
+            return Err(Objection::NoNode(name.to_owned()));
+        };
         for requested in &content.names {
             match requested {
                 SubjectAltName::Dns(host) => self.check_host_name(host, &own.name)?,
                 SubjectAltName::Ip(address) => self.check_address(*address)?,
             }
-            let lists = |node: &Node| node.addresses.iter().any(|listed| is_same(listed, requested));
-            // The address of a node that is down may have been given to its replacement.
-            let claims = |node: &&Node| node.ready && (lists(node) || is_same(&node.name, requested));
-            if let Some(other) = nodes.iter().filter(|node| node.name != own.name).find(claims) {
-                return Err(Objection::OtherNode(requested.clone(), other.name.clone()));
-            }
-            if !lists(own) {
-                return Err(Objection::NotInStatus(requested.clone(), own.name.clone()));
-            }
+            check_owner(requested, own, nodes)?;
         }
         Ok(())
     }
 
-    fn check_host_name(&self, host: &str, node: &str) -> Result<(), Objection> {
-        let name = || SubjectAltName::Dns(host.to_owned());
+    fn check_host_name(&self, requested: &str, node: &str) -> Result<(), Objection> {
         // DHCP and OpenStack give names with a trailing dot, and vSphere names with underscores.
-        let host = host.strip_suffix('.').unwrap_or(host);
+        let host = requested.strip_suffix('.').unwrap_or(requested);
         if !host.replace('_', "x").split('.').all(is_dns_label) || host.parse::<IpAddr>().is_ok() {
             return Err(Objection::InvalidName(host.to_owned()));
         }
-        let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}")).unwrap_or_default();
-        // The management cluster's domain is unknown, so `SERVICE.NAMESPACE.svc.` counts in any domain.
-        let service = host.split_once(".svc.").map(|(service, _)| service).filter(|it| it.contains('.'));
-        let covers = |reserved: &str| {
-            [host, &wildcard].into_iter().chain(service).any(|it| reserved.eq_ignore_ascii_case(it))
-        };
-        if self.reserved.iter().map(String::as_str).chain(BUILT_IN_NAMES).any(covers) {
-            return Err(Objection::ControlPlane(name()));
+
+        let name = SubjectAltName::Dns(requested.to_owned());
+        if self.is_control_plane(host) {
+            return Err(Objection::ControlPlane(name));
         }
-        let (domain, suffixes) = (&self.network.dns_domain, &self.settings.allowed_dns_suffixes);
-        let is_in_zone = ["svc".to_owned(), format!("svc.{domain}"), format!("pod.{domain}")]
-            .iter()
-            .any(|it| is_within(host, it));
-        let is_listed =
-            suffixes.iter().any(|it| is_within(host, it) && it.split('.').any(|label| label == "svc"));
-        if is_in_zone || (service.is_some() && !is_listed) {
-            return Err(Objection::InsideCluster(name()));
+        if self.is_inside_cluster(host) {
+            return Err(Objection::InsideCluster(name));
         }
+
+        let suffixes = &self.settings.allowed_dns_suffixes;
         let is_short_name = node.split('.').next() == Some(host);
         if !(suffixes.is_empty() || is_short_name || suffixes.iter().any(|suffix| is_within(host, suffix))) {
-            return Err(Objection::NotAllowed(name(), "allowedDNSSuffixes"));
+            return Err(Objection::NotAllowed(name, "allowedDNSSuffixes"));
         }
         Ok(())
+    }
+
+    /// Returns whether a name of the control plane covers `host`: directly, as a wildcard, or as its
+    /// Service in any domain.
+    fn is_control_plane(&self, host: &str) -> bool {
+        let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}")).unwrap_or_default();
+        let mut spellings = vec![host, wildcard.as_str()];
+        spellings.extend(service_of(host));
+
+        let mut reserved = self.reserved.iter().map(String::as_str).chain(BUILT_IN_NAMES);
+        reserved.any(|name| spellings.iter().any(|spelling| name.eq_ignore_ascii_case(spelling)))
+    }
+
+    /// Returns whether `host` can be the name of a Service or a Pod.
+    fn is_inside_cluster(&self, host: &str) -> bool {
+        let domain = &self.network.dns_domain;
+        let zones = ["svc".to_owned(), format!("svc.{domain}"), format!("pod.{domain}")];
+        if zones.iter().any(|zone| is_within(host, zone)) {
+            return true;
+        }
+
+        // A domain of nodes can also have the label `svc`, but the operator must list it.
+        let mut suffixes = self.settings.allowed_dns_suffixes.iter();
+        let is_listed =
+            suffixes.any(|suffix| is_within(host, suffix) && suffix.split('.').any(|label| label == "svc"));
+        service_of(host).is_some() && !is_listed
     }
 
     fn check_address(&self, address: IpAddr) -> Result<(), Objection> {
@@ -144,18 +155,52 @@ impl Policy<'_> {
         if address.is_loopback() || address.is_unspecified() || address.is_multicast() {
             return Err(Objection::NotAHost(address));
         }
+
         if self.reserved.iter().any(|reserved| is_same(reserved, &name)) {
             return Err(Objection::ControlPlane(name));
         }
         if self.network.service_subnets.iter().any(|it| it.contains(&address)) {
             return Err(Objection::InsideCluster(name));
         }
+
         let allowed = &self.settings.allowed_cidrs;
         if !(allowed.is_empty() || allowed.iter().any(|subnet| subnet.contains(&address))) {
             return Err(Objection::NotAllowed(name, "allowedCIDRs"));
         }
         Ok(())
     }
+}
+
+fn are_serving_usages(usages: &[String]) -> bool {
+    let has_required = REQUIRED_USAGES.iter().all(|required| usages.iter().any(|usage| usage == required));
+    let has_others =
+        usages.iter().any(|usage| !REQUIRED_USAGES.contains(&usage.as_str()) && usage != OPTIONAL_USAGE);
+    has_required && !has_others
+}
+
+/// Checks that the Node `own` lists the requested name, and that no other ready Node has it.
+fn check_owner(requested: &SubjectAltName, own: &Node, nodes: &[Node]) -> Result<(), Objection> {
+    // The address of a node that is down may have been given to its replacement.
+    let mut others = nodes.iter().filter(|node| node.ready && node.name != own.name);
+    if let Some(other) = others.find(|node| lists(node, requested) || is_same(&node.name, requested)) {
+        return Err(Objection::OtherNode(requested.clone(), other.name.clone()));
+    }
+
+    if !lists(own, requested) {
+        return Err(Objection::NotInStatus(requested.clone(), own.name.clone()));
+    }
+    Ok(())
+}
+
+fn lists(node: &Node, name: &SubjectAltName) -> bool {
+    node.addresses.iter().any(|listed| is_same(listed, name))
+}
+
+/// Returns `SERVICE.NAMESPACE` if `host` starts with `SERVICE.NAMESPACE.svc.`. That counts in any
+/// domain, because the management cluster's is unknown.
+fn service_of(host: &str) -> Option<&str> {
+    let (service, _domain) = host.split_once(".svc.")?;
+    service.contains('.').then_some(service)
 }
 
 /// Returns the same text for all spellings of a host name or IP address.

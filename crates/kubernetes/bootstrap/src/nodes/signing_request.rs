@@ -52,6 +52,7 @@ impl SigningRequest {
             return Err(InvalidRequest::Malformed);
         };
         request.verify_signature().map_err(|_| InvalidRequest::Signature)?;
+
         let info = &request.certification_request_info;
         let subject = &info.subject;
         let common_name = subject.iter_common_name().next().and_then(|name| name.as_str().ok());
@@ -61,6 +62,7 @@ impl SigningRequest {
         else {
             return Err(InvalidRequest::Subject);
         };
+
         let extensions = match info.attributes() {
             [] => &[][..],
             [attribute] => match attribute.parsed_attribute() {
@@ -69,6 +71,7 @@ impl SigningRequest {
             },
             _ => return Err(InvalidRequest::SeveralAttributes),
         };
+
         let names = match extensions.iter().map(X509Extension::parsed_extension).collect::<Vec<_>>()[..] {
             [] => Vec::new(),
             [ParsedExtension::SubjectAlternativeName(names)] => {
@@ -77,6 +80,7 @@ impl SigningRequest {
             }
             _ => return Err(InvalidRequest::OtherExtension),
         };
+
         Ok(Self { common_name: common_name.to_owned(), organization: organization.to_owned(), names })
     }
 }

@@ -241,6 +241,7 @@ impl NodeSupport {
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
         let mut state = RoundState::default();
         let mut object_changed = Box::pin(Fuse::terminated());
+
         loop {
             let pause = match self.round(&reconciler, shared, &mut state).await {
                 Ok(()) => {
@@ -253,14 +254,17 @@ impl NodeSupport {
                     backoff.next_delay()
                 }
             };
+
             if state.drift.is_some() || shared.object_rounds.get() == 0 {
                 shared.objects.replace(state.objects.clone());
                 shared.object_rounds.update(|rounds| rounds + 1);
             }
             self.check_addons(shared, &mut state).await;
+
             if let Some(watches) = state.drift.take() {
                 object_changed.set(watches.wait(&reconciler).fuse());
             }
+
             let next_round = Instant::now() + pause;
             if timeout_at(next_round, &mut object_changed).await.is_ok() {
                 state.is_applied = false;
@@ -276,15 +280,18 @@ impl NodeSupport {
         if !self.are_addons_due(state) {
             return;
         }
+
         let signals = self.registry.document().signals;
         let check = async { Ok(addon_health::check(&self.client(None)?, &state.objects, &signals).await?) };
         let result = with_timeout(check).await;
         let webhooks = with_timeout(Box::pin(async {
-            let (client, minor) = (self.client(None)?, shared.version.get().map_or(0, Release::minor));
+            let client = self.client(None)?;
+            let minor = shared.version.get().map_or(0, Release::minor);
             let found = tunnel_webhooks::check(&client, &state.objects, minor).await;
             Ok(found.map_err(|error| failed("check the admission webhooks", error))?)
         }))
         .await;
+
         // The last node can leave during the check.
         if !self.has_nodes() {
             return;
@@ -293,6 +300,7 @@ impl NodeSupport {
             Ok(problem) => self.registry.problem(tunnel_webhooks::CHECK, problem),
             Err(why) => tracing::warn!(error = error_chain(&why), "cannot check the webhooks"),
         }
+
         let is_ready = result.as_ref().is_ok_and(|unready| *unready == Unready::default());
         state.addons_due = Some(Instant::now() + if is_ready { READY_INTERVAL } else { UNREADY_INTERVAL });
         match result {
@@ -327,6 +335,7 @@ impl NodeSupport {
             shared.changed.notify_one();
         }
         state.bundle = bundle;
+
         if !self.join.is_configured() && !self.tunnel.is_configured() {
             return Ok(());
         }
@@ -361,6 +370,7 @@ impl NodeSupport {
             dns_budget_blocks: state.dns_budget_blocks,
             without_manifest: shared.without_manifest.borrow().clone(),
         });
+
         if state.rendered_from != variables {
             let mut objects = inputs.desired();
             for object in objects.iter_mut().filter(|it| it.exists) {
@@ -368,8 +378,10 @@ impl NodeSupport {
                     || shared.without_manifest.borrow().contains(&object.path());
             }
             state.is_applied &= state.objects == objects;
-            (state.objects, state.rendered_from) = (objects, variables);
+            state.objects = objects;
+            state.rendered_from = variables;
         }
+
         if !state.is_applied {
             apply_objects(reconciler, shared, state, has_cluster_info).await?;
         }
@@ -383,8 +395,9 @@ impl NodeSupport {
         Ok(())
     }
 
-    /// Keeps the objects with feature gates from being applied, unless `version` has all of the gates. An
-    /// unknown gate would stop kube-proxy on one node after another, and the kubelet of each new node.
+    /// Keeps the objects with feature gates from being applied, unless `version` has all of the
+    /// gates. An unknown gate would stop kube-proxy on one node after another, and the kubelet of
+    /// each new node.
     async fn withhold_unknown_gates(
         &self,
         version: Release,
@@ -393,6 +406,7 @@ impl NodeSupport {
         if state.version_with_gates == Some(version) && state.withheld.is_empty() {
             return Ok(());
         }
+
         let gates = self.settings.node_gates();
         if let Err(error) =
             Box::pin(feature_gates::check(&self.server, &self.identity, version, &gates)).await
@@ -400,6 +414,7 @@ impl NodeSupport {
             state.withheld = gates.iter().map(|it| it.object).collect();
             return Err(error);
         }
+
         state.version_with_gates = Some(version);
         state.withheld.clear();
         state.is_applied = false;
@@ -413,6 +428,7 @@ impl NodeSupport {
         if !is_due || !self.settings.addons.core_dns.enabled {
             return;
         }
+
         let failure = |error| failed("check the disruption budget of CoreDNS", error);
         let check = async { Ok(dns_budget::would_block(&self.client(None)?).await.map_err(failure)?) };
         match with_timeout(Box::pin(check)).await {
@@ -437,6 +453,7 @@ impl NodeSupport {
             Some(record) => RecordedVersion::of(record.read().await),
             None => RecordedVersion::Missing,
         };
+
         match recorded {
             RecordedVersion::At(version) => Ok(version),
             RecordedVersion::NewerFormat => Err(RoundError::UnusableVersionRecord(NotAVersion::Newer)),
@@ -512,6 +529,7 @@ async fn apply_objects(
     if has_cluster_info && cluster_info_result.is_ok() {
         shared.published_bundle.replace(state.bundle.clone());
     }
+
     let others_result = reconciler.round(&others).await;
     cluster_info_result.and(others_result).map_err(|error| RoundError::Apply(short_failure(&error)))?;
     state.is_applied = true;

@@ -20,13 +20,16 @@ pub(super) async fn check(client: &Client, objects: &[Desired], minor: u32) -> k
     let agents =
         objects.iter().find(|it| it.exists && it.resource == Resource::DaemonSet && it.name == AGENT);
     let Some(agents) = agents else { return Ok(None) };
+
     let fields = Projection::new(&["metadata.labels", "status.numberReady"], MAX_OBJECT_BYTES);
     let Some(namespace) = bounded::get(client, "/api/v1/namespaces/kube-system", &fields).await? else {
         return Ok(None);
     };
+
     let pod_labels = &agents.body["spec"]["template"]["metadata"]["labels"];
     let requests = matching::requests(&namespace.value["metadata"]["labels"], pod_labels, minor);
     let Some((cause, command)) = first_webhook(client, &requests).await? else { return Ok(None) };
+
     let live = bounded::get(client, &agents.path(), &fields).await?;
     let ready = live.and_then(|it| it.value["status"]["numberReady"].as_u64()).unwrap_or(0);
     let (reason, effect) = if ready == 0 {
@@ -34,11 +37,13 @@ pub(super) async fn check(client: &Client, objects: &[Desired], minor: u32) -> k
     } else {
         (Reason::WebhookCanBlockTunnel, "if all agents stop, no new one can connect")
     };
+
     Ok(Some(Problem::new(
         reason,
         format!("{cause}, and is reachable only through a konnectivity agent; {effect}"),
         format!(
-            "exempt kube-system from the webhook, also in its manifest; in the hosted cluster, run `{command}`"
+            "exempt kube-system from the webhook, also in its manifest; in the hosted cluster, run \
+             `{command}`"
         ),
     )))
 }

@@ -40,6 +40,7 @@ pub(super) fn used_settings(
     } else {
         join_address.or(earlier_address)
     };
+
     let address_of = |node: &Node| {
         let address = node.api_address.as_deref().or(default_address)?;
         let is_known = [join_address, earlier_address].contains(&Some(address))
@@ -47,10 +48,12 @@ pub(super) fn used_settings(
             || recorded.is_some_and(|settings| settings.addresses.contains(address));
         is_known.then(|| address.to_owned())
     };
+
     let inventory = recorded.map(|settings| settings.inventory.clone()).unwrap_or_default();
     let inventory = next_inventory(inventory, nodes, inputs.epoch, inputs.forgets_missing, address_of);
+
     // Nothing leaves the record while machines are missing, because they may depend on all of it.
-    let retained = recorded.filter(|_| !missing_nodes(&inventory, nodes).is_empty());
+    let retained = if missing_nodes(&inventory, nodes).is_empty() { None } else { recorded };
     if nodes.is_empty() && retained.is_none() {
         return None;
     }
@@ -60,6 +63,7 @@ pub(super) fn used_settings(
     let mut addresses: BTreeSet<String> = current.filter_map(address_of).collect();
     addresses.extend(inventory.awaited.values().flatten().cloned());
     addresses.extend(retained.iter().flat_map(|settings| &settings.addresses).cloned());
+
     let range_at = |position| used_range(nodes, retained, &network.pod_subnets, position);
     Some(NodeSettings {
         dns_domain: network.dns_domain.clone(),
@@ -85,10 +89,14 @@ fn used_range(
     let lists =
         nodes.iter().map(|node| &node.pod_cidrs).chain(retained.map(|settings| &settings.pod_subnets));
     let ranges = lists.filter_map(|list| list.get(position).map(IpNet::trunc));
-    ranges.filter(counts).reduce(|used, range| {
-        let mut larger = std::iter::successors(Some(used), IpNet::supernet);
-        larger.find(|candidate| candidate.contains(&range)).unwrap_or(used)
-    })
+    ranges.filter(counts).reduce(widen)
+}
+
+/// Returns the smallest range around `used` that also contains `range`. Across IP families, that is
+/// `used`.
+fn widen(used: IpNet, range: IpNet) -> IpNet {
+    let mut larger = std::iter::successors(Some(used), IpNet::supernet);
+    larger.find(|candidate| candidate.contains(&range)).unwrap_or(used)
 }
 
 #[cfg(test)]

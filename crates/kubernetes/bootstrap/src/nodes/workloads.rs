@@ -1,5 +1,5 @@
-//! Checks that a Deployment can get a Pod. The controllers lead and pass their probes even while RBAC or
-//! an unavailable webhook stops all of their work (`docs/design/nodes.md#pod-creation`).
+//! Checks that a Deployment can get a Pod. The controllers lead and pass their probes even while
+//! RBAC or an unavailable webhook stops all of their work (`docs/design/nodes.md#pod-creation`).
 
 mod admission;
 mod permissions;

@@ -13,14 +13,16 @@ const CLOUD_CONTROLLER_MANAGER: &str = "pilothouse:cloud-controller-manager";
 const CLOUD_CONTROLLER_MANAGER_ACCOUNTS: &str = "pilothouse:cloud-controller-manager-accounts";
 
 pub(crate) fn desired(cloud_accounts: &[String]) -> Vec<Desired> {
-    let (group, role) = (identities::KUBELET_CLIENTS_GROUP, "system:kubelet-api-admin");
-    let mut list = vec![binding_of_group("pilothouse:kubelet-clients", group, role)];
+    let group = identities::KUBELET_CLIENTS_GROUP;
+    let mut list = vec![binding_of_group("pilothouse:kubelet-clients", group, "system:kubelet-api-admin")];
     list.extend(own_metrics());
+
     let user = [subject("User", identities::CLOUD_CONTROLLER_MANAGER_USER)];
     // Kubernetes has roles for the accounts of its own controllers, but not for those of providers.
     let accounts = cloud_accounts.iter().map(|name| subject("ServiceAccount", name));
     let subjects: Vec<_> = user.iter().cloned().chain(accounts).collect();
     list.extend(grant(None, CLOUD_CONTROLLER_MANAGER, &cloud_provider_rules(), &subjects));
+
     // Kubernetes includes this role but binds it only for its own components.
     let role = "extension-apiserver-authentication-reader";
     list.push(binding(KUBE_SYSTEM, "pilothouse:cloud-controller-manager-authentication-reader", role, &user));

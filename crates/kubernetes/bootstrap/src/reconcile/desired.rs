@@ -149,11 +149,13 @@ pub(crate) fn object(
     if let Some(namespace) = namespace {
         metadata["namespace"] = namespace.into();
     }
+
     let mut body =
         json!({ "apiVersion": resource.api_version(), "kind": resource.kind(), "metadata": metadata });
     if let (Some(body), Value::Object(rest)) = (body.as_object_mut(), rest) {
         body.extend(rest);
     }
+
     Desired {
         resource,
         namespace,

@@ -14,9 +14,8 @@ pub(super) fn replaced_values(live: &Value) -> Vec<String> {
     for container in live["spec"]["template"]["spec"]["containers"].as_array().into_iter().flatten() {
         let variables = container["env"].as_array().into_iter().flatten();
         for variable in variables.filter(|it| it["valueFrom"].is_object()) {
-            let [container, variable] =
-                [container, variable].map(|it| it["name"].as_str().unwrap_or_default());
-            paths.push(variable_path(container, variable));
+            let container_name = container["name"].as_str().unwrap_or_default();
+            paths.push(variable_path(container_name, variable["name"].as_str().unwrap_or_default()));
         }
     }
     paths
@@ -25,22 +24,27 @@ pub(super) fn replaced_values(live: &Value) -> Vec<String> {
 /// Removes each `editable` field from `body` that another field manager has changed. Returns the
 /// other `conflicts`, which are to be reverted. Both are paths such as `.spec.replicas`, or
 /// `.env[name="A"].value` for a field of a list item.
-pub(super) fn give_way(body: &mut Value, editable: &[String], mut conflicts: Vec<String>) -> Vec<String> {
-    conflicts.retain(|conflict| {
-        let covers = |field: &&String| {
-            conflict
-                .strip_prefix(field.as_str())
-                .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
-        };
-        editable.iter().find(covers).map(|field| remove(body, &field[1..])).is_none()
-    });
-    conflicts
+pub(super) fn give_way(body: &mut Value, editable: &[String], conflicts: Vec<String>) -> Vec<String> {
+    let mut reverted = Vec::new();
+    for conflict in conflicts {
+        match editable.iter().find(|field| is_within(&conflict, field)) {
+            Some(field) => remove(body, &field[1..]),
+            None => reverted.push(conflict),
+        }
+    }
+    reverted
+}
+
+/// Returns whether `path` is `field` or a part of it.
+fn is_within(path: &str, field: &str) -> bool {
+    path.strip_prefix(field).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
 /// Also removes the maps that become empty, because applying one would claim it.
 fn remove(value: &mut Value, path: &str) {
     let Some(fields) = value.as_object_mut() else { return };
     let Some((name, rest)) = path.split_once('.') else { return drop(fields.remove(path)) };
+
     if let Some((list, key)) = name.strip_suffix("\"]").and_then(|name| name.split_once("[name=\"")) {
         let items = fields.get_mut(list).and_then(Value::as_array_mut);
         if let Some(item) = items.into_iter().flatten().find(|item| item["name"] == key) {

@@ -32,6 +32,7 @@ mod tests {
             "metadata": { "name": "a", "uid": "1", "labels": { "x": "y" } },
             "rules": [{ "verbs": ["get"], "apiGroups": [""] }],
         });
+
         assert!(contains_fields(&live, &desired));
         live["rules"][0]["verbs"] = json!(["get", "list"]);
         assert!(!contains_fields(&live, &desired));

@@ -56,10 +56,12 @@ impl Quota {
         let deadline = Instant::now() + REPORT_TIMEOUT;
         while Instant::now() < deadline {
             sleep(MEASUREMENT_DELAY).await;
+
             let resolved = join_all(self.supervisors.iter().map(ReplicaService::resolve)).await;
-            let reports = resolved.into_iter().flatten().flatten().map(async |address| {
+            let addresses = resolved.into_iter().flatten().flatten();
+            let reports = addresses.map(async |address| {
                 let signals = self.client.status(&format!("http://{address}")).await.ok()?.signals;
-                signals.rewritable_objects.filter(|_| signals.are_known())
+                if signals.are_known() { signals.rewritable_objects } else { None }
             });
             if let Some(objects) = join_all(reports).await.into_iter().flatten().min() {
                 return Ok(objects);

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use base_names::ResourceName;
 use http::Method;
 use kube::api::{ApiResource, GroupVersionKind};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::bounded::{self, APPLY, Projection, object_path, request};
 
@@ -46,6 +46,7 @@ pub(crate) async fn served(
         record.iter().filter_map(|it| it.value["data"].as_object()).flat_map(serde_json::Map::keys);
     let names: BTreeSet<ResourceName> =
         recorded.filter_map(|name| name.parse().ok()).chain(listed.iter().cloned()).collect();
+
     let mut resources = Vec::new();
     for name in names.iter().filter(|name| name.parts() != ("secrets", "")) {
         resources.extend(find(client, name).await?);
@@ -58,20 +59,23 @@ async fn find(client: &kube::Client, name: &ResourceName) -> Result<Option<ApiRe
     let (plural, group) = name.parts();
     let path = if group.is_empty() { "/api".to_owned() } else { format!("/apis/{group}") };
     let found = bounded::get(client, &path, &Projection::new(&["versions"], MAX_BYTES)).await?;
+
     for entry in found.iter().flat_map(|it| it.items("/versions")) {
         // The core group lists plain strings. Valid versions and kinds have at most 63 characters.
         let version = format!("{:.63}", entry.get("version").unwrap_or(entry).as_str().unwrap_or_default());
         let mut kind = GroupVersionKind::gvk(group, &version, "");
         let served = bounded::resources(client, &kind.api_version()).await?;
-        let mut patchable = served
-            .iter()
-            .filter(|it| it["verbs"].as_array().is_some_and(|verbs| verbs.contains(&json!("patch"))));
-        if let Some(resource) = patchable.find(|it| it["name"] == plural) {
+
+        if let Some(resource) = served.iter().find(|it| it["name"] == plural && is_patchable(it)) {
             kind.kind = format!("{:.63}", resource["kind"].as_str().unwrap_or_default());
             return Ok(Some(ApiResource::from_gvk_with_plural(&kind, plural)));
         }
     }
     Ok(None)
+}
+
+fn is_patchable(resource: &Value) -> bool {
+    resource["verbs"].as_array().is_some_and(|verbs| verbs.contains(&json!("patch")))
 }
 
 fn record_path() -> String {

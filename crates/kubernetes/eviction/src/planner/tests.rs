@@ -54,6 +54,7 @@ fn each_doubt_prevents_the_eviction() {
         change(&mut all[index]);
         Planner::default().check(&all[0], &all, Duration::ZERO).unwrap_err()
     };
+
     assert_eq!(obstacle(1, |other| other.health = Health::Reachable), Obstacle::NoSurvivor);
     assert_eq!(obstacle(1, |other| other.in_service = false), Obstacle::NoSurvivor);
     assert_eq!(obstacle(1, |other| other.revision = "surge".to_owned()), Obstacle::NotEvictable);
@@ -106,6 +107,7 @@ proptest! {
                 times.push(now);
             }
         }
+
         prop_assert!(times.windows(MAX_EVICTIONS + 1).all(|run| run[MAX_EVICTIONS] >= run[0] + EVICTION_WINDOW));
         prop_assert!(planner.check(&all[0], &all, now + EVICTION_WINDOW).is_ok());
     }

@@ -83,6 +83,7 @@ fn a_quota_is_the_cause_of_a_stuck_rollout_or_install() {
     cluster.deployments[0]["status"]["conditions"] =
         json!([{"type": "ReplicaFailure", "status": "True", "message": "must specify limits.cpu"}]);
     assert_remedy(&cluster.status(), Reason::InstanceNotReady, "apiServer.resources");
+
     cluster.pods.clear();
     assert_remedy(&cluster.status(), Reason::EtcdUnavailable, "events --types=Warning");
     for finding in Verdict::of(&in_custom_chart(cluster), NOW).problems.iter().skip(1) {
@@ -98,6 +99,7 @@ fn old_pods_are_stopped_for_a_quota_only_while_the_api_is_down() {
     cluster.deployments[0]["status"]["conditions"] =
         json!([{"type": "ReplicaFailure", "status": "True", "message": "exceeded quota: memory"}]);
     assert!(!find(&cluster.status(), Reason::InstanceNotReady).unwrap().remedy.contains("delete"));
+
     cluster.pods.retain(|name, _| !name.starts_with("demo-kube-apiserver"));
     assert_remedy(&cluster.status(), Reason::InstanceNotReady, "delete replicasets");
 }
@@ -139,6 +141,7 @@ fn each_reader_gets_commands_for_their_own_control_plane() {
     cluster.answers.get_mut(API_SERVER).unwrap().as_mut().unwrap().problems =
         vec![lost, Problem::rejected("no")];
     let installation = Installation::Local { flags: " --name a".to_owned() };
+
     for (status, command, undo) in [
         (ControlPlaneStatus { installation, ..cluster.status() }, "FILE --name a`", "`pilothouse up`"),
         (cluster.status(), "FILE -n tenant --release demo`", "`helm rollback`"),
@@ -159,10 +162,12 @@ fn a_killed_container_is_out_of_memory_only_on_the_kubelets_evidence() {
         pod["status"]["containerStatuses"][1]["lastState"] = json!({"terminated": exit});
         find(&cluster.status(), Reason::OutOfMemory)
     };
+
     let problem = restarted("OOMKilled", 137, "01:51").unwrap();
     assert_eq!(problem.message, "container kube-apiserver ran out of memory with a limit of 1Gi");
     assert!(problem.remedy.starts_with("raise apiServer.resources.limits.memory;"), "{problem:?}");
     assert!(problem.remedy.ends_with("apiServer.listConcurrencyShares"), "{problem:?}");
+
     assert_eq!(restarted("OOMKilled", 137, "01:50"), None);
     assert_eq!(restarted("OOMKilled", 1, "01:51"), None);
     assert_eq!(restarted("Error", 137, "01:51"), None);
@@ -178,6 +183,7 @@ fn a_killed_child_needs_more_memory_wherever_it_runs() {
         let etcd = cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap();
         (etcd.ready, etcd.signals.crashed) = (false, true);
         etcd.signals.out_of_memory = Some(OutOfMemory { at: NOW, limit_bytes });
+
         let on_one_machine = ControlPlaneStatus { installation: Installation::default(), ..cluster.status() };
         for (status, remedy) in
             [(cluster.status(), chart), (on_one_machine, local), (in_custom_chart(cluster), custom)]
@@ -203,6 +209,7 @@ fn a_ready_replacement_does_not_hide_the_eviction_of_a_new_pod() {
         }
         find(&cluster.status(), Reason::PodsEvicted).is_some()
     };
+
     assert!(is_reported("01:58", "01:59", true));
     assert!(!is_reported("01:58", "01:59", false), "a rollback");
     assert!(!is_reported("00:30", "01:59", true), "a single incident");
@@ -221,6 +228,7 @@ fn events_show_that_a_member_is_evicted_repeatedly() {
             Observation { evictions: uids.map(event).into(), ..Cluster::healthy().observation() };
         find(&observation.status(NOW), Reason::PodsEvicted).is_some()
     };
+
     assert!(is_reported("demo-etcd-1", ["a", "b"]));
     assert!(!is_reported("demo-etcd-1", ["a", "a"]));
     assert!(!is_reported("other-etcd-1", ["a", "b"]));
@@ -231,15 +239,18 @@ fn a_pause_is_healthy_only_if_the_backup_has_confirmed_the_last_write() {
     let mut cluster = Cluster::empty();
     cluster.deployments.push(workload(Component::EtcdBackup, 0));
     cluster.deployments[0]["metadata"]["labels"][labels::PAUSED] = json!("true");
+
     let judge = |cluster: &Cluster, data| {
         let pause_record = serde_json::from_value(json!({"data": data})).unwrap();
         let verdict = Verdict::of(&Observation { pause_record, ..cluster.observation() }.status(NOW), NOW);
         (verdict.health, verdict.cause().unwrap().problem.reason)
     };
     let (paused, degraded) = ((Health::Paused, Reason::Paused), (Health::Degraded, Reason::BackupIncomplete));
+
     assert_eq!(judge(&cluster, json!({"backupFailure": ""})), paused);
     assert_eq!(judge(&cluster, json!({"backupFailure": "access denied"})), degraded);
     assert_eq!(judge(&cluster, json!({})), degraded);
+
     cluster.add("still-stopping", Component::EtcdBackup);
     assert_eq!(judge(&cluster, json!({})), paused);
 }
@@ -250,7 +261,9 @@ fn the_last_restart_of_a_container_is_shown_and_is_no_problem() {
     let before = Verdict::of(&cluster.status(), NOW);
     cluster.pods.get_mut("demo-etcd-0").unwrap()["status"]["containerStatuses"][1]["lastState"] =
         json!({"terminated": {"exitCode": 2, "finishedAt": "2026-11-23T01:02:03Z"}});
+
     assert_eq!(Verdict::of(&cluster.status(), NOW), before);
+
     let text = crate::table(&cluster.status(), &before, NOW);
     let note = "demo-etcd-0 last restarted at 2026-11-23T01:02:03Z: the container exited with code 2";
     assert!(text.contains(note), "{text}");

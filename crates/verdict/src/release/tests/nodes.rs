@@ -36,8 +36,10 @@ fn reasons(cluster: &Cluster) -> Vec<Reason> {
 fn a_dead_node_is_one_problem_before_and_after_kubernetes_notices() {
     let mut cluster = with_dead_node(&[ETCD, API_SERVER]);
     assert_eq!(reasons(&cluster), [ManagementNodeNotReady]);
+
     evict(&mut cluster, 10);
     assert_eq!(reasons(&cluster), [ManagementNodeNotReady]);
+
     cluster.pods.get_mut(ETCD).unwrap()["status"]["conditions"][1]["status"] = json!("False");
     insta::assert_snapshot!(problem_list(&Verdict::of(&cluster.status(), NOW).problems), @r"
     Degraded (ManagementNodeNotReady): demo-etcd-1, demo-kube-apiserver-5c4b-aaaaa
@@ -69,6 +71,7 @@ fn a_replacement_follows_from_the_node_unless_it_crashes() {
     let crashed = container("kube-apiserver", &json!({"terminated": {"exitCode": 1}}));
     cluster.silence("replacement", json!({"containerStatuses": [crashed]}));
     assert_eq!(reasons(&cluster), [ManagementNodeNotReady, InstanceNotReady]);
+
     let unschedulable = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable"});
     cluster.silence("replacement", json!({"conditions": [unschedulable]}));
     cluster.pods.get_mut("replacement").unwrap()["spec"]["nodeName"] = json!(null);

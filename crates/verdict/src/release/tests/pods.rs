@@ -17,8 +17,10 @@ fn a_healthy_control_plane_has_a_ready_row_per_pod_in_startup_order() {
     let mut cluster = Cluster::healthy();
     cluster.deployments.push(super::cluster::workload(Component::CertificateAuthority, 1));
     cluster.add("demo-certificate-authority-77-zzzzz", Component::CertificateAuthority);
+
     let rows = cluster.rows();
     assert!(rows.iter().all(|row| row.ready), "{rows:?}");
+
     let names: Vec<_> = rows.iter().map(|row| row.name.as_str()).collect();
     assert_eq!(
         names,
@@ -31,6 +33,7 @@ fn a_healthy_control_plane_has_a_ready_row_per_pod_in_startup_order() {
             "demo-kube-apiserver-5c4b-bbbbb",
         ]
     );
+
     let etcd = &rows[1];
     assert_eq!(etcd.endpoint.as_deref(), Some("http://10.1.1.7:8686"));
     assert_eq!(etcd.node.as_deref(), Some("node-1"));
@@ -47,6 +50,7 @@ fn a_waiting_supervisor_provides_the_reason() {
     waiting.last_observation = Some("connection refused".to_owned());
     cluster.answers.insert(API_SERVER.to_owned(), Ok(waiting));
     cluster.pods.get_mut(API_SERVER).unwrap()["status"]["containerStatuses"][1]["restartCount"] = json!(3);
+
     let row = cluster.row(API_SERVER);
     assert_eq!((row.state.clone(), row.ready), (RowState::Reported(State::Waiting), false));
     assert_eq!(row.reason, "waiting for a linearizable read");
@@ -61,10 +65,12 @@ fn foreign_pods_with_the_same_labels_are_ignored() {
     foreign["metadata"]["name"] = json!("demo-others-etcd-0");
     foreign["spec"]["containers"][1]["ports"] = json!([{"containerPort": 2379}]);
     cluster.pods.insert("demo-others-etcd-0".to_owned(), foreign);
+
     let mut test = cluster.pods[API_SERVER].clone();
     test["metadata"]["name"] = json!("demo-test");
     test["metadata"]["labels"]["app.kubernetes.io/component"] = json!("test");
     cluster.pods.insert("demo-test".to_owned(), test);
+
     assert_eq!(cluster.rows().len(), 5);
 }
 
@@ -93,6 +99,7 @@ fn an_unschedulable_pod_shows_the_schedulers_message() {
         }]}),
     );
     cluster.pods.get_mut(API_SERVER).unwrap()["spec"]["nodeName"] = Value::Null;
+
     let row = cluster.row(API_SERVER);
     assert_eq!(row.state, RowState::Kubernetes("Unschedulable".into()));
     assert_eq!(row.reason, "0/3 nodes are available: 3 Insufficient cpu.");
@@ -137,6 +144,7 @@ fn a_crash_loop_shows_the_last_exit_instead_of_the_backoff() {
         "message": "first line\nthe flag --etcd-servers is the supervisor's\n",
     }});
     cluster.silence(API_SERVER, status);
+
     let row = cluster.row(API_SERVER);
     assert_eq!(row.state, RowState::Kubernetes("CrashLoopBackOff".into()));
     assert_eq!(
@@ -161,12 +169,14 @@ fn a_pending_pod_shows_its_current_step() {
     let (state, reason) = state_and_reason(creating);
     assert_eq!(state, "Pending");
     assert!(reason.starts_with("node node-1 is preparing volumes"), "{reason}");
+
     let mut installing = with_container(&json!({"waiting": {"reason": "PodInitializing"}}));
     installing["initContainerStatuses"] = json!([container("install", &json!({"running": {}}))]);
     assert_eq!(
         state_and_reason(installing),
         ("Pending".to_owned(), "init container install is running".to_owned())
     );
+
     let (state, reason) = state_and_reason(json!({"phase": "Pending"}));
     assert_eq!(
         (state.as_str(), reason.as_str()),
@@ -181,6 +191,7 @@ fn a_running_sidecar_does_not_count_as_a_pending_init_container() {
     sidecar["started"] = json!(true);
     cluster.pods.get_mut(API_SERVER).unwrap()["status"]["initContainerStatuses"] = json!([sidecar]);
     cluster.answers.insert(API_SERVER.to_owned(), Err("connection refused".to_owned()));
+
     let row = cluster.row(API_SERVER);
     assert_eq!(row.state, RowState::Unresponsive);
     assert_eq!(row.reason, "its health endpoints do not respond: connection refused");
@@ -198,6 +209,7 @@ fn a_lost_node_is_reported_with_its_consequence() {
     let mut cluster = Cluster::healthy();
     lose_node(&mut cluster, ETCD);
     lose_node(&mut cluster, API_SERVER);
+
     let etcd = cluster.row(ETCD);
     assert_eq!(etcd.state, RowState::NodeLost);
     assert!(
@@ -239,6 +251,7 @@ fn a_ready_supervisor_in_an_unready_pod_is_not_ready() {
     }]);
     let Some(Ok(document)) = cluster.answers.get_mut(ETCD) else { panic!("it answers") };
     document.last_observation = Some("an earlier observation".to_owned());
+
     let row = cluster.row(ETCD);
     assert!(!row.ready && row.last_observation.is_none());
     assert_eq!(
@@ -351,6 +364,7 @@ proptest! {
             "initContainerStatuses": [container("install", &init)],
             "containerStatuses": [main],
         }));
+
         let pod = cluster.pods.get_mut(ETCD).unwrap();
         if !bound {
             pod["spec"]["nodeName"] = Value::Null;
@@ -362,6 +376,7 @@ proptest! {
             let answer = if answers { Ok(document(ETCD, Component::Etcd)) } else { Err("refused".to_owned()) };
             cluster.answers.insert(ETCD.to_owned(), answer);
         }
+
         let row = cluster.row(ETCD);
         prop_assert!(!row.state.to_string().is_empty() && !row.reason.is_empty(), "{row:?}");
         let agreed = answer == Some(true) && ready.as_deref() == Some("True") && !terminating;

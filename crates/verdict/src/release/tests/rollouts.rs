@@ -16,6 +16,7 @@ fn upgrading() -> Cluster {
     let signals = &mut cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap().signals;
     (signals.leader, signals.members, signals.voters) = (Some(true), Some(3), Some(3));
     cluster.deployments[0]["spec"]["template"]["spec"]["containers"][1]["args"] = json!(["new"]);
+
     for name in NEW {
         cluster.add(name, Component::KubeApiserver);
         cluster.pods.get_mut(name).unwrap()["spec"]["containers"][1]["args"] = json!(["new"]);
@@ -79,6 +80,7 @@ fn a_rejection_fails_a_wait_only_while_a_current_pod_has_it() {
         cluster.deployments[0]["spec"]["template"]["spec"]["containers"][1]["args"] = json!(null);
         assert_eq!(on_wait(&cluster), OnWait::Wait);
     }
+
     let mut cluster = reporting();
     for (name, expected) in NEW.into_iter().zip([OnWait::Fail, OnWait::Wait]) {
         cluster.pods.get_mut(name).unwrap()["metadata"]["deletionTimestamp"] = json!("2026-11-23T02:00:30Z");

@@ -105,6 +105,7 @@ fn an_install() {
         cluster.unready(name, State::Waiting, "waiting for the API server to be ready");
     }
     cluster.unready(BACKUP, State::Waiting, "waiting for the store and etcd").signals.awaits_etcd = true;
+
     cluster.assert_is_progress_for(2);
     insta::assert_snapshot!(cluster.screen());
 }
@@ -128,6 +129,7 @@ fn a_restore() {
         cluster.unready(name, State::Waiting, "waiting for the API server to be ready");
     }
     cluster.unready(ETCD[1], State::Restarting, "restart requested: it joins the recovered cluster");
+
     cluster.assert_is_progress_for(2);
     insta::assert_snapshot!(cluster.screen());
 }
@@ -159,6 +161,7 @@ fn no_quorum() {
         cluster.pods.get_mut(name).unwrap()["spec"]["nodeName"] = json!(node);
         cluster.answers.insert(name.to_owned(), Err("no response within 5s".to_owned()));
     }
+
     let unserved = "it did not serve a linearizable read within 1.1s, which needs a quorum";
     cluster.unready(ETCD[0], State::Running, unserved).signals.awaits_etcd = true;
     for name in API_SERVERS {
@@ -168,6 +171,7 @@ fn no_quorum() {
     cluster.crash(SCHEDULERS[0], State::Waiting, "waiting for the API server to be ready", lost);
     cluster.document(SCHEDULERS[0]).signals.lost_lease = true;
     cluster.fail_backup("cannot read from etcd: tcp connect error").signals.awaits_etcd = true;
+
     insta::assert_snapshot!(cluster.screen());
 }
 
@@ -192,6 +196,7 @@ fn a_full_etcd() {
     cluster.unready(ETCD[1], State::Running, "it is being defragmented").signals.defragmenting = true;
     let waits = "cannot take a base until etcd, which is full, has been defragmented";
     cluster.fail_backup(waits).signals.awaits_etcd = true;
+
     insta::assert_snapshot!(cluster.screen());
 }
 
@@ -275,10 +280,12 @@ fn an_authority_that_cannot_start_is_the_cause_of_a_stuck_install() {
     for it in cluster.answers.values_mut().flatten() {
         (it.state, it.ready) = (State::Bootstrapping, false);
     }
+
     cluster.deployments.push(workload(authority, 1));
     cluster.add("demo-ca", authority);
     let waiting = json!({"waiting": {"reason": "ImagePullBackOff", "message": "not found"}});
     cluster.silence("demo-ca", json!({"containerStatuses": [container(authority.name(), &waiting)]}));
+
     let verdict = Verdict::of(&cluster.status(), NOW);
     let [only] = &verdict.problems[..] else { panic!("{:#?}", verdict.problems) };
     assert_eq!((verdict.health, &only.instances[..]), (Health::Unavailable, &["demo-ca".to_owned()][..]));
@@ -311,6 +318,7 @@ fn many_problems_leave_the_leaders_and_the_first_remedy_on_the_screen() {
         cluster.add(&name, Component::KubeControllerManager);
         cluster.crash(&name, State::Restarting, &format!("crash {index} {}", "and more ".repeat(99)), "");
     }
+
     let screen = cluster.screen();
     assert!([ETCD[0], SCHEDULERS[0], "Remedy"].iter().all(|it| screen.contains(it)), "{screen}");
 }

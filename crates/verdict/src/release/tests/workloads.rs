@@ -43,6 +43,7 @@ fn missing_pods_of_a_deployment_share_a_row_that_says_how_many_and_why() {
     let row = cluster.row("demo-kube-apiserver");
     assert_eq!(row.state, RowState::Absent);
     assert_eq!(row.reason, "2 of 2 Pods are missing");
+
     cluster.deployments[0]["status"]["conditions"] = json!([{
         "type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
         "message": "pods \"demo-kube-apiserver-5c4b-\" is forbidden: exceeded quota: cpu",
@@ -66,6 +67,7 @@ fn a_rollout_is_unfinished_while_old_pods_exist() {
     let row = cluster.row("demo-etcd");
     assert_eq!((row.state.clone(), row.ready), (RowState::Updating, false));
     assert_eq!(row.reason, "2 of 3 Pods are not updated yet");
+
     let leader = cluster.answers.get_mut("demo-etcd-2").unwrap().as_mut().unwrap();
     leader.details.insert("update".into(), "1 of 3 members at revision x; next demo-etcd-0".into());
     let row = cluster.row("demo-etcd");
@@ -73,6 +75,7 @@ fn a_rollout_is_unfinished_while_old_pods_exist() {
         row.reason.ends_with("not updated yet; 1 of 3 members at revision x; next demo-etcd-0"),
         "{row:?}"
     );
+
     cluster.deployments[0]["status"]["updatedReplicas"] = json!(0);
     cluster.deployments[0]["spec"]["paused"] = json!(true);
     let row = cluster.row("demo-kube-apiserver");
@@ -103,15 +106,18 @@ fn a_pause_needs_the_label_and_is_complete_without_pods() {
         let outstanding = verdict.outstanding(true).count();
         (verdict.health, outstanding)
     };
+
     let mut cluster = Cluster::healthy();
     for workload in cluster.deployments.iter_mut().chain(&mut cluster.stateful_sets) {
         workload["spec"]["replicas"] = json!(0);
     }
     assert_ne!(judge(&cluster).0, Health::Paused);
+
     for workload in cluster.deployments.iter_mut().chain(&mut cluster.stateful_sets) {
         workload["metadata"]["labels"][base_names::labels::PAUSED] = json!("true");
     }
     assert_eq!(judge(&cluster), (Health::Paused, 1));
+
     cluster.pods.clear();
     assert_eq!(judge(&cluster), (Health::Paused, 0));
 }

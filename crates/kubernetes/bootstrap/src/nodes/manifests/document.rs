@@ -78,6 +78,7 @@ fn first_document(text: &str) -> (usize, usize) {
             return (json.byte_offset(), text.len() - rest.len());
         }
     }
+
     let mut end = 0;
     for line in text.split_inclusive('\n') {
         match line.strip_prefix("---") {
@@ -104,42 +105,64 @@ pub(super) fn with_address<'a>(
 /// Returns the object of a document, or the items of its list.
 pub(super) fn parse(text: &str, origin: &Origin, line: usize) -> Result<Vec<Definition>, DocumentError> {
     let mut definitions = Vec::new();
+    // Only the outermost node has a text of its own.
     let mut pending = vec![(Node::parse(text, line)?, Some(text.trim_end()))];
+
     while let Some((mut node, own_text)) = pending.pop() {
-        let (api_version, kind) = (node.text(&["apiVersion"]), node.text(&["kind"]));
-        if let Some(item_kind) = kind.strip_suffix("List")
-            && let Some(items) = node.remove(&["items"])
-        {
-            let items = match items {
-                Node::List(items) => items,
-                other => vec![other],
-            };
-            for mut item in items.into_iter().rev() {
-                item.set_default("apiVersion", &api_version);
-                item.set_default("kind", item_kind);
-                pending.push((item, None));
-            }
+        if let Some(items) = take_items(&mut node) {
+            pending.extend(items.into_iter().rev().map(|item| (item, None)));
         } else if !node.is_null() {
-            let name = node.text(&["metadata", "name"]);
-            if [&api_version, &kind, &name].iter().any(|it| it.is_empty()) {
-                return Err(DocumentError::Incomplete);
-            }
-            let mut hash = own_text.map_or_else(|| short_hash(&node.to_string()), short_hash);
-            let own_namespace = node.remove(&["metadata", "namespace"]).map(|it| it.text(&[]));
-            let namespace = match (own_namespace.filter(|it| !it.is_empty()), &origin.namespace) {
-                (Some(namespace), _) => namespace,
-                (None, Some(namespace)) => {
-                    hash = short_hash(&format!("{hash}{namespace}"));
-                    namespace.clone()
-                }
-                (None, None) => "default".to_owned(),
-            };
-            let (origin, mut body) = (origin.clone(), node.to_string());
-            body.shrink_to_fit();
-            definitions.push(Definition { origin, line, api_version, kind, namespace, name, hash, body });
+            definitions.push(define(node, own_text, origin, line)?);
         }
     }
     Ok(definitions)
+}
+
+/// Takes the items out of a list. Their API version and kind default to those that the list implies.
+fn take_items(list: &mut Node) -> Option<Vec<Node>> {
+    let api_version = list.text(&["apiVersion"]);
+    let kind = list.text(&["kind"]);
+    let item_kind = kind.strip_suffix("List")?;
+
+    let mut items = match list.remove(&["items"])? {
+        Node::List(items) => items,
+        other => vec![other],
+    };
+    for item in &mut items {
+        item.set_default("apiVersion", &api_version);
+        item.set_default("kind", item_kind);
+    }
+    Some(items)
+}
+
+fn define(
+    mut node: Node,
+    own_text: Option<&str>,
+    origin: &Origin,
+    line: usize,
+) -> Result<Definition, DocumentError> {
+    let api_version = node.text(&["apiVersion"]);
+    let kind = node.text(&["kind"]);
+    let name = node.text(&["metadata", "name"]);
+    if api_version.is_empty() || kind.is_empty() || name.is_empty() {
+        return Err(DocumentError::Incomplete);
+    }
+
+    let mut hash = own_text.map_or_else(|| short_hash(&node.to_string()), short_hash);
+    let own_namespace = node.remove(&["metadata", "namespace"]).map(|it| it.text(&[]));
+    let namespace = match (own_namespace.filter(|it| !it.is_empty()), &origin.namespace) {
+        (Some(namespace), _) => namespace,
+        // The same text stands for another object once the source's namespace changes.
+        (None, Some(namespace)) => {
+            hash = short_hash(&format!("{hash}{namespace}"));
+            namespace.clone()
+        }
+        (None, None) => "default".to_owned(),
+    };
+
+    let mut body = node.to_string();
+    body.shrink_to_fit();
+    Ok(Definition { origin: origin.clone(), line, api_version, kind, namespace, name, hash, body })
 }
 
 /// Returns one body with the fields of all definitions. Within a file, the last value wins as it
@@ -148,12 +171,14 @@ pub(super) fn combine(definitions: &[&Definition]) -> Result<String, DocumentErr
     if let [only] = definitions {
         return Ok(only.body.clone());
     }
+
     let mut combined = Node::Map(Vec::new());
     for in_file in definitions.chunk_by(|a, b| a.origin == b.origin) {
         let mut node = Node::Map(Vec::new());
         for definition in in_file {
             node.merge(Node::parse(&definition.body, definition.line)?);
         }
+
         if let Some(field) = combined.merge(node) {
             let Definition { kind, name, origin, line, .. } = in_file[0];
             let earlier = definitions.iter().take_while(|it| it.origin != *origin);
@@ -229,6 +254,7 @@ mod tests {
             parse(&text, &Origin { file: file.to_owned(), ..Origin::default() }, 1).unwrap().remove(0)
         };
         let with = |file, labels| combine(&[&of("first", "{a: 'x'}"), &of(file, labels)]);
+
         assert!(with("second", "null").unwrap().contains(r#"{a: "x",}"#));
         assert!(with("second", "{a: x, b: z}").unwrap().contains("{a: x,b: z,}"));
         assert!(with("second", "{a: z}").unwrap_err().to_string().contains(".metadata.labels.a in second"));

@@ -24,8 +24,16 @@ const MAX_DEFINITIONS: usize = 5000;
 pub(super) struct File {
     origin: Origin,
     path: PathBuf,
-    /// The modification time, size and inode. Reproducible builds give all files the same time.
-    version: (Option<SystemTime>, u64, u64),
+    version: FileVersion,
+}
+
+/// What tells that a file has changed. The time is not enough, because reproducible builds give all
+/// files the same one.
+#[derive(Debug, Clone, PartialEq)]
+struct FileVersion {
+    modified: Option<SystemTime>,
+    size: u64,
+    inode: u64,
 }
 
 /// Why a source has no files.
@@ -59,10 +67,14 @@ impl Catalog {
             problems: listing.iter().filter_map(|it| it.as_ref().err().map(ToString::to_string)).collect(),
             inputs: Some((listing.clone(), address.cloned())),
         };
+
         for file in listing.iter().flatten().flatten() {
             if let Err(error) = catalog.add(file, address) {
                 catalog.problems.push(format!("manifest {}: {error}", file.origin.file));
-                catalog.inputs.take_if(|_| error.raw_os_error().is_some());
+                // An error of the operating system may not recur.
+                if error.raw_os_error().is_some() {
+                    catalog.inputs = None;
+                }
             }
         }
         catalog
@@ -72,13 +84,18 @@ impl Catalog {
         let size = |list: &[Definition]| list.iter().map(|it| it.body.len()).sum::<usize>();
         let mut bytes = size(&self.definitions);
         let text = decode(std::fs::File::open(path)?)?;
-        for (line, text) in document::split(text.trim_start_matches('\u{feff}')) {
-            let parsed =
-                document::with_address(text, address).and_then(|it| document::parse(&it, origin, line));
-            let found = parsed.unwrap_or_else(|why| {
-                self.problems.push(format!("manifest {}, line {line}: {why}", origin.file));
-                Vec::new()
-            });
+
+        for (line, document_text) in document::split(text.trim_start_matches('\u{feff}')) {
+            let parsed = document::with_address(document_text, address)
+                .and_then(|it| document::parse(&it, origin, line));
+            let found = match parsed {
+                Ok(found) => found,
+                Err(why) => {
+                    self.problems.push(format!("manifest {}, line {line}: {why}", origin.file));
+                    Vec::new()
+                }
+            };
+
             bytes += size(&found);
             let count = self.definitions.len() + self.problems.len() + found.len();
             if bytes > MAX_BODIES_MIB << 20 || count > MAX_DEFINITIONS {
@@ -106,32 +123,41 @@ fn files(source: &ManifestSource) -> Result<Vec<File>, SourceError> {
         ManifestLocation::Secret(name) => mounted("Secret", name),
         ManifestLocation::Directory(path) => (format!("directory {}", path.display()), path.clone()),
     };
+
     let entries = directory
         .read_dir()
         .map_err(|error| SourceError::Unreadable { location: location.clone(), cause: error.to_string() })?;
-    let file = |entry: std::fs::DirEntry| {
-        // The kubelet keeps its own files under hidden names.
-        let name = entry.file_name().into_string().ok().filter(|it| !it.starts_with('.'))?;
-        let path = entry.path();
-        let metadata = path.metadata().ok().filter(std::fs::Metadata::is_file)?;
-        let origin = Origin {
-            file: format!("{name} in {location}"),
-            is_secret: matches!(source.location, ManifestLocation::Secret(_)),
-            namespace: source.namespace.clone(),
-        };
-        Some(File { origin, path, version: (metadata.modified().ok(), metadata.len(), metadata.ino()) })
-    };
-    let mut files: Vec<File> = entries.flatten().filter_map(file).collect();
-    files.sort_by(|a, b| a.path.cmp(&b.path));
+    let mut files: Vec<File> =
+        entries.flatten().filter_map(|entry| file(&entry, source, &location)).collect();
     if files.is_empty() {
         return Err(SourceError::Empty { location });
     }
+
+    files.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(files)
+}
+
+/// Returns `None` for an entry that is no manifest. `location` names the source in messages.
+fn file(entry: &std::fs::DirEntry, source: &ManifestSource, location: &str) -> Option<File> {
+    // The kubelet keeps its own files under hidden names.
+    let name = entry.file_name().into_string().ok().filter(|it| !it.starts_with('.'))?;
+    let path = entry.path();
+    let metadata = path.metadata().ok().filter(std::fs::Metadata::is_file)?;
+
+    let origin = Origin {
+        file: format!("{name} in {location}"),
+        is_secret: matches!(source.location, ManifestLocation::Secret(_)),
+        namespace: source.namespace.clone(),
+    };
+    let version =
+        FileVersion { modified: metadata.modified().ok(), size: metadata.len(), inode: metadata.ino() };
+    Some(File { origin, path, version })
 }
 
 /// Returns the text of a file, which may be compressed. `kubectl` also accepts UTF-16.
 fn decode(file: impl Read) -> io::Result<String> {
-    let (mut file, mut content) = (BufReader::new(file), Vec::new());
+    let mut file = BufReader::new(file);
+    let mut content = Vec::new();
     let is_compressed = file.fill_buf()?.starts_with(&GZIP_MAGIC);
     let reader: &mut dyn Read = if is_compressed { &mut MultiGzDecoder::new(file) } else { &mut file };
     reader.take((MAX_FILE_MIB << 20) as u64).read_to_end(&mut content).map_err(|error| {
@@ -140,9 +166,11 @@ fn decode(file: impl Read) -> io::Result<String> {
         }
         io::Error::other(format!("the gzip data is damaged ({error}); compress the file again"))
     })?;
+
     if reader.read(&mut [0])? > 0 {
         return Err(io::Error::other(format!("the file has more than {MAX_FILE_MIB} MiB of text; split it")));
     }
+
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         char::decode_utf16(content.as_chunks().0.iter().copied().map(unit)).map(Result::ok).collect()
     };
@@ -151,6 +179,7 @@ fn decode(file: impl Read) -> io::Result<String> {
         Some([0xfe, 0xff]) => utf16(u16::from_be_bytes),
         _ => String::from_utf8(content).ok(),
     };
+
     // A tar archive of text files is valid UTF-8.
     text.filter(|it: &String| !it.contains('\0')).ok_or_else(|| {
         io::Error::other("the file is not text; provide YAML or JSON, plain or with gzip, and without tar")

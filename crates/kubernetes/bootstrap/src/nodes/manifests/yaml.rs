@@ -161,6 +161,7 @@ impl Reader<'_> {
             Defect::Invalid
         })?;
         self.line = span.start.line();
+
         let anchor = event.anchor_id();
         let node = match event {
             Event::StreamStart | Event::DocumentStart(..) => return self.node(depth),
@@ -180,6 +181,7 @@ impl Reader<'_> {
             Event::MappingStart(..) => self.map(depth + 1)?,
             _ => return Ok(None),
         };
+
         if let Some(anchor) = anchor {
             self.reserve(node.bytes(depth))?;
             self.anchors.insert(anchor, node.clone());
@@ -193,6 +195,7 @@ impl Reader<'_> {
         let mut set = |(key, value): (String, Node)| {
             fields.insert(unquoted(&key).to_owned(), (key, value));
         };
+
         while let Some(key) = self.node(depth)? {
             let (Node::Scalar(key), Some(value)) = (key, self.node(depth)?) else {
                 return Err(Defect::Invalid);
@@ -201,6 +204,7 @@ impl Reader<'_> {
                 set((key, value));
                 continue;
             }
+
             let maps = if let Node::List(maps) = value { maps } else { vec![value] };
             for map in maps.into_iter().rev() {
                 let Node::Map(merged) = map else { return Err(Defect::Invalid) };
@@ -220,6 +224,7 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> String {
     // All numbers and booleans look like this, and none of it is syntax in flow style.
     let is_word = text.bytes().all(|it| it.is_ascii_alphanumeric() || b"+-._".contains(&it))
         && text.bytes().any(|it| it.is_ascii_alphanumeric());
+
     match (tag.map(Tag::suffix), style) {
         (None, ScalarStyle::Plain) if matches!(text, "" | "~") => NULL.to_owned(),
         (None | Some("merge"), ScalarStyle::Plain) if is_word || text == MERGE_KEY => text.to_owned(),

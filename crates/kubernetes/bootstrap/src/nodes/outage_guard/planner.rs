@@ -1,7 +1,8 @@
 //! Decides which Leases the outage guard renews. No I/O.
 //!
-//! When most nodes are unresponsive, each gets one renewal. More follow only while the nodes appear to be
-//! cut off: no node sends heartbeats, or the API's address has stopped accepting new connections.
+//! When most nodes are unresponsive, each gets one renewal. More follow only while the nodes appear
+//! to be cut off: no node sends heartbeats, or the API's address has stopped accepting new
+//! connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -71,7 +72,12 @@ impl Tracked {
     /// Whether the Lease is guarded, or has had no heartbeat for half of its duration. A kubelet
     /// renews after a quarter of the duration, so it has then missed two renewals.
     fn is_unresponsive(&self) -> bool {
-        self.unresponsive_for >= self.lease.duration / 2 || !self.lease.guarded_for.is_zero()
+        self.unresponsive_for >= self.lease.duration / 2 || self.was_guarded()
+    }
+
+    /// Whether any replica has guarded the node since its last heartbeat.
+    fn was_guarded(&self) -> bool {
+        !self.lease.guarded_for.is_zero()
     }
 }
 
@@ -84,6 +90,7 @@ impl Planner {
         if before.is_empty() {
             self.recovery_left = RECOVERY;
         }
+
         for (name, mut lease) in leases {
             let recorded = lease.guarded_for;
             let (unresponsive_for, since_renewal) = match before.remove(&name) {
@@ -98,6 +105,7 @@ impl Planner {
                     (old.unresponsive_for + elapsed, old.since_renewal + elapsed)
                 }
             };
+
             self.nodes.insert(
                 name,
                 Tracked { lease, unresponsive_for, since_renewal, recorded, is_guarded: false },
@@ -134,16 +142,22 @@ impl Planner {
     /// Returns the Nodes whose taint must be added (true) or removed (false). A taint is added only
     /// while new Pods have a better node to go to.
     pub(super) fn taint_changes(&self, tainted: &BTreeSet<String>) -> Vec<(String, bool)> {
-        let has_heartbeats = self.has_heartbeats();
-        let returned =
-            tainted.iter().filter(|name| !self.nodes.get(*name).is_some_and(Tracked::is_unresponsive));
-        let guarded = self.nodes.iter().filter(|(name, node)| {
-            has_heartbeats && !node.lease.guarded_for.is_zero() && !tainted.contains(*name)
-        });
-        returned
-            .map(|name| (name.clone(), false))
-            .chain(guarded.map(|(name, _)| (name.clone(), true)))
-            .collect()
+        let mut changes = Vec::new();
+
+        for name in tainted {
+            if !self.nodes.get(name).is_some_and(Tracked::is_unresponsive) {
+                changes.push((name.clone(), false));
+            }
+        }
+
+        if self.has_heartbeats() {
+            for (name, node) in &self.nodes {
+                if node.was_guarded() && !tainted.contains(name) {
+                    changes.push((name.clone(), true));
+                }
+            }
+        }
+        changes
     }
 
     /// Returns the status and the Leases to renew now. `ready` names the Nodes that are ready, and
@@ -156,11 +170,13 @@ impl Planner {
         let all = self.nodes.keys().filter(|name| ready.contains(*name)).count();
         let lost = self.unresponsive().filter(|name| ready.contains(*name)).count();
         self.is_outage = lost >= MIN_NODES && lost * 100 >= all * MIN_PERCENT;
+
         self.address_worked |=
             self.nodes.iter().any(|(name, node)| node.lease.address_worked && ready.contains(name));
         if !self.is_outage {
             self.failed_probes = 0;
         }
+
         // A heartbeat can come over a connection that is older than the failure of the address.
         let is_address_broken = self.address_worked && self.failed_probes >= MIN_FAILED_PROBES;
         let is_cut_off = self.is_outage && (is_address_broken || !self.has_heartbeats());
@@ -169,9 +185,10 @@ impl Planner {
         } else if lost == 0 {
             self.recovery_left = Duration::ZERO;
         }
-        let (mut status, mut renewals) = (NodeOutage::default(), Vec::new());
+
+        let mut status = NodeOutage::default();
+        let mut renewals = Vec::new();
         for (name, node) in self.nodes.iter_mut().filter(|(_, node)| node.is_unresponsive()) {
-            let was_guarded = !node.lease.guarded_for.is_zero();
             let covered_for = if is_cut_off {
                 limit
             } else if node.recorded >= RECOVERY {
@@ -182,20 +199,27 @@ impl Planner {
             } else {
                 Duration::ZERO
             };
+
             let left = covered_for.min(limit.saturating_sub(node.recorded));
             node.is_guarded = ready.contains(name) && !left.is_zero();
-            status.unreachable += usize::from(node.is_guarded || was_guarded);
-            if node.is_guarded {
-                status.guarded += 1;
-                status.seconds_left = status.seconds_left.max(left.as_secs());
-                if node.since_renewal >= MIN_RENEWAL_INTERVAL {
-                    node.since_renewal = Duration::ZERO;
-                    node.lease.guarded_for = node.lease.guarded_for.max(Duration::from_secs(1));
-                    node.lease.address_worked = self.address_worked;
-                    renewals.push((name.as_str(), &node.lease));
-                }
+            if node.is_guarded || node.was_guarded() {
+                status.unreachable += 1;
+            }
+            if !node.is_guarded {
+                continue;
+            }
+
+            status.guarded += 1;
+            status.seconds_left = status.seconds_left.max(left.as_secs());
+            if node.since_renewal >= MIN_RENEWAL_INTERVAL {
+                node.since_renewal = Duration::ZERO;
+                // The Lease stores whole seconds, and 0 means that it is not guarded.
+                node.lease.guarded_for = node.lease.guarded_for.max(Duration::from_secs(1));
+                node.lease.address_worked = self.address_worked;
+                renewals.push((name.as_str(), &node.lease));
             }
         }
+
         // An outage that outlasts the guard is still reported. A few nodes that stay dead are not.
         let persists = status.unreachable >= MIN_NODES && status.unreachable > all - lost;
         ((status.guarded > 0 || persists).then_some(status), renewals)
@@ -238,6 +262,7 @@ mod tests {
         let lease = Lease { duration: seconds(40), ..Lease::default() };
         let (mut leases, mut changed) = (vec![lease.clone(); kubelets.len()], vec![0; kubelets.len()]);
         let (mut planner, mut unready, mut status) = (Planner::default(), vec![None; kubelets.len()], None);
+
         for now in 0..END {
             for (index, kubelet) in kubelets.iter().enumerate() {
                 if now % 10 == kubelet.phase && !kubelet.cut.contains(&now) {
@@ -247,6 +272,7 @@ mod tests {
                 leases[index].age = seconds(now.saturating_add_signed(-leases[index].renewed / 1_000_000));
                 unready[index] = unready[index].or((now > changed[index] + GRACE_PERIOD).then_some(now));
             }
+
             if now == restart {
                 planner = Planner::default();
             }

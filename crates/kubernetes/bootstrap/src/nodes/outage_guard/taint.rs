@@ -1,7 +1,7 @@
 //! The taint that steers new Pods away from guarded Nodes.
 //!
-//! Its effect is `PreferNoSchedule`. With `NoSchedule`, new Pods would preempt running ones, and a taint
-//! that is left behind, as after a rollback, would make a healthy Node unusable.
+//! Its effect is `PreferNoSchedule`. With `NoSchedule`, new Pods would preempt running ones, and a
+//! taint that is left behind, as after a rollback, would make a healthy Node unusable.
 
 use kube::Client;
 use serde_json::json;
@@ -17,12 +17,17 @@ pub(super) async fn set(client: &Client, name: &str, is_tainted: bool) -> Result
     let path = format!("{NODES}/{name}");
     let describe = |error| failed(&format!("change the taints of Node {name}"), error);
     let fields = Projection::new(&["metadata.resourceVersion", "spec.taints"], MAX_TAINT_BYTES);
+
     // The patch replaces the whole list, so a Node with too many taints is left alone.
     let node = bounded::get(client, &path, &fields).await.map_err(describe)?;
     let Some(node) = node.filter(|node| node.is_complete) else { return Ok(true) };
+
     let mut taints = node.items("/spec/taints").to_vec();
     taints.retain(|taint| taint["key"] != GUARD_TAINT);
-    taints.extend(is_tainted.then(|| json!({"key": GUARD_TAINT, "effect": "PreferNoSchedule"})));
+    if is_tainted {
+        taints.push(json!({"key": GUARD_TAINT, "effect": "PreferNoSchedule"}));
+    }
+
     let change = json!({
         "metadata": {"resourceVersion": node.text("/metadata/resourceVersion")},
         "spec": {"taints": taints},

@@ -117,6 +117,7 @@ proptest! {
         for address in addresses {
             case.claim(address, place);
         }
+
         prop_assert_eq!(case.check(), Ok(()));
         case.settings.allowed_dns_suffixes = vec![domain.to_owned()];
         prop_assert_eq!(case.check(), Ok(()));
@@ -126,8 +127,10 @@ proptest! {
     fn a_domain_named_svc_must_be_listed_and_never_opens_a_service(mut case in ordinary(), place: Index) {
         case.claim("a.eu.svc.example", place);
         prop_assert!(case.check().is_err());
+
         case.settings.allowed_dns_suffixes = ["example", "svc.example", "svc.cluster.local"].map(str::to_owned).into();
         prop_assert_eq!(case.check(), Ok(()));
+
         case.claim(place.get::<&str>(&["kubernetes.default.svc.example", "a.b.svc.cluster.local"]), place);
         prop_assert!(case.check().is_err());
     }
@@ -193,6 +196,7 @@ proptest! {
             7 => request.content.names.clear(),
             _ => drop(case.nodes.remove(0)),
         }
+
         prop_assert!(case.check().is_err());
     }
 }

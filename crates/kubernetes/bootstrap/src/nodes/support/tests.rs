@@ -24,6 +24,7 @@ async fn round_without(rejected: &'static str, settings: Arc<Config>) -> (String
         name if name == rejected => rejection(403, "rejected by a webhook"),
         name => (200, json!({"apiVersion": "v1", "kind": "Any", "metadata": {"name": name}})),
     };
+
     let (shared, mut warning, mut objects) = (Shared::default(), String::new(), Vec::new());
     Box::pin(against(answer, async |server, _client| {
         let address: HostPort = "localhost:6443".parse().unwrap();

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 
 use crate::nodes::webhooks::Request;
 
-/// From this minor version on, webhooks get no token reviews (`ExcludeAdmissionWebhookVirtualResources`).
+/// From this minor version on, webhooks get no token reviews
+/// (`ExcludeAdmissionWebhookVirtualResources`).
 const REVIEWS_EXEMPT_SINCE: u32 = 37;
 const MAX_NAME_LENGTH: usize = 253;
 
@@ -25,13 +26,16 @@ pub(super) fn requests<'a>(namespace: &'a Value, pod: &'a Value, minor: u32) -> 
 /// Returns the command that applies the [`exemption`], or `None` unless both names are DNS names.
 /// Kubernetes validates them, but a tenant's `APIService` can respond in its place.
 pub(super) fn exemption_command(kind: &str, configuration: &str, webhook: &str) -> Option<String> {
-    let is_safe = |name: &str| {
-        name.len() <= MAX_NAME_LENGTH
-            && name.starts_with(|it: char| it.is_ascii_alphanumeric())
-            && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.".contains(&it))
-    };
-    (is_safe(configuration) && is_safe(webhook))
-        .then(|| format!("kubectl patch {kind} {configuration} -p '{}'", exemption(webhook)))
+    if !is_dns_name(configuration) || !is_dns_name(webhook) {
+        return None;
+    }
+    Some(format!("kubectl patch {kind} {configuration} -p '{}'", exemption(webhook)))
+}
+
+fn is_dns_name(name: &str) -> bool {
+    name.len() <= MAX_NAME_LENGTH
+        && name.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.".contains(&it))
 }
 
 /// Returns a strategic merge patch that exempts all [`requests`] from a webhook. It has no spaces,
@@ -40,7 +44,8 @@ fn exemption(webhook: &str) -> Value {
     let expression = format!(
         r#"request.?namespace.orValue("")!="kube-system"&&request.userInfo.username!="{KONNECTIVITY_USER}""#
     );
-    json!({"webhooks": [{"name": webhook, "matchConditions": [{"name": "konnectivity", "expression": expression}]}]})
+    let condition = json!({"name": "konnectivity", "expression": expression});
+    json!({"webhooks": [{"name": webhook, "matchConditions": [condition]}]})
 }
 
 /// CEL is not evaluated: a match condition counts as an exemption if it mentions kube-system or
@@ -80,6 +85,7 @@ mod tests {
         assert_eq!(blocked(&webhook("*"), 36), "pods tokenreviews");
         assert_eq!(blocked(&webhook("pods/*"), 37), "pods pods/binding");
         assert_eq!(blocked(&webhook("*/token"), 37), "serviceaccounts/token");
+
         for (field, value) in [
             ("operations", json!(["UPDATE"])),
             ("apiGroups", json!(["apps"])),

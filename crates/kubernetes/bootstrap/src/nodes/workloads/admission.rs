@@ -1,4 +1,5 @@
-//! Finds an unavailable webhook that a Deployment's objects must pass, with dry runs in the namespace `default`.
+//! Finds an unavailable webhook that a Deployment's objects must pass, with dry runs in the
+//! namespace `default`.
 
 use http::Method;
 use kube::{Client, Error};
@@ -27,8 +28,8 @@ const STEPS: [Step; 2] = [
     Step { group: "", resource: "pods", object: pod },
 ];
 
-/// A webhook that the API server cannot call. A rejection by a webhook, a policy or a quota is the tenant's
-/// choice, and is no such failure.
+/// A webhook that the API server cannot call. A rejection by a webhook, a policy or a quota is the
+/// tenant's choice, and is no such failure.
 #[derive(Debug)]
 pub(super) struct FailedCall {
     /// Names the webhook and the cause.
@@ -46,7 +47,8 @@ pub(super) enum FailureKind {
     Unreachable,
 }
 
-/// Sends a dry run only if a fail-closed webhook selects it, because audit logs and policy engines see it.
+/// Sends a dry run only if a fail-closed webhook selects it, because audit logs and policy engines
+/// see it.
 pub(super) async fn probe(client: &Client) -> kube::Result<Option<FailedCall>> {
     for step in steps_with_webhooks(client).await? {
         let object = (step.object)();
@@ -119,8 +121,9 @@ fn replica_set() -> Value {
     })
 }
 
-/// Returns a Pod that meets the restricted Pod Security Standard, which is checked before the validating
-/// webhooks. Its registry cannot exist, so a webhook that verifies images sends no request to one.
+/// Returns a Pod that meets the restricted Pod Security Standard, which is checked before the
+/// validating webhooks. Its registry cannot exist, so a webhook that verifies images sends no
+/// request to one.
 fn pod() -> Value {
     let security = json!({
         "allowPrivilegeEscalation": false,
@@ -135,7 +138,9 @@ fn pod() -> Value {
         "metadata": { "name": NAME },
         "spec": {
             "automountServiceAccountToken": false,
-            "containers": [{ "name": "none", "image": "dry-run.invalid/none:0", "securityContext": security }],
+            "containers": [
+                { "name": "none", "image": "dry-run.invalid/none:0", "securityContext": security },
+            ],
         },
     })
 }

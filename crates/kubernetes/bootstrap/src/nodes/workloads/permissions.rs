@@ -64,8 +64,8 @@ pub(super) async fn first_denial(client: &Client) -> kube::Result<Option<String>
             let Permission { user, role, verb, resource, .. } = permission;
             let name = user.rsplit(':').next().unwrap_or(user);
             return Ok(Some(format!(
-                "Deployments get no running Pods, because {name} is forbidden to {verb} {resource}; ClusterRole \
-                 {role} or its binding was changed or deleted"
+                "Deployments get no running Pods, because {name} is forbidden to {verb} {resource}; \
+                 ClusterRole {role} or its binding was changed or deleted"
             )));
         }
     }
@@ -81,7 +81,9 @@ impl Permission {
         }
 
         let (resource, subresource) = self.resource.split_once('/').unwrap_or((self.resource, ""));
-        let attributes = json!({ "verb": self.verb, "group": self.group, "resource": resource, "subresource": subresource });
+        let attributes = json!({
+            "verb": self.verb, "group": self.group, "resource": resource, "subresource": subresource,
+        });
         json!({
             "apiVersion": "authorization.k8s.io/v1",
             "kind": "SubjectAccessReview",
