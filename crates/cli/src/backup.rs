@@ -24,7 +24,8 @@ pub(crate) const MAX_IDENTITY_SIZE: u64 = 256 * 1024;
 async fn unlock(store: &StoreConfig, identity_file: &Path) -> Result<(Store, Identity)> {
     let text = base_fs::read_mounted_secret(identity_file, MAX_IDENTITY_SIZE)?;
     let identity: Identity = String::from_utf8_lossy(&text).parse()?;
-    Ok((Box::pin(Store::open(store)?.unlock(&identity)).await?, identity))
+    let unlocked = Box::pin(Store::open(store)?.unlock(&identity)).await?;
+    Ok((unlocked, identity))
 }
 
 /// Describes the timelines in a store that the operator's identity authenticates.
@@ -41,9 +42,10 @@ pub(crate) async fn verify(
 ) -> Result<Response> {
     let (store, identity) = unlock(store, identity_file).await?;
     let catalog = store.catalog().await?;
-    let mut response = Response { success: true, text: String::new() };
     let selected = catalog.select(cluster)?;
     store.check_newest(&selected, cluster).await?;
+
+    let mut response = Response { success: true, text: String::new() };
     for timeline in selected {
         if let Some(data_identity) = open_bundles(&store, timeline, &identity, &mut response).await? {
             let verification = store.verify(timeline, &data_identity).await?;
@@ -67,6 +69,7 @@ async fn open_bundles(
         // Writing to a String cannot fail.
         let _ = writeln!(response.text, "{}: {problem}", timeline.id);
     };
+
     let earliest = timeline.bases.first().map_or(i64::MAX, |base| base.manifest.point.revision);
     let oldest = timeline.bundle_at(earliest);
     if timeline.bundles.is_empty() {
@@ -74,6 +77,7 @@ async fn open_bundles(
     } else if oldest.is_none() {
         fail(format_args!("the key bundle for the earliest state is missing"));
     }
+
     let mut data_identity = None;
     for name in timeline.bundles.iter().filter(|name| Some(*name) >= oldest) {
         let encrypted = match store.read_bundle(&timeline.id, name).await {
@@ -83,6 +87,7 @@ async fn open_bundles(
             }
             read => read?,
         };
+
         // The outer file authenticates the CA keys inside it, so they stay encrypted.
         let bundle = KeyBundle::open(&encrypted, identity);
         match bundle.and_then(|bundle| bundle.data_identity.parse()) {

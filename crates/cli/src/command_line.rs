@@ -18,7 +18,7 @@ use base_process::{InstalledSignals, Signals};
 use clap::CommandFactory as _;
 use supervisor_runtime::block_on;
 
-use self::args::{Action, CommandLine, LogsArguments};
+use self::args::{Action, CommandLine, DownArguments, LogsArguments, NodeCredentialsArguments};
 use self::backup::{backup, restore};
 use self::credentials::{join_command, kubeconfig};
 use self::diagnose::diagnose;
@@ -41,13 +41,17 @@ pub fn main() -> ExitCode {
     let action = CommandLine::read().action;
     let code_of_error = exit_code::for_errors_of(&action);
     net::tls::install_provider();
+
     let outcome = installed.map_err(Into::into).and_then(|installed| {
         block_on(installed, async move |signals| Box::pin(run(action, &signals)).await)
     });
-    ExitCode::from(outcome.unwrap_or_else(|error| {
-        print_error(format_args!("{error:#}"));
-        code_of_error(&*error)
-    }))
+    match outcome {
+        Ok(code) => ExitCode::from(code),
+        Err(error) => {
+            print_error(format_args!("{error:#}"));
+            ExitCode::from(code_of_error(&*error))
+        }
+    }
 }
 
 async fn run(action: Action, signals: &Signals) -> Result<u8> {
@@ -66,9 +70,9 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         Action::List(arguments) => interruptible(signals, list(arguments), None).await,
         Action::Wait { timeout, ignore_rotations, plane } => {
             let wait = async {
-                print_line(&completion(
-                    &plane.target()?.wait(timeout, !ignore_rotations, &[], Duration::ZERO).await?,
-                ))
+                let target = plane.target()?;
+                let verdict = target.wait(timeout, !ignore_rotations, &[], Duration::ZERO).await?;
+                print_line(&completion(&verdict))
             };
             interruptible(signals, wait, None).await
         }
@@ -90,7 +94,8 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         }
         Action::Restore(arguments) => restore(arguments, signals).await,
         Action::Logs(LogsArguments { target, follow, tail, plane }) => {
-            let (plane, request) = (plane.target()?, LogRequest { target, follow, tail });
+            let plane = plane.target()?;
+            let request = LogRequest { target, follow, tail };
             tokio::select! {
                 printed = plane.logs(&request) => printed?,
                 _ = signals.stop_requested() => {}
@@ -98,14 +103,7 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             Ok(SUCCESS)
         }
         Action::JoinCommand(arguments) => interruptible(signals, join_command(arguments), None).await,
-        Action::NodeCredentials(arguments) => {
-            let (paths, request) = (arguments.selection.paths()?, arguments.request());
-            let issue = async {
-                local::node_credentials(&paths, &arguments.selection.name, &request).await?;
-                Ok(SUCCESS)
-            };
-            interruptible(signals, issue, None).await
-        }
+        Action::NodeCredentials(arguments) => node_credentials(arguments, signals).await,
         Action::Rotate(arguments) => {
             let rotate =
                 async { print_line(&arguments.plane.target()?.rotate(arguments.keys.staged()).await?) };
@@ -115,17 +113,7 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             let list = base_fs::read_limited(&file, MAX_CONFIG_MAPS_BYTES)?;
             print_line(etcd_import::values_file(&String::from_utf8_lossy(&list))?.trim_end())
         }
-        Action::Down(arguments) => {
-            let paths = arguments.selection.paths()?;
-            let down = async {
-                let mut display = Display::on_stdout();
-                local::down(&paths, &arguments.selection.name, arguments.purge, &mut display).await?;
-                Ok(SUCCESS)
-            };
-            let command = paths.command(if arguments.purge { "down --purge" } else { "down" });
-            interruptible(signals, down, Some(format!("the shutdown continues; run `{command}` to finish")))
-                .await
-        }
+        Action::Down(arguments) => down(arguments, signals).await,
         Action::Download(arguments) => {
             let download = arguments.download()?;
             let run = async {
@@ -144,4 +132,28 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             print(&script).map(|_| SUCCESS)
         }
     }
+}
+
+async fn node_credentials(arguments: NodeCredentialsArguments, signals: &Signals) -> Result<u8> {
+    let paths = arguments.selection.paths()?;
+    let request = arguments.request();
+
+    let work = async {
+        local::node_credentials(&paths, &arguments.selection.name, &request).await?;
+        Ok(SUCCESS)
+    };
+    interruptible(signals, work, None).await
+}
+
+async fn down(arguments: DownArguments, signals: &Signals) -> Result<u8> {
+    let paths = arguments.selection.paths()?;
+    let command = paths.command(if arguments.purge { "down --purge" } else { "down" });
+    let hint = format!("the shutdown continues; run `{command}` to finish");
+
+    let work = async {
+        let mut display = Display::on_stdout();
+        local::down(&paths, &arguments.selection.name, arguments.purge, &mut display).await?;
+        Ok(SUCCESS)
+    };
+    interruptible(signals, work, Some(hint)).await
 }

@@ -41,9 +41,10 @@ impl JoinCommand {
             "ConfigMap kube-public/cluster-info has no valid address and CA; cluster-bootstrap \
              repairs it within a minute",
         )?;
-        let expiry = lifetime.try_into().ok().and_then(|it| OffsetDateTime::now_utc().checked_add(it));
-        let expiry = expiry.and_then(|it| it.format(&Rfc3339).ok()).context("--ttl is too long")?;
-        let (id, secret) = (random_text(6), random_text(16));
+
+        let expiry = expiry_after(lifetime).context("--ttl is too long")?;
+        let id = random_text(6);
+        let secret = random_text(16);
         let data = [
             ("description", "Created by pilothouse join-command"),
             ("token-id", &id),
@@ -59,6 +60,7 @@ impl JoinCommand {
             string_data: Some(data.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
             ..Secret::default()
         };
+
         let secrets: Api<Secret> = Api::namespaced(client, "kube-system");
         request("create the token in kube-system", secrets.create(&PostParams::default(), &token)).await?;
         Ok(Self { address, token: format!("{id}.{secret}"), pins, bundle })
@@ -72,6 +74,7 @@ impl JoinCommand {
         let Self { address, token, .. } = self;
         let keepalive = keepalive_script();
         let pins: Vec<_> = self.pins.iter().map(|pin| format!("sha256:{pin}")).collect();
+
         if is_in_cloud {
             // kubeadm accepts the kubelet's flags only in a file (`docs/design/nodes.md#cloud-nodes`).
             let file = json!({
@@ -86,10 +89,12 @@ impl JoinCommand {
                 r#"sh -c '{keepalive}; echo "$0" | "$@"' '{file}' kubeadm join --config /dev/stdin"#
             );
         }
+
         // A shell would expand the brackets of an IPv6 address.
         let quote = if address.starts_with('[') { "'" } else { "" };
-        let join = format!("kubeadm join {quote}{address}{quote} --token {token}");
-        let join = [&[join], &pins[..]].concat().join(" --discovery-token-ca-cert-hash ");
+        let mut words = vec![format!("kubeadm join {quote}{address}{quote} --token {token}")];
+        words.extend(pins);
+        let join = words.join(" --discovery-token-ca-cert-hash ");
         format!(r#"sh -c '{keepalive}; exec "$@"' sh {join}"#)
     }
 
@@ -104,6 +109,12 @@ impl JoinCommand {
     pub(crate) fn is_internal(&self) -> bool {
         self.address.contains(".svc:")
     }
+}
+
+/// Returns the time after `lifetime` in RFC 3339, or `None` if that cannot be represented.
+fn expiry_after(lifetime: Duration) -> Option<String> {
+    let expiry = OffsetDateTime::now_utc().checked_add(lifetime.try_into().ok()?)?;
+    expiry.format(&Rfc3339).ok()
 }
 
 /// Returns a line of shell that makes the kubelet notice a dead API server, unless the machine has its
@@ -126,13 +137,13 @@ async fn cluster_info(client: &kube::Client) -> Result<String> {
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), "kube-public");
     let deadline = Instant::now() + TIMEOUT;
     while Instant::now() < deadline {
-        if let Some(map) =
-            request("read ConfigMap kube-public/cluster-info", maps.get_opt("cluster-info")).await?
-        {
+        let found = request("read ConfigMap kube-public/cluster-info", maps.get_opt("cluster-info")).await?;
+        if let Some(map) = found {
             return Ok(map.data.unwrap_or_default().remove("kubeconfig").unwrap_or_default());
         }
         sleep(POLL_INTERVAL).await;
     }
+
     bail!(
         "ConfigMap kube-public/cluster-info did not appear within {TIMEOUT:?}; `pilothouse \
          status` shows why, in the row of cluster-bootstrap"
@@ -148,11 +159,17 @@ fn discover(kubeconfig: &str) -> Option<(String, Vec<String>, String)> {
     if address.starts_with('-') || !address.chars().all(is_plain) {
         return None;
     }
+
     let pem = STANDARD.decode(cluster.certificate_authority_data?).ok()?;
     let bundle = bundle_certificates(&pem).ok()?;
-    let pin =
-        |der: &Vec<u8>| Some(sha256_hex(x509_parser::parse_x509_certificate(der).ok()?.1.public_key().raw));
-    Some((address, bundle.iter().map(pin).collect::<Option<_>>()?, STANDARD.encode(pem)))
+    let pins = bundle.iter().map(|certificate| public_key_pin(certificate)).collect::<Option<_>>()?;
+    Some((address, pins, STANDARD.encode(pem)))
+}
+
+/// Returns the hash by which kubeadm recognizes a CA.
+fn public_key_pin(der: &[u8]) -> Option<String> {
+    let (_rest, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+    Some(sha256_hex(certificate.public_key().raw))
 }
 
 async fn request<T>(
@@ -191,6 +208,7 @@ mod tests {
         let command = JoinCommand { address, token, pins: Vec::new(), bundle: String::new() }.line(false);
         let command = command.replace("kubeadm", "echo").replace("/etc", etc.to_str().unwrap());
         let line = format!("env {command} --v=2");
+
         let shell = Spawn::new("/bin/sh").arguments(["-c", line.as_str()]).allow_any_thread();
         let captured = capture(&shell, TIMEOUT).await.unwrap();
         let output = [captured.stdout, captured.stderr].concat();
@@ -208,6 +226,7 @@ mod tests {
             let file = etc.path().join(file);
             std::fs::create_dir(file.parent().unwrap()).unwrap();
             base_fs::write_public(&file, content.as_bytes()).unwrap();
+
             join(etc.path()).await;
             join(etc.path()).await;
             assert_eq!(std::fs::read_to_string(&file).unwrap(), format!("{content}{added}"));
@@ -221,6 +240,7 @@ mod tests {
         // `cat` stands in for kubeadm, and also shows that appended arguments reach it.
         let line = command.line(true).replace("kubeadm join --config /dev/stdin", "cat /dev/null");
         let line = format!("env {} /dev/stdin", line.replace("/etc", "/nonexistent"));
+
         let shell = Spawn::new("/bin/sh").arguments(["-c", line.as_str()]).allow_any_thread();
         let captured = capture(&shell, TIMEOUT).await.unwrap();
         let file: serde_json::Value = serde_json::from_slice(&captured.stdout).unwrap();

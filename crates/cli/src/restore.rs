@@ -44,7 +44,8 @@ pub(crate) async fn restore(
     outage: &Mutex<()>,
     print: impl Fn(&str),
 ) -> Result<()> {
-    let (instances, identity) = (Instances::open(target).await?, shell_quote(&request.identity_file));
+    let instances = Instances::open(target).await?;
+    let identity = shell_quote(&request.identity_file);
     let mut requested = Switch {
         id: format!("{:032x}", rand::random::<u128>()),
         timeline: request.state.timeline.clone(),
@@ -52,16 +53,19 @@ pub(crate) async fn restore(
         previous: None,
         undo_kms_keys: Vec::new(),
     };
+
     if let Some(switched) = Box::pin(finish_interrupted(&instances, target, request.confirmed)).await? {
         print(&describe(&switched, target, &identity));
         // The only member with the restored data may have lost its volume since then.
-        if rules::may_have_data(&sync_members(&instances).await?.1) {
+        let (_, states) = sync_members(&instances).await?;
+        if rules::may_have_data(&states) {
             until_healthy(&instances, target, None).await?;
             if switched.timeline == requested.timeline && switched.target == requested.target {
                 return Ok(());
             }
         }
     }
+
     let mut prepared = Box::pin(prepare(&instances, target, request)).await.context(UNCHANGED)?;
     print(&prepared.summary);
     check_before_outage(&instances, target, &mut prepared, request.confirmed).await.context(UNCHANGED)?;
@@ -75,11 +79,11 @@ pub(crate) async fn restore(
     }
 
     requested.undo_kms_keys.clone_from(&prepared.undo_kms_keys);
-    let outage = outage.lock().await;
+    let outage_guard = outage.lock().await;
     match Box::pin(switch::run(&instances, target, requested, Some(prepared))).await? {
         Finished::Switched { switch, lock } => {
             print(&describe(&switch, target, &identity));
-            drop(outage);
+            drop(outage_guard);
             until_healthy(&instances, target, lock).await
         }
         Finished::Aborted(cause) => Err(cause.context(UNCHANGED)),
@@ -97,9 +101,12 @@ async fn finish_interrupted(
         Some(Fence::Move { .. }) => bail!(FENCED_FOR_MOVE),
         None => return Ok(None),
     };
+
     // The other command may still run.
-    if let Some(busy) = sync_members(instances).await.err().filter(is_busy) {
-        return Err(busy);
+    if let Err(error) = sync_members(instances).await
+        && is_busy(&error)
+    {
+        return Err(error);
     }
     if !confirmed {
         bail!(
@@ -107,6 +114,7 @@ async fn finish_interrupted(
             target.command("unfence")
         );
     }
+
     print_stderr("Ending an interrupted restore.");
     Ok(match Box::pin(switch::run(instances, target, interrupted, None)).await? {
         Finished::Switched { switch, .. } => Some(switch),
@@ -117,6 +125,7 @@ async fn finish_interrupted(
 /// Ends the fence of a move or of an interrupted restore. Returns the message for the operator.
 pub(crate) async fn unfence(target: &Target) -> Result<String> {
     let instances = Instances::open(target).await?;
+
     let mut outcome = String::new();
     match (instances.fence().await?, &instances) {
         (Some(Fence::Restore(interrupted)), _) => {
@@ -129,6 +138,7 @@ pub(crate) async fn unfence(target: &Target) -> Result<String> {
         (Some(Fence::Move { .. }), Instances::Local(..)) => instances.set_fence(None).await?,
         (None, Instances::Local(..)) => return Ok("The control plane is not fenced.".to_owned()),
     }
+
     Ok(outcome + "Removed the fence. Follow the start with `pilothouse status`.")
 }
 
@@ -138,6 +148,7 @@ fn describe(switch: &Switch, target: &Target, identity: &str) -> String {
     let Some(StoredState { timeline, revision }) = &switch.previous else {
         return restored + " This cannot be undone, because the backup may lack the last writes before it.";
     };
+
     let consent = Objection::kms_key_flags(&switch.undo_kms_keys) + " --yes";
     format!(
         "{restored} To undo this, run:\n  {} --identity {identity} --timeline {} --revision {revision} {}",
@@ -160,6 +171,7 @@ async fn until_healthy(
         .await
         .context("the data is restored, but the control plane is not healthy yet")?;
     drop(lock);
+
     let flush = async {
         let mut backup = retry(USUAL_START, async || connect_backup(instances).await).await?;
         backup.flush(FIRST_BASE_TIMEOUT).await
@@ -172,6 +184,7 @@ async fn until_healthy(
         Ok(Err(cause)) => cause.to_string(),
         Err(error) => error_chain(&*error),
     };
+
     print_stderr(&format!(
         "The control plane is ready.\nWarning: the restored data may not be backed up yet: {cause}. \
          Follow the backup with `{}`.",

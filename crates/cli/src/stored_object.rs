@@ -63,8 +63,10 @@ mod tests {
         let mut stored = STANDARD.decode(STORED).unwrap();
         let plain = keys.decrypt(&stored).unwrap();
         assert!(String::from_utf8_lossy(&plain).contains("correct horse"));
+
         let nonce = *NeededKey::split(&stored).unwrap().1.first_chunk::<NONCE_BYTES>().unwrap();
         assert_eq!(keys.encrypt(&plain, nonce).unwrap(), stored);
+
         *stored.last_mut().unwrap() ^= 1;
         assert_eq!(keys.decrypt(&stored), None);
     }

@@ -48,10 +48,12 @@ impl Server {
                 return;
             }
         }
+
         let path = head.split(' ').nth(1).unwrap();
         self.requests.lock().unwrap().push(path.to_owned());
         let fault = self.fault.lock().unwrap().filter(|(suffix, _)| path.ends_with(suffix)).map(|it| it.1);
         let file = self.files.iter().find(|(known, _)| path.trim_start_matches("/moved") == known);
+
         let (status, content) = match (file, fault) {
             (None, _) | (_, Some(Fault::NotFound)) => ("404 Not Found".to_owned(), &[][..]),
             (_, Some(Fault::Redirect)) if !path.starts_with("/moved") => {
@@ -60,12 +62,14 @@ impl Server {
             (_, Some(Fault::Corrupt)) => ("200 OK".to_owned(), &b"corrupt"[..]),
             (Some((_, content)), _) => ("200 OK".to_owned(), &content[..]),
         };
+
         let (full, half) = (content.len(), content.len() / 2);
         let (announced, sent) = match fault {
             Some(Fault::Truncate) => (half, half),
             Some(Fault::Disconnect | Fault::Stall) => (full, half),
             _ => (full, full),
         };
+
         let head = format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {announced}\r\n\r\n");
         let _ = stream.write_all(&[head.as_bytes(), &content[..sent]].concat()).await;
         if fault == Some(Fault::Stall) {
@@ -94,6 +98,7 @@ fn release_files(etcd_binaries: &[&str]) -> Vec<(String, Vec<u8>)> {
         files.push((format!("{path}.sha256"), sha256(&binary(name)).into_bytes()));
         files.push((path, binary(name)));
     }
+
     let folder = format!("etcd-v{etcd}-linux-{ARCH}");
     let mut tar = tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast()));
     for name in etcd_binaries.iter().chain(&["README.md"]) {
@@ -102,6 +107,7 @@ fn release_files(etcd_binaries: &[&str]) -> Vec<(String, Vec<u8>)> {
         tar.append_data(&mut header, format!("{folder}/{name}"), &binary(name)[..]).unwrap();
     }
     let archive = tar.into_inner().unwrap().finish().unwrap();
+
     let sums = format!("{}  other.zip\n{}  {folder}.tar.gz\n", sha256(b"other"), sha256(&archive));
     let base = format!("/github.com/etcd-io/etcd/releases/download/v{etcd}");
     files.push((format!("{base}/SHA256SUMS"), sums.into_bytes()));
@@ -121,12 +127,14 @@ impl Fixture {
         let server = Arc::new(Server { files: release_files(etcd_binaries), ..Server::default() });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mirror = Some(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap());
+
         let serving = Arc::clone(&server);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(Arc::clone(&serving).respond(stream));
             }
         });
+
         let cache = TempDir::new().unwrap();
         let download =
             Download { release: Release::default(), mirror, cache: cache.path().to_owned(), report: |_| {} };
@@ -187,6 +195,7 @@ async fn a_failed_download_names_the_url_leaves_nothing_and_can_be_repeated() {
         let error = fixture.download.run().await.unwrap_err().to_string();
         assert!(error.contains(expected) && error.contains(suffix), "{suffix}: {error}");
         assert!(fixture.cached().is_empty(), "{error}: {:?}", fixture.cached());
+
         fixture.inject(None);
         fixture.download.run().await.unwrap();
         fixture.assert_installed();

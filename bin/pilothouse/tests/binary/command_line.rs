@@ -126,6 +126,7 @@ fn the_output_of_env_works_in_a_shell() {
     create_control_plane(&state, "other", &components);
     let env = pilothouse(&["env", "--name", "other", "--state-dir", text(&state)]).assert().code(0);
     let exports = String::from_utf8_lossy(&env.get_output().stdout);
+
     let script = format!("{exports}printf '%s\\n' \"$KUBECONFIG\" \"${{PATH#*:}}\"; command -v pilothouse");
     let expected = format!(
         "{}/kubeconfig\n{}:/rest\n{}\n",
@@ -145,6 +146,7 @@ fn invalid_usage_exits_with_2_before_any_download_or_file() {
         arguments.extend(more);
         rejection(&arguments, 2)
     };
+
     assert!(with(&["--etcd", "2"]).contains("use 1, 3 or 5"));
     assert!(with(&["--name", "Not_A_Name"]).contains("at most 40 lowercase letters"));
     assert!(with(&["--advertise-address", "127.0.0.1"]).contains("--advertise-address 127.0.0.1"));
@@ -224,6 +226,7 @@ fn local_and_hosted_flags_conflict() {
         assert!(message.contains("--release selects a control plane in a management cluster"), "{message}");
         assert!(message.contains(local[0]), "{message}");
     }
+
     for hosted in [
         ["--namespace", "tenant"],
         ["--context", "far"],
@@ -233,10 +236,12 @@ fn local_and_hosted_flags_conflict() {
         let message = rejection(&["status", hosted[0], hosted[1]], 2);
         assert!(message.contains("--release"), "{message}");
     }
+
     for name in ["Demo", "a/b", "a,b=c"] {
         let message = rejection(&["status", "--release", name], 2);
         assert!(message.contains("invalid namespace or release name"), "{message}");
     }
+
     // An environment variable does not conflict.
     let message = pilothouse(&hosted_status("/nowhere", &[]))
         .env("PILOTHOUSE_NAME", "other")
@@ -260,9 +265,11 @@ fn an_unreachable_management_cluster_is_reported_in_one_line() {
             "contexts": [{{"name": "far", "context": {{"cluster": "far"}}}}]}}"#
     );
     base_fs::write_private(&kubeconfig, content.as_bytes()).unwrap();
+
     let message = rejection(&hosted_status(text(&kubeconfig), &[]), 1);
     assert!(message.contains(&format!("API server http://127.0.0.1:{port}")), "{message}");
     assert_eq!(message.lines().count(), 1, "{message}");
+
     let message = rejection(&hosted_status(text(&kubeconfig), &["--context", "near"]), 1);
     assert!(message.contains("with context near") && message.lines().count() == 1, "{message}");
 }
@@ -296,6 +303,7 @@ fn a_dry_run_prints_the_merged_values_and_saves_nothing() {
     let dry_run = ["up", "--dry-run", "--state-dir", text(&state)];
     pilothouse(&dry_run).assert().code(0);
     assert!(!state.exists());
+
     create_control_plane(&state, "local", Path::new("/stored"));
     let given = ["--api-servers=3", "--set=hibernation=null,backup.caFile=ca,nameOverride=a"];
     let result = pilothouse(&dry_run).args(given).current_dir("/").assert().code(0);
@@ -303,6 +311,7 @@ fn a_dry_run_prints_the_merged_values_and_saves_nothing() {
     let expected = b"{etcd: {quota: 3Gi}, apiServer: {replicas: 3}, backup: {caFile: /ca}, nameOverride: a}";
     assert_eq!(parsed(&result.get_output().stdout), parsed(expected));
     assert!(String::from_utf8_lossy(&result.get_output().stderr).contains("nameOverride"));
+
     let saved = parsed(&pilothouse(&dry_run).output().unwrap().stdout);
     assert_eq!(saved.get("hibernation.after").unwrap(), "1h");
 }
@@ -316,9 +325,11 @@ fn kubeconfig_and_diagnose_reject_what_they_cannot_do() {
     for other in [&["kubeconfig"][..], &["kubeconfig", "--emergency"], &["kubeconfig", "--path"], &["env"]] {
         assert!(rejection(&[other, &["--person=alice"]].concat(), 2).contains("--person"));
     }
+
     for command in ["kubeconfig", "diagnose"] {
         assert!(rejection(&[command, "--release", "demo", "--name", "a"], 2).contains("only one of them"));
     }
+
     let home = TempDir::new().unwrap();
     let (state, archive) = (home.path().join("state"), home.path().join("archive.tar.gz"));
     create_control_plane(&state, "local", Path::new("/stored"));

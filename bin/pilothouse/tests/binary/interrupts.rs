@@ -54,6 +54,7 @@ fn with_unresponsive_authority(home: &TempDir) -> (StatePaths, TcpListener) {
         let listener = TcpListener::bind(plan.select("certificate-authority").first()?.health()).ok()?;
         Some((manifest, listener))
     });
+
     let (manifest, listener) = free.unwrap();
     let name = manifest.name.clone();
     StateDirectory::open_or_create(paths.clone(), &name).unwrap().record(manifest).unwrap();
@@ -65,9 +66,11 @@ fn a_waiting_rotate_can_be_interrupted() {
     let home = TempDir::new().unwrap();
     let (paths, listener) = with_unresponsive_authority(&home);
     let mut rotate = pilothouse(paths.root(), &["rotate", "encryption-key"]);
+
     // Once the request arrives, the command is waiting for the response.
     let _request = listener.accept().unwrap();
     let (status, after) = interrupt_and_wait(&mut rotate);
+
     assert_eq!(status.code(), Some(130));
     // The request would time out after five seconds.
     assert!(after < Duration::from_secs(3), "{after:?}");
@@ -97,6 +100,7 @@ fn a_waiting_down_can_be_interrupted() {
     while !lines.last().is_some_and(|line: &String| line.starts_with("Stopping the control plane local")) {
         lines.push(output.next().unwrap_or_else(|| panic!("down exited early: {lines:?}")).unwrap());
     }
+
     let (status, after) = interrupt_and_wait(&mut down);
     assert_eq!(status.code(), Some(130));
     assert!(after < Duration::from_secs(10), "{after:?}");

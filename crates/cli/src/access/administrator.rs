@@ -53,7 +53,9 @@ impl AdminKubeconfig {
         let origin = format!("Secret {}/{name}", management.namespace);
         let secrets: Api<Secret> = Api::namespaced(management.client, &management.namespace);
         let secret = request(&format!("read {origin}"), access.timeout, secrets.get(&name)).await?;
-        match secret.data.and_then(|mut data| String::from_utf8(data.remove(KUBECONFIG_KEY)?.0).ok()) {
+
+        let value = secret.data.and_then(|mut data| data.remove(KUBECONFIG_KEY));
+        match value.and_then(|bytes| String::from_utf8(bytes.0).ok()) {
             Some(text) => Ok(Self { origin, text }),
             None => Err(invalid_kubeconfig(&origin, "it has no key `value`")),
         }
@@ -61,20 +63,20 @@ impl AdminKubeconfig {
 
     pub(crate) fn identity(&self) -> Result<Identity> {
         let invalid = |reason| invalid_kubeconfig(&self.origin, reason);
+
         // The parser's message is dropped, because it may quote the private key.
         let parsed = Kubeconfig::from_yaml(&self.text).map_err(|_| invalid("it cannot be parsed"))?;
         let named = parsed.clusters.into_iter().next().ok_or_else(|| invalid("it has no cluster"))?;
         let server = named.cluster.and_then(|it| it.server).ok_or_else(|| invalid("it has no server"))?;
-        let user = parsed.auth_infos.into_iter().find_map(|named| named.auth_info).unwrap_or_default();
+
         let embedded = embedded_certificates(&self.text);
-        let group = embedded
-            .clients
-            .first()
-            .and_then(|certificate| {
-                CertificateInfo::parse(certificate, None, None).ok()?.contents.organization
-            })
-            .ok_or_else(|| invalid("it has no client certificate with a group"))?;
-        let bundle = embedded.authorities.into_iter().next().ok_or_else(|| invalid("it has no CA"))?;
+        let group = embedded.clients.first().and_then(|certificate| group_of(certificate));
+        let Some(group) = group else { return Err(invalid("it has no client certificate with a group")) };
+        let Some(bundle) = embedded.authorities.into_iter().next() else {
+            return Err(invalid("it has no CA"));
+        };
+
+        let user = parsed.auth_infos.into_iter().find_map(|named| named.auth_info).unwrap_or_default();
         let credentials = AuthInfo {
             client_certificate_data: user.client_certificate_data,
             client_key_data: user.client_key_data,
@@ -82,6 +84,11 @@ impl AdminKubeconfig {
         };
         Ok(Identity { cluster_name: named.name, server, bundle, group, credentials })
     }
+}
+
+/// Kubernetes takes the group of a client from the organization in its certificate.
+fn group_of(certificate: &[u8]) -> Option<String> {
+    CertificateInfo::parse(certificate, None, None).ok()?.contents.organization
 }
 
 fn invalid_kubeconfig(origin: &str, reason: &str) -> anyhow::Error {
@@ -98,11 +105,8 @@ impl Administrator {
     /// works if the server in its kubeconfig is reachable only inside that cluster.
     pub(crate) async fn of_release(access: &Access) -> Result<Self> {
         let identity = AdminKubeconfig::of_release(access).await?.identity()?;
-        Self::new(
-            identity,
-            access.timeout,
-            Some(PortForward::to(access, Component::KubeApiserver, ports::KUBE_APISERVER).await?),
-        )
+        let forward = PortForward::to(access, Component::KubeApiserver, ports::KUBE_APISERVER).await?;
+        Self::new(identity, access.timeout, Some(forward))
     }
 
     /// The client. It stops working when this value is dropped.
@@ -121,15 +125,19 @@ impl Administrator {
     }
 
     fn new(identity: Identity, timeout: Duration, forward: Option<PortForward>) -> Result<Self> {
-        // Every API server certificate includes 127.0.0.1.
-        let server =
-            forward.as_ref().map_or_else(|| identity.server.clone(), |it| format!("https://{}", it.address));
+        let server = match &forward {
+            // Every API server certificate includes 127.0.0.1.
+            Some(forward) => format!("https://{}", forward.address),
+            None => identity.server.clone(),
+        };
         let failed = |cause: String| anyhow!("cannot create a client for {server}: {cause}");
-        let mut configuration =
-            Config::new(server.parse::<http::Uri>().map_err(|it| failed(it.to_string()))?);
-        configuration.root_cert =
-            Some(bundle_certificates(&identity.bundle).map_err(|it| failed(it.to_string()))?);
+
+        let url = server.parse::<http::Uri>().map_err(|error| failed(error.to_string()))?;
+        let authorities = bundle_certificates(&identity.bundle).map_err(|error| failed(error.to_string()))?;
+        let mut configuration = Config::new(url);
+        configuration.root_cert = Some(authorities);
         configuration.auth_info = identity.credentials.clone();
+
         let client = Client::try_from(configuration).map_err(|error| failed(describe_kube_error(&error)))?;
         Ok(Self { client: net::tls::limit_responses(client), identity, timeout, _forward: forward })
     }

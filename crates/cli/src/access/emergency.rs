@@ -25,13 +25,19 @@ const TOKEN_SECONDS: u32 = 600;
 impl AdminKubeconfig {
     /// Returns an emergency kubeconfig for the same server, and the time at which it expires.
     pub(crate) async fn emergency(&self, authority: &AuthorityClient) -> Result<(String, OffsetDateTime)> {
-        let to = self.identity()?;
+        let identity = self.identity()?;
         let issued = authority.issue(Profile::EmergencyAdministrator).await.context(
             "cannot get an emergency certificate; check the certificate-authority with `pilothouse status`",
         )?;
-        let (certificate, key) = (issued.certificate_pem.as_bytes(), issued.key_pem.as_bytes());
-        let text =
-            render_embedded(&to.cluster_name, &to.server, EMERGENCY_USER, &to.bundle, certificate, key);
+
+        let text = render_embedded(
+            &identity.cluster_name,
+            &identity.server,
+            EMERGENCY_USER,
+            &identity.bundle,
+            issued.certificate_pem.as_bytes(),
+            issued.key_pem.as_bytes(),
+        );
         Ok((text, issued.not_after))
     }
 
@@ -42,7 +48,8 @@ impl AdminKubeconfig {
         let component = Component::CertificateAuthority;
         let forward = PortForward::to(access, component, ports::CERTIFICATE_AUTHORITY).await?;
         let management = access.connect().await?;
-        let (objects, namespace) = (ReleaseObjects::of(access.release.as_str()), &management.namespace);
+        let objects = ReleaseObjects::of(access.release.as_str());
+        let namespace = &management.namespace;
 
         let config_maps: Api<ConfigMap> = Api::namespaced(management.client.clone(), namespace);
         let action = format!("read ConfigMap {namespace}/{}", objects.trust());
@@ -53,7 +60,8 @@ impl AdminKubeconfig {
         };
 
         let accounts: Api<ServiceAccount> = Api::namespaced(management.client.clone(), namespace);
-        let (account, parameters) = (objects.component(component), PostParams::default());
+        let account = objects.component(component);
+        let parameters = PostParams::default();
         let body = json!({ "spec": {
             "audiences": [objects.audience(namespace)],
             "expirationSeconds": TOKEN_SECONDS,
@@ -65,9 +73,11 @@ impl AdminKubeconfig {
         let token = created.status.map(|status| status.token).unwrap_or_default();
 
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let (token_file, bundle_file) = (directory.path().join("token"), directory.path().join(bundle_name));
+        let token_file = directory.path().join("token");
+        let bundle_file = directory.path().join(bundle_name);
         base_fs::write_private(&token_file, token.as_bytes())?;
         base_fs::write_private(&bundle_file, bundle.as_bytes())?;
+
         // The certificate authority's certificate includes 127.0.0.1.
         let url = format!("https://{}", forward.address);
         stored.emergency(&AuthorityClient::new(&url, token_file, bundle_file)).await

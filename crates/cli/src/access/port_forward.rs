@@ -26,6 +26,7 @@ impl PortForward {
     pub(crate) async fn to(access: &Access, component: Component, default_port: u16) -> Result<Self> {
         let management = access.connect().await?;
         let pods: Api<Pod> = Api::namespaced(management.client, &management.namespace);
+
         let objects = ReleaseObjects::of(access.release.as_str());
         let selected = ListParams::default().labels(&labels::selector(&objects, &[component]));
         let action = format!("list pods in namespace {}", management.namespace);
@@ -34,10 +35,13 @@ impl PortForward {
             let release = &access.release;
             bail!("no {component} of {release} is ready; run `pilothouse status --release {release}`");
         };
-        let (name, port) = (pod.name_any(), client_port(pod).unwrap_or(default_port));
+        let name = pod.name_any();
+        let port = client_port(pod).unwrap_or(default_port);
+
         // A later failure only closes the connection, so find a missing permission here.
         let action = format!("forward a port to Pod {name}");
         request(&action, access.timeout, pods.portforward(&name, &[port])).await?.abort();
+
         let failed = "cannot listen on 127.0.0.1";
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context(failed)?;
         let address = listener.local_addr().context(failed)?;

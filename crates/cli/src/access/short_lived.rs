@@ -44,16 +44,18 @@ impl Administrator {
 
         let failed = "cannot create a certificate signing request";
         let key = KeyPair::generate().context(failed)?;
+        let unsigned = signing_request(&key, &user, &self.identity.group, ttl).context(failed)?;
+
         let requests: Api<CertificateSigningRequest> = Api::all(self.client());
-        let (unsigned, parameters) =
-            (signing_request(&key, &user, &self.identity.group, ttl).context(failed)?, PostParams::default());
         let action = "create a CertificateSigningRequest in the hosted cluster";
         let limit = self.timeout.max(WAKE_TIMEOUT);
-        let name = request(action, limit, requests.create(&parameters, &unsigned)).await?.name_any();
+        let name =
+            request(action, limit, requests.create(&PostParams::default(), &unsigned)).await?.name_any();
+
         let condition = json!({ "type": "Approved", "status": "True", "reason": "PilothouseKubeconfig" });
         let approval = Patch::Merge(json!({ "status": { "conditions": [condition] } }));
-        let (action, parameters) =
-            (format!("approve CertificateSigningRequest {name:?}"), PatchParams::default());
+        let action = format!("approve CertificateSigningRequest {name:?}");
+        let parameters = PatchParams::default();
         request(&action, self.timeout, requests.patch_approval(&name, &parameters, &approval)).await?;
 
         let certificate = self.until_signed(&requests, &name).await?;
@@ -67,15 +69,22 @@ impl Administrator {
                 as_flag_value(validity)
             );
         }
-        let (to, key) = (&self.identity, key.serialize_pem());
-        let text =
-            render_embedded(&to.cluster_name, &to.server, &user, &to.bundle, &certificate, key.as_bytes());
+
+        let text = render_embedded(
+            &self.identity.cluster_name,
+            &self.identity.server,
+            &user,
+            &self.identity.bundle,
+            &certificate,
+            key.serialize_pem().as_bytes(),
+        );
         Ok((text, info.not_after))
     }
 
     async fn until_signed(&self, requests: &Api<CertificateSigningRequest>, name: &str) -> Result<Vec<u8>> {
-        let (action, deadline) =
-            (format!("read CertificateSigningRequest {name:?}"), Instant::now() + SIGNING_TIMEOUT);
+        let action = format!("read CertificateSigningRequest {name:?}");
+        let deadline = Instant::now() + SIGNING_TIMEOUT;
+
         while Instant::now() < deadline {
             let status = request(&action, self.timeout, requests.get(name)).await?.status.unwrap_or_default();
             if let Some(certificate) = status.certificate {
@@ -107,6 +116,7 @@ fn signing_request(
     parameters.distinguished_name = DistinguishedName::new();
     parameters.distinguished_name.push(DnType::OrganizationName, group);
     parameters.distinguished_name.push(DnType::CommonName, user);
+
     Ok(CertificateSigningRequest {
         metadata: ObjectMeta {
             generate_name: Some("pilothouse-kubeconfig-".to_owned()),
@@ -127,8 +137,9 @@ fn signing_request(
 fn as_flag_value(duration: Duration) -> String {
     let minutes = duration.as_secs() / 60;
     let parts = [(minutes / (24 * 60), "d"), (minutes / 60 % 24, "h"), (minutes % 60, "m")];
-    let parts = parts.iter().filter(|(count, _)| *count > 0).map(|(count, unit)| format!("{count}{unit}"));
-    parts.reduce(|text, part| text + &part).unwrap_or_else(|| "0m".to_owned())
+    let shown: Vec<String> =
+        parts.iter().filter(|(count, _)| *count > 0).map(|(count, unit)| format!("{count}{unit}")).collect();
+    if shown.is_empty() { "0m".to_owned() } else { shown.concat() }
 }
 
 #[cfg(test)]

@@ -32,10 +32,12 @@ pub(crate) async fn check_dependents(access: &Access, report: fn(&str)) -> Resul
     Ok(())
 }
 
-/// Fails while Cluster API manages the release's machines. It deletes a machine whose Node a restore removes.
+/// Fails while Cluster API manages the release's machines. It deletes a machine whose Node a restore
+/// removes.
 pub(crate) async fn check_cluster_is_paused(access: &Access, report: fn(&str)) -> Result<()> {
     let name = access.release.as_str();
-    match Box::pin(observe(access, &ReleaseObjects::of(name))).await?.1 {
+    let (_values, cluster) = Box::pin(observe(access, &ReleaseObjects::of(name))).await?;
+    match cluster {
         Cluster::Active => return Err(not_paused(name)),
         Cluster::Unreadable(_) => {
             report(&format!("Warning: cannot read Cluster {name}. Check that it is paused."));
@@ -55,19 +57,21 @@ fn not_paused(cluster: &str) -> anyhow::Error {
 /// Returns the settings of cluster-bootstrap, and the state of the Cluster.
 async fn observe(access: &Access, release: &ReleaseObjects) -> Result<(Document, Cluster)> {
     let management = access.connect().await?;
+
     let deployments: Api<Deployment> = Api::namespaced(management.client.clone(), &management.namespace);
-    let name = release.component(Component::ClusterBootstrap);
-    let found =
-        within(access, &format!("get Deployment {name}"), Box::pin(deployments.get_opt(&name))).await?;
+    let deployment = release.component(Component::ClusterBootstrap);
+    let action = format!("get Deployment {deployment}");
+    let found = within(access, &action, Box::pin(deployments.get_opt(&deployment))).await?;
     let values = found.as_ref().and_then(settings).unwrap_or_default();
     if values.get("clusterAPI.enabled") != Some(&Value::Bool(true)) {
         return Ok((values, Cluster::Absent));
     }
+
     let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("cluster.x-k8s.io", "v1beta2", "Cluster"));
     let clusters: Api<DynamicObject> = Api::namespaced_with(management.client, &management.namespace, &kind);
     let name = release.release();
-    let cluster = match within(access, &format!("get Cluster {name}"), Box::pin(clusters.get_opt(name))).await
-    {
+    let action = format!("get Cluster {name}");
+    let cluster = match within(access, &action, Box::pin(clusters.get_opt(name))).await {
         Ok(None) => Cluster::Absent,
         Ok(Some(cluster)) if cluster.data["spec"]["paused"].as_bool() == Some(true) => Cluster::Paused,
         Ok(Some(_)) => Cluster::Active,
@@ -87,17 +91,20 @@ fn warnings(release: &ReleaseObjects, values: &Document, cluster: &Cluster) -> R
         "Cluster {name} and its Machines need this release's Secrets. Move them before you uninstall it, and \
          do not create a second Cluster. See docs/how-to/move-a-control-plane.md."
     );
+
     let mut warnings = match cluster {
         Cluster::Absent => Vec::new(),
         Cluster::Active => return Err(not_paused(name)),
         Cluster::Paused => vec![stays],
         Cluster::Unreadable(why) => vec![format!("Check that Cluster {name} is paused ({why})."), stays],
     };
-    let clients = values.get("kubeconfigs").and_then(Value::as_object).into_iter().flatten();
-    warnings.extend(clients.map(|(client, _)| {
+
+    for (client, _roles) in values.get("kubeconfigs").and_then(Value::as_object).into_iter().flatten() {
         let secret = release.scoped_kubeconfig(client);
-        format!("The move revokes the kubeconfig in Secret {secret}. Give its users the target's new one.")
-    }));
+        warnings.push(format!(
+            "The move revokes the kubeconfig in Secret {secret}. Give its users the target's new one."
+        ));
+    }
     Ok(warnings)
 }
 

@@ -16,40 +16,59 @@ use crate::status::Access;
 /// restore that revision. After an error or an interruption, another call continues.
 pub(crate) async fn fence(access: &Access, report: fn(&str)) -> Result<String> {
     let source = Release::open(access).await?;
-    let (version_record, cluster_record) = (source.objects.version_record(), source.objects.cluster_record());
-    let existing = source.fence(&version_record).await?;
-    if matches!(existing, Some(Fence::Restore(_))) {
-        bail!("a restore has stopped the API servers; let it finish, or run `pilothouse unfence`");
+    let version_record = source.objects.version_record();
+
+    match source.fence(&version_record).await? {
+        Some(Fence::Restore(_)) => {
+            bail!("a restore has stopped the API servers; let it finish, or run `pilothouse unfence`");
+        }
+        // An earlier call has set the fence.
+        Some(Fence::Move { .. }) => {}
+        None => Box::pin(begin(&source, access, report)).await?,
     }
-    if existing.is_none() {
-        source.check_stoppable(&[Component::KubeApiserver, Component::EtcdBackup]).await?;
-        // API servers may have run since an earlier fence, so its revision is not the last one.
-        source.set_fence(&cluster_record, None).await?;
-        report("Checking the backup.");
-        flush(access).await?;
-        source.set_fence(&version_record, Some(&Fence::Move { values: None })).await?;
-    }
-    let finish = async {
-        report("Stopping the API servers.");
-        source.stop(&[Component::KubeApiserver], IMMEDIATELY).await?;
-        let values = if let Some(Fence::Move { values: Some(values) }) = source.fence(&cluster_record).await?
-        {
-            values
-        } else {
-            report("Storing the last revision.");
-            let values = flush(access).await?;
-            source.set_fence(&cluster_record, Some(&Fence::Move { values: Some(values.clone()) })).await?;
-            values
-        };
-        // A timeline that continues after the target's has begun would make later restores ambiguous.
-        report("Stopping the backup.");
-        source.stop(&[Component::EtcdBackup], None).await?;
-        source.fence(&version_record).await?.context("another command has removed the fence")?;
-        anyhow::Ok(values)
-    };
-    Box::pin(finish)
+
+    Box::pin(finish(&source, access, report))
         .await
         .context("the fence is incomplete and the API may be down (run `fence` again, or `unfence` to abort)")
+}
+
+/// Checks that the fence can be completed, and then keeps new API servers from starting. The running
+/// ones still serve.
+async fn begin(source: &Release<'_>, access: &Access, report: fn(&str)) -> Result<()> {
+    source.check_stoppable(&[Component::KubeApiserver, Component::EtcdBackup]).await?;
+
+    // API servers may have run since an earlier fence, so its revision is not the last one.
+    source.set_fence(&source.objects.cluster_record(), None).await?;
+
+    report("Checking the backup.");
+    flush(access).await?;
+
+    source.set_fence(&source.objects.version_record(), Some(&Fence::Move { values: None })).await
+}
+
+/// The steps during which the API is down. Each can be repeated. Returns the Helm values.
+async fn finish(source: &Release<'_>, access: &Access, report: fn(&str)) -> Result<String> {
+    report("Stopping the API servers.");
+    source.stop(&[Component::KubeApiserver], IMMEDIATELY).await?;
+
+    // If an earlier call has recorded the values, the backup may already be stopped.
+    let cluster_record = source.objects.cluster_record();
+    let recorded = source.fence(&cluster_record).await?;
+    let values = if let Some(Fence::Move { values: Some(values) }) = recorded {
+        values
+    } else {
+        report("Storing the last revision.");
+        let values = flush(access).await?;
+        source.set_fence(&cluster_record, Some(&Fence::Move { values: Some(values.clone()) })).await?;
+        values
+    };
+
+    // A timeline that continues after the target's has begun would make later restores ambiguous.
+    report("Stopping the backup.");
+    source.stop(&[Component::EtcdBackup], None).await?;
+
+    source.fence(&source.objects.version_record()).await?.context("another command has removed the fence")?;
+    Ok(values)
 }
 
 /// Lets the API servers and the backup of a fenced release start again.

@@ -18,6 +18,7 @@ pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Resp
     let selector = labels::selector(&ReleaseObjects::of(access.release.as_str()), &[component]);
     let action = format!("list pods in namespace {}", management.namespace);
     let listed = within(access, &action, pods.list(&ListParams::default().labels(&selector))).await?;
+
     // During a rollout, the newest Pod has the current settings.
     let pod = listed.items.iter().filter(|pod| is_running(pod)).max_by_key(|pod| pod.creation_timestamp());
     let Some(pod) = pod else {
@@ -38,11 +39,13 @@ pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Resp
     };
     let program = format!("/{}", component.supervisor());
     let command = [&[program.as_str()], arguments].concat();
-    let (action, attach) =
-        (format!("run a command in Pod {name}"), AttachParams::default().container(component.name()));
+
+    let action = format!("run a command in Pod {name}");
+    let attach = AttachParams::default().container(component.name());
     let mut process = within(access, &action, pods.exec(&name, command, &attach)).await?;
-    let (status, stdout, stderr) = (process.take_status(), process.stdout(), process.stderr());
-    let (stdout, stderr) = tokio::join!(read_all(stdout), read_all(stderr));
+
+    let status = process.take_status();
+    let (stdout, stderr) = tokio::join!(read_all(process.stdout()), read_all(process.stderr()));
     let status = match status {
         Some(status) => status.await,
         None => None,
@@ -50,6 +53,7 @@ pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Resp
     let Some(status) = status else {
         bail!("cannot {action}: the connection was closed");
     };
+
     let mut text = stdout + &stderr;
     if text.is_empty() {
         text = status.message.unwrap_or_default() + "\n";
@@ -70,6 +74,7 @@ async fn read_all(stream: Option<impl AsyncRead + Unpin>) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
+/// Awaits a request to the management cluster. `action` completes the phrase "cannot".
 pub(crate) async fn within<T>(
     access: &Access,
     action: &str,

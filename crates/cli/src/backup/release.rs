@@ -80,36 +80,33 @@ impl<'a> Release<'a> {
         let command = [format!("{directory}/{}", component.supervisor()), "connect".to_owned()];
         let attach = AttachParams::default().container(component.name()).stdin(true).stderr(false);
         let attach = attach.max_stdin_buf_size(PIPE_BYTES).max_stdout_buf_size(PIPE_BYTES);
-        within(
-            self.access,
-            &format!("run a command in Pod {pod}"),
-            Box::pin(self.pods.exec(pod, command, &attach)),
-        )
-        .await
+
+        let action = format!("run a command in Pod {pod}");
+        within(self.access, &action, Box::pin(self.pods.exec(pod, command, &attach))).await
     }
 
     /// Fails if the user may not delete Pods, or if a kubelet has not removed a deleted Pod in time.
     pub(crate) async fn check_stoppable(&self, components: &[Component]) -> Result<()> {
         self.delete(components, &DeleteParams::default().dry_run()).await?;
+
         let limit = OffsetDateTime::now_utc().unix_timestamp() - OVERDUE_SECONDS;
-        let is_overdue = |pod: &Pod| {
-            pod.metadata.deletion_timestamp.as_ref().is_some_and(|time| time.0.as_second() < limit)
-        };
-        self.pods(components)
-            .await?
-            .into_iter()
-            .find(is_overdue)
-            .map_or(Ok(()), |pod| Err(still_running(pod)))
+        for pod in self.pods(components).await? {
+            // The deletion timestamp is the end of the grace period.
+            if pod.metadata.deletion_timestamp.as_ref().is_some_and(|time| time.0.as_second() < limit) {
+                return Err(still_running(pod));
+            }
+        }
+        Ok(())
     }
 
     async fn delete(&self, components: &[Component], options: &DeleteParams) -> Result<()> {
-        within(self.access, "delete pods", self.pods.delete_collection(options, &self.selected(components)))
-            .await
-            .map(drop)
+        let selection = self.selected(components);
+        within(self.access, "delete pods", self.pods.delete_collection(options, &selection)).await?;
+        Ok(())
     }
 
-    /// Deletes the Pods of these components, and waits until their kubelets have removed them. Pods that are
-    /// not in the first list were created after the fence.
+    /// Deletes the Pods of these components, and waits until their kubelets have removed them. Pods
+    /// that are not in the first list were created after the fence.
     pub(crate) async fn stop(
         &self,
         components: &[Component],
@@ -117,16 +114,17 @@ impl<'a> Release<'a> {
     ) -> Result<()> {
         let old = self.pods(components).await?;
         self.delete(components, &DeleteParams { grace_period_seconds, ..DeleteParams::default() }).await?;
+
         let deadline = Instant::now() + STOP_TIMEOUT;
-        while let Some(left) =
-            self.pods(components).await?.into_iter().find(|pod| old.iter().any(|it| it.uid() == pod.uid()))
-        {
+        loop {
+            let current = self.pods(components).await?;
+            let left = current.into_iter().find(|pod| old.iter().any(|it| it.uid() == pod.uid()));
+            let Some(left) = left else { return Ok(()) };
             if Instant::now() >= deadline {
                 return Err(still_running(left));
             }
             sleep(POLL_INTERVAL).await;
         }
-        Ok(())
     }
 }
 

@@ -30,7 +30,12 @@ use crate::restore::{RestoreRequest, SelectedState};
 /// Pilothouse runs the upstream etcd and Kubernetes binaries, issues their certificates and restarts
 /// them when they fail. Start with `pilothouse up --detach`.
 #[derive(Debug, Parser)]
-#[command(name = "pilothouse", version = base_telemetry::VERSION, arg_required_else_help = true, max_term_width = 100)]
+#[command(
+    name = "pilothouse",
+    version = base_telemetry::VERSION,
+    arg_required_else_help = true,
+    max_term_width = 100
+)]
 #[command(after_help = EXIT_CODES)]
 pub(crate) struct CommandLine {
     #[command(subcommand)]
@@ -65,7 +70,13 @@ pub(crate) enum Action {
     /// --release in that shell still use the management cluster.
     Env {
         /// Time until the kubeconfig of a release expires. The minimum is 10m
-        #[arg(long, value_name = "DURATION", default_value = "8h", requires = "release", value_parser = kubeconfig_ttl)]
+        #[arg(
+            long,
+            value_name = "DURATION",
+            default_value = "8h",
+            requires = "release",
+            value_parser = kubeconfig_ttl
+        )]
         ttl: Duration,
         /// Name of the person who uses the kubeconfig of a release, for the audit log
         #[arg(long, value_name = "NAME", requires = "release")]
@@ -364,7 +375,12 @@ pub(crate) enum BackupCommand {
         #[arg(short, long, value_name = "FORMAT", value_enum, default_value_t)]
         output: Output,
         /// File with the age identity that decrypts the backup
-        #[arg(long, value_name = "FILE", requires = "store_url", value_parser = Unquoted(pki_age::identity_path))]
+        #[arg(
+            long,
+            value_name = "FILE",
+            requires = "store_url",
+            value_parser = Unquoted(pki_age::identity_path)
+        )]
         identity: Option<PathBuf>,
         #[command(flatten)]
         store: DirectStore,
@@ -379,7 +395,12 @@ pub(crate) enum BackupCommand {
     #[command(mut_arg("store_url", |url| url.requires("identity")))]
     Verify {
         /// File with the age identity that decrypts the backup
-        #[arg(long, value_name = "FILE", requires = "store_url", value_parser = Unquoted(pki_age::identity_path))]
+        #[arg(
+            long,
+            value_name = "FILE",
+            requires = "store_url",
+            value_parser = Unquoted(pki_age::identity_path)
+        )]
         identity: Option<PathBuf>,
         /// Cluster name or timeline ID. Required if the store holds several clusters
         #[arg(long, value_name = "NAME", requires = "store_url")]
@@ -395,7 +416,9 @@ pub(crate) enum BackupCommand {
     ///
     /// Exits with 1 if the restore fails or an object cannot be decrypted. The store is only read, and
     /// no API server or controller starts. The data and keys are in $TMPDIR until the command exits.
-    #[command(mut_arg("store_url", |url| url.required(true).conflicts_with(clap::builder::Resettable::Reset)))]
+    #[command(mut_arg("store_url", |url| {
+        url.required(true).conflicts_with(clap::builder::Resettable::Reset)
+    }))]
     Drill(Box<DrillArguments>),
 }
 
@@ -482,11 +505,14 @@ impl DrillArguments {
     pub(crate) fn drill(self) -> Result<Drill> {
         require_linux("`backup drill`", "here, use `backup verify`")?;
 
-        let (components, download) = match self.components {
-            Some(directory) => (std::path::absolute(directory)?, None),
-            None => self.download.download().map(|download| (download.directory(), Some(download)))?,
+        let (components, download) = if let Some(directory) = self.components {
+            (std::path::absolute(directory)?, None)
+        } else {
+            let download = self.download.download()?;
+            (download.directory(), Some(download))
         };
         let supervisors = self.supervisors.or_else(own_directory);
+
         Ok(Drill {
             source: backup::restore::Source {
                 store: self.store.config().context("set --store-url")?,
@@ -507,7 +533,12 @@ impl DrillArguments {
 #[command(next_help_heading = "Store")]
 pub(crate) struct DirectStore {
     /// Read this store directly: a directory, or an s3, gs or az URL
-    #[arg(long, value_name = "URL", conflicts_with = "release", value_parser = Unquoted(str::parse::<StoreUrl>))]
+    #[arg(
+        long,
+        value_name = "URL",
+        conflicts_with = "release",
+        value_parser = Unquoted(str::parse::<StoreUrl>)
+    )]
     store_url: Option<StoreUrl>,
     /// Directory with one file per credential, named like the provider's environment variable
     /// [default: read the environment variables]
@@ -547,7 +578,8 @@ impl CommandLine {
         let matches = command.get_matches_mut();
         if let Some(flag) = conflicting_local_flag(&matches) {
             let message = format!(
-                "--release selects a control plane in a management cluster and {flag} a local one; use only one of them"
+                "--release selects a control plane in a management cluster and {flag} a local one; \
+                 use only one of them"
             );
             let subcommand = command.find_subcommand_mut(matches.subcommand_name().unwrap_or_default());
             subcommand.unwrap_or(&mut Self::command()).error(ErrorKind::ArgumentConflict, message).exit();
@@ -561,12 +593,16 @@ impl CommandLine {
 fn conflicting_local_flag(matches: &ArgMatches) -> Option<&'static str> {
     let (_, given) = matches.subcommand()?;
     let given = given.subcommand().map_or(given, |(_, nested)| nested);
+
     // Not every subcommand has these flags, and `value_source` requires a known ID.
     let typed = |id: &str| {
         given.try_contains_id(id).is_ok() && given.value_source(id) == Some(ValueSource::CommandLine)
     };
+    if !typed("release") {
+        return None;
+    }
     let flags = [("name", "--name"), ("state_dir", "--state-dir")];
-    flags.into_iter().find(|(id, _)| typed("release") && typed(id)).map(|(_, flag)| flag)
+    flags.into_iter().find(|(id, _)| typed(id)).map(|(_, flag)| flag)
 }
 
 impl NodeCredentialsArguments {

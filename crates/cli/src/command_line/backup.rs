@@ -12,15 +12,13 @@ use crate::backup::{self, Request, Response};
 
 pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<u8> {
     match command {
-        BackupCommand::List { output, identity, store, plane } => match store.config().zip(identity) {
-            Some((store, identity)) => {
-                respond(signals, backup::list(&store, &identity, output == Output::Json)).await
+        BackupCommand::List { output, identity, store, plane } => {
+            let json = output == Output::Json;
+            match store.config().zip(identity) {
+                Some((store, identity)) => respond(signals, backup::list(&store, &identity, json)).await,
+                None => respond(signals, plane.target()?.ask_backup(Request::List { json })).await,
             }
-            None => {
-                respond(signals, plane.target()?.ask_backup(Request::List { json: output == Output::Json }))
-                    .await
-            }
-        },
+        }
         BackupCommand::Verify { identity, cluster, store, plane } => match store.config().zip(identity) {
             Some((store, identity)) => {
                 respond(signals, backup::verify(&store, &identity, cluster.as_deref())).await
@@ -37,9 +35,13 @@ pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<
 }
 
 pub(super) async fn restore(arguments: RestoreArguments, signals: &Signals) -> Result<u8> {
-    let (request, target) = (arguments.request(), arguments.plane.target()?);
-    // Neither Ctrl-C nor a closed terminal may leave the API stopped.
-    let (outage, print) = (Mutex::new(()), |text: &str| drop(print_line(text)));
+    let request = arguments.request();
+    let target = arguments.plane.target()?;
+    let print = |text: &str| drop(print_line(text));
+
+    // Neither Ctrl-C nor a closed terminal may leave the API stopped. The restore holds this lock
+    // during the switch, and a signal takes effect only when the lock is free.
+    let outage = Mutex::new(());
     let stop = async {
         let signal = signals.stop_requested().await;
         if outage.try_lock().is_err() {
@@ -48,8 +50,11 @@ pub(super) async fn restore(arguments: RestoreArguments, signals: &Signals) -> R
         drop(outage.lock().await);
         signal
     };
+
     tokio::select! {
-        result = Box::pin(crate::restore::restore(&target, &request, &outage, print)) => result.map(|()| SUCCESS),
+        result = Box::pin(crate::restore::restore(&target, &request, &outage, print)) => {
+            result.map(|()| SUCCESS)
+        }
         signal = stop => Ok(interrupted(signal)),
     }
 }

@@ -44,6 +44,7 @@ pub(super) async fn join_command(JoinArguments { ttl, refresh, plane }: JoinArgu
             paths.command("up"),
         );
     }
+
     let administrator = target.administrator().await?;
     let command = JoinCommand::create(administrator.client(), ttl).await?;
     if command.is_internal() {
@@ -53,6 +54,7 @@ pub(super) async fn join_command(JoinArguments { ttl, refresh, plane }: JoinArgu
             command.address
         ));
     }
+
     if refresh {
         return print_line(&command.refresh_script());
     }

@@ -22,16 +22,26 @@ const UNREACHABLE: u8 = 69;
 /// error with added context is a plain failure.
 pub(super) fn for_errors_of(action: &Action) -> fn(&(dyn Error + 'static)) -> u8 {
     match action {
-        Action::Up(_) => {
-            |error| if error.is::<ConfigError>() || error.is::<RejectedChange>() { USAGE } else { FAILURE }
-        }
-        Action::Download(_) => |error| if error.is::<Unreachable>() { UNREACHABLE } else { FAILURE },
-        Action::Wait { .. } => |error| match error.downcast_ref() {
-            Some(WaitError::Incomplete { .. }) => NOT_READY,
-            Some(WaitError::Blocked(_)) => BLOCKED,
-            None => FAILURE,
-        },
+        Action::Up(_) => of_up_error,
+        Action::Download(_) => of_download_error,
+        Action::Wait { .. } => of_wait_error,
         _ => |_| FAILURE,
+    }
+}
+
+fn of_up_error(error: &(dyn Error + 'static)) -> u8 {
+    if error.is::<ConfigError>() || error.is::<RejectedChange>() { USAGE } else { FAILURE }
+}
+
+fn of_download_error(error: &(dyn Error + 'static)) -> u8 {
+    if error.is::<Unreachable>() { UNREACHABLE } else { FAILURE }
+}
+
+fn of_wait_error(error: &(dyn Error + 'static)) -> u8 {
+    match error.downcast_ref() {
+        Some(WaitError::Incomplete { .. }) => NOT_READY,
+        Some(WaitError::Blocked(_)) => BLOCKED,
+        None => FAILURE,
     }
 }
 

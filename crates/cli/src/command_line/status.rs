@@ -19,19 +19,23 @@ pub(super) async fn status(
     let target = plane.target()?;
     let mut observer = target.observer().await?;
     let mut last_code = None;
+
     loop {
         let status = tokio::select! {
             status = observer.status() => status,
             _ = signals.stop_requested() => return Ok(last_code.unwrap_or(FAILURE)),
         };
+
         let code = match status {
             Ok(status) => {
                 let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
                 let code = if verdict.is_healthy() { SUCCESS } else { NOT_READY };
+
                 if watch {
                     clear_screen();
                 }
-                if !print(render_status(output, &status, &verdict)?.as_bytes())? || !watch {
+                let is_open = print(render_status(output, &status, &verdict)?.as_bytes())?;
+                if !is_open || !watch {
                     return Ok(code);
                 }
                 code
@@ -44,6 +48,7 @@ pub(super) async fn status(
             }
             Err(error) => return Err(error),
         };
+
         last_code = Some(code);
         if tokio::time::timeout(observer.interval(), signals.stop_requested()).await.is_ok() {
             return Ok(code);
@@ -66,25 +71,34 @@ fn render_status(output: Output, status: &ControlPlaneStatus, verdict: &Verdict)
 }
 
 pub(super) async fn list(ListArguments { all_namespaces, output, management }: ListArguments) -> Result<u8> {
+    // Without a flag that asks for a management cluster, a user may have only local control planes.
     let is_optional = !all_namespaces && management.is_default();
+
     let mut summaries = commands::list_local().await;
-    let hosted = commands::list_hosted(&management.access(), all_namespaces)
-        .await
-        .map(|hosted| summaries.extend(hosted));
+    let failure = match commands::list_hosted(&management.access(), all_namespaces).await {
+        Ok(hosted) => {
+            summaries.extend(hosted);
+            None
+        }
+        Err(error) if is_optional && is_missing_kubeconfig(&error) => None,
+        Err(error) => Some(error),
+    };
+
+    // The local control planes are printed even if the management cluster has failed.
     let text = match output {
         Output::Table => commands::list_table(&summaries),
         Output::Json => serde_json::to_string_pretty(&summaries)? + "\n",
     };
     print(text.as_bytes())?;
-    let code = if summaries.iter().all(Summary::is_healthy) { SUCCESS } else { NOT_READY };
-    match hosted {
-        Err(error)
-            if is_optional && matches!(error.downcast_ref(), Some(HostedError::NoKubeconfig { .. })) =>
-        {
-            Ok(code)
-        }
-        hosted => hosted.map(|()| code),
+
+    if let Some(error) = failure {
+        return Err(error);
     }
+    Ok(if summaries.iter().all(Summary::is_healthy) { SUCCESS } else { NOT_READY })
+}
+
+fn is_missing_kubeconfig(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(HostedError::NoKubeconfig { .. }))
 }
 
 /// A problem that the change did not cause does not fail `wait`, but is printed.

@@ -22,11 +22,13 @@ pub(super) async fn up(arguments: UpArguments, signals: &Signals) -> Result<u8> 
 pub(super) async fn up_detached(arguments: UpArguments, signals: &Signals) -> Result<u8> {
     let timeout = arguments.timeout;
     let request = arguments.request()?;
+
     let validate = async { local::validate_and_download(&request).await.map(|()| SUCCESS) };
     let code = interruptible(signals, validate, None).await?;
     if code != SUCCESS {
         return Ok(code);
     }
+
     let daemon = Daemon {
         program: std::env::current_exe().context("cannot locate the pilothouse binary")?,
         arguments: std::env::args_os().skip(1).collect(),
@@ -35,6 +37,7 @@ pub(super) async fn up_detached(arguments: UpArguments, signals: &Signals) -> Re
         paths: request.paths,
         timeout,
     };
+
     let start = async {
         local::start_in_background(&daemon, &mut Display::on_stdout()).await?;
         Ok(SUCCESS)

@@ -27,6 +27,7 @@ impl Target {
             }
             Self::Hosted(access) => access,
         };
+
         // No local control plane can have this name.
         let directory = state_root()
             .context("neither XDG_STATE_HOME nor HOME is set; set one of them")?
@@ -44,17 +45,17 @@ impl Target {
         if !is_reachable {
             administrator.set_server(format!("https://127.0.0.1:{port}"));
         }
+
         // The Secret is not copied, because an edited one could make kubectl run a program.
         let (kubeconfig, _expires) = administrator.short_lived_kubeconfig(ttl, person).await?;
         create_private_directory(&directory)?;
-        write_private(
-            &KubeconfigSource::path_for(path.as_os_str()),
-            serde_json::json!(management.source).to_string().as_bytes(),
-        )?;
+        let source = serde_json::json!(management.source).to_string();
+        write_private(&KubeconfigSource::path_for(path.as_os_str()), source.as_bytes())?;
         write_private(&path, kubeconfig.as_bytes())?;
 
         print_stderr(&format!(
-            "kubectl and helm will use the hosted cluster {}. When the kubeconfig expires, run this command again.\n\
+            "kubectl and helm will use the hosted cluster {}. When the kubeconfig expires, run this \
+             command again.\n\
              To return to the management cluster, run: export KUBECONFIG={}",
             access.release,
             shell_quote(management.source.files.as_ref())
@@ -62,7 +63,8 @@ impl Target {
         if !is_reachable {
             let name = ReleaseObjects::of(access.release.as_str()).component(Component::KubeApiserver);
             print_stderr(&format!(
-                "This machine cannot reach the API's address. Keep this command running in another terminal:\n  \
+                "This machine cannot reach the API's address. Keep this command running in another \
+                 terminal:\n  \
                  {kubectl} port-forward deployment/{name} {port}:https"
             ));
         }

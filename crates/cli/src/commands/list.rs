@@ -12,7 +12,7 @@ use net::health::NodeCount;
 use serde::Serialize;
 use tabwriter::TabWriter;
 use time::OffsetDateTime;
-use verdict::{Condition, ControlPlaneStatus, Finding, Verdict};
+use verdict::{Condition, ControlPlaneStatus, Finding, InstanceStatus, Verdict};
 
 use self::inventory::{Inventory, KeptState, ReleaseId};
 use crate::commands::target::Observer;
@@ -52,9 +52,11 @@ impl Summary {
 
 /// Summarizes the control planes in the default state directories.
 pub(crate) async fn list_local() -> Vec<Summary> {
-    let entries = state_root().and_then(|root| root.read_dir().ok()).into_iter().flatten().flatten();
+    let Some(entries) = state_root().and_then(|root| root.read_dir().ok()) else { return Vec::new() };
+    let directories: BTreeSet<_> = entries.flatten().map(|entry| entry.path()).collect();
+
     let mut summaries = Vec::new();
-    for path in entries.map(|entry| entry.path()).collect::<BTreeSet<_>>() {
+    for path in directories {
         let Some(name) = path.file_name().and_then(|it| it.to_str()?.parse::<ClusterName>().ok()) else {
             continue;
         };
@@ -110,32 +112,43 @@ fn summarize(namespace: Option<String>, name: String, status: Result<ControlPlan
         Ok(status) => status,
         Err(error) => return Summary { reason: base_telemetry::error_chain(&*error), ..unknown },
     };
-    let servers = || status.of(Component::KubeApiserver);
+
     let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
-    let service = status.of(Component::EtcdBackup).max_by_key(|it| it.ready);
-    let backup = match service.map(|it| (it.ready, &it.backup)) {
-        _ if status.is_paused() && status.has(Component::EtcdBackup) => "Paused",
-        None => "Off",
-        Some((_, None)) => "Unknown",
-        Some((_, Some(it))) if it.verification_failure.is_some() => "Damaged",
-        Some((true, Some(it))) if it.failure.is_none() && it.earliest.is_some() => "OK",
-        Some(_) => "NotReady",
-    };
     Summary {
-        versions: servers()
-            .filter_map(|it| {
-                let suffix = if it.signals.binary_version.is_some() { "(emulated)" } else { "" };
-                Some(it.signals.kubernetes_version.clone()? + suffix)
-            })
-            .collect(),
+        versions: status.of(Component::KubeApiserver).filter_map(version).collect(),
         nodes: status.nodes(),
         reason: verdict.cause().map(|it| it.problem.reason.to_string()).unwrap_or_default(),
         health: verdict.health.to_string(),
         is_healthy: verdict.is_healthy(),
         conditions: verdict.conditions.into(),
         problems: verdict.problems,
-        backup,
+        backup: backup_state(&status),
         ..unknown
+    }
+}
+
+/// Returns the version that an API server serves, if it has reported one.
+fn version(server: &InstanceStatus) -> Option<String> {
+    let suffix = if server.signals.binary_version.is_some() { "(emulated)" } else { "" };
+    Some(server.signals.kubernetes_version.clone()? + suffix)
+}
+
+/// Returns the word for the column BACKUP.
+fn backup_state(status: &ControlPlaneStatus) -> &'static str {
+    if status.is_paused() && status.has(Component::EtcdBackup) {
+        return "Paused";
+    }
+
+    // If there are several instances, a ready one counts.
+    let Some(service) = status.of(Component::EtcdBackup).max_by_key(|it| it.ready) else { return "Off" };
+    let Some(backup) = &service.backup else { return "Unknown" };
+
+    if backup.verification_failure.is_some() {
+        "Damaged"
+    } else if service.ready && backup.failure.is_none() && backup.earliest.is_some() {
+        "OK"
+    } else {
+        "NotReady"
     }
 }
 
@@ -144,22 +157,26 @@ pub(crate) fn list_table(summaries: &[Summary]) -> String {
     let mut writer = TabWriter::new(Vec::new());
     // Writing to a Vec cannot fail.
     let _ = writeln!(writer, "NAMESPACE\tNAME\tVERSION\tHEALTH\tNODES\tBACKUP\tREASON");
-    for it in summaries {
-        let versions = it.versions.iter().cloned().reduce(|all, next| all + "," + &next);
-        let nodes = it.nodes.map(|it| format!("{}/{}", it.ready, it.total));
-        let [versions, nodes] = [&versions, &nodes].map(|it| it.as_deref().unwrap_or("-"));
-        let cells = [
-            it.namespace.as_deref().unwrap_or("(local)"),
-            &it.name,
-            versions,
-            &it.health,
-            nodes,
-            it.backup,
-            &it.reason,
-        ];
-        // The text comes from other people's Pods, so it could be huge or have several lines.
-        let cells = cells.map(|cell| format!("{cell:.200}").replace(char::is_whitespace, " "));
-        let _ = writeln!(writer, "{}", cells.join("\t"));
+    for summary in summaries {
+        let _ = writeln!(writer, "{}", table_row(summary));
     }
     String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
+}
+
+/// Returns the cells of a control plane, separated by tabs.
+fn table_row(summary: &Summary) -> String {
+    let versions = summary.versions.iter().cloned().reduce(|all, next| all + "," + &next);
+    let nodes = summary.nodes.map(|count| format!("{}/{}", count.ready, count.total));
+    let cells = [
+        summary.namespace.as_deref().unwrap_or("(local)"),
+        &summary.name,
+        versions.as_deref().unwrap_or("-"),
+        &summary.health,
+        nodes.as_deref().unwrap_or("-"),
+        summary.backup,
+        &summary.reason,
+    ];
+
+    // The text comes from other people's Pods, so it could be huge or have several lines.
+    cells.map(|cell| format!("{cell:.200}").replace(char::is_whitespace, " ")).join("\t")
 }

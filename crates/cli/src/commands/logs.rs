@@ -2,14 +2,15 @@
 
 use std::io::Write as _;
 use std::pin::pin;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use base_names::labels;
 use base_telemetry::{error_chain, print_stderr};
 use futures_util::{AsyncBufReadExt as _, AsyncReadExt as _, StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt as _;
 use kube::api::LogParams;
+use kube::{Api, ResourceExt as _};
 
 use crate::access::request;
 use crate::commands::target::Target;
@@ -29,36 +30,18 @@ impl Target {
                 return print_logs(&Plan::load(paths, name)?, paths, wanted, &mut stdout()).await;
             }
         };
+
         let hosted = HostedControlPlane::open(access).await?;
-        let (pods, api) =
-            (select(hosted.pods().await?, self.name(), &wanted.target)?, hosted.objects::<Pod>());
-        // Returns false if stdout is closed.
-        let print = async |pod: &Pod| -> Result<bool> {
-            let (name, tail_lines) = (pod.name_any(), wanted.tail.and_then(|it| it.try_into().ok()));
-            let options = LogParams {
-                container: container(pod),
-                follow: wanted.follow,
-                tail_lines,
-                ..LogParams::default()
-            };
-            let action = format!("read the log of Pod {name}");
-            let mut log = pin!(request(&action, access.timeout, api.log_stream(&name, &options)).await?);
-            let prefix = if pods.len() > 1 { format!("[{name}] ") } else { String::new() };
-            loop {
-                let mut line = prefix.clone().into_bytes();
-                let read = log.as_mut().take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await;
-                if read.with_context(|| format!("cannot read pods/{name}/log"))? == 0 {
-                    return Ok(true);
-                }
-                line.extend((!line.ends_with(b"\n")).then_some(b'\n'));
-                if !output_is_open(stdout().write_all(&line))? {
-                    return Ok(false);
-                }
-            }
-        };
+        let pods = select(hosted.pods().await?, self.name(), &wanted.target)?;
+        let api = hosted.objects::<Pod>();
+
+        // A followed log ends only with its container, so all of them are read at the same time.
+        let concurrency = if wanted.follow { pods.len() } else { 1 };
+        let has_prefix = pods.len() > 1;
         let mut results = stream::iter(&pods)
-            .map(|pod| Box::pin(print(pod)))
-            .buffer_unordered(if wanted.follow { pods.len() } else { 1 });
+            .map(|pod| Box::pin(print_log(&api, pod, wanted, has_prefix, access.timeout)))
+            .buffer_unordered(concurrency);
+
         let mut missing = 0;
         while let Some(result) = results.next().await {
             match result {
@@ -71,8 +54,44 @@ impl Target {
                 }
             }
         }
+
         ensure!(missing == 0, "cannot read {missing} of the logs");
         Ok(())
+    }
+}
+
+/// Prints the log of one Pod. Returns false if stdout is closed.
+async fn print_log(
+    api: &Api<Pod>,
+    pod: &Pod,
+    wanted: &LogRequest,
+    has_prefix: bool,
+    timeout: Duration,
+) -> Result<bool> {
+    let name = pod.name_any();
+    let options = LogParams {
+        container: container(pod),
+        follow: wanted.follow,
+        tail_lines: wanted.tail.and_then(|lines| lines.try_into().ok()),
+        ..LogParams::default()
+    };
+    let action = format!("read the log of Pod {name}");
+    let mut log = pin!(request(&action, timeout, api.log_stream(&name, &options)).await?);
+
+    let prefix = if has_prefix { format!("[{name}] ") } else { String::new() };
+    loop {
+        let mut line = prefix.clone().into_bytes();
+        let read = log.as_mut().take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await;
+        if read.with_context(|| format!("cannot read pods/{name}/log"))? == 0 {
+            return Ok(true);
+        }
+
+        if !line.ends_with(b"\n") {
+            line.push(b'\n');
+        }
+        if !output_is_open(stdout().write_all(&line))? {
+            return Ok(false);
+        }
     }
 }
 
@@ -82,6 +101,7 @@ fn select(mut pods: Vec<Pod>, release: &str, target: &str) -> Result<Vec<Pod>> {
     let mut known: Vec<String> = pods.iter().map(component).collect();
     known.sort();
     known.dedup();
+
     pods.retain(|pod| {
         component(pod) == target
             || pod.name_any() == target
@@ -92,7 +112,11 @@ fn select(mut pods: Vec<Pod>, release: &str, target: &str) -> Result<Vec<Pod>> {
 
 /// Returns the supervisor's container, or the init container that delays its start.
 fn container(pod: &Pod) -> Option<String> {
-    let pending = pod.status.iter().filter(|it| it.phase.as_deref() == Some("Pending"));
-    let init = pending.flat_map(|it| it.init_container_statuses.iter().flatten()).find(|it| !it.ready);
-    init.map(|it| it.name.clone()).or_else(|| Some(verdict::main_container(pod.spec.as_ref()?)?.name.clone()))
+    if let Some(status) = &pod.status
+        && status.phase.as_deref() == Some("Pending")
+        && let Some(init) = status.init_container_statuses.iter().flatten().find(|it| !it.ready)
+    {
+        return Some(init.name.clone());
+    }
+    Some(verdict::main_container(pod.spec.as_ref()?)?.name.clone())
 }

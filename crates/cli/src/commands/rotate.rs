@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result};
 use base_names::Component;
 use base_telemetry::print_stderr;
 use pki_certificates::{PublishedGenerations, RotationTarget};
+use verdict::InstanceStatus;
 
 use crate::commands::target::Target;
 use crate::local::{check_not_in_progress, next_number, revoke_admin_kubeconfigs, rotate};
@@ -16,7 +17,8 @@ impl Target {
         match (self, keys) {
             (Self::Hosted(access), _) => self.helm_value(access, keys).await,
             (Self::Local(paths, name), Some(keys)) => {
-                let (key, number) = (keys.singular(), rotate(paths, name, keys).await?);
+                let key = keys.singular();
+                let number = rotate(paths, name, keys).await?;
                 Ok(format!(
                     "Started the rotation to {key} {number}. Follow it with `{}`.",
                     self.command("status")
@@ -33,28 +35,25 @@ impl Target {
     async fn helm_value(&self, access: &Access, keys: Option<RotationTarget>) -> Result<String> {
         let mut hosted = HostedControlPlane::open(access).await?;
         let status = hosted.status().await?;
+
         // After a rollback or a restore, the number in the values is not the one in use.
         let mut current = None;
         for authority in status.of(Component::CertificateAuthority) {
-            let rotation =
-                authority.rotations.iter().find(|it| keys.is_some_and(|keys| it.key_set == keys.key_set()));
-            if let Some(rotation) = rotation {
-                check_not_in_progress(rotation)?;
-            }
-            let admin = authority.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG).copied();
-            current = current.max(if keys.is_some() { rotation.map(|it| it.key) } else { admin });
+            current = current.max(number_in_use(authority, keys)?);
         }
         let current = current.with_context(|| {
             let status = self.command("status");
             format!("no certificate authority reports the current sequence number; `{status}` shows why")
         })?;
         let next = next_number(current)?;
+
         let key = match keys {
             Some(RotationTarget::ServiceAccount) => "serviceAccountKey",
             Some(RotationTarget::Encryption) => "encryptionKey",
             Some(RotationTarget::CertificateAuthorities) => "certificateAuthorities",
             None => "adminKubeconfig",
         };
+
         // A command with --set would be undone by the next upgrade from the values file.
         print_stderr(&format!(
             "Nothing has changed yet, because Helm owns this setting. Set the value below in your\n\
@@ -64,4 +63,18 @@ impl Target {
         ));
         Ok(format!("certificateAuthority:\n  rotation:\n    {key}: {next}"))
     }
+}
+
+/// Returns the sequence number of `keys`, or without them that of the admin kubeconfig, if `authority`
+/// reports it. Fails while `keys` are being rotated.
+fn number_in_use(authority: &InstanceStatus, keys: Option<RotationTarget>) -> Result<Option<u64>> {
+    let Some(keys) = keys else {
+        return Ok(authority.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG).copied());
+    };
+    let Some(rotation) = authority.rotations.iter().find(|it| it.key_set == keys.key_set()) else {
+        return Ok(None);
+    };
+
+    check_not_in_progress(rotation)?;
+    Ok(Some(rotation.key))
 }

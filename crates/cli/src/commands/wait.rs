@@ -35,67 +35,79 @@ impl Target {
         ignored: &[Component],
         first_report: Duration,
     ) -> Result<Verdict> {
+        // This outlives the polling, so that a timeout can report it.
         let mut outstanding = vec!["the first status".to_owned()];
         let polling = async {
             let mut observer = self.observer().await?;
             let mut next_report = Instant::now() + first_report;
             let mut has_worked = false;
             let mut blocked = Blocked::default();
+
             loop {
                 outstanding = match observer.status().await {
                     Ok(mut status) => {
                         status.instances.retain(|instance| !ignored.contains(&instance.component));
                         has_worked = true;
+
                         let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
                         if let Some(fatal) = blocked.check(&verdict, Instant::now()) {
                             return Err(WaitError::Blocked(problem_list(fatal)).into());
                         }
+
                         let lines = self.outstanding(&status, &verdict, with_rotations).await;
                         if lines.is_empty() {
                             return Ok(verdict);
                         }
                         lines
                     }
-                    Err(error) if is_temporary(&error, has_worked) => {
-                        vec![error_chain(&*error)]
-                    }
+                    Err(error) if is_temporary(&error, has_worked) => vec![error_chain(&*error)],
                     Err(error) => return Err(error),
                 };
-                if let Some(first) = outstanding.first().filter(|_| Instant::now() >= next_report) {
+
+                if Instant::now() >= next_report
+                    && let Some(first) = outstanding.first()
+                {
                     next_report = Instant::now() + REPORT_INTERVAL;
                     print_stderr(&format!("Waiting ({} outstanding): {first}", outstanding.len()));
                 }
                 sleep(observer.interval()).await;
             }
         };
+
         let result = tokio::time::timeout(timeout, Box::pin(polling)).await;
         result.unwrap_or_else(|_elapsed| Err(WaitError::Incomplete { timeout, outstanding }.into()))
     }
 
+    /// Returns one line for each thing that the change still waits for.
     async fn outstanding(
         &self,
         status: &ControlPlaneStatus,
         verdict: &Verdict,
         with_rotations: bool,
     ) -> Vec<String> {
-        let line = |finding: &Finding| match finding.problem.remedy.as_str() {
-            "" => finding.to_string(),
-            remedy => format!("{finding} (remedy: {remedy})"),
-        };
         let findings = verdict.outstanding(with_rotations).filter(|it| !verdict.is_quoted_by_outage(it));
-        let mut lines: Vec<String> = findings.map(line).collect();
-        if lines.is_empty() && !reaches_etcd(status) {
-            lines.push("no API server reaches etcd".to_owned());
+        let lines: Vec<String> = findings.map(with_remedy).collect();
+        if !lines.is_empty() {
+            return lines;
         }
-        let number = status.admin_number();
+
+        if !reaches_etcd(status) {
+            return vec!["no API server reaches etcd".to_owned()];
+        }
+
         // A user who cannot read the kubeconfig has no need to wait for its replacement.
-        if lines.is_empty()
-            && number > 1
-            && self.kubeconfig().await.is_ok_and(|it| admin_number(&it.text) < Some(number))
-        {
-            lines.push(format!("the stored admin kubeconfig does not have number {number} yet"));
+        let number = status.admin_number();
+        if number > 1 && self.kubeconfig().await.is_ok_and(|it| admin_number(&it.text) < Some(number)) {
+            return vec![format!("the stored admin kubeconfig does not have number {number} yet")];
         }
-        lines
+        Vec::new()
+    }
+}
+
+fn with_remedy(finding: &Finding) -> String {
+    match finding.problem.remedy.as_str() {
+        "" => finding.to_string(),
+        remedy => format!("{finding} (remedy: {remedy})"),
     }
 }
 

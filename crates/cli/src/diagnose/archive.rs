@@ -37,10 +37,14 @@ impl Archive {
 
     /// Returns a gzip-compressed tar file with all files in the directory `root`.
     pub(crate) fn pack(&self, root: &str, now: OffsetDateTime) -> std::io::Result<Vec<u8>> {
-        let problems = (!self.problems.is_empty()).then(|| self.problems.join("\n") + "\n");
-        let files = self.files.iter().map(|(name, content)| (name.as_str(), content));
+        let mut files: Vec<_> = self.files.iter().map(|(name, content)| (name.as_str(), content)).collect();
+        let problems = self.problems.join("\n") + "\n";
+        if !self.problems.is_empty() {
+            files.push(("problems.txt", &problems));
+        }
+
         let mut builder = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
-        for (name, content) in files.chain(problems.iter().map(|content| ("problems.txt", content))) {
+        for (name, content) in files {
             let mut header = tar::Header::new_gnu();
             header.set_size(content.len() as u64);
             header.set_mode(0o600);
@@ -81,8 +85,13 @@ impl Archive {
 /// Returns at most the last `limit` bytes. A partial first line is dropped, because the redaction
 /// rules would not recognize it.
 fn last_lines(log: &[u8], limit: usize) -> &[u8] {
+    // The tail has one more byte, which shows whether the first line is complete.
     let Some(cut) = log.len().checked_sub(limit + 1) else { return log };
-    log[cut..].iter().position(|byte| *byte == b'\n').map_or(&[], |newline| &log[cut + newline + 1..])
+    let tail = &log[cut..];
+    match tail.iter().position(|byte| *byte == b'\n') {
+        Some(newline) => &tail[newline + 1..],
+        None => &[],
+    }
 }
 
 #[cfg(test)]
@@ -110,6 +119,7 @@ mod tests {
         archive.add_json("object.json", serde_json::json!({ "token": "planted" }));
         archive.add_log("etcd-0", b"\xff token=planted");
         archive.add_problem("a log", "cannot reach https://user:planted@proxy");
+
         let packed = archive.pack("root", OffsetDateTime::UNIX_EPOCH).unwrap();
         let mut names = Vec::new();
         for entry in tar::Archive::new(GzDecoder::new(packed.as_slice())).entries().unwrap() {

@@ -47,56 +47,110 @@ pub(crate) async fn collect_hosted(access: &Access) -> Result<Archive> {
         }
         Err(error) => return Err(error),
     }
+
     let management = access.connect().await?;
-    let (client, namespace, release) = (&management.client, &management.namespace, access.release.as_str());
-    let read = async |archive: &mut Archive, source: &str, path: String| {
-        let body = get(client.clone(), path, access.timeout).await;
-        let value = body.and_then(|body| serde_json::from_slice::<Value>(&body).map_err(|it| it.to_string()));
-        value.inspect_err(|reason| archive.add_problem(source, reason)).ok()
+    let mut collector = Collector {
+        archive,
+        client: management.client,
+        namespace: management.namespace,
+        release: access.release.as_str(),
+        timeout: access.timeout,
     };
-    let mut logs = Vec::new();
-    for (api, resource) in RESOURCES {
-        let path = format!(
-            "/{api}/namespaces/{namespace}/{resource}?labelSelector={}%3D{release}",
-            labels::INSTANCE
-        );
-        let Some(list) = read(&mut archive, resource, path).await else { continue };
-        if resource == "pods" {
-            logs = items(&list["items"]).flat_map(logs_of).collect();
+    let logs = collector.add_objects().await;
+    collector.add_records().await;
+    collector.add_events().await;
+    collector.add_version().await;
+    collector.add_logs(logs).await;
+    Ok(collector.archive)
+}
+
+/// Adds the sources of a release to an archive. A source that cannot be read becomes a problem in it.
+struct Collector<'a> {
+    archive: Archive,
+    client: Client,
+    namespace: String,
+    release: &'a str,
+    timeout: Duration,
+}
+
+impl Collector<'_> {
+    /// Adds the lists of [`RESOURCES`]. Returns the logs of the listed Pods, as [`logs_of`] does.
+    async fn add_objects(&mut self) -> Vec<(String, String)> {
+        let mut logs = Vec::new();
+        for (api, resource) in RESOURCES {
+            let path = format!(
+                "/{api}/namespaces/{}/{resource}?labelSelector={}%3D{}",
+                self.namespace,
+                labels::INSTANCE,
+                self.release
+            );
+            let Some(list) = self.read(resource, path).await else { continue };
+
+            if resource == "pods" {
+                logs = items(&list["items"]).flat_map(logs_of).collect();
+            }
+            self.archive.add_json(&format!("objects/{resource}.json"), list);
         }
-        archive.add_json(&format!("objects/{resource}.json"), list);
+        logs
     }
-    let objects = ReleaseObjects::of(release);
-    for name in
-        [objects.trust(), objects.cluster_record(), objects.version_record(), objects.settings_record()]
-    {
-        let path = format!("/api/v1/namespaces/{namespace}/configmaps/{name}");
-        if let Some(map) = read(&mut archive, &format!("ConfigMap {name}"), path).await {
-            archive.add_json(&format!("objects/{name}.json"), map);
+
+    /// Adds the ConfigMaps that are known to hold no credentials.
+    async fn add_records(&mut self) {
+        let objects = ReleaseObjects::of(self.release);
+        let names =
+            [objects.trust(), objects.cluster_record(), objects.version_record(), objects.settings_record()];
+        for name in names {
+            let path = format!("/api/v1/namespaces/{}/configmaps/{name}", self.namespace);
+            if let Some(map) = self.read(&format!("ConfigMap {name}"), path).await {
+                self.archive.add_json(&format!("objects/{name}.json"), map);
+            }
         }
     }
-    if let Some(list) = read(&mut archive, "events", format!("/api/v1/namespaces/{namespace}/events")).await {
-        archive.add_text("events.txt", &event_lines(&list, release));
-    }
-    if let Some(version) = read(&mut archive, "the management cluster's version", "/version".to_owned()).await
-    {
-        archive.add_json("management-cluster-version.json", version);
-    }
-    let mut requests = JoinSet::new();
-    for (name, query) in logs {
-        let path = format!(
-            "/api/v1/namespaces/{namespace}/pods/{query}&tailLines={TAIL_LINES}&limitBytes={MAX_LOG_BYTES}"
-        );
-        let log = get(client.clone(), path, access.timeout.max(MIN_LOG_TIMEOUT));
-        requests.spawn(async move { (name, log.await) });
-    }
-    for (name, log) in requests.join_all().await {
-        match log {
-            Ok(log) => archive.add_log(&name, &log),
-            Err(reason) => archive.add_problem(&format!("the log of {name}"), &reason),
+
+    async fn add_events(&mut self) {
+        let path = format!("/api/v1/namespaces/{}/events", self.namespace);
+        if let Some(list) = self.read("events", path).await {
+            self.archive.add_text("events.txt", &event_lines(&list, self.release));
         }
     }
-    Ok(archive)
+
+    async fn add_version(&mut self) {
+        if let Some(version) = self.read("the management cluster's version", "/version".to_owned()).await {
+            self.archive.add_json("management-cluster-version.json", version);
+        }
+    }
+
+    /// Requests all logs at the same time.
+    async fn add_logs(&mut self, logs: Vec<(String, String)>) {
+        let mut requests = JoinSet::new();
+        for (name, query) in logs {
+            let path = format!(
+                "/api/v1/namespaces/{}/pods/{query}&tailLines={TAIL_LINES}&limitBytes={MAX_LOG_BYTES}",
+                self.namespace
+            );
+            let log = get(self.client.clone(), path, self.timeout.max(MIN_LOG_TIMEOUT));
+            requests.spawn(async move { (name, log.await) });
+        }
+
+        for (name, log) in requests.join_all().await {
+            match log {
+                Ok(log) => self.archive.add_log(&name, &log),
+                Err(reason) => self.archive.add_problem(&format!("the log of {name}"), &reason),
+            }
+        }
+    }
+
+    /// Reads a JSON document. `source` names it in the problem, if that fails.
+    async fn read(&mut self, source: &str, path: String) -> Option<Value> {
+        let body = get(self.client.clone(), path, self.timeout).await;
+        match body.and_then(|body| serde_json::from_slice::<Value>(&body).map_err(|it| it.to_string())) {
+            Ok(value) => Some(value),
+            Err(reason) => {
+                self.archive.add_problem(source, &reason);
+                None
+            }
+        }
+    }
 }
 
 /// Returns the body of a response. The error is a message.
@@ -107,9 +161,11 @@ async fn get(client: Client, path: String, limit: Duration) -> Result<Vec<u8>, S
         let response = client.send(request).await?;
         Ok((response.status(), response.into_body().collect_bytes().await?))
     };
+
     let response =
         tokio::time::timeout(limit, exchange).await.map_err(|_| format!("no response within {limit:?}"))?;
     let (status, body) = response.map_err(|error: kube::Error| describe_kube_error(&error))?;
+
     if status.is_success() {
         return Ok(body.to_vec());
     }
@@ -124,13 +180,16 @@ fn logs_of(pod: &Value) -> Vec<(String, String)> {
     let component = text(&pod["metadata"]["labels"][labels::COMPONENT]);
     let statuses =
         items(&pod["status"]["initContainerStatuses"]).chain(items(&pod["status"]["containerStatuses"]));
+
     let mut logs = Vec::new();
     for status in statuses {
         let container = text(&status["name"]);
         if container != component && !INIT_CONTAINERS.contains(&container) {
             continue;
         }
-        let (file, query) = (format!("{name}/{container}"), format!("{name}/log?container={container}"));
+
+        let file = format!("{name}/{container}");
+        let query = format!("{name}/log?container={container}");
         if status["lastState"]["terminated"].is_object() {
             logs.push((format!("{file}.previous"), format!("{query}&previous=true")));
         }
@@ -145,25 +204,35 @@ fn logs_of(pod: &Value) -> Vec<(String, String)> {
 /// be gone, so they are selected by name. A claim's name has the Pod's name after a prefix.
 fn event_lines(list: &Value, release: &str) -> String {
     let prefixes = [format!("{release}-"), format!("data-{release}-")];
-    let time = |event: &Value| {
-        let times = [&event["series"]["lastObservedTime"], &event["lastTimestamp"], &event["eventTime"]];
-        times.into_iter().find_map(Value::as_str).unwrap_or_default().to_owned()
-    };
-    let mut events: Vec<&Value> = items(&list["items"])
-        .filter(|event| {
-            prefixes.iter().any(|prefix| text(&event["involvedObject"]["name"]).starts_with(prefix))
-        })
-        .collect();
-    events.sort_by_key(|event| time(event));
-    events.into_iter().fold(String::new(), |mut lines, event| {
+    let mut events: Vec<&Value> = items(&list["items"]).collect();
+    events.retain(|event| {
+        let name = text(&event["involvedObject"]["name"]);
+        prefixes.iter().any(|prefix| name.starts_with(prefix))
+    });
+    events.sort_by_key(|event| last_seen(event));
+
+    let mut lines = String::new();
+    for event in events {
         let object = &event["involvedObject"];
-        let [kind, name, level, reason, message] =
-            [&object["kind"], &object["name"], &event["type"], &event["reason"], &event["message"]].map(text);
-        let count = event.get("count").cloned().unwrap_or(json!(1));
-        let _infallible =
-            writeln!(lines, "{} {level} {reason} {kind}/{name} (x{count}): {message}", time(event));
-        lines
-    })
+        let _infallible = writeln!(
+            lines,
+            "{time} {level} {reason} {kind}/{name} (x{count}): {message}",
+            time = last_seen(event),
+            level = text(&event["type"]),
+            reason = text(&event["reason"]),
+            kind = text(&object["kind"]),
+            name = text(&object["name"]),
+            count = event.get("count").cloned().unwrap_or(json!(1)),
+            message = text(&event["message"]),
+        );
+    }
+    lines
+}
+
+/// Returns the latest time of an Event. Which field is set depends on the API that has written it.
+fn last_seen(event: &Value) -> String {
+    let times = [&event["series"]["lastObservedTime"], &event["lastTimestamp"], &event["eventTime"]];
+    times.into_iter().find_map(Value::as_str).unwrap_or_default().to_owned()
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -202,6 +271,7 @@ mod tests {
                 "type": "Warning", "reason": "BackOff", "message": "text",
             })
         };
+
         let list = json!({ "items": [event("demo-etcd-0", "2"), event("other", "3"), event("data-demo-etcd-0", "1")] });
         let expected = "1 Warning BackOff Pod/data-demo-etcd-0 (x1): text\n2 Warning BackOff Pod/demo-etcd-0 (x1): text\n";
         assert_eq!(event_lines(&list, "demo"), expected);

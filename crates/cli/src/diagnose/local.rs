@@ -17,6 +17,7 @@ pub(crate) async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Res
         Ok(status) => archive.add_status(&status),
         Err(error) => archive.add_problem("the status", &error_chain(&error)),
     }
+
     let generations = paths.trust().join(files::GENERATIONS);
     for path in [
         paths.manifest(),
@@ -26,17 +27,19 @@ pub(crate) async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Res
         paths.desired_keys(),
         generations,
     ] {
-        let (content, name) =
-            (read(&path, &mut archive), path.file_name().unwrap_or_default().to_string_lossy());
+        let content = read(&path, &mut archive);
+        let file = path.file_name().unwrap_or_default().to_string_lossy();
         match serde_json::from_slice(&content) {
-            Ok(value) => archive.add_json(&name, value),
+            Ok(value) => archive.add_json(&file, value),
             Err(_) if content.is_empty() => {}
-            Err(_) => archive.add_text(&name, &String::from_utf8_lossy(&content)),
+            Err(_) => archive.add_text(&file, &String::from_utf8_lossy(&content)),
         }
     }
-    for name in plan.instances.iter().map(|instance| instance.name.as_str()).chain([SELF]) {
-        let log = [paths.rotated_log(name), paths.log(name)].map(|path| read(&path, &mut archive)).concat();
-        archive.add_log(name, &log);
+
+    for instance in plan.instances.iter().map(|instance| instance.name.as_str()).chain([SELF]) {
+        let mut log = read(&paths.rotated_log(instance), &mut archive);
+        log.extend(read(&paths.log(instance), &mut archive));
+        archive.add_log(instance, &log);
     }
     Ok(archive)
 }

@@ -4,7 +4,7 @@
 //! and what operators put into arguments, environment variables and URLs.
 
 use regex_lite::{Regex, RegexBuilder};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 const REDACTED: &str = "[REDACTED]";
 
@@ -53,28 +53,33 @@ impl Redactor {
     pub(crate) fn json(&self, value: &mut Value) {
         match value {
             Value::String(text) => *text = self.text(text),
-            Value::Array(items) => {
-                // The value of a flag can be the next argument.
-                let mut follows_flag = false;
-                for item in items {
-                    let is_flag = item
-                        .as_str()
-                        .is_some_and(|it| it.starts_with('-') && self.sensitive_name.is_match(it));
-                    self.field(item, follows_flag);
-                    follows_flag = is_flag;
-                }
-            }
-            Value::Object(fields) => {
-                // The annotation is a copy of the object as one string, and the managed fields are noise.
-                fields.remove("kubectl.kubernetes.io/last-applied-configuration");
-                fields.remove("managedFields");
-                // Environment variables and the headers of probes have a name and a value.
-                let is_variable = fields.contains_key("name") && fields.len() == 2;
-                for (name, field) in fields {
-                    self.field(field, (is_variable && name == "value") || self.sensitive_name.is_match(name));
-                }
-            }
+            Value::Array(items) => self.array(items),
+            Value::Object(fields) => self.object(fields),
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+    }
+
+    fn array(&self, items: &mut [Value]) {
+        // The value of a flag can be the next argument.
+        let mut follows_flag = false;
+        for item in items {
+            let is_flag =
+                item.as_str().is_some_and(|it| it.starts_with('-') && self.sensitive_name.is_match(it));
+            self.field(item, follows_flag);
+            follows_flag = is_flag;
+        }
+    }
+
+    fn object(&self, fields: &mut Map<String, Value>) {
+        // The annotation is a copy of the object as one string, and the managed fields are noise.
+        fields.remove("kubectl.kubernetes.io/last-applied-configuration");
+        fields.remove("managedFields");
+
+        // Environment variables and the headers of probes have a name and a value.
+        let is_variable = fields.contains_key("name") && fields.len() == 2;
+        for (name, field) in fields {
+            let is_sensitive = (is_variable && name == "value") || self.sensitive_name.is_match(name);
+            self.field(field, is_sensitive);
         }
     }
 
@@ -148,7 +153,9 @@ mod tests {
                 "livenessProbe": { "httpGet": { "httpHeaders": [{ "name": "X-Key", "value": "planted" }] } },
             }] },
         });
+
         Redactor::new().unwrap().json(&mut pod);
+
         assert!(!pod.to_string().contains("planted"), "{pod:#}");
         let container = &pod["spec"]["containers"][0];
         assert_eq!(container["args"], json!(["--v=2", "--password", REDACTED, "--token=[REDACTED]", "kept"]));

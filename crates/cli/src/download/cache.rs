@@ -54,24 +54,32 @@ impl Download {
         if self.is_cached() {
             return Ok(());
         }
+
         let _lock = self.lock().await.context(CANNOT_WRITE)?;
+        // Another process may have finished the download while this one waited for the lock.
         if self.is_cached() {
             return Ok(());
         }
-        let (client, mirror) = (Client::new(self.mirror.as_ref())?, self.mirror.as_ref());
+
+        let mirror = self.mirror.as_ref();
+        let client = Client::new(mirror)?;
         let binaries = KUBERNETES_BINARIES.map(|name| self.release.kubernetes_binary(name, mirror));
         let archive = self.release.etcd_archive(mirror);
         (self.report)(&format!("Downloading {} to {}.", self.release, self.cache.display()));
+
         // Fetching all checksums first detects an unreachable host before any large transfer.
         let (checksums, archive_checksum) = tokio::try_join!(
             try_join_all(binaries.iter().map(|binary| client.checksum(binary))),
             client.checksum(&archive),
         )?;
+
         let staging = Staging::create(self.directory().with_added_extension("partial"))?;
         for (binary, checksum) in binaries.iter().zip(&checksums) {
-            staging.add(&binary.name, &mut self.fetch(&client, binary, checksum).await?.as_slice())?;
+            let content = self.fetch(&client, binary, checksum).await?;
+            staging.add(&binary.name, &mut content.as_slice())?;
         }
         staging.unpack_etcd(&self.fetch(&client, &archive, &archive_checksum).await?, &archive.url)?;
+
         // The directory exists only if a user has deleted some of its binaries.
         remove_directory(&self.directory())?;
         fs::rename(&staging.0, self.directory()).with_context(|| cannot_update(&self.directory()))
@@ -131,6 +139,7 @@ impl Staging {
                 self.add(name, &mut entry)?;
             }
         }
+
         match ETCD_BINARIES.into_iter().find(|name| !self.0.join(name).is_file()) {
             Some(name) => Err(anyhow!("the archive does not contain {name}").context(invalid())),
             None => Ok(()),

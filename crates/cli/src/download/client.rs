@@ -1,11 +1,10 @@
 //! Fetches release files over HTTP, shows a progress bar on a terminal and verifies checksums.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
-use sha2::{Digest as _, Sha256};
+use pki_certificates::sha256_hex;
 
 use crate::download::release::{Artifact, Mirror, find_checksum};
 
@@ -46,6 +45,7 @@ impl Client {
                 .https_only(!plain_http);
             if mirror.is_some_and(Mirror::is_loopback) { builder.no_proxy() } else { builder }
         };
+
         let client = match builder().build() {
             // A plain HTTP mirror also works on a machine without a trust store.
             Err(_) if plain_http => builder().tls_certs_only([]).build(),
@@ -72,10 +72,8 @@ impl Client {
             .with_message(artifact.name.clone());
         let body = self.get(&artifact.url, MAX_FILE_BYTES, &progress).await?;
         progress.finish_and_clear();
-        let actual = Sha256::digest(&body).iter().fold(String::new(), |mut hex, byte| {
-            let _infallible = write!(hex, "{byte:02x}");
-            hex
-        });
+
+        let actual = sha256_hex(&body);
         if actual != expected {
             let url = &artifact.url;
             bail!(
@@ -91,6 +89,7 @@ impl Client {
             anyhow!(error.without_url())
                 .context(format!("the download of {url} did not complete; run the command again"))
         };
+
         let mut response = self.0.get(url).send().await.map_err(|error| {
             if error.is_connect() || error.is_timeout() {
                 Unreachable { url: url.to_owned(), source: error.without_url() }.into()
@@ -103,6 +102,7 @@ impl Client {
             status.is_success(),
             "cannot download {url}: HTTP status {status}; check --kubernetes and --mirror"
         );
+
         if let Some(length) = response.content_length() {
             progress.set_length(length);
         }

@@ -35,7 +35,8 @@ pub struct Release {
 /// The text is not a supported Kubernetes version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "unsupported Kubernetes version; use {}, optionally with a patch version, or a newer release with its patch version",
+    "unsupported Kubernetes version; use {}, optionally with a patch version, or a newer release with \
+     its patch version",
     PINNED.map(|release| release.series()).join(", ")
 )]
 pub struct UnsupportedVersion;
@@ -73,7 +74,8 @@ impl Release {
     }
 
     pub(crate) fn kubernetes_binary(&self, name: &str, mirror: Option<&Mirror>) -> Artifact {
-        let (version, architecture) = (self.kubernetes(), architecture());
+        let version = self.kubernetes();
+        let architecture = architecture();
         let url = locate(&format!("dl.k8s.io/release/v{version}/bin/linux/{architecture}/{name}"), mirror);
         Artifact { name: name.to_owned(), checksum_url: format!("{url}.sha256"), url }
     }
@@ -99,6 +101,7 @@ impl FromStr for Release {
         if let Some(pinned) = PINNED.into_iter().find(|it| it.series() == text) {
             return Ok(pinned);
         }
+
         let kubernetes: KubernetesVersion = text.parse().map_err(|_| UnsupportedVersion)?;
         let closest = PINNED.into_iter().rfind(|it| it.kubernetes.minor() <= kubernetes.minor());
         closest.map(|pinned| Self { kubernetes, ..pinned }).ok_or(UnsupportedVersion)
@@ -163,13 +166,19 @@ fn architecture() -> &'static str {
 
 /// Finds the checksum of `name` in a file that holds either one bare checksum or `sha256sum` output.
 pub(crate) fn find_checksum(text: &str, name: &str) -> Option<String> {
-    let checksum = text.lines().find_map(|line| {
-        let mut words = line.split_whitespace();
-        let checksum = words.next()?;
-        words.next().is_none_or(|file| file.trim_start_matches(['*', '.', '/']) == name).then_some(checksum)
-    })?;
+    let checksum = text.lines().find_map(|line| checksum_in_line(line, name))?;
     let is_sha256 = checksum.len() == 64 && checksum.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_sha256.then(|| checksum.to_ascii_lowercase())
+    if is_sha256 { Some(checksum.to_ascii_lowercase()) } else { None }
+}
+
+/// Returns the first word of a line, unless the line names a file other than `name`.
+fn checksum_in_line<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    let mut words = line.split_whitespace();
+    let checksum = words.next()?;
+    match words.next() {
+        Some(file) if file.trim_start_matches(['*', '.', '/']) != name => None,
+        _ => Some(checksum),
+    }
 }
 
 #[cfg(test)]
@@ -189,6 +198,7 @@ mod tests {
             version.split_whitespace().next().unwrap().to_owned()
         };
         let xtask = fs::read_to_string(root.join("xtask/src/components/release.rs")).unwrap();
+
         for release in PINNED {
             let minor = release.series();
             let etcd_folder = format!("etcd-{}", release.etcd.rsplit_once('.').unwrap().0);
@@ -197,6 +207,7 @@ mod tests {
             let pair = format!("\"{minor}\", \"{etcd_folder}\"");
             assert!(xtask.contains(&pair), "xtask does not pair {pair}");
         }
+
         let folders = fs::read_dir(upstream).unwrap().map(|entry| entry.unwrap().file_name());
         let minors = folders.filter(|name| name.to_string_lossy().starts_with("kubernetes-1."));
         assert_eq!(minors.count(), PINNED.len());

@@ -32,8 +32,10 @@ pub(crate) async fn maintain(
 ) {
     let renewer = renewer(authority_url(plan), paths);
     retry("cannot store the admin certificate", async || renewer.obtain(&LogProgress).await).await;
+
     let kubeconfig = Kubeconfig { renewer: &renewer, plan, name, paths, written };
     kubeconfig.store().await;
+
     let (changes, mut renewals) = mpsc::channel(4);
     let follow = async {
         while renewals.recv().await.is_some() {
@@ -105,9 +107,12 @@ impl Kubeconfig<'_> {
     async fn write(&self) -> Result<(), FileError> {
         loop {
             let rendered = self.render()?;
-            let (stored, new) = (stored_number(self.paths), admin_number(&rendered));
-            // Once a higher number is bound, the stored kubeconfig is useless.
-            if stored.is_none() || stored >= new || self.bound_number().await > stored {
+            let stored = stored_number(self.paths);
+            let is_revocation = stored.is_some() && stored < admin_number(&rendered);
+
+            // The new kubeconfig of a revocation has no permissions until its number is bound. Once
+            // a higher number is bound, the stored kubeconfig is useless.
+            if !is_revocation || self.bound_number().await > stored {
                 return base_fs::write_private(&self.paths.kubeconfig(), rendered.as_bytes());
             }
             tokio::time::sleep(BINDING_POLL_INTERVAL).await;
@@ -117,9 +122,10 @@ impl Kubeconfig<'_> {
     /// The sequence number that cluster-bootstrap has bound to cluster-admin.
     async fn bound_number(&self) -> Option<u64> {
         let statuses = collect_status(self.plan, self.paths).await.ok()?;
-        let bootstrap = statuses.iter().filter(|status| status.component == Component::ClusterBootstrap);
-        bootstrap
-            .filter_map(|it| it.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG))
+        statuses
+            .iter()
+            .filter(|status| status.component == Component::ClusterBootstrap)
+            .filter_map(|status| status.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG))
             .max()
             .copied()
     }
@@ -141,7 +147,8 @@ impl Kubeconfig<'_> {
 
 /// The sequence number of the stored kubeconfig, if it is readable.
 pub(crate) fn stored_number(paths: &StatePaths) -> Option<u64> {
-    admin_number(&String::from_utf8_lossy(&base_fs::read_limited(&paths.kubeconfig(), MAX_PEM_BYTES).ok()?))
+    let kubeconfig = base_fs::read_limited(&paths.kubeconfig(), MAX_PEM_BYTES).ok()?;
+    admin_number(&String::from_utf8_lossy(&kubeconfig))
 }
 
 const BINDING_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -194,8 +201,10 @@ mod tests {
         let mut store = std::pin::pin!(kubeconfig.store());
         timeout(HOUR, &mut store).await.unwrap_err();
         assert!(!*seen.borrow());
+
         fs::remove_dir(paths.kubeconfig()).unwrap();
         timeout(NEXT_TRY, store).await.unwrap();
+
         assert!(*seen.borrow() && paths.kubeconfig().is_file());
     }
 
@@ -213,6 +222,7 @@ mod tests {
         let mut task = std::pin::pin!(maintain(&plan, &paths, &name, written));
         timeout(HOUR, &mut task).await.unwrap_err();
         assert!(seen.has_changed().is_ok(), "the task gave up");
+
         fs::remove_file(&runtime).unwrap();
         // The task now waits for a trust bundle, which this test never publishes.
         timeout(NEXT_TRY, task).await.unwrap_err();

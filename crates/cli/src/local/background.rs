@@ -50,11 +50,15 @@ pub(crate) async fn start_in_background(daemon: &Daemon, display: &mut Display) 
     // Reject a foreign or locked directory before starting anything. The lock is released at once.
     drop(StateDirectory::open_or_create(daemon.paths.clone(), &daemon.name)?);
     base_fs::create_private_directory(&daemon.paths.instance(SELF))?;
+
+    // The log also holds earlier runs, whose errors must not be reported for this one.
     let log = daemon.paths.log(SELF);
     let begins_at = std::fs::metadata(&log).map_or(0, |metadata| metadata.len());
+
     // The background process removes the file.
     let values = daemon.paths.instance(SELF).join(format!("values-{}.json", std::process::id()));
     base_fs::write_private(&values, serde_json::json!(daemon.values).to_string().as_bytes())?;
+
     let child = Spawn::new(&daemon.program)
         .arguments(&daemon.arguments)
         .arguments([PathBuf::from("--background"), values])
@@ -64,6 +68,7 @@ pub(crate) async fn start_in_background(daemon: &Daemon, display: &mut Display) 
         .start()?;
     // Dropping a `Child` kills the process.
     let mut child = ManuallyDrop::new(child);
+
     let ready = tokio::time::timeout(daemon.timeout, until_ready(child.pid(), daemon, display));
     tokio::select! {
         ready = ready => ready.unwrap_or_else(|_elapsed| Err(timeout_error(daemon))),
@@ -84,6 +89,7 @@ async fn until_ready(pid: u32, daemon: &Daemon, display: &mut Display) -> Result
             let plan = Plan::recorded(&manifest, &daemon.paths);
             let statuses = collect_status(&plan, &daemon.paths).await?;
             display.show(statuses.iter().map(Row::starting).collect());
+
             if own.ready {
                 display.message(&ready_message(&manifest, &daemon.paths));
                 return Ok(());
@@ -109,17 +115,17 @@ fn exit_error(exit: ChildExit, tail: &str, Daemon { name, paths, .. }: &Daemon) 
         // `up` exits with 0 only after a stop request.
         ChildExit::Exited(0) => "stopped".to_owned(),
         ChildExit::Exited(_) => return anyhow!(error_message(tail)),
-        ChildExit::Signaled(number) => {
-            format!("killed by signal {}", signal_name(number))
-        }
+        ChildExit::Signaled(number) => format!("killed by signal {}", signal_name(number)),
     };
     anyhow!("the control plane {name} was {how} before it became ready; see `{}`", paths.command(LOGS))
 }
 
 /// Extracts the error that `main` printed from the end of the log, or returns all of `tail`.
 fn error_message(tail: &str) -> String {
-    let message = tail.strip_prefix("pilothouse: ").or_else(|| Some(tail.rsplit_once("\npilothouse: ")?.1));
-    message.unwrap_or(tail).to_owned()
+    if let Some(message) = tail.strip_prefix("pilothouse: ") {
+        return message.to_owned();
+    }
+    tail.rsplit_once("\npilothouse: ").map_or(tail, |(_log, message)| message).to_owned()
 }
 
 #[cfg(test)]
@@ -143,6 +149,7 @@ mod tests {
             paths: StatePaths::new("/state".into()).with_flags(" --name other".to_owned()),
             timeout: Duration::from_secs(1),
         };
+
         let message = |exit| exit_error(exit, "INFO supervisor stopped", &daemon).to_string();
         let more = "before it became ready; see `pilothouse logs pilothouse --name other`";
         assert_eq!(message(ChildExit::Exited(0)), format!("the control plane other was stopped {more}"));

@@ -36,6 +36,7 @@ pub(crate) fn enroll_all(plan: &Plan, paths: &StatePaths) -> Result<(), Registry
             LIFETIME,
         )?;
     }
+
     for known in known_callers(paths) {
         if !callers(plan).any(|(instance, _)| instance == known) {
             pki_authority::authn::unenroll(&paths.callers(), &known)?;
@@ -53,6 +54,7 @@ pub(crate) async fn rotate_periodically(plan: &Plan, paths: &StatePaths, clock: 
             if failures.get(instance).is_some_and(|failure| Instant::now() < failure.not_before) {
                 continue;
             }
+
             let token = paths.caller_token(instance);
             match pki_authority::authn::rotate_if_due(&paths.callers(), instance, &token, clock(), LIFETIME) {
                 Ok(enrollment) => {
@@ -84,6 +86,7 @@ impl Default for Failure {
 impl Failure {
     fn record(&mut self, instance: &str, error: &RegistryError) {
         self.not_before = Instant::now() + self.backoff.next_delay();
+
         let error = base_telemetry::error_chain(error);
         if self.logged != error {
             tracing::error!(
@@ -137,9 +140,11 @@ mod tests {
         enroll_all(&plan(&paths, 2), &paths).unwrap();
         let token = |instance| base_fs::read_private(&paths.caller_token(instance), 1024).unwrap();
         let before = token("kube-apiserver-0");
+
         assert!(known_callers(&paths).contains(&"kube-apiserver-1".to_owned()));
         assert!(known_callers(&paths).contains(&SELF.to_owned()));
         assert!(!known_callers(&paths).contains(&"certificate-authority-0".to_owned()));
+
         enroll_all(&plan(&paths, 1), &paths).unwrap();
         assert_eq!(token("kube-apiserver-0"), before);
         assert!(!known_callers(&paths).contains(&"kube-apiserver-1".to_owned()));
@@ -154,8 +159,10 @@ mod tests {
         let token = |instance| base_fs::read_private(&paths.caller_token(instance), 1024).unwrap();
         let (before, clock) = (token("etcd-0"), Cell::new(OffsetDateTime::now_utc()));
         let mut rotate = std::pin::pin!(rotate_periodically(&plan, &paths, || clock.get()));
+
         timeout(Duration::from_secs(3600), &mut rotate).await.unwrap_err();
         assert_eq!(token("etcd-0"), before);
+
         // Simulate a suspend: the wall clock advances, but timers do not.
         clock.set(clock.get() + LIFETIME);
         timeout(Duration::from_secs(10), &mut rotate).await.unwrap_err();
@@ -180,12 +187,14 @@ mod tests {
         enroll_all(&plan, &paths).unwrap();
         std::fs::remove_file(paths.caller_token("etcd-0")).unwrap();
         std::fs::create_dir(paths.caller_token("etcd-0")).unwrap();
+
         let mut rotate = std::pin::pin!(rotate_periodically(&plan, &paths, OffsetDateTime::now_utc));
         timeout(Duration::from_secs(3600), &mut rotate).await.unwrap_err();
         let entry = base_fs::read_private(&paths.callers().join("etcd-0.json"), 64 * 1024).unwrap();
         let entry: serde_json::Value = serde_json::from_slice(&entry).unwrap();
         let tokens = entry["tokens"].as_array().unwrap().len();
         assert!((5..30).contains(&tokens), "{tokens}");
+
         std::fs::remove_dir(paths.caller_token("etcd-0")).unwrap();
         timeout(MAX_BACKOFF * 2 + POLL_INTERVAL, &mut rotate).await.unwrap_err();
         assert!(paths.caller_token("etcd-0").is_file());

@@ -24,23 +24,28 @@ const SUPERVISOR_REMEDY: &str = "put it in the same directory as pilothouse, or 
 /// Checks the upstream binaries and returns the version of kube-apiserver, with its emulation.
 pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVersion> {
     let cloud = &settings.config().cloud_controller_manager;
-    if let Some(path) = cloud.command.as_ref().filter(|_| cloud.enabled) {
+    if cloud.enabled
+        && let Some(path) = &cloud.command
+    {
         check_executable(path, CLOUD_REMEDY)?;
     }
+
     let path = |component: Component| settings.components.join(component.name());
     for component in UPSTREAM {
         check_executable(&path(component), UPSTREAM_REMEDY)?;
     }
+
     let [etcd, apiserver, controller_manager, scheduler] = UPSTREAM.map(path);
-    let (etcd, kubernetes, controller_manager_version, scheduler_version) = tokio::join!(
+    let (etcd_version, apiserver_version, controller_manager_version, scheduler_version) = tokio::join!(
         version(&etcd, EtcdVersion::parse),
         version(&apiserver, KubernetesVersion::parse),
         version(&controller_manager, KubernetesVersion::parse),
         version(&scheduler, KubernetesVersion::parse),
     );
-    let expected = kubernetes?;
-    for (path, found) in [(controller_manager, controller_manager_version?), (scheduler, scheduler_version?)]
-    {
+
+    let expected = apiserver_version?;
+    let controllers = [(controller_manager, controller_manager_version?), (scheduler, scheduler_version?)];
+    for (path, found) in controllers {
         if found.minor() != expected.minor() {
             bail!(
                 "{} is version {found}, but kube-apiserver is {expected}; use binaries of one minor version",
@@ -48,7 +53,9 @@ pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVe
             );
         }
     }
-    etcd?;
+
+    // Any supported version of etcd is accepted.
+    etcd_version?;
     Ok(expected.emulating(settings.config().emulated_version())?)
 }
 
@@ -64,17 +71,17 @@ pub(crate) fn check_executable(path: &Path, remedy: &'static str) -> Result<()> 
     let Ok(metadata) = path.metadata() else {
         bail!("cannot find {}; {remedy}", path.display());
     };
-    if metadata.is_file() && metadata.permissions().mode() & 0o111 != 0 {
-        Ok(())
-    } else {
-        bail!("{} is not executable; run chmod +x on it, or use another file", path.display())
+    if !metadata.is_file() || metadata.permissions().mode() & 0o111 == 0 {
+        bail!("{} is not executable; run chmod +x on it, or use another file", path.display());
     }
+    Ok(())
 }
 
 async fn version<T>(path: &Path, parse: fn(&str) -> Result<T, VersionError>) -> Result<T> {
     let spawn = Spawn::new(path).arguments(["--version"]);
     #[cfg(test)]
     let spawn = spawn.allow_any_thread();
+
     // The future holds two pipe buffers, and four of these futures run at once.
     let captured = Box::pin(base_process::capture(&spawn, VERSION_TIMEOUT)).await.with_context(|| {
         format!("cannot run {} --version; check that the binary is built for this machine", path.display())
@@ -123,6 +130,7 @@ mod tests {
         let (directory, settings) = fakes(KUBERNETES, KUBERNETES, ETCD);
         let scheduler = directory.path().join("kube-scheduler");
         fs::set_permissions(&scheduler, fs::Permissions::from_mode(0o644)).unwrap();
+
         let error = check_components(&settings).await.unwrap_err().to_string();
         assert!(error.contains("kube-scheduler is not executable"), "{error}");
         fs::remove_file(&scheduler).unwrap();

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use base_names::Component;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
-use net::health::{LAST_CRASH_DETAIL, State};
+use net::health::{LAST_CRASH_DETAIL, State, StatusDocument};
 use tokio::time::Instant;
 use verdict::InstanceStatus;
 
@@ -41,6 +41,13 @@ pub(crate) enum Phase {
     Stopped,
 }
 
+impl Phase {
+    /// An instance that alternates between these two phases is still in the same start.
+    fn is_starting(self) -> bool {
+        matches!(self, Self::NotReady | Self::Failed)
+    }
+}
+
 /// The state of one instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Row {
@@ -55,9 +62,9 @@ impl Row {
     /// Describes an instance that this process runs.
     pub(crate) fn from_view(instance: &Instance, view: &View) -> Self {
         let document = view.document.as_ref();
-        let starting = document.filter(|it| matches!(it.state, State::Waiting | State::Starting));
-        let crashed = starting.filter(|it| it.signals.crashed);
+        let crashed = document.filter(|it| is_starting_after_crash(it));
         let crash = crashed.and_then(|it| it.details.get(LAST_CRASH_DETAIL)).map(String::as_str);
+
         let phase = match view.process {
             Process::BackingOff { .. } => Phase::Failed,
             Process::Stopping { .. } => Phase::Stopping,
@@ -67,10 +74,11 @@ impl Row {
             _ if crashed.is_some() => Phase::Failed,
             _ => Phase::NotReady,
         };
+
         let detail = match (&view.process, document) {
             (Process::BackingOff { reason, .. }, _) => format!("Restarting: supervisor {reason}"),
-            (_, Some(it)) => {
-                describe(&it.state.to_string(), &it.reason, it.last_observation.as_deref(), crash)
+            (_, Some(status)) => {
+                describe(&status.state.to_string(), &status.reason, status.last_observation.as_deref(), crash)
             }
             (_, None) => "the health endpoints do not respond".to_owned(),
         };
@@ -88,6 +96,7 @@ impl Row {
         } else {
             Phase::NotReady
         };
+
         let detail =
             describe(&status.state.to_string(), &status.reason, status.last_observation.as_deref(), crash);
         Self { name: status.name.clone(), component: status.component, phase, detail }
@@ -104,12 +113,20 @@ impl Row {
     }
 }
 
+fn is_starting_after_crash(document: &StatusDocument) -> bool {
+    document.signals.crashed && matches!(document.state, State::Waiting | State::Starting)
+}
+
+/// Words the details of an instance as one line.
 fn describe(state: &str, reason: &str, observation: Option<&str>, crash: Option<&str>) -> String {
-    let text = match observation.filter(|seen| !seen.is_empty() && *seen != reason) {
+    let mut text = match observation.filter(|seen| !seen.is_empty() && *seen != reason) {
         Some(seen) => format!("{state}: {reason} (last seen: {seen})"),
         None => format!("{state}: {reason}"),
     };
-    let text = crash.map_or(text.clone(), |crash| format!("{text}; last crash: {crash}"));
+    if let Some(crash) = crash {
+        text = format!("{text}; last crash: {crash}");
+    }
+
     // The text comes from other programs and can hold line breaks.
     text.replace(char::is_whitespace, " ")
 }
@@ -200,16 +217,36 @@ impl Tracked {
         }
     }
 
+    /// Whether the instance only waits for `first_unready`, the first component that is not ready. Its
+    /// details would add nothing.
+    fn waits_for(&self, first_unready: Option<Component>) -> bool {
+        self.row.phase == Phase::NotReady && Some(self.row.component) != first_unready
+    }
+
+    /// Takes the current row. A new phase starts the history again.
+    fn update(&mut self, row: Row, now: Instant) {
+        let is_same_start = self.row.phase.is_starting() && row.phase.is_starting();
+        if self.row.phase != row.phase && !is_same_start {
+            self.since = now;
+            self.reported = None;
+        }
+        self.row = row;
+    }
+
     /// Returns a line with the details if the instance needs one and has not had one recently.
     fn take_report(&mut self, now: Instant) -> Option<String> {
-        let is_due = self.reported.as_ref().is_none_or(|(at, row)| {
-            let new_failure = self.row.phase == Phase::Failed && row.phase != Phase::Failed;
-            new_failure || (*row != self.row && now - *at >= SLOW_AFTER)
-        });
-        (is_due && self.needs_details(now)).then(|| {
-            self.reported = Some((now, self.row.clone()));
-            format!("{}: {}", self.row.name, self.row.detail)
-        })
+        if !self.needs_details(now) || !self.is_report_due(now) {
+            return None;
+        }
+        self.reported = Some((now, self.row.clone()));
+        Some(format!("{}: {}", self.row.name, self.row.detail))
+    }
+
+    /// A new failure is reported at once, and any other change at most every [`SLOW_AFTER`].
+    fn is_report_due(&self, now: Instant) -> bool {
+        let Some((reported_at, reported)) = &self.reported else { return true };
+        let is_new_failure = self.row.phase == Phase::Failed && reported.phase != Phase::Failed;
+        is_new_failure || (*reported != self.row && now - *reported_at >= SLOW_AFTER)
     }
 }
 
@@ -233,6 +270,20 @@ struct Line {
     state: Option<ComponentState>,
     text: String,
     bar: Option<ProgressBar>,
+}
+
+impl Line {
+    /// Shows the line on a terminal, where it updates in place.
+    fn draw_live(&mut self, component: Component, terminal: &MultiProgress) {
+        let template = format!("{} {:24} {{wide_msg}}", mark(self.state, "{spinner}"), component.name());
+        let style = ProgressStyle::with_template(&template);
+
+        let bar = self.bar.get_or_insert_with(|| terminal.add(ProgressBar::new_spinner()));
+        bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
+        // The bar writes to the terminal itself.
+        bar.set_message(base_telemetry::printable(&self.text));
+        bar.tick();
+    }
 }
 
 struct Renderer<W> {
@@ -269,17 +320,12 @@ impl<W: Write> Renderer<W> {
 
     fn update(&mut self, rows: Vec<Row>, now: Instant) {
         for row in rows {
-            let Some(tracked) = self.instances.iter_mut().find(|tracked| tracked.row.name == row.name) else {
-                self.instances.push(Tracked { row, since: now, reported: None });
-                continue;
-            };
-            // An instance that alternates between these two phases is still in the same start.
-            let is_starting = |phase| matches!(phase, Phase::NotReady | Phase::Failed);
-            if tracked.row.phase != row.phase && !(is_starting(tracked.row.phase) && is_starting(row.phase)) {
-                (tracked.since, tracked.reported) = (now, None);
+            match self.instances.iter_mut().find(|tracked| tracked.row.name == row.name) {
+                Some(tracked) => tracked.update(row, now),
+                None => self.instances.push(Tracked { row, since: now, reported: None }),
             }
-            tracked.row = row;
         }
+
         // A replica that is added later belongs to the line of its component.
         self.instances.sort_by_key(|tracked| tracked.row.component);
         self.is_live = true;
@@ -287,37 +333,33 @@ impl<W: Write> Renderer<W> {
     }
 
     fn draw(&mut self, now: Instant) {
-        // Later components wait for the first one that is not ready, so their details add nothing.
         let mut rows = self.instances.iter().map(|tracked| &tracked.row);
         let first_unready = rows.find(|row| row.phase == Phase::NotReady).map(|row| row.component);
-        let is_relevant = |row: &Row| row.phase != Phase::NotReady || Some(row.component) == first_unready;
+
         for instances in self.instances.chunk_by_mut(|one, next| one.row.component == next.row.component) {
             let component = instances[0].row.component;
             let line = self.lines.entry(component).or_default();
-            let previous = line.state;
-            let (state, text) = summarize(instances, previous);
-            (line.state, line.text) = (Some(state), text);
-            let mut relevant = instances.iter_mut().filter(|tracked| is_relevant(&tracked.row));
+            let (state, text) = summarize(instances, line.state);
+            let has_changed = line.state != Some(state);
+            line.state = Some(state);
+            line.text = text;
+
+            let mut relevant = instances.iter_mut().filter(|tracked| !tracked.waits_for(first_unready));
             if let Some(terminal) = &self.terminal {
                 if let Some(slow) = relevant.find(|tracked| tracked.needs_details(now)) {
                     line.text = format!("{}  {}: {}", line.text, slow.row.name, slow.row.detail);
                 }
                 if self.is_live {
-                    let bar = line.bar.get_or_insert_with(|| terminal.add(ProgressBar::new_spinner()));
-                    let template =
-                        format!("{} {:24} {{wide_msg}}", mark(line.state, "{spinner}"), component.name());
-                    let style = ProgressStyle::with_template(&template);
-                    bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
-                    // The bar writes to the terminal itself.
-                    bar.set_message(base_telemetry::printable(&line.text));
-                    bar.tick();
+                    line.draw_live(component, terminal);
                 }
             } else {
-                if line.state != previous && state != ComponentState::Queued {
+                if has_changed && state != ComponentState::Queued {
                     let _ = writeln!(self.output, "{component}: {}", line.text);
                 }
-                for report in relevant.filter_map(|tracked| tracked.take_report(now)) {
-                    let _ = writeln!(self.output, "{report}");
+                for tracked in relevant {
+                    if let Some(report) = tracked.take_report(now) {
+                        let _ = writeln!(self.output, "{report}");
+                    }
                 }
             }
         }
@@ -325,12 +367,19 @@ impl<W: Write> Renderer<W> {
 
     /// Replaces the live lines with ordinary text, so that further output appears below them.
     fn freeze(&mut self) {
-        let Some(terminal) = self.terminal.as_ref().filter(|_| self.is_live) else { return };
+        let Some(terminal) = &self.terminal else { return };
+        if !self.is_live {
+            return;
+        }
         self.is_live = false;
-        for bar in self.lines.values_mut().filter_map(|line| line.bar.take()) {
-            terminal.remove(&bar);
+
+        for line in self.lines.values_mut() {
+            if let Some(bar) = line.bar.take() {
+                terminal.remove(&bar);
+            }
         }
         let _ = terminal.clear();
+
         for (component, line) in &self.lines {
             let _ = writeln!(self.output, "{} {:24} {}", mark(line.state, "…"), component.name(), line.text);
         }
@@ -340,7 +389,9 @@ impl<W: Write> Renderer<W> {
 /// Returns the state of a component and the text of its line.
 fn summarize(instances: &[Tracked], previous: Option<ComponentState>) -> (ComponentState, String) {
     let count = |phase| instances.iter().filter(|tracked| tracked.row.phase == phase).count();
-    let (ready, total) = (count(Phase::Ready), instances.len());
+    let ready = count(Phase::Ready);
+    let total = instances.len();
+
     if count(Phase::Stopped) == total {
         (ComponentState::Stopped, "stopped".to_owned())
     } else if count(Phase::Queued) == total {
@@ -411,10 +462,12 @@ mod tests {
             phase,
             detail: String::new(),
         };
+
         renderer.update(vec![row(Component::Etcd, 0, Ready), row(Component::KubeApiserver, 0, Ready)], now);
         for _ in 0..2 {
             renderer.update(vec![row(Component::Etcd, 1, NotReady)], now);
         }
+
         let output = String::from_utf8(renderer.output).unwrap();
         assert_eq!(output.lines().skip(2).collect::<Vec<_>>(), ["etcd: not ready (1/2 ready)"]);
     }
@@ -428,6 +481,7 @@ mod tests {
             phase: NotReady,
             detail: "slow".to_owned(),
         });
+
         renderer.update(rows.to_vec(), start);
         renderer.draw(start + SLOW_AFTER);
         assert_eq!(renderer.output, b"etcd: starting\nkube-apiserver: starting\netcd-0: slow\n");

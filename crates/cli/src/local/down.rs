@@ -33,18 +33,19 @@ pub(crate) async fn down(
     display: &mut Display,
 ) -> Result<()> {
     let holder = holder(paths).await?;
-    let manifest = match find_manifest(paths, name)? {
-        Some(manifest) => Some(manifest),
-        // An `up` that has just started holds the lock but has not written the manifest yet.
-        None if holder.is_some() => None,
-        None if purge && paths.root().exists() => None,
-        None => {
-            display.message(&format!("There is no control plane {name} in {}.", paths.root().display()));
-            return Ok(());
-        }
-    };
+    let manifest = find_manifest(paths, name)?;
+
+    // There can be work without a manifest. An `up` that has just started holds the lock but has not
+    // written the manifest yet, and an interrupted purge has left files.
+    let has_files_to_purge = purge && paths.root().exists();
+    if manifest.is_none() && holder.is_none() && !has_files_to_purge {
+        display.message(&format!("There is no control plane {name} in {}.", paths.root().display()));
+        return Ok(());
+    }
+
     let removed = what_a_purge_removes(name, manifest.as_ref().map(|it| it.settings.config()));
     let plan = manifest.map(|manifest| Plan::recorded(&manifest, paths));
+
     let was_running = holder.is_some();
     if let Some(holder) = holder {
         display.message(&format!(
@@ -53,9 +54,11 @@ pub(crate) async fn down(
         ));
         stop(&holder, plan.as_ref(), paths, display).await?;
     }
+
     let left = leftovers::find(paths);
     let any_left = !left.is_empty();
     leftovers::stop(&left, paths, |line| display.message(line)).await;
+
     let stopped = if was_running || any_left { "is stopped" } else { "was not running" };
     if purge {
         // This creates at most the lock file, if a first start failed very early.
@@ -72,21 +75,25 @@ pub(crate) async fn down(
 
 /// Words the result of a purge, with the data that remains elsewhere and how to delete it.
 fn what_a_purge_removes(name: &ClusterName, config: Option<&Config>) -> String {
-    if let Some(config) = config {
-        if config.etcd.external.is_enabled() {
-            return format!(
-                "its keys are removed. To remove its data from the external etcd, run \
-                 `etcdctl del --prefix {}/`",
-                config.etcd.external.prefix()
-            );
-        }
-        if let Some(url) = &config.backup.url {
-            return format!(
-                "its state directory is removed. Its backup remains with all data and keys, and no longer \
-                 expires. To delete the backup, remove the folders {name}_* from {url}"
-            );
-        }
+    if let Some(config) = config
+        && config.etcd.external.is_enabled()
+    {
+        return format!(
+            "its keys are removed. To remove its data from the external etcd, run \
+             `etcdctl del --prefix {}/`",
+            config.etcd.external.prefix()
+        );
     }
+
+    if let Some(config) = config
+        && let Some(url) = &config.backup.url
+    {
+        return format!(
+            "its state directory is removed. Its backup remains with all data and keys, and no longer \
+             expires. To delete the backup, remove the folders {name}_* from {url}"
+        );
+    }
+
     "all its data is removed".to_owned()
 }
 
@@ -98,18 +105,21 @@ async fn holder(paths: &StatePaths) -> Result<Option<ProcessHandle>> {
     let named = async {
         loop {
             let Some(pid) = FileLock::holder(&lock)? else { return Ok(None) };
-            if let Some(file) = PidFile::read(paths, SELF).filter(|file| file.process.pid == pid)
-                && let Some(handle) = file
-                    .process
-                    .open()
-                    .context("cannot inspect the pilothouse process that runs the control plane")?
+            if let Some(file) = PidFile::read(paths, SELF)
+                && file.process.pid == pid
             {
-                return Ok(Some(handle));
+                let opened = file.process.open();
+                let failed = "cannot inspect the pilothouse process that runs the control plane";
+                if let Some(handle) = opened.context(failed)? {
+                    return Ok(Some(handle));
+                }
             }
+
             // The holder has just started, or is another command that holds the lock briefly.
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
+
     match tokio::time::timeout(PID_FILE_TIMEOUT, named).await {
         Ok(found) => found,
         Err(_elapsed) => bail!(
@@ -120,46 +130,67 @@ async fn holder(paths: &StatePaths) -> Result<Option<ProcessHandle>> {
     }
 }
 
+/// Asks `pilothouse up` to stop its instances and exit. Kills it if that takes too long.
 async fn stop(
     holder: &ProcessHandle,
     plan: Option<&Plan>,
     paths: &StatePaths,
     display: &mut Display,
 ) -> Result<()> {
-    let pid = holder.pid();
-    let signal = |signal| {
-        holder.signal(signal).with_context(|| {
-            format!("cannot signal pilothouse (process id {pid}); check whether it belongs to another user")
-        })
-    };
-    signal(Signal::SIGTERM)?;
-    let longest = |stage| {
-        let instances = plan
-            .iter()
-            .flat_map(|it| &it.instances)
-            .filter(|it| it.component.descriptor().shutdown_stage == stage);
-        instances.map(|it| it.stop_timeout).fold(stop_timeout(stage), Duration::max)
-    };
-    let timeout = SHUTDOWN_STAGES.into_iter().map(longest).sum::<Duration>() + MARGIN;
-    let wait = async {
-        let (mut exited, mut has_exited) = (std::pin::pin!(holder.exited()), false);
-        loop {
-            if let Some(plan) = plan {
-                display.show(collect_status(plan, paths).await?.iter().map(Row::stopping).collect());
-            }
-            if has_exited {
-                return Ok(());
-            }
-            has_exited = tokio::time::timeout(POLL_INTERVAL, &mut exited).await.is_ok();
-        }
-    };
-    if let Ok(result) = tokio::time::timeout(timeout, wait).await {
+    signal(holder, Signal::SIGTERM)?;
+
+    let timeout = shutdown_timeout(plan);
+    if let Ok(result) = tokio::time::timeout(timeout, until_exited(holder, plan, paths, display)).await {
         return result;
     }
+
     display.message(&format!("pilothouse did not exit within {timeout:?}; killing it."));
-    signal(Signal::SIGKILL)?;
+    signal(holder, Signal::SIGKILL)?;
     let _ = tokio::time::timeout(MARGIN, holder.exited()).await;
     Ok(())
+}
+
+fn signal(holder: &ProcessHandle, signal: Signal) -> Result<()> {
+    let pid = holder.pid();
+    holder.signal(signal).with_context(|| {
+        format!("cannot signal pilothouse (process id {pid}); check whether it belongs to another user")
+    })?;
+    Ok(())
+}
+
+/// Returns the longest time that an orderly shutdown can take. The stages run one after another, and
+/// each lasts as long as its slowest instance.
+fn shutdown_timeout(plan: Option<&Plan>) -> Duration {
+    let instances = plan.map(|plan| plan.instances.as_slice()).unwrap_or_default();
+    let mut timeout = MARGIN;
+    for stage in SHUTDOWN_STAGES {
+        let in_stage = instances.iter().filter(|it| it.component.descriptor().shutdown_stage == stage);
+        timeout += in_stage.map(|it| it.stop_timeout).fold(stop_timeout(stage), Duration::max);
+    }
+    timeout
+}
+
+/// Shows the progress of the shutdown until `holder` has exited.
+async fn until_exited(
+    holder: &ProcessHandle,
+    plan: Option<&Plan>,
+    paths: &StatePaths,
+    display: &mut Display,
+) -> Result<()> {
+    let mut exited = std::pin::pin!(holder.exited());
+    let mut has_exited = false;
+    loop {
+        if let Some(plan) = plan {
+            let statuses = collect_status(plan, paths).await?;
+            display.show(statuses.iter().map(Row::stopping).collect());
+        }
+
+        // The loop runs once more after the exit, so that the display shows the final state.
+        if has_exited {
+            return Ok(());
+        }
+        has_exited = tokio::time::timeout(POLL_INTERVAL, &mut exited).await.is_ok();
+    }
 }
 
 #[cfg(test)]
@@ -174,8 +205,10 @@ mod tests {
         let paths = StatePaths::new(directory.path().to_owned());
         base_fs::create_private_directory(&paths.run()).unwrap();
         assert!(holder(&paths).await.unwrap().is_none());
+
         let _held = FileLock::acquire(&paths.lock()).unwrap();
         assert!(holder(&paths).await.unwrap_err().to_string().starts_with("cannot find the process"));
+
         // A process in a container or on another machine can have the same pid.
         let own = ProcessIdentity::own().unwrap();
         let elsewhere = ProcessIdentity { start_time: own.start_time + 1, ..own.clone() };

@@ -23,7 +23,8 @@ use supervisor_runtime::records::RecordedSettings;
 
 use self::content::Content;
 use crate::download::Download;
-use crate::local::display::{Phase, Row};
+use crate::local::cluster_name::ClusterName;
+use crate::local::display::{Display, Phase, Row};
 use crate::local::manifest::Manifest;
 use crate::local::paths::StatePaths;
 use crate::local::plan::{Instance, Plan};
@@ -31,7 +32,7 @@ use crate::local::ports::{PortBlock, PortUse};
 use crate::local::runner::RunnerContext;
 use crate::local::seed::CANNOT_RESTORE;
 use crate::local::up::{Running, start};
-use crate::local::views::Views;
+use crate::local::views::{View, Views};
 use crate::local::{
     caller_tokens, components, instance_values, port_check, prepare, settings_record, status,
 };
@@ -73,6 +74,7 @@ impl Drill {
             .context("cannot create a temporary directory; set TMPDIR")?;
         let paths = StatePaths::new(directory.path().join("state"));
         let (block, _reserved) = port_check::free_block(NAME, &[])?;
+
         let mut running = Vec::new();
         let outcome = tokio::select! {
             report = Box::pin(self.restore(&paths, block, &mut running)) => report.map(Ok),
@@ -82,6 +84,7 @@ impl Drill {
             )),
             output = interrupt => Ok(Err(output)),
         };
+
         for instance in running.into_iter().rev() {
             instance.stop.cancel();
             // A runner that panicked has killed its process.
@@ -109,6 +112,7 @@ impl Drill {
         let keys = ImportedKeys::from_backup(bundles, &restore.identity, NAME)?;
         let encryption_keys = supervisor_flags::encryption_keys(keys.encryption_keys())?;
         let expected = self.expected(settings_record::of_backup(&keys.settings)?);
+
         let plan = self.prepare(&NAME.parse()?, paths, block, &expected).await?;
         base_telemetry::print_stderr(&format!("Restoring {restore} in {}.", paths.root().display()));
         restore.download(&paths.data(&Component::Etcd.instance(0))).await.context(CANNOT_RESTORE)?;
@@ -118,6 +122,7 @@ impl Drill {
         let shared = RunnerContext { paths: paths.clone(), views, client: status::health_client()? };
         running.extend(plan.instances.iter().map(|instance| start(instance, &shared)));
         until_restored(&plan, &shared.views).await?;
+
         let likely = expected.etcd_prefix.as_deref().map(KeySpace::new).unwrap_or_default();
         let mut content = Content::default();
         for member in plan.select(Component::Etcd.name()) {
@@ -125,6 +130,7 @@ impl Drill {
                 .await
                 .context("cannot read from the restored etcd")?;
         }
+
         let kms = expected.kms_name.as_deref().map_or(KmsPlugin::Absent, KmsPlugin::Named);
         let result = content.check(kms, expected.kms_resources);
         let version = keys.kubernetes_version.as_deref().unwrap_or("not recorded yet").trim().escape_debug();
@@ -152,7 +158,7 @@ impl Drill {
     /// Plans the two instances, and creates their directories and tokens.
     async fn prepare(
         &self,
-        name: &crate::local::ClusterName,
+        name: &ClusterName,
         paths: &StatePaths,
         block: PortBlock,
         expected: &ExpectedSnapshot,
@@ -160,6 +166,7 @@ impl Drill {
         if let Some(download) = &self.download {
             Box::pin(download.run()).await?;
         }
+
         let mut values = Document::default();
         values.set("etcd", json!({"replicas": 1, "quota": QUOTA, "defragmentation": {"enabled": false}}));
         let expect = json!({
@@ -168,13 +175,16 @@ impl Drill {
             "kmsResources": expected.kms_resources,
         });
         values.set("restore", json!({"required": true, "expect": expect}));
+
         let manifest = Manifest::new(name.clone(), block, self.components.clone(), values)?;
         let mut plan = Plan::new(&manifest, paths, &self.supervisors);
         plan.instances.retain(|it| matches!(it.component, Component::CertificateAuthority | Component::Etcd));
+
         components::check_supervisors(&plan)?;
         for program in ["etcd", "etcdutl"] {
             components::check_executable(&self.components.join(program), "correct --components, or omit it")?;
         }
+
         base_fs::create_private_directory(paths.root())?;
         prepare::create_directories(paths)?;
         instance_values::write(manifest.settings.values.for_supervisors()?, &manifest, &plan, paths)?;
@@ -186,25 +196,35 @@ impl Drill {
 
 /// Supervisors retry forever, but a drill fails at the first crash or rejection.
 async fn until_restored(plan: &Plan, views: &Views) -> Result<()> {
-    let (mut changes, mut display) = (views.changes(), crate::local::Display::on_stderr());
+    let mut changes = views.changes();
+    let mut display = Display::on_stderr();
     while !views.all_ready() {
         let mut rows = Vec::new();
-        for (instance, view) in plan.instances.iter().filter_map(|it| Some((it, views.view(&it.name)?))) {
+        for instance in &plan.instances {
+            let Some(view) = views.view(&instance.name) else { continue };
             let row = Row::from_view(instance, &view);
-            let rejection =
-                view.document.filter(|it| it.signals.awaits_restore).and_then(|it| it.last_observation);
-            if let Some(reason) =
-                rejection.or_else(|| (row.phase == Phase::Failed).then(|| row.detail.clone()))
-            {
+            if let Some(reason) = failure(&view, &row) {
                 bail!("the restore failed in {}: {reason}", instance.name);
             }
             rows.push(row);
         }
+
         display.show(rows);
         // `views` holds the sender.
         let _open = changes.changed().await;
     }
     Ok(())
+}
+
+/// Returns why etcd's supervisor has rejected the restored data, or why the instance has crashed.
+fn failure<'a>(view: &'a View, row: &'a Row) -> Option<&'a str> {
+    if let Some(document) = &view.document
+        && document.signals.awaits_restore
+        && let Some(rejection) = &document.last_observation
+    {
+        return Some(rejection);
+    }
+    if row.phase == Phase::Failed { Some(&row.detail) } else { None }
 }
 
 /// Reads and decrypts every Kubernetes object. The key space `likely` is tried first.
@@ -219,10 +239,12 @@ async fn read(
     let files = net::tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };
     let url = format!("https://{}", member.listener(PortUse::Secure));
     let client = etcd_api::MemberClient::new(&url, &files).await?;
+
     let key_space = client.find_key_space(likely).await?.unwrap_or_default();
     let mut content = Content::new(keys, key_space.clone());
     let add = |key: &[u8], value: &[u8]| {
         content.add(key, value);
+        // The drill reads every object, so it never skips the rest of a resource.
         false
     };
     client.read_objects(&key_space, add).await?;

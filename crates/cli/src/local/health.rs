@@ -15,17 +15,13 @@ pub(crate) async fn control_plane_status(
     paths: &StatePaths,
 ) -> Result<ControlPlaneStatus, HealthClientError> {
     let mut instances = collect_status(plan, paths).await?;
+
     // Clients reach the API servers through `up`, and supervisors can outlive it.
     let problem = match PidFile::read_running(paths, SELF) {
         Some(up) if up.ready => None,
         Some(_) => {
-            for new in instances.iter_mut().filter(|it| it.since.is_none() && it.supervisor_restarts == 0) {
-                (new.cause, new.reason) = (Cause::Preparing, "its supervisor is starting".to_owned());
-            }
-
-            // A start that a fault holds up is no progress.
-            let is_held_up = instances.iter().any(is_at_fault);
-            (!is_held_up).then(|| Problem::new(Reason::RollingOut, "`pilothouse up` is still starting", ""))
+            mark_as_preparing(&mut instances);
+            startup_progress(&instances)
         }
         None => Some(Problem::new(
             Reason::APIServerUnavailable,
@@ -33,6 +29,7 @@ pub(crate) async fn control_plane_status(
             format!("run `{}`", paths.command("up")),
         )),
     };
+
     Ok(ControlPlaneStatus {
         replicas: instances.iter().map(|it| (it.component, 1)).collect(),
         // The certificate authority cannot read an unreadable request either.
@@ -41,6 +38,24 @@ pub(crate) async fn control_plane_status(
         installation: Installation::Local { flags: paths.flags().to_owned() },
         instances,
     })
+}
+
+/// While `up` starts, a supervisor that has neither responded nor been restarted is not a fault.
+fn mark_as_preparing(instances: &mut [InstanceStatus]) {
+    for instance in instances {
+        if instance.since.is_none() && instance.supervisor_restarts == 0 {
+            instance.cause = Cause::Preparing;
+            "its supervisor is starting".clone_into(&mut instance.reason);
+        }
+    }
+}
+
+/// Reports the start as expected progress, unless a fault holds it up.
+fn startup_progress(instances: &[InstanceStatus]) -> Option<Problem> {
+    if instances.iter().any(is_at_fault) {
+        return None;
+    }
+    Some(Problem::new(Reason::RollingOut, "`pilothouse up` is still starting", ""))
 }
 
 /// Returns whether an instance is unready because of a crash, or of a fault that it reports.

@@ -25,6 +25,7 @@ pub(crate) fn write(
     add_wiring(&mut values, manifest, plan, paths);
     write_inline_files(&mut values, manifest, paths)?;
     add_data_source(&mut values, manifest);
+
     for instance in &plan.instances {
         let own = Value::Object(for_instance(values.clone(), instance, manifest, paths).0);
         base_fs::create_private_directory(&paths.instance(&instance.name))?;
@@ -33,10 +34,12 @@ pub(crate) fn write(
     Ok(())
 }
 
+/// Adds what the chart would derive from a release: the shared state, the peers and the API's addresses.
 fn add_wiring(values: &mut Document, manifest: &Manifest, plan: &Plan, paths: &StatePaths) {
     let settings = &manifest.settings;
     values.set("clusterName", settings.config().cluster_name.as_deref().unwrap_or(manifest.name.as_str()));
     values.set("listenAddress", LOOPBACK.to_string());
+
     for (key, path) in [
         ("trust.path", paths.trust()),
         ("clusterRecord.path", paths.cluster_record()),
@@ -50,21 +53,21 @@ fn add_wiring(values: &mut Document, manifest: &Manifest, plan: &Plan, paths: &S
     ] {
         values.set(&format!("state.{key}"), path.to_string_lossy());
     }
+
     for instances in plan.instances.chunk_by(|one, next| one.component == next.component) {
         let replicas: Value = instances.iter().map(replica).collect();
         values.set(&format!("peers.{}.replicas", instances[0].component), replicas);
     }
-    let (block, url) = (manifest.port_block, |port: u16| format!("https://{LOOPBACK}:{port}"));
-    values.set(
-        "peers.certificate-authority.url",
-        url(block.port(Component::CertificateAuthority, 0, PortUse::Secure)),
-    );
+
+    let block = manifest.port_block;
+    let authority_port = block.port(Component::CertificateAuthority, 0, PortUse::Secure);
+    values.set("peers.certificate-authority.url", loopback_url(authority_port));
+
     // With hibernation, a component that used the clients' address would keep the API servers awake.
     let sleeps = settings.config().hibernation.after.is_some();
-    values.set(
-        "peers.kube-apiserver.url",
-        url(if sleeps { block.internal_proxy_port() } else { settings.port() }),
-    );
+    let api_port = if sleeps { block.internal_proxy_port() } else { settings.port() };
+    values.set("peers.kube-apiserver.url", loopback_url(api_port));
+
     let names: Value = settings.certificate_names().iter().map(ToString::to_string).collect();
     values.set("apiServer.certSANs", names.clone());
     values.set("advertise.reservedNames", names);
@@ -72,12 +75,22 @@ fn add_wiring(values: &mut Document, manifest: &Manifest, plan: &Plan, paths: &S
     values.set("advertise.join.address", settings.advertised().map(|it| it.to_string()));
 }
 
+fn loopback_url(port: u16) -> String {
+    format!("https://{LOOPBACK}:{port}")
+}
+
+/// Describes an instance to its peers.
 fn replica(instance: &Instance) -> Value {
-    let url = |port_use| {
-        Some(instance.listener(port_use)).filter(|it| it.port() != 0).map(|it| format!("https://{it}"))
-    };
-    let peer = url(PortUse::EtcdPeer).filter(|_| instance.component == Component::Etcd);
-    json!({"name": instance.name, "health": instance.health(), "url": url(PortUse::Secure), "peerURL": peer})
+    let url = listener_url(instance, PortUse::Secure);
+    let is_etcd = instance.component == Component::Etcd;
+    let peer_url = if is_etcd { listener_url(instance, PortUse::EtcdPeer) } else { None };
+    json!({"name": instance.name, "health": instance.health(), "url": url, "peerURL": peer_url})
+}
+
+/// Returns `None` if the instance has no such listener.
+fn listener_url(instance: &Instance, port_use: PortUse) -> Option<String> {
+    let address = instance.listener(port_use);
+    if address.port() == 0 { None } else { Some(format!("https://{address}")) }
 }
 
 /// Writes inline content to files, and puts their paths into `values`. Supervisors take these
@@ -91,6 +104,7 @@ fn write_inline_files(
         let path: PathBuf = paths.instance(SELF).join(key);
         base_fs::write_private(&path, content.as_bytes()).map(|()| path.display().to_string())
     };
+
     for (key, scope) in key_scopes() {
         let Scope::FileContent { path_key } = scope else { continue };
         match values.remove(key) {
@@ -101,16 +115,20 @@ fn write_inline_files(
             _ => {}
         }
     }
+
     let api = &manifest.settings.config().api_server;
     if values.remove("apiServer.audit").is_some() && api.audit.enabled {
-        let (omit, rules) = (&api.audit.omit_stages, &api.audit.rules);
-        let policy =
-            json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": omit, "rules": rules});
-        let own = [
+        let policy = json!({
+            "apiVersion": "audit.k8s.io/v1",
+            "kind": "Policy",
+            "omitStages": api.audit.omit_stages,
+            "rules": api.audit.rules,
+        });
+        let audit_flags = [
             format!("--audit-policy-file={}", file("apiServer.audit", &policy.to_string())?),
             "--audit-log-path=-".to_owned(),
         ];
-        values.set("apiServer.extraArgs", [&own[..], &api.extra_args].concat());
+        values.set("apiServer.extraArgs", [&audit_flags[..], &api.extra_args].concat());
     }
     Ok(())
 }
@@ -120,37 +138,52 @@ fn write_inline_files(
 fn add_data_source(values: &mut Document, manifest: &Manifest) {
     let config = manifest.settings.config();
     let prefix = supervisor_flags::etcd_prefix(&config.api_server.extra_args);
+
     if config.restore.url.is_some() || config.import.snapshot_file.is_some() {
-        // The check of an import compares these keys literally, so they need their defaults.
-        let (mut compared, network) = (values.clone(), &config.network);
-        compared.set("network.serviceSubnets", json!(network.service_subnets));
-        compared.set("network.podSubnets", json!(network.pod_subnets));
-        compared.set("network.dnsDomain", network.dns_domain.as_str());
-        let join = config.nodes.join_address.clone().or(manifest.settings.advertised());
-        compared.set("nodes.joinAddress", join.map(|it| it.to_string()));
+        let is_import = config.restore.url.is_none();
+        let compared = if is_import { Some(compared_by_import(values, manifest).0) } else { None };
+        let encryption = &config.api_server.encryption;
+        let encrypted: Value = encryption.resources.iter().map(|it| it.0.to_string()).collect();
+
         values.remove("restore");
         values.set("restore.required", true);
-        values.set("restore.expect.serviceSubnet", json!(network.service_subnets.first()));
-        values
-            .set("restore.expect.kmsName", config.api_server.encryption.plugin().map(|it| it.name.as_str()));
-        values.set("restore.expect.values", config.restore.url.is_none().then_some(compared.0));
-        let encrypted = config.api_server.encryption.resources.iter().map(|it| it.0.to_string());
-        values.set("restore.expect.kmsResources", encrypted.collect::<Value>());
+        values.set("restore.expect.serviceSubnet", json!(config.network.service_subnets.first()));
+        values.set("restore.expect.kmsName", encryption.plugin().map(|it| it.name.as_str()));
+        values.set("restore.expect.values", compared);
+        values.set("restore.expect.kmsResources", encrypted);
         values.set("restore.expect.etcdPrefix", prefix);
     } else if prefix != base_names::DEFAULT_ETCD_PREFIX {
         // The settings record has the prefix only after an API server has been ready.
         values.set("restore.expect.etcdPrefix", prefix);
     }
+
     values.remove("import");
 }
 
+/// Returns the values for the check of an import. It compares some keys literally, so they need their
+/// defaults.
+fn compared_by_import(values: &Document, manifest: &Manifest) -> Document {
+    let config = manifest.settings.config();
+    let join_address = config.nodes.join_address.clone().or(manifest.settings.advertised());
+
+    let mut compared = values.clone();
+    compared.set("network.serviceSubnets", json!(config.network.service_subnets));
+    compared.set("network.podSubnets", json!(config.network.pod_subnets));
+    compared.set("network.dnsDomain", config.network.dns_domain.as_str());
+    compared.set("nodes.joinAddress", join_address.map(|it| it.to_string()));
+    compared
+}
+
+/// Turns the shared values into those of one instance.
 fn for_instance(
     mut values: Document,
     instance: &Instance,
     manifest: &Manifest,
     paths: &StatePaths,
 ) -> Document {
-    let (Instance { name, component, ordinal, .. }, block) = (instance, manifest.port_block);
+    let Instance { name, component, ordinal, .. } = instance;
+    let block = manifest.port_block;
+
     if *component != Component::KubeApiserver {
         values.remove(ETCD_CLIENT);
     }
@@ -158,6 +191,7 @@ fn for_instance(
         // As in the chart, the name in a store does not depend on the name in a cloud.
         values.set("clusterName", manifest.name.as_str());
     }
+
     values.set("instance", json!({"name": name, "addresses": [LOOPBACK]}));
     for (key, port_use) in
         [("health", PortUse::Health), ("secure", PortUse::Secure), ("etcdHTTP", PortUse::EtcdHttp)]
@@ -165,6 +199,7 @@ fn for_instance(
         values.set(&format!("instance.ports.{key}"), block.port(*component, *ordinal, port_use));
     }
     values.set("instance.ports.wake", block.wake_port(*ordinal));
+
     for (key, path) in [
         ("instance.runtimeDirectory", paths.runtime(name)),
         ("instance.dataDirectory", paths.data(name)),
@@ -173,10 +208,12 @@ fn for_instance(
     ] {
         values.set(key, path.to_string_lossy());
     }
+
     let config = manifest.settings.config();
     if *component != Component::Etcd && manifest.settings.values.replicas(*component) > 1 {
         values.remove("lowPower");
     }
+
     if let Some((section, ..)) = config.section(*component) {
         let (delay, timeout) = shutdown_timings(config, *component);
         let text = |time: Duration| format!("{}s", time.as_secs());
@@ -203,6 +240,7 @@ mod tests {
         plan.instances.retain(|it| it.ordinal == 0);
         base_fs::create_private_directory(&paths.instance(SELF)).unwrap();
         write(values.for_supervisors().unwrap(), &manifest, &plan, &paths).unwrap();
+
         let mut last = None;
         for instance in &plan.instances {
             let arguments =
@@ -231,6 +269,7 @@ mod tests {
               backup: {caBundle: PEM}, import: {directory: /pki, snapshotFile: /db}, acceptedChanges: [import/b]}",
             &directory,
         );
+
         let read = |path: Option<PathBuf>| std::fs::read_to_string(path.unwrap()).unwrap();
         assert_eq!(read(config.api_server.jwt_authenticators_file), r#"[{"issuer":{"url":"a"}}]"#);
         assert_eq!(read(config.backup.ca_file), "PEM");

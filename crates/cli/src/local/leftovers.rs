@@ -5,7 +5,7 @@ use std::time::Duration;
 use base_names::{Component, ShutdownStage};
 use base_process::{ProcessHandle, Signal};
 
-use crate::local::paths::StatePaths;
+use crate::local::paths::{SELF, StatePaths};
 use crate::local::pid_file::PidFile;
 use crate::local::plan::{SHUTDOWN_STAGES, stop_timeout};
 
@@ -17,32 +17,42 @@ pub(crate) struct Leftover {
     handle: ProcessHandle,
 }
 
+impl Leftover {
+    /// Returns `None` unless the process in the instance's pid file is running.
+    fn open(paths: &StatePaths, instance: String) -> Option<Self> {
+        let handle = PidFile::read(paths, &instance)?.process.open().ok().flatten()?;
+        let stage = match component_of(&instance) {
+            Some(component) => component.descriptor().shutdown_stage,
+            // Nothing depends on an unknown component, so it stops first.
+            None => SHUTDOWN_STAGES[0],
+        };
+        Some(Self { instance, stage, handle })
+    }
+}
+
 /// Returns all running processes that match a pid file, except `pilothouse` itself.
 pub(crate) fn find(paths: &StatePaths) -> Vec<Leftover> {
     let Ok(entries) = std::fs::read_dir(paths.run()) else { return Vec::new() };
     entries
         .flatten()
         .filter_map(|entry| entry.file_name().to_str()?.strip_suffix(".json").map(str::to_owned))
-        .filter(|instance| instance != crate::local::paths::SELF)
-        .filter_map(|instance| {
-            let handle = PidFile::read(paths, &instance)?.process.open().ok().flatten()?;
-            // Nothing depends on an unknown component, so it stops first.
-            let stage =
-                component_of(&instance).map_or(SHUTDOWN_STAGES[0], |it| it.descriptor().shutdown_stage);
-            Some(Leftover { instance, stage, handle })
-        })
+        .filter(|instance| instance != SELF)
+        .filter_map(|instance| Leftover::open(paths, instance))
         .collect()
 }
 
 /// Stops the processes stage by stage. Calls `report` with a message for each one.
 pub(crate) async fn stop(leftovers: &[Leftover], paths: &StatePaths, mut report: impl FnMut(&str)) {
     for stage in SHUTDOWN_STAGES {
-        let current = || leftovers.iter().filter(|leftover| leftover.stage == stage);
-        for leftover in current() {
+        let in_stage: Vec<&Leftover> = leftovers.iter().filter(|leftover| leftover.stage == stage).collect();
+
+        // All get the signal before the first wait, so that they shut down at the same time.
+        for leftover in &in_stage {
             report(&format!("{}: stopping leftover process {}", leftover.instance, leftover.handle.pid()));
             signal(leftover, Signal::SIGTERM);
         }
-        for leftover in current() {
+
+        for leftover in in_stage {
             wait_or_kill(leftover, stop_timeout(stage)).await;
             PidFile::remove(paths, &leftover.instance);
         }
@@ -53,12 +63,14 @@ async fn wait_or_kill(leftover: &Leftover, timeout: Duration) {
     if tokio::time::timeout(timeout, leftover.handle.exited()).await.is_ok() {
         return;
     }
+
     tracing::warn!(
         instance = leftover.instance,
         ?timeout,
         "leftover process did not exit in time; killing it"
     );
     signal(leftover, Signal::SIGKILL);
+
     // Only a process in uninterruptible sleep survives SIGKILL, and nothing can stop that one.
     let _gone = tokio::time::timeout(Duration::from_secs(5), leftover.handle.exited()).await;
 }
@@ -100,13 +112,14 @@ mod tests {
         let mut recycled = unrelated.identity().unwrap();
         recycled.start_time -= 1;
         record_process(&paths, "kube-scheduler-0", recycled);
-        record_process(&paths, crate::local::paths::SELF, ProcessIdentity::own().unwrap());
+        record_process(&paths, SELF, ProcessIdentity::own().unwrap());
 
         let (mut message, leftovers) = (Vec::new(), find(&paths));
         let stopped = stop(&leftovers, &paths, |line| message.push(line.to_owned()));
         tokio::time::timeout(Duration::from_secs(20), stopped).await.unwrap();
         etcd.wait().await.unwrap();
         apiserver.wait().await.unwrap();
+
         assert_eq!(message.len(), 2, "{message:?}");
         assert!(
             message[0].starts_with("kube-apiserver-0") && message[1].starts_with("etcd-0"),

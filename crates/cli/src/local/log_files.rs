@@ -44,29 +44,36 @@ pub(crate) async fn rotate_periodically(plan: &Plan, paths: &StatePaths) {
 /// Lines written between the copy and the truncation are lost. If the disk is too full for the copy,
 /// the whole log is discarded, because etcd needs the space more.
 fn rotate_if_large(log: &Path, rotated: &Path, max_bytes: u64) -> io::Result<()> {
-    match fs::metadata(log) {
-        Ok(metadata) if metadata.len() > max_bytes => {
-            let full = match fs::copy(log, rotated) {
-                Ok(_) => None,
-                Err(error) if is_disk_full(&error) => {
-                    // A partial copy would still use the space.
-                    let _gone = fs::remove_file(rotated);
-                    Some(error)
-                }
-                Err(error) => return Err(error),
-            };
-            OpenOptions::new().write(true).open(log)?.set_len(0)?;
-            if let Some(error) = full {
-                // The disk has space for this message only after the truncation.
-                let (log, bytes) = (log.display(), metadata.len());
-                tracing::warn!(%log, bytes, %error, "discarded the log because the disk is too full to rotate it");
-            }
-            Ok(())
-        }
-        Ok(_) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
+    let bytes = match fs::metadata(log) {
+        Ok(metadata) => metadata.len(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) => return Err(error),
+    };
+    if bytes <= max_bytes {
+        return Ok(());
     }
+
+    let disk_full = match fs::copy(log, rotated) {
+        Ok(_) => None,
+        Err(error) if is_disk_full(&error) => {
+            // A partial copy would still use the space.
+            let _gone = fs::remove_file(rotated);
+            Some(error)
+        }
+        Err(error) => return Err(error),
+    };
+    OpenOptions::new().write(true).open(log)?.set_len(0)?;
+
+    // The disk has space for this message only after the truncation.
+    if let Some(error) = disk_full {
+        tracing::warn!(
+            log = %log.display(),
+            bytes,
+            %error,
+            "discarded the log because the disk is too full to rotate it"
+        );
+    }
+    Ok(())
 }
 
 fn is_disk_full(error: &io::Error) -> bool {
@@ -91,21 +98,11 @@ pub(crate) async fn print_logs(
     request: &LogRequest,
     output: &mut dyn Write,
 ) -> Result<()> {
-    let mut names: Vec<String> =
-        plan.select(&request.target).iter().map(|instance| instance.name.clone()).collect();
-    if request.target == SELF {
-        names.push(SELF.to_owned());
-    }
-    if names.is_empty() {
-        let mut known: Vec<String> =
-            plan.instances.iter().map(|instance| instance.component.name().to_owned()).collect();
-        known.dedup();
-        known.push(SELF.to_owned());
-        return Err(unknown_log_target(&request.target, &known));
-    }
+    let names = select_logs(plan, &request.target)?;
     let several = names.len() > 1;
+
     let mut logs = Vec::new();
-    for name in &names {
+    for name in names {
         let prefix = if several { format!("[{name}] ") } else { String::new() };
         let mut older = Log { path: paths.rotated_log(name), prefix: prefix.clone(), offset: 0 };
         let mut log = Log { path: paths.log(name), prefix, offset: 0 };
@@ -113,11 +110,13 @@ pub(crate) async fn print_logs(
             let missing = log.skip_to_last(lines)?;
             older.skip_to_last(missing)?;
         }
+
         if !older.print_new(output).await? || !log.print_new(output).await? {
             return Ok(());
         }
         logs.push(log);
     }
+
     while request.follow && output.flush().is_ok() {
         tokio::time::sleep(FOLLOW_INTERVAL).await;
         for log in &mut logs {
@@ -127,6 +126,22 @@ pub(crate) async fn print_logs(
         }
     }
     Ok(())
+}
+
+/// Returns the names of the instances whose logs `target` selects. There is at least one.
+fn select_logs<'a>(plan: &'a Plan, target: &str) -> Result<Vec<&'a str>> {
+    let mut names: Vec<&str> = plan.select(target).into_iter().map(|it| it.name.as_str()).collect();
+    if target == SELF {
+        names.push(SELF);
+    }
+    if !names.is_empty() {
+        return Ok(names);
+    }
+
+    let mut known: Vec<String> = plan.instances.iter().map(|it| it.component.name().to_owned()).collect();
+    known.dedup();
+    known.push(SELF.to_owned());
+    Err(unknown_log_target(target, &known))
 }
 
 pub(crate) fn unknown_log_target(target: &str, known: &[String]) -> anyhow::Error {
@@ -153,6 +168,7 @@ pub(crate) fn tail(path: &Path, from: u64, lines: usize) -> String {
     if read.is_err() {
         return String::new();
     }
+
     let text = String::from_utf8_lossy(&text);
     let all: Vec<&str> = text.lines().collect();
     all[all.len().saturating_sub(lines)..].join("\n")
@@ -178,6 +194,7 @@ impl Log {
             if !line.ends_with(b"\n") {
                 return Ok(true);
             }
+
             self.offset += length as u64;
             let written = output.write_all(self.prefix.as_bytes()).and_then(|()| output.write_all(&line));
             if !output_is_open(written)? {
@@ -191,7 +208,9 @@ impl Log {
     /// Skips to the last `lines` complete lines. Returns how many lines short of that the log is.
     fn skip_to_last(&mut self, lines: usize) -> Result<usize> {
         let Some(mut reader) = self.open()? else { return Ok(lines) };
-        let (mut starts, mut next) = (vec![0_u64], 0);
+
+        let mut starts = vec![0_u64];
+        let mut next = 0;
         let mut line = Vec::new();
         loop {
             line.clear();
@@ -202,6 +221,7 @@ impl Log {
             next += length as u64;
             starts.push(next);
         }
+
         // The last entry is the start of the next line, which can be incomplete.
         let whole = starts.len() - 1;
         self.offset = starts[whole.saturating_sub(lines)];
@@ -216,6 +236,7 @@ impl Log {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(self.unreadable(source)),
         };
+
         let length = file.metadata().map_err(|source| self.unreadable(source))?.len();
         if length < self.offset {
             self.offset = 0;

@@ -1,6 +1,5 @@
 //! What a state directory stores about its control plane. No I/O.
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 use pki_certificates::SubjectAltName;
@@ -76,12 +75,10 @@ impl Settings {
 
     /// Returns all addresses for clients on other machines.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = HostPort> {
-        let own = |ip: &IpAddr| HostPort { host: SubjectAltName::Ip(*ip), port: self.port() };
-        self.values
-            .external_addresses
-            .iter()
-            .cloned()
-            .chain(self.config().advertise.endpoints.addresses.iter().map(own))
+        let port = self.port();
+        let advertised = self.config().advertise.endpoints.addresses.iter();
+        let own = advertised.map(move |ip| HostPort { host: SubjectAltName::Ip(*ip), port });
+        self.values.external_addresses.iter().cloned().chain(own)
     }
 }
 
@@ -93,8 +90,8 @@ impl Manifest {
     }
 
     pub(crate) fn with_values(yaml: &str) -> Self {
-        let (block, values) =
-            (PortBlock::candidates("local").next().unwrap(), Document::parse(yaml, "test").unwrap());
+        let block = PortBlock::candidates("local").next().unwrap();
+        let values = Document::parse(yaml, "test").unwrap();
         Self::new("local".parse().unwrap(), block, "/components".into(), values).unwrap()
     }
 }

@@ -83,22 +83,29 @@ pub(crate) async fn node_credentials(
     let plan = Plan::recorded(&manifest, paths);
     let caller = caller(&plan, request)?;
     check_output(&request.output)?;
+
     let token_file = paths.caller_token(&caller.instance);
     let enrollment = TemporaryEnrollment::new(paths, &caller.instance);
     let now = OffsetDateTime::now_utc();
     pki_authority::authn::enroll(&paths.callers(), &caller, &token_file, now, TOKEN_LIFETIME)?;
-    let bundle = paths.trust().join(Authority::Cluster.bundle());
-    let internal = paths.trust().join(Authority::Internal.bundle());
-    let client = AuthorityClient::new(&authority_url(&plan), &token_file, internal);
+
+    let internal_bundle = paths.trust().join(Authority::Internal.bundle());
+    let client = AuthorityClient::new(&authority_url(&plan), &token_file, internal_bundle);
     let issued = certificates(&client, &caller.instance).await;
+    // The token is revoked whether or not the certificates were issued.
     enrollment.revoke()?;
     let mut contents = issued?;
-    contents
-        .push((node_files::CLUSTER_AUTHORITY.to_owned(), base_fs::read_limited(&bundle, MAX_BUNDLE_BYTES)?));
-    let server = request.server.clone().unwrap_or_else(|| {
-        manifest.settings.advertised().map_or(plan.server.clone(), |address| format!("https://{address}"))
-    });
+
+    let bundle = base_fs::read_limited(&paths.trust().join(Authority::Cluster.bundle()), MAX_BUNDLE_BYTES)?;
+    contents.push((node_files::CLUSTER_AUTHORITY.to_owned(), bundle));
+
+    let server = match (&request.server, manifest.settings.advertised()) {
+        (Some(given), _) => given.clone(),
+        (None, Some(address)) => format!("https://{address}"),
+        (None, None) => plan.server.clone(),
+    };
     contents.extend(kubeconfigs(name, &server, &caller.instance));
+
     Ok(replace_directory(&request.output, &contents)?)
 }
 
@@ -138,30 +145,34 @@ fn caller(plan: &Plan, request: &NodeRequest) -> Result<Caller> {
         Ok(SubjectAltName::Dns(parsed)) if parsed == name => {}
         _ => bail!("invalid node name {name:?}: use lowercase letters, digits, - and ."),
     }
+
     // Enrolling this name would replace the instance's token.
     if name == SELF || plan.instances.iter().any(|instance| instance.name == name) {
         bail!("{name:?} is an instance of this control plane; choose another node name");
     }
+
     let names = request.addresses.iter().copied().map(SubjectAltName::Ip).collect();
     Ok(Caller { component: Component::Node, instance: name, names })
 }
 
+/// Fails if replacing `output` would delete anything but node credentials.
 fn check_output(output: &Path) -> Result<()> {
     if output.exists() && !output.join(node_files::KUBELET_KUBECONFIG).is_file() {
         bail!("{} exists and holds no node credentials; name a new directory", output.display());
     }
+
     // A user might store the kubelet's configuration in the same directory.
-    let names = std::fs::read_dir(output).into_iter().flatten().flatten().map(|entry| entry.file_name());
-    match names
-        .map(|name| name.to_string_lossy().into_owned())
-        .find(|name| !node_files::ALL.contains(&&**name))
-    {
-        Some(other) => bail!(
-            "{} also holds {other}, which would be lost; move it, or name another directory",
-            output.display()
-        ),
-        None => Ok(()),
+    let Ok(entries) = std::fs::read_dir(output) else { return Ok(()) };
+    for entry in entries.flatten() {
+        let file = entry.file_name().to_string_lossy().into_owned();
+        if !node_files::ALL.contains(&file.as_str()) {
+            bail!(
+                "{} also holds {file}, which would be lost; move it, or name another directory",
+                output.display()
+            );
+        }
     }
+    Ok(())
 }
 
 pub(crate) fn authority_url(plan: &Plan) -> String {
@@ -205,23 +216,21 @@ fn kubeconfigs(name: &ClusterName, server: &str, node: &str) -> [(String, Vec<u8
         let server = pki_certificates::kubeconfig::Server { url: server, name: None };
         pki_certificates::kubeconfig::render_with_files(name.as_str(), server, user, &paths).into_bytes()
     };
+
+    let kubelet = render(
+        &format!("{}{node}", identities::NODE_USER_PREFIX),
+        node_files::KUBELET_CLIENT_CERTIFICATE,
+        node_files::KUBELET_CLIENT_KEY,
+    );
+    let kube_proxy = render(
+        identities::KUBE_PROXY_USER,
+        node_files::KUBE_PROXY_CLIENT_CERTIFICATE,
+        node_files::KUBE_PROXY_CLIENT_KEY,
+    );
+
     [
-        (
-            node_files::KUBELET_KUBECONFIG.to_owned(),
-            render(
-                &format!("{}{node}", identities::NODE_USER_PREFIX),
-                node_files::KUBELET_CLIENT_CERTIFICATE,
-                node_files::KUBELET_CLIENT_KEY,
-            ),
-        ),
-        (
-            node_files::KUBE_PROXY_KUBECONFIG.to_owned(),
-            render(
-                identities::KUBE_PROXY_USER,
-                node_files::KUBE_PROXY_CLIENT_CERTIFICATE,
-                node_files::KUBE_PROXY_CLIENT_KEY,
-            ),
-        ),
+        (node_files::KUBELET_KUBECONFIG.to_owned(), kubelet),
+        (node_files::KUBE_PROXY_KUBECONFIG.to_owned(), kube_proxy),
     ]
 }
 
@@ -267,6 +276,7 @@ mod tests {
         let now = OffsetDateTime::now_utc();
         pki_authority::authn::enroll(&paths.callers(), &caller, &token, now, TOKEN_LIFETIME).unwrap();
         assert!(token.exists());
+
         drop(left);
         assert_eq!(std::fs::read_dir(paths.callers()).unwrap().count(), 0);
         assert!(!token.exists());

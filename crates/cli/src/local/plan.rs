@@ -81,35 +81,45 @@ pub(crate) fn stop_timeout(stage: ShutdownStage) -> Duration {
     Duration::from_secs(seconds + MARGIN)
 }
 
-/// Returns the `maxShutdownDelay` and `shutdownTimeout` of a component. `None` is the supervisor's default.
+/// Returns the `maxShutdownDelay` and `shutdownTimeout` of a component. `None` is the supervisor's
+/// default.
 pub(crate) fn shutdown_timings(config: &Config, component: Component) -> (Option<Duration>, Duration) {
-    let (given, api, seconds) =
-        (config.supervision(component), &config.api_server.shutdown, Duration::from_secs);
-    let (delay, timeout) = match component {
-        Component::Etcd => (Some(seconds(ETCD_MAX_SHUTDOWN_DELAY)), seconds(ETCD_SHUTDOWN_TIMEOUT)),
-        Component::KubeApiserver => {
-            let drain = seconds(APISERVER_SHUTDOWN_TIMEOUT).max(api.watch_grace_period.0 + seconds(MARGIN));
-            (None, api.delay.map_or(drain, |it| it.0 + drain))
+    let given = config.supervision(component);
+    let (default_delay, default_timeout) = match component {
+        Component::Etcd => {
+            (Some(Duration::from_secs(ETCD_MAX_SHUTDOWN_DELAY)), Duration::from_secs(ETCD_SHUTDOWN_TIMEOUT))
         }
+        Component::KubeApiserver => (None, api_server_shutdown_timeout(config)),
         _ if component.has_child() => {
-            (given.leader_shutdown_delay.map(|it| it.0), seconds(CONTROLLER_SHUTDOWN_TIMEOUT))
+            (given.leader_shutdown_delay.map(|it| it.0), Duration::from_secs(CONTROLLER_SHUTDOWN_TIMEOUT))
         }
         _ => (None, Duration::ZERO),
     };
-    (given.max_shutdown_delay.map(|it| it.0).or(delay), given.shutdown_timeout.map_or(timeout, |it| it.0))
+
+    let delay = given.max_shutdown_delay.map(|it| it.0).or(default_delay);
+    let timeout = given.shutdown_timeout.map_or(default_timeout, |it| it.0);
+    (delay, timeout)
+}
+
+/// Returns the time that kube-apiserver needs for its shutdown delay, and then to drain its watches.
+fn api_server_shutdown_timeout(config: &Config) -> Duration {
+    let shutdown = &config.api_server.shutdown;
+    let watches = shutdown.watch_grace_period.0 + Duration::from_secs(MARGIN);
+    let drain = Duration::from_secs(APISERVER_SHUTDOWN_TIMEOUT).max(watches);
+    shutdown.delay.map_or(drain, |delay| delay.0 + drain)
 }
 
 impl Plan {
     /// `supervisors` is the directory of the Pilothouse binaries.
     pub(crate) fn new(manifest: &Manifest, paths: &StatePaths, supervisors: &Path) -> Self {
         let settings = &manifest.settings;
-        let instances = Component::ALL
-            .into_iter()
-            .flat_map(|component| {
-                (0..settings.values.replicas(component)).map(move |ordinal| (component, ordinal))
-            })
-            .map(|(component, ordinal)| instance(manifest, paths, supervisors, component, ordinal))
-            .collect();
+        let mut instances = Vec::new();
+        for component in Component::ALL {
+            for ordinal in 0..settings.values.replicas(component) {
+                instances.push(instance(manifest, paths, supervisors, component, ordinal));
+            }
+        }
+
         let addresses = [LOOPBACK].iter().chain(&settings.config().advertise.endpoints.addresses);
         let proxy = addresses.map(|address| SocketAddr::new(*address, settings.port())).collect();
         Self { instances, proxy, server: proxy_url(settings) }
@@ -184,6 +194,7 @@ fn instance(
             (port_use, SocketAddr::new(LOOPBACK, manifest.port_block.port(component, ordinal, port_use)))
         })
         .collect();
+
     let name = component.instance(ordinal);
     let mut arguments = vec!["run".to_owned(), "-f".to_owned(), paths.values(&name).display().to_string()];
     if component.has_child() {
@@ -193,6 +204,7 @@ fn instance(
         };
         arguments.extend(["--".to_owned(), child.display().to_string()]);
     }
+
     let (delay, timeout) = shutdown_timings(settings.config(), component);
     let longest_shutdown = delay.unwrap_or_default() + timeout + Duration::from_secs(MARGIN);
     Instance {

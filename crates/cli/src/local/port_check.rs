@@ -6,9 +6,9 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
 use std::{fs, io};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, bail};
 
-use crate::local::plan::Plan;
+use crate::local::plan::{LOOPBACK, Plan};
 use crate::local::ports::{BLOCK_SIZE, HIGHEST, LOWEST, PortBlock};
 
 /// Checks that all listeners of the plan can bind their ports.
@@ -16,6 +16,7 @@ pub(crate) fn all_free(plan: &Plan) -> Result<()> {
     for address in &plan.proxy {
         check(*address, "the API server", PROXY_REMEDY)?;
     }
+
     for instance in &plan.instances {
         for (_, address) in &instance.listeners {
             // The port is free now, but the proxy binds first and the instance would wait forever.
@@ -37,7 +38,8 @@ fn check(address: SocketAddr, needed_by: &str, if_taken: &'static str) -> Result
         }
         // The stored address can disappear when the machine moves to another network.
         io::ErrorKind::AddrNotAvailable => {
-            "set --advertise-address to a current address of this machine, or to `none` to serve only 127.0.0.1"
+            "set --advertise-address to a current address of this machine, or to `none` to serve only \
+             127.0.0.1"
         }
         io::ErrorKind::PermissionDenied => "use a --port that this user may listen on, such as 6443",
         _ => "use another --port or --advertise-address",
@@ -77,19 +79,23 @@ impl Reservation {
 }
 
 /// Reserves the first block that is completely free and does not belong to a sibling control plane.
-pub(crate) fn free_block(name: &str, sibling_manifests: &[PortBlock]) -> Result<(PortBlock, Reservation)> {
-    PortBlock::candidates(name)
-        .filter(|block| !sibling_manifests.iter().any(|sibling| sibling.overlaps(*block)))
-        .filter_map(|block| Reservation::take(block).map(|reservation| (block, reservation)))
-        .find(|(block, _)| {
-            block.ports().all(|port| is_free(SocketAddr::new(crate::local::plan::LOOPBACK, port)))
-        })
-        .with_context(|| {
-            format!(
-                "no block of {BLOCK_SIZE} consecutive ports is free between {LOWEST} and {HIGHEST}; \
-                 remove unused control planes, or stop other programs that listen there"
-            )
-        })
+pub(crate) fn free_block(name: &str, sibling_blocks: &[PortBlock]) -> Result<(PortBlock, Reservation)> {
+    for block in PortBlock::candidates(name) {
+        if sibling_blocks.iter().any(|sibling| sibling.overlaps(block)) {
+            continue;
+        }
+
+        // The reservation comes first, so that a concurrent start does not find the same ports free.
+        let Some(reservation) = Reservation::take(block) else { continue };
+        if block.ports().all(|port| is_free(SocketAddr::new(LOOPBACK, port))) {
+            return Ok((block, reservation));
+        }
+    }
+
+    bail!(
+        "no block of {BLOCK_SIZE} consecutive ports is free between {LOWEST} and {HIGHEST}; \
+         remove unused control planes, or stop other programs that listen there"
+    )
 }
 
 const PROXY_REMEDY: &str = "stop that process, or use another --port";
@@ -102,24 +108,27 @@ fn is_free(address: SocketAddr) -> bool {
 
 /// Describes the process that listens on a port, if this user may inspect it.
 fn holder(port: u16) -> Option<String> {
-    let inodes: Vec<String> = ["/proc/net/tcp", "/proc/net/tcp6"]
-        .into_iter()
-        .filter_map(|table| fs::read_to_string(table).ok())
-        .flat_map(|table| listening_inodes(&table, port))
-        .collect();
-    let links: Vec<String> = inodes.iter().map(|inode| format!("socket:[{inode}]")).collect();
+    let mut sockets = Vec::new();
+    for path in ["/proc/net/tcp", "/proc/net/tcp6"] {
+        let Ok(table) = fs::read_to_string(path) else { continue };
+        sockets.extend(listening_inodes(&table, port).into_iter().map(|inode| format!("socket:[{inode}]")));
+    }
+
     let processes = fs::read_dir("/proc").ok()?.flatten();
-    processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok()).find_map(|pid| {
-        let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?;
-        let holds = descriptors
-            .flatten()
-            .filter_map(|descriptor| fs::read_link(descriptor.path()).ok())
-            .any(|target| links.iter().any(|link| target.as_os_str() == link.as_str()));
-        holds.then(|| {
-            let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-            format!("{} (process id {pid})", name.trim())
-        })
-    })
+    let mut pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    let pid = pids.find(|pid| has_open(*pid, &sockets))?;
+
+    let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+    Some(format!("{} (process id {pid})", name.trim()))
+}
+
+/// Returns whether a file descriptor of the process links to one of `sockets`.
+fn has_open(pid: u32, sockets: &[String]) -> bool {
+    let Ok(descriptors) = fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
+    descriptors
+        .flatten()
+        .filter_map(|descriptor| fs::read_link(descriptor.path()).ok())
+        .any(|target| sockets.iter().any(|socket| target.as_os_str() == socket.as_str()))
 }
 
 /// Finds the inodes of the sockets that listen on a port in `/proc/net/tcp`. Column 2 is the local
@@ -140,7 +149,6 @@ fn listening_inodes(table: &str, port: u16) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::local::paths::StatePaths;
-    use crate::local::plan::LOOPBACK;
 
     #[test]
     fn the_holder_of_a_port_is_named() {

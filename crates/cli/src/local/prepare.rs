@@ -85,12 +85,16 @@ pub(crate) async fn validate_and_download(request: &UpRequest) -> Result<()> {
 
 /// Reports values that have no effect, and values that are allowed but risky.
 fn print_notices(request: &UpRequest, values: &Values, exists: bool) -> Result<(), ConfigError> {
-    let (config, unused) = (&values.config, values.without_effect(&request.values)?.join(", "));
+    let config = &values.config;
+
+    let unused = values.without_effect(&request.values)?.join(", ");
     if !unused.is_empty() {
         print_stderr(&format!(
-            "Note: these values are ignored, because they apply only to Pods, or to a feature that is off: {unused}."
+            "Note: these values are ignored, because they apply only to Pods, or to a feature that is off: \
+             {unused}."
         ));
     }
+
     if exists
         && seed::is_requested(config)
         && ["restore", "import"].iter().any(|key| request.values.get(key).is_some())
@@ -99,9 +103,11 @@ fn print_notices(request: &UpRequest, values: &Values, exists: bool) -> Result<(
             "Note: the control plane already exists and keeps its data. Nothing is restored or imported.",
         );
     }
+
     if !exists && config.etcd.external.is_shared() {
         print_stderr(
-            "Note: by default, these API servers do not compact etcd. Run etcd with --auto-compaction-retention=5m.",
+            "Note: by default, these API servers do not compact etcd. Run etcd with \
+             --auto-compaction-retention=5m.",
         );
     }
     Ok(())
@@ -133,6 +139,7 @@ pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result
     }
     print_notices(&request, &settings.values, previous.is_some())?;
     Box::pin(warn_if_untested(&settings)).await;
+
     let paths = request.paths;
     create_directories(&paths)?;
     write_own_pid_file(&paths, false);
@@ -142,6 +149,7 @@ pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result
     let plan = Plan::new(&manifest, &paths, &absolute(request.supervisors));
     check_supervisors(&plan)?;
     port_check::all_free(&plan)?;
+
     log_to_state_directory(&manifest.settings.config().logging, &paths)?;
     let is_seeded = previous.is_none() && seed::is_requested(manifest.settings.config());
     let in_use = if is_seeded {
@@ -150,12 +158,15 @@ pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result
     } else {
         settings_record::read(&paths, previous.as_ref()).await?
     };
+
     instance_values::write(manifest.settings.values.for_supervisors()?, &manifest, &plan, &paths)?;
     directory.record(manifest.clone())?;
     settings_record::store(&paths, in_use).await?;
+    // The manifest is recorded, so the purge marker that `seed::write` has set is no longer needed.
     if is_seeded {
         base_fs::remove_file(&paths.purged())?;
     }
+
     caller_tokens::enroll_all(&plan, &paths)?;
     Ok(Prepared { directory, manifest, previous, plan, ports })
 }
@@ -163,50 +174,73 @@ pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result
 /// Merges the given values over the saved ones, and validates the result.
 async fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Values> {
     let earlier = recorded.map(|known| &known.settings.values);
+    let values = Values::checked(merge(request, earlier)?)?;
+    check_requested_version(&values)?;
+    check_etcd_environment(&values)?;
+    if let Some(earlier) = earlier {
+        check_change(&values, earlier, &request.paths)?;
+    }
+
+    let in_use = settings_record::read(&request.paths, recorded).await?;
+    settings_record::check(&in_use, &values, request.name.as_str())?;
+    Ok(values)
+}
+
+/// Returns the document to save: the given values over the `earlier` ones.
+fn merge(request: &UpRequest, earlier: Option<&Values>) -> Result<Document> {
     let mut document = earlier.map(|it| it.saved.clone()).unwrap_or_default();
     if request.components.is_some() {
         // The saved version describes the earlier binaries.
         document.remove(VERSION);
     }
     document.merge(request.values.clone());
-    // These have done their work, and a values file may not contain them.
+
+    // A section that is set to null has reset its saved keys, and a values file may not contain it.
     for section in document.reset_sections(&Document::defaults()?) {
         document.remove(&section);
     }
+
     make_paths_absolute(&mut document, &absolute(".".into()));
-    let values = Values::checked(document)?;
-    if let Some(release) = release(&values.saved)? {
-        let version = KubernetesVersion::parse(&release.kubernetes())
-            .map_err(|error| ConfigError::new(VERSION, error))?;
-        check_tested(version, &values)?;
-        version
-            .emulating(values.config.emulated_version())
-            .map_err(|error| ConfigError::new(EMULATED, error))?;
-    }
-    let own = values.environment.get(&Component::Etcd).into_iter().flatten().cloned();
-    let variables: Vec<_> = base_process::environment_variables().chain(own).collect();
+    Ok(document)
+}
+
+/// Checks `kubernetesVersion`, if it is set, and that it can emulate `emulatedVersion`.
+fn check_requested_version(values: &Values) -> Result<(), ConfigError> {
+    let Some(release) = release(&values.saved)? else { return Ok(()) };
+    let version =
+        KubernetesVersion::parse(&release.kubernetes()).map_err(|error| ConfigError::new(VERSION, error))?;
+    check_tested(version, values)?;
+    version.emulating(values.config.emulated_version()).map_err(|error| ConfigError::new(EMULATED, error))?;
+    Ok(())
+}
+
+/// Checks the variables that etcd will get: those of this process, and `etcd.extraEnv`.
+fn check_etcd_environment(values: &Values) -> Result<(), ConfigError> {
+    let extra = values.environment.get(&Component::Etcd).into_iter().flatten().cloned();
+    let variables: Vec<_> = base_process::environment_variables().chain(extra).collect();
+
     values.config.validate_etcd_environment(variables.clone())?;
     supervisor_flags::with_etcd_environment(Vec::new(), &values.config.etcd.extra_args, variables)
         .map_err(|error| ConfigError::new("etcd.extraEnv or the environment", error))?;
-    if let Some(earlier) = earlier {
-        if values.config.restore != earlier.config.restore || values.config.import != earlier.config.import {
-            bail!(
-                "the control plane in {} already exists, and nothing was changed; omit the values \
-                 `restore` and `import`, use another --name, or delete it with `{}`",
-                request.paths.root().display(),
-                request.paths.command("down --purge")
-            );
-        }
-        let purge = request.paths.command("down --purge");
-        let remedy = format!(
-            "omit the value, use another --name, or delete the control plane and its data with `{purge}` \
-             (an existing backup remains)"
+    Ok(())
+}
+
+/// Rejects the changes that only a new control plane can apply.
+fn check_change(values: &Values, earlier: &Values, paths: &StatePaths) -> Result<()> {
+    let purge = paths.command("down --purge");
+    if values.config.restore != earlier.config.restore || values.config.import != earlier.config.import {
+        bail!(
+            "the control plane in {} already exists, and nothing was changed; omit the values \
+             `restore` and `import`, use another --name, or delete it with `{purge}`",
+            paths.root().display()
         );
-        values.check_change(earlier, &remedy)?;
     }
-    let in_use = settings_record::read(&request.paths, recorded).await?;
-    settings_record::check(&in_use, &values, request.name.as_str())?;
-    Ok(values)
+
+    let remedy = format!(
+        "omit the value, use another --name, or delete the control plane and its data with `{purge}` \
+         (an existing backup remains)"
+    );
+    Ok(values.check_change(earlier, &remedy)?)
 }
 
 /// Returns `kubernetesVersion`, if the user has set it.
@@ -216,26 +250,32 @@ fn release(values: &Document) -> Result<Option<Release>, ConfigError> {
 
 fn check_tested(version: KubernetesVersion, values: &Values) -> Result<(), ConfigError> {
     let problem = format!(
-        "Pilothouse has not been tested with Kubernetes {version}; use an older version, or set allowUntestedKubernetes=true"
+        "Pilothouse has not been tested with Kubernetes {version}; use an older version, or set \
+         allowUntestedKubernetes=true"
     );
     ensure(version.is_tested() || values.config.allow_untested_kubernetes, VERSION, problem)
 }
 
 /// Validates the values, and then selects the binaries and downloads the missing ones.
 async fn resolve_settings(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Settings> {
-    let (values, requested) = (merged_values(request, recorded).await?, release(&request.values)?);
-    // An existing control plane changes its binaries only on request.
-    let kept = recorded.map(|known| &known.settings).filter(|known| {
-        requested.is_none() || (release(&known.values.saved) == Ok(requested) && known.components.is_dir())
-    });
-    if let Some(components) = request.components.as_ref().or(kept.map(|known| &known.components)) {
+    let values = merged_values(request, recorded).await?;
+    let requested = release(&request.values)?;
+
+    if let Some(components) = &request.components {
         return Ok(Settings { values, components: absolute(components.clone()) });
     }
+    if let Some(known) = recorded
+        && keeps_binaries(&known.settings, requested)
+    {
+        return Ok(Settings { values, components: absolute(known.settings.components.clone()) });
+    }
+
     let mut release = requested.unwrap_or_default();
     if let Some(emulated) = values.config.emulated_version() {
         // A rollback selects that release, whose etcd could not start after a newer one.
         release = release.with_etcd_of(parse(EMULATED, &emulated.to_string())?);
     }
+
     let download = Download {
         release,
         mirror: request.mirror.clone(),
@@ -246,6 +286,12 @@ async fn resolve_settings(request: &UpRequest, recorded: Option<&Manifest>) -> R
     Ok(Settings { values, components: download.directory() })
 }
 
+/// An existing control plane changes its binaries only on request. A request for the saved release
+/// downloads it again only if its directory is gone.
+fn keeps_binaries(known: &Settings, requested: Option<Release>) -> bool {
+    requested.is_none() || (release(&known.values.saved) == Ok(requested) && known.components.is_dir())
+}
+
 /// Resolves the settings and checks the binaries against the version skew policy.
 ///
 /// The API server supervisors repeat this check. Doing it here reports the error before anything
@@ -254,19 +300,20 @@ async fn checked_settings(request: &UpRequest, recorded: Option<&Manifest>) -> R
     let settings = resolve_settings(request, recorded).await?;
     let version = check_components(&settings).await?;
     check_tested(version, &settings.values)?;
-    let problem = format!(
-        "{} has Kubernetes {version}; use other binaries, or set this key to null",
-        settings.components.display()
-    );
-    ensure(
-        release(&settings.values.saved)?.is_none_or(|it| it.kubernetes() == version.to_string()),
-        VERSION,
-        problem,
-    )?;
+
+    if let Some(requested) = release(&settings.values.saved)? {
+        let problem = format!(
+            "{} has Kubernetes {version}; use other binaries, or set this key to null",
+            settings.components.display()
+        );
+        ensure(requested.kubernetes() == version.to_string(), VERSION, problem)?;
+    }
+
     // A known store is not checked, because the control plane must start while the store is away.
     if recorded.is_none_or(|known| known.settings.config().backup.url != settings.config().backup.url) {
         Box::pin(stores::check_backup(settings.config(), request.paths.root())).await?;
     }
+
     let previous = match recorded {
         Some(_) => VersionRecord::file(request.paths.version_record()).read().await?,
         // A record without a manifest is left over from an interrupted purge.
@@ -288,6 +335,7 @@ pub(crate) fn write_own_pid_file(paths: &StatePaths, ready: bool) {
     }
 }
 
+/// Builds the manifest of this start, and reserves its ports. An existing control plane keeps its block.
 fn manifest(
     directory: &StateDirectory,
     name: ClusterName,
@@ -302,6 +350,7 @@ fn manifest(
         let (block, reservation) = port_check::free_block(name.as_str(), &taken)?;
         (block, Some(reservation))
     };
+
     let restored_from = directory.manifest().and_then(|known| known.restored_from.clone());
     Ok((Manifest { format_version: FORMAT_VERSION, name, port_block, settings, restored_from }, ports))
 }
@@ -372,6 +421,7 @@ mod tests {
             &parent.path().join("components"),
             &format!("mkdir -p {} && cp {} {}", state.display(), recorded.display(), manifest.display()),
         );
+
         let error = prepare(request, &mut Display::quiet()).await.unwrap_err();
         assert!(
             error.to_string().starts_with("etcd.replicas: this control plane was created with 1"),
@@ -389,9 +439,11 @@ mod tests {
             base_fs::write_private(&directory.join(name), b"#!/bin/sh\necho Kubernetes v1.99.0\n").unwrap();
             fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o755)).unwrap();
         }
+
         let mut request = request(parent.path(), 1);
         let error = checked_settings(&request, None).await.unwrap_err().to_string();
         assert!(error.contains("1.99.0") && error.ends_with("allowUntestedKubernetes=true"), "{error}");
+
         request.values.set("allowUntestedKubernetes", true);
         checked_settings(&request, None).await.unwrap();
     }
@@ -430,6 +482,7 @@ mod tests {
         manifest["versions"] = serde_json::json!({ "kubernetes": "1.37.2", "etcd": "3.8.0" });
         base_fs::create_private_directory(request.paths.root()).unwrap();
         base_fs::write_private(&request.paths.manifest(), manifest.to_string().as_bytes()).unwrap();
+
         let error = prepare(request.clone(), &mut Display::quiet()).await.unwrap_err();
         assert!(error.to_string().contains("/nowhere/"), "only the supervisors should be missing: {error}");
 

@@ -23,23 +23,26 @@ pub(crate) async fn probe_until_hung(instance: &Instance, client: &HealthClient,
     let began = Instant::now();
     // A supervisor that is short of CPU responds late. The chart's liveness probe waits as long.
     let patient = HealthClient::new(READ_TIMEOUT).unwrap_or_else(|_| client.clone());
+
     loop {
         // A supervisor that is ready is also alive.
         let ready = client.is_ready(&base).await;
         let alive = ready || patient.is_alive(&base).await;
+
         // The status document of an instance that stays ready is not needed, so it is not fetched
         // again.
-        let known = views
-            .view(&instance.name)
-            .is_some_and(|view| view.document.is_some_and(|document| document.ready));
-        let document = if alive && !(ready && known) { client.status(&base).await.ok() } else { None };
+        let last_document = views.view(&instance.name).and_then(|view| view.document);
+        let stays_ready = last_document.is_some_and(|document| document.ready) && ready;
+        let document = if alive && !stays_ready { client.status(&base).await.ok() } else { None };
         let has_started = ready || document.as_ref().is_some_and(|it| it.state == State::Running);
+
         views.change(&instance.name, |view| {
             view.ready = ready;
-            if !(ready && known) {
+            if !stays_ready {
                 view.document = document;
             }
         });
+
         if liveness.is_hung_after(alive, began.elapsed()) {
             return format!("{base}/livez has failed for {FAILING_FOR:?}");
         }

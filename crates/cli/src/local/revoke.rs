@@ -31,12 +31,13 @@ pub(crate) async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterN
     let number = next_number(PublishedGenerations::parse(&published).admin_kubeconfig.unwrap_or(1))?;
     let requested = DesiredKeys { admin_kubeconfig: number, ..DesiredKeys::default() };
     update_desired_keys(&paths.desired_keys(), |desired| desired.or(requested)).await?;
+
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let statuses = collect_status(&plan, paths).await?;
-        let Err(incomplete) = check(&statuses, paths, number) else { return Ok(number) };
+        let Err(error) = check(&statuses, paths, number) else { return Ok(number) };
         if Instant::now() >= deadline {
-            return Err(incomplete);
+            return Err(error);
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -44,31 +45,40 @@ pub(crate) async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterN
 
 /// Checks that the revocation is complete. The error says what it is still waiting for.
 fn check(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result<()> {
-    let behind = |component| {
-        let late = statuses.iter().find(|status| {
-            let applied = status.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG);
-            status.component == component && applied.is_none_or(|applied| *applied < number)
-        })?;
-        Some((&late.name, late.last_observation.as_ref().unwrap_or(&late.reason)))
-    };
-    let pending = |reason: String| anyhow!("the revocation is recorded, but is not complete yet: {reason}");
-    if let Some((name, reason)) = behind(Component::ClusterBootstrap) {
-        let reason = format!(
-            "the old kubeconfigs still work, because {name} has not updated the ClusterRoleBinding ({reason}). \
-             If a webhook or policy rejects the update, remove it. If you are locked out, run `{}`",
+    if let Some((name, reason)) = behind(statuses, Component::ClusterBootstrap, number) {
+        return Err(incomplete(&format!(
+            "the old kubeconfigs still work, because {name} has not updated the ClusterRoleBinding \
+             ({reason}). If a webhook or policy rejects the update, remove it. If you are locked out, \
+             run `{}`",
             paths.command("kubeconfig --emergency")
-        );
-        return Err(pending(reason));
+        )));
     }
+
     if stored_number(paths) != Some(number) {
-        let reason = format!("{} has not been renewed", paths.kubeconfig().display());
-        return Err(pending(reason));
+        return Err(incomplete(&format!("{} has not been renewed", paths.kubeconfig().display())));
     }
-    let Some((name, reason)) = behind(Component::EtcdBackup) else { return Ok(()) };
-    let (status_command, reason) = (paths.command("status"), format!("{name}: {reason}"));
-    bail!(
-        "the earlier admin kubeconfigs are revoked, but restoring the backup would make them \
-         valid again; repair the backup, and wait until `{status_command}` shows \"admin \
-         kubeconfig number {number} is stored\": {reason}"
-    )
+
+    if let Some((name, reason)) = behind(statuses, Component::EtcdBackup, number) {
+        bail!(
+            "the earlier admin kubeconfigs are revoked, but restoring the backup would make them \
+             valid again; repair the backup, and wait until `{}` shows \"admin \
+             kubeconfig number {number} is stored\": {name}: {reason}",
+            paths.command("status")
+        );
+    }
+    Ok(())
+}
+
+/// Finds an instance of `component` that has not applied `number` yet. Returns its name and the reason.
+fn behind(statuses: &[InstanceStatus], component: Component, number: u64) -> Option<(&str, &str)> {
+    let late = statuses.iter().find(|status| {
+        let applied = status.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG);
+        status.component == component && applied.is_none_or(|applied| *applied < number)
+    })?;
+    let reason = late.last_observation.as_ref().unwrap_or(&late.reason);
+    Some((late.name.as_str(), reason.as_str()))
+}
+
+fn incomplete(reason: &str) -> anyhow::Error {
+    anyhow!("the revocation is recorded, but is not complete yet: {reason}")
 }

@@ -45,20 +45,8 @@ pub(crate) fn check_not_in_progress(rotation: &RotationStatus) -> Result<()> {
 /// Starts a rotation and returns the number of the new key or CAs.
 pub(crate) async fn rotate(paths: &StatePaths, name: &ClusterName, target: RotationTarget) -> Result<u64> {
     let plan = Plan::load(paths, name)?;
-    let unresponsive = "the certificate authority does not respond; check that the control plane is running";
-    let health = HealthClient::new(RESPONSE_TIMEOUT).context(unresponsive)?;
-    let mut rotations = Vec::new();
-    for instance in plan.select(Component::CertificateAuthority.name()) {
-        let document = health.status(&instance.health_url()).await.context(unresponsive)?;
-        let pid_file = PidFile::read(paths, &instance.name);
-        if !is_from(instance, &document, pid_file.as_ref(), PidFile::read_running(paths, SELF).is_some()) {
-            bail!(
-                "the control plane is not running, and another one uses its ports; start it with `{}`",
-                paths.command("up")
-            );
-        }
-        rotations = document.rotations;
-    }
+    let rotations = reported_rotations(&plan, paths).await?;
+
     let rotation = rotations.into_iter().find(|rotation| rotation.key_set == target.key_set());
     let Some(rotation) = rotation else {
         bail!(
@@ -69,9 +57,31 @@ pub(crate) async fn rotate(paths: &StatePaths, name: &ClusterName, target: Rotat
         );
     };
     check_not_in_progress(&rotation)?;
+
     let number = next_number(rotation.key)?;
     request_key(&paths.desired_keys(), target, number).await?;
     Ok(number)
+}
+
+/// Asks this control plane's certificate authority for the state of each key set.
+async fn reported_rotations(plan: &Plan, paths: &StatePaths) -> Result<Vec<RotationStatus>> {
+    let unresponsive = "the certificate authority does not respond; check that the control plane is running";
+    let health = HealthClient::new(RESPONSE_TIMEOUT).context(unresponsive)?;
+
+    let mut rotations = Vec::new();
+    for instance in plan.select(Component::CertificateAuthority.name()) {
+        let document = health.status(&instance.health_url()).await.context(unresponsive)?;
+        let pid_file = PidFile::read(paths, &instance.name);
+        let up_is_running = PidFile::read_running(paths, SELF).is_some();
+        if !is_from(instance, &document, pid_file.as_ref(), up_is_running) {
+            bail!(
+                "the control plane is not running, and another one uses its ports; start it with `{}`",
+                paths.command("up")
+            );
+        }
+        rotations = document.rotations;
+    }
+    Ok(rotations)
 }
 
 async fn request_key(path: &Path, target: RotationTarget, number: u64) -> Result<(), FileError> {
@@ -122,6 +132,7 @@ mod tests {
         let manifest = Manifest { port_block, ..Manifest::example() };
         let address = Plan::recorded(&manifest, &paths).select("certificate-authority-0")[0].health();
         StateDirectory::open_or_create(paths.clone(), &name).unwrap().record(manifest).unwrap();
+
         let registry = StatusRegistry::new("certificate-authority-0", Component::CertificateAuthority, "0");
         registry.rotation(RotationStatus {
             phase: None,
@@ -133,10 +144,12 @@ mod tests {
             waiting_for: None,
         });
         let (server, stop) = (HealthServer::bind(address).await.unwrap(), CancellationToken::new());
+
         let asking = async {
             let rejected = rotate(&paths, &name, RotationTarget::Encryption).await.unwrap_err();
             assert!(rejected.to_string().contains("another one uses its ports"), "{rejected}");
             assert!(!paths.desired_keys().exists());
+
             base_fs::create_private_directory(&paths.run()).unwrap();
             let process = ProcessIdentity::own().unwrap();
             PidFile { process, restarts: 0, ready: true }.write(&paths, "certificate-authority-0").unwrap();
@@ -152,6 +165,7 @@ mod tests {
         let path = directory.path().join("desired-keys.json");
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let both_begin = Barrier::new(2);
+
         for number in 1..=100 {
             std::thread::scope(|scope| {
                 for target in [RotationTarget::ServiceAccount, RotationTarget::Encryption] {
@@ -162,6 +176,7 @@ mod tests {
                     });
                 }
             });
+
             let written: DesiredKeys =
                 serde_json::from_slice(&read_limited(&path, MAX_BYTES).unwrap()).unwrap();
             let both = DesiredKeys::default()

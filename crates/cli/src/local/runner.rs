@@ -1,6 +1,7 @@
 //! Runs one supervisor process: starts it, restarts it when it exits or hangs, and stops it on
 //! request.
 
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -46,29 +47,12 @@ pub(crate) async fn run(instance: Rc<Instance>, context: RunnerContext, stop: St
     let name = instance.name.as_str();
     let mut policy = RestartPolicy::default();
     let mut restarts = 0;
+
     while !stop.requested.is_cancelled() {
         let started = Instant::now();
-        // Do not report the message of an earlier exit for this run.
-        let _absent = std::fs::remove_file(context.paths.termination_message(name));
-        let log_begins_at = std::fs::metadata(context.paths.log(name)).map_or(0, |metadata| metadata.len());
-        let Outcome { reason, config_rejected, from_outside } = match start(&instance, &context.paths) {
-            Ok(mut child) => {
-                let pid = child.pid();
-                tracing::info!(instance = name, pid, "supervisor started");
-                write_pid_file(&child, restarts, &context.paths, name);
-                context.views.change(name, |view| {
-                    view.process = Process::Alive { pid };
-                    view.supervisor_restarts = restarts;
-                    view.log_begins_at = log_begins_at;
-                });
-                monitor(&mut child, &instance, &context, &stop).await
-            }
-            Err(error) => Outcome {
-                reason: error_chain(&error),
-                config_rejected: error.is_permanent(),
-                from_outside: false,
-            },
-        };
+        let Outcome { reason, config_rejected, from_outside } =
+            run_once(&instance, &context, &stop, restarts).await;
+
         let was_ready = context.views.view(name).is_some_and(|view| view.ready);
         context.views.change(name, |view| {
             view.ready = false;
@@ -78,6 +62,7 @@ pub(crate) async fn run(instance: Rc<Instance>, context: RunnerContext, stop: St
             tracing::info!(instance = name, reason, "supervisor stopped");
             break;
         }
+
         let delay = policy.delay_after(started.elapsed(), was_ready, from_outside);
         let pause = base_telemetry::seconds(delay);
         if from_outside && fence_file(&context.paths.version_record()).exists() {
@@ -89,6 +74,7 @@ pub(crate) async fn run(instance: Rc<Instance>, context: RunnerContext, stop: St
                 "supervisor exited unexpectedly; restarting it in {pause}"
             );
         }
+
         context.views.change(name, |view| view.process = Process::BackingOff { reason, config_rejected });
         tokio::select! {
             () = tokio::time::sleep(delay) => {}
@@ -96,20 +82,54 @@ pub(crate) async fn run(instance: Rc<Instance>, context: RunnerContext, stop: St
         }
         restarts += 1;
     }
+
     // The pid file stays between restarts because it holds the restart count.
     PidFile::remove(&context.paths, name);
     context.views.change(name, |view| view.process = Process::Stopped);
 }
 
+/// Starts the process, and monitors it until it has exited.
+async fn run_once(instance: &Instance, context: &RunnerContext, stop: &Stop, restarts: u32) -> Outcome {
+    let name = instance.name.as_str();
+
+    // Do not report the message or the log of an earlier exit for this run.
+    let _absent = std::fs::remove_file(context.paths.termination_message(name));
+    let log_begins_at = std::fs::metadata(context.paths.log(name)).map_or(0, |metadata| metadata.len());
+
+    let mut child = match start(instance, &context.paths) {
+        Ok(child) => child,
+        Err(error) => {
+            return Outcome {
+                reason: error_chain(&error),
+                config_rejected: error.is_permanent(),
+                from_outside: false,
+            };
+        }
+    };
+
+    let pid = child.pid();
+    tracing::info!(instance = name, pid, "supervisor started");
+    write_pid_file(&child, restarts, &context.paths, name);
+    context.views.change(name, |view| {
+        view.process = Process::Alive { pid };
+        view.supervisor_restarts = restarts;
+        view.log_begins_at = log_begins_at;
+    });
+
+    monitor(&mut child, instance, context, stop).await
+}
+
 fn start(instance: &Instance, paths: &StatePaths) -> Result<Child, SpawnError> {
-    let spawn = Spawn::new(&instance.program)
+    let mut spawn = Spawn::new(&instance.program)
         .arguments(&instance.arguments)
         .output(Output::Append(paths.log(&instance.name)))
         .death_signal(Some(Signal::SIGTERM));
-    let spawn =
-        instance.environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
+    for (name, value) in &instance.environment {
+        spawn = spawn.environment(name, value);
+    }
     #[cfg(test)]
     let spawn = spawn.allow_any_thread();
+
     match spawn.clone().hostname(&instance.name).start() {
         Err(error @ SpawnError::Hostname { .. }) => {
             tracing::warn!(
@@ -144,17 +164,19 @@ struct Outcome {
     from_outside: bool,
 }
 
-/// Probes the process until it has exited.
+/// Probes the process until it has exited. Terminates it if it hangs, or if a stop is requested.
 async fn monitor(child: &mut Child, instance: &Instance, context: &RunnerContext, stop: &Stop) -> Outcome {
     let pid = child.pid();
     // A supervisor that has responded once has parsed its command line.
     let has_responded = || context.views.view(&instance.name).is_some_and(|view| view.document.is_some());
+
     let mut probing = std::pin::pin!(probe_until_hung(instance, &context.client, &context.views));
     let hung = tokio::select! {
         exit = child.wait() => return classify_exit(exit, None, has_responded()),
         why = &mut probing => Some(why),
         () = stop.requested.cancelled() => None,
     };
+
     let timeout = match &hung {
         Some(why) => {
             tracing::error!(instance = instance.name, reason = why, "supervisor is hung; terminating it");
@@ -163,15 +185,18 @@ async fn monitor(child: &mut Child, instance: &Instance, context: &RunnerContext
         None => stop.timeout,
     };
     context.views.change(&instance.name, |view| view.process = Process::Stopping { pid });
+
+    // Keep probing to show the shutdown's progress. The probe of a hung process has finished.
     let was_hung = hung.is_some();
+    let keep_probing = async {
+        if !was_hung {
+            (&mut probing).await;
+        }
+        std::future::pending::<Infallible>().await
+    };
     let exit = tokio::select! {
         exit = terminate(child, &instance.name, timeout) => exit,
-        // Keep probing to show the shutdown's progress. The probe of a hung process has finished.
-        exit = async {
-            if was_hung { std::future::pending::<()>().await }
-            (&mut probing).await;
-            std::future::pending().await
-        } => exit,
+        never = keep_probing => match never {},
     };
     classify_exit(exit, hung, has_responded())
 }
@@ -185,6 +210,7 @@ async fn terminate(
     if let Ok(exit) = tokio::time::timeout(timeout, child.wait()).await {
         return exit;
     }
+
     tracing::warn!(instance = name, ?timeout, "supervisor did not exit in time; killing it");
     signal(child, name, Signal::SIGKILL);
     child.wait().await
@@ -203,6 +229,7 @@ fn classify_exit(
 ) -> Outcome {
     // A supervisor exits with 0 only after a stop request.
     let from_outside = hung.is_none() && matches!(exit, Ok(ChildExit::Signaled(_) | ChildExit::Exited(0)));
+
     let (text, config_rejected) = match exit {
         Ok(ChildExit::Exited(code)) => {
             let rejected = code == EXIT_CONFIG || (code == USAGE_OR_PANIC && !has_responded);
@@ -211,7 +238,11 @@ fn classify_exit(
         Ok(ChildExit::Signaled(number)) => (format!("was killed by signal {}", signal_name(number)), false),
         Err(error) => (error.to_string(), false),
     };
-    let reason = hung.map_or(text.clone(), |why| format!("{text} after it hung ({why})"));
+
+    let reason = match hung {
+        Some(why) => format!("{text} after it hung ({why})"),
+        None => text,
+    };
     Outcome { reason, config_rejected, from_outside }
 }
 

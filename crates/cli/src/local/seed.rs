@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow};
 use backup::restore::{Restore, Source};
@@ -15,6 +15,7 @@ use pki_certificates::{NamingSettings, Requester};
 use supervisor_flags::KubernetesVersion;
 use supervisor_runtime::config::Config;
 use supervisor_runtime::records::RecordedSettings;
+use tempfile::TempDir;
 use time::OffsetDateTime;
 
 use crate::local::display::Display;
@@ -42,31 +43,60 @@ pub(crate) async fn write(
     display: &mut Display,
 ) -> Result<RecordedSettings> {
     base_fs::write_private(&paths.purged(), b"")?;
-    let (config, volume) = (manifest.settings.config(), paths.data(&Component::Etcd.instance(0)));
+
     if let Some(keys) = import_keys(&manifest.settings)? {
-        if let Some(path) = &config.import.snapshot_file {
-            let unreadable = || format!("cannot read the snapshot {}", path.display());
-            let staging = Staging::on_volume(&volume);
-            base_fs::create_private_directory(staging.directory())?;
-            base_fs::copy_private(&staging.snapshot(), &mut File::open(path).with_context(unreadable)?)?;
+        if let Some(snapshot) = &manifest.settings.config().import.snapshot_file {
+            stage_snapshot(snapshot, paths)?;
         }
         keys.write_directory(&paths.authority())?;
         return Ok(RecordedSettings::default());
     }
-    let (Some(mut source), mut backup) = (Source::read(config)?, StoreConfig::for_backup(config)?) else {
-        return Ok(RecordedSettings::default());
-    };
-    // A `ConfigError` would exit with the code for invalid values, but only a temporary file can fail here.
-    let trust =
-        |store: &mut StoreConfig, bundle| stores::trust(store, bundle).map_err(|error| anyhow!("{error}"));
+
+    Box::pin(restore_backup(paths, manifest, version, display)).await
+}
+
+/// The data directory of the first etcd member.
+fn first_volume(paths: &StatePaths) -> PathBuf {
+    paths.data(&Component::Etcd.instance(0))
+}
+
+/// Copies the snapshot of an imported cluster to where the first etcd member looks for it.
+fn stage_snapshot(snapshot: &Path, paths: &StatePaths) -> Result<()> {
+    let volume = first_volume(paths);
+    let staging = Staging::on_volume(&volume);
+    base_fs::create_private_directory(staging.directory())?;
+
+    let mut file =
+        File::open(snapshot).with_context(|| format!("cannot read the snapshot {}", snapshot.display()))?;
+    base_fs::copy_private(&staging.snapshot(), &mut file)?;
+    Ok(())
+}
+
+/// The part of [`write()`] for a control plane that starts from `restore.url`.
+async fn restore_backup(
+    paths: &StatePaths,
+    manifest: &mut Manifest,
+    version: KubernetesVersion,
+    display: &mut Display,
+) -> Result<RecordedSettings> {
+    let config = manifest.settings.config();
+    let source = Source::read(config)?;
+    let mut backup = StoreConfig::for_backup(config)?;
+    let Some(mut source) = source else { return Ok(RecordedSettings::default()) };
+
+    // The CA bundles are temporary files, which must exist for as long as the stores are used.
     let _source_bundle = trust(&mut source.store, config.restore.ca_bundle.as_deref())?;
-    let _backup_bundle =
-        backup.as_mut().map(|it| trust(it, config.backup.ca_bundle.as_deref())).transpose()?;
+    let _backup_bundle = match &mut backup {
+        Some(store) => trust(store, config.backup.ca_bundle.as_deref())?,
+        None => None,
+    };
+
     let mut restore = Restore::plan(&source).await.context(CANNOT_RESTORE)?;
     restore
         .check_destination(manifest.name.as_str(), backup.as_ref(), &config.accepted_changes)
         .await
         .context(CANNOT_RESTORE)?;
+
     let bundles = RestoreBundles {
         newest: &restore.newest_keys,
         later: &restore.later_keys,
@@ -74,28 +104,42 @@ pub(crate) async fn write(
         admin_kubeconfig: restore.admin_kubeconfig,
     };
     let keys = ImportedKeys::from_backup(bundles, &restore.identity, &restore.to_string())?;
-    for warning in &keys.warnings {
-        base_telemetry::print_stderr(&format!("Warning: {warning}."));
-    }
+    print_warnings(&keys);
+
     let effective = version.effective().to_string();
     let settings =
         keys.check_values(Some(&effective), |bundled| settings_record::check_restore(bundled, manifest))?;
     if let Some(recorded) = &keys.kubernetes_version {
         base_fs::write_private(&paths.version_record(), recorded.as_bytes())?;
     }
+
     display.message(&format!("Restoring {restore}, with the cluster CA {}.", keys.fingerprint));
-    restore.download(&volume).await.context(CANNOT_RESTORE)?;
+    restore.download(&first_volume(paths)).await.context(CANNOT_RESTORE)?;
     let state = format!("{restore}, with the cluster CA {}", keys.fingerprint);
     tracing::info!(state, "downloaded the backup");
     manifest.restored_from = Some(state);
+
     keys.write_directory(&paths.authority())?;
     Ok(settings)
+}
+
+fn trust(store: &mut StoreConfig, bundle: Option<&str>) -> Result<Option<TempDir>> {
+    // A `ConfigError` would exit with the code for invalid values, but only a temporary file can
+    // fail here.
+    stores::trust(store, bundle).map_err(|error| anyhow!("{error}"))
+}
+
+fn print_warnings(keys: &ImportedKeys) {
+    for warning in &keys.warnings {
+        base_telemetry::print_stderr(&format!("Warning: {warning}."));
+    }
 }
 
 /// Reads and checks the keys in `import.directory`, and prints their warnings. A restore has its own keys.
 pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>> {
     let Config { import, restore, network, accepted_changes, .. } = settings.config();
     let (Some(pki), None) = (&import.directory, &restore.url) else { return Ok(None) };
+
     let naming = NamingSettings {
         service_subnets: network.service_subnets.clone(),
         cluster_domain: network.dns_domain.clone(),
@@ -108,6 +152,7 @@ pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>> {
             names.add(component, Requester { instance: &component.instance(ordinal), names: &[] }, &naming);
         }
     }
+
     let with_snapshot = import.snapshot_file.is_some();
     let keys = ImportedKeys::from_files(
         &read_pki(pki)?,
@@ -117,9 +162,8 @@ pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>> {
         None,
         OffsetDateTime::now_utc(),
     )?;
-    for warning in &keys.warnings {
-        base_telemetry::print_stderr(&format!("Warning: {warning}."));
-    }
+
+    print_warnings(&keys);
     Ok(Some(keys))
 }
 

@@ -22,15 +22,18 @@ pub(crate) async fn read(
     if let Some(recorded) = SettingsRecord::file(paths.settings_record()).read().await? {
         return Ok(recorded);
     }
+
     // The record has been deleted, so the values of the last start take its place.
     let mut config = previous.settings.config().clone();
     config.advertise.join.address = previous.settings.advertised();
     config.cluster_name.get_or_insert_with(|| previous.name.to_string());
+
     let mut recorded = RecordedSettings::default();
     recorded.assume_api_server(&config, &config.api_server.extra_args);
     recorded.assume_nodes(&config);
     let cloud = &config.cloud_controller_manager;
-    recorded.cloud_cluster_name = cloud_cluster_name(&config, &cloud.extra_args).filter(|_| cloud.enabled);
+    recorded.cloud_cluster_name =
+        if cloud.enabled { cloud_cluster_name(&config, &cloud.extra_args) } else { None };
     Ok(recorded)
 }
 
@@ -38,13 +41,21 @@ pub(crate) async fn read(
 pub(crate) fn check(recorded: &RecordedSettings, values: &Values, name: &str) -> Result<(), RejectedChange> {
     let mut config = values.config.as_ref().clone();
     config.cluster_name.get_or_insert_with(|| name.to_owned());
+
     recorded.check_backup(&config)?;
-    recorded.removed_protections(&config, OffsetDateTime::now_utc()).into_values().try_for_each(Err)?;
+    let removed = recorded.removed_protections(&config, OffsetDateTime::now_utc());
+    if let Some(rejection) = removed.into_values().next() {
+        return Err(rejection);
+    }
     check_authorizers(&config.api_server.extra_args, None)?;
-    let mut running = Component::ALL.into_iter().filter(|component| values.replicas(*component) > 0);
-    running.try_for_each(|component| {
-        recorded.check(component, &config, &config.child_arguments(component), OffsetDateTime::now_utc())
-    })
+
+    for component in Component::ALL {
+        if values.replicas(component) > 0 {
+            let arguments = config.child_arguments(component);
+            recorded.check(component, &config, &arguments, OffsetDateTime::now_utc())?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the settings that the cluster in a backup depends on.
@@ -62,6 +73,7 @@ pub(crate) fn check_restore(
     config.cluster_name.get_or_insert_with(|| manifest.name.to_string());
     config.api_server.external_addresses =
         manifest.settings.addresses().map(|address| address.to_string()).collect();
+
     of_backup(backup)?
         .check_restore(&config, OffsetDateTime::now_utc())
         .map_err(|RejectedChange { message, remedy }| ImportError::Values { message, remedy })
@@ -70,5 +82,8 @@ pub(crate) fn check_restore(
 /// Replaces the record. No instance may be running.
 pub(crate) async fn store(paths: &StatePaths, recorded: RecordedSettings) -> Result<(), StoreError> {
     let record = SettingsRecord::file(paths.settings_record());
-    record.try_update(|stored| (stored.as_ref() != Some(&recorded)).then_some(recorded)).await.map(drop)
+    record
+        .try_update(|stored| if stored.as_ref() == Some(&recorded) { None } else { Some(recorded) })
+        .await?;
+    Ok(())
 }

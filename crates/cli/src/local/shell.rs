@@ -20,22 +20,21 @@ pub(crate) fn shell_exports(manifest: &Manifest, paths: &StatePaths) -> [String;
 /// Returns the message that `up` prints when all instances are ready.
 pub(crate) fn ready_message(manifest: &Manifest, paths: &StatePaths) -> String {
     let mut commands = shell_exports(manifest, paths).to_vec();
-    // kubectl is optional in a directory given with `--components`.
-    let mut search_path: Vec<PathBuf> = vec![manifest.settings.components.clone()];
-    search_path.extend(std::env::var_os("PATH").iter().flat_map(std::env::split_paths));
-    if search_path.iter().any(|directory| directory.join("kubectl").is_file()) {
+    if has_kubectl(&manifest.settings.components) {
         commands.push("kubectl get namespaces".to_owned());
     }
     commands.push(paths.command("status"));
+
     let backup = if manifest.settings.config().backup.url.is_some() {
         ""
     } else {
         "\nBackups are off. Turn them on with backup.url."
     };
-    let restored = manifest
-        .restored_from
-        .as_ref()
-        .map_or_else(String::new, |it| format!("\nIt was created by a restore of {it}.{backup}"));
+    let restored = match &manifest.restored_from {
+        Some(state) => format!("\nIt was created by a restore of {state}.{backup}"),
+        None => String::new(),
+    };
+
     format!(
         "\nThe control plane {name} is ready at {server}.{restored}\n\n\
          To use it, paste these commands into a shell:\n\n  {commands}\n\n\
@@ -45,6 +44,13 @@ pub(crate) fn ready_message(manifest: &Manifest, paths: &StatePaths) -> String {
         commands = commands.join("\n  "),
         down = paths.command("down"),
     )
+}
+
+/// kubectl is optional in a directory given with `--components`, so the `PATH` is searched too.
+fn has_kubectl(components: &Path) -> bool {
+    let mut search_path: Vec<PathBuf> = vec![components.to_owned()];
+    search_path.extend(std::env::var_os("PATH").iter().flat_map(std::env::split_paths));
+    search_path.iter().any(|directory| directory.join("kubectl").is_file())
 }
 
 /// Quotes a path for a POSIX shell, if it needs quoting.

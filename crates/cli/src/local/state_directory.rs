@@ -31,6 +31,7 @@ impl StateDirectory {
         base_fs::create_private_directory(paths.root()).with_context(|| unusable(&paths))?;
         let lock = lock(&paths)?;
         let manifest = find_manifest(&paths, name)?;
+
         // A manifest next to a purge marker was restored from a backup, so the data stays.
         if manifest.is_none() && paths.purged().exists() {
             clear(&paths)?;
@@ -68,6 +69,7 @@ impl StateDirectory {
     pub fn remove(self) -> Result<()> {
         self.begin_removal()?;
         clear(&self.paths)?;
+
         // The empty directory stays if it is a mount point, if its parent is read-only, or if another
         // `up` has just started in it.
         let _ = fs::remove_file(self.paths.lock()).and_then(|()| fs::remove_dir(self.paths.root()));
@@ -87,12 +89,14 @@ impl StateDirectory {
     }
 }
 
-/// Removes everything except the lock file. The purge marker is removed last.
+/// Removes everything except the lock file.
 fn clear(paths: &StatePaths) -> Result<()> {
-    let entries = fs::read_dir(paths.root()).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    let mut entries = entries.with_context(|| cannot_remove(paths.root()))?;
+    let listed = fs::read_dir(paths.root()).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let mut entries = listed.with_context(|| cannot_remove(paths.root()))?;
     entries.retain(|entry| entry.file_name() != LOCK);
+    // The purge marker goes last, so that the next `open_or_create` finishes an interrupted removal.
     entries.sort_by_key(|entry| entry.file_name() == PURGED);
+
     for entry in entries {
         let path = entry.path();
         let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
@@ -132,6 +136,7 @@ pub(crate) fn find_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Op
         }
         Err(source) => return Err(source).context(unusable(paths)),
     };
+
     let head: ManifestHead = serde_json::from_slice(&bytes).with_context(|| damaged(&path))?;
     if head.format_version != FORMAT_VERSION {
         bail!(
@@ -147,6 +152,7 @@ pub(crate) fn find_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Op
              --state-dir"
         );
     }
+
     serde_json::from_slice(&bytes).map(Some).map_err(|error| match rejected_values(&bytes) {
         Some(source) => anyhow!(source).context(format!(
             "{} has values that this pilothouse cannot read; use the pilothouse that wrote it, or \
@@ -161,7 +167,8 @@ pub(crate) fn find_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Op
 /// a new format version, so an unknown key is not damage.
 fn rejected_values(manifest: &[u8]) -> Option<ConfigError> {
     let fields: serde_json::Value = serde_json::from_slice(manifest).ok()?;
-    Values::try_from(Document::deserialize(fields.pointer("/settings/values")?).ok()?).err()
+    let values = Document::deserialize(fields.pointer("/settings/values")?).ok()?;
+    Values::try_from(values).err()
 }
 
 /// Reads the manifests of the other control planes in the same parent directory, to avoid their
@@ -207,13 +214,16 @@ fn reject_foreign(paths: &StatePaths) -> Result<()> {
     if paths.manifest().exists() || paths.purged().exists() {
         return Ok(());
     }
+
     let Ok(entries) = fs::read_dir(paths.root()) else { return Ok(()) };
     let mut expected: Vec<PathBuf> = paths.initial_directories().to_vec();
     expected.push(paths.lock());
+    // An atomic write of the manifest begins with a temporary file that has this prefix.
     let staged = format!(".{MANIFEST}");
     let foreign = entries.flatten().any(|entry| {
         !expected.contains(&entry.path()) && !entry.file_name().to_string_lossy().starts_with(&staged)
     });
+
     ensure!(
         !foreign,
         "{} is not empty and not a state directory of pilothouse; use another --state-dir",
@@ -243,8 +253,12 @@ fn cannot_remove(path: &Path) -> String {
 
 /// Returns the parent of the default state directories, if `XDG_STATE_HOME` or `HOME` is set.
 pub(crate) fn state_root() -> Option<PathBuf> {
-    let set = |variable| std::env::var_os(variable).and_then(|value| std::path::absolute(value).ok());
-    Some(set("XDG_STATE_HOME").or_else(|| Some(set("HOME")?.join(".local/state")))?.join("pilothouse"))
+    let variable = |name| std::env::var_os(name).and_then(|value| std::path::absolute(value).ok());
+    let state_home = match variable("XDG_STATE_HOME") {
+        Some(directory) => directory,
+        None => variable("HOME")?.join(".local/state"),
+    };
+    Some(state_home.join("pilothouse"))
 }
 
 #[cfg(test)]

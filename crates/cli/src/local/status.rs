@@ -21,27 +21,36 @@ pub(crate) async fn collect_status(
     plan: &Plan,
     paths: &StatePaths,
 ) -> Result<Vec<InstanceStatus>, HealthClientError> {
+    let mut documents = request_documents(plan).await?;
+    let up_is_running = PidFile::read_running(paths, SELF).is_some();
+
+    let mut statuses = Vec::new();
+    for (index, instance) in plan.instances.iter().enumerate() {
+        let pid_file = PidFile::read(paths, &instance.name);
+        let response = documents.remove(&index);
+        let document = response.filter(|it| is_from(instance, it, pid_file.as_ref(), up_is_running));
+        statuses.push(status(instance, document, pid_file.as_ref(), up_is_running, paths));
+    }
+    Ok(statuses)
+}
+
+/// Returns the documents of the supervisors that respond, by the index of their instance.
+async fn request_documents(plan: &Plan) -> Result<BTreeMap<usize, StatusDocument>, HealthClientError> {
     let client = health_client()?;
     let mut requests = JoinSet::new();
-    for (place, instance) in plan.instances.iter().enumerate() {
-        let (client, url) = (client.clone(), instance.health_url());
-        requests.spawn(async move { (place, client.status(&url).await.ok()) });
+    for (index, instance) in plan.instances.iter().enumerate() {
+        let client = client.clone();
+        let url = instance.health_url();
+        requests.spawn(async move { (index, client.status(&url).await.ok()) });
     }
-    let mut documents: BTreeMap<usize, StatusDocument> = BTreeMap::new();
-    while let Some(answer) = requests.join_next().await {
-        if let Ok((place, Some(document))) = answer {
-            documents.insert(place, document);
+
+    let mut documents = BTreeMap::new();
+    while let Some(response) = requests.join_next().await {
+        if let Ok((index, Some(document))) = response {
+            documents.insert(index, document);
         }
     }
-    let up_is_running = PidFile::read_running(paths, SELF).is_some();
-    let statuses = plan.instances.iter().enumerate().map(|(place, instance)| {
-        let pid_file = PidFile::read(paths, &instance.name);
-        let is_own =
-            |document: &StatusDocument| is_from(instance, document, pid_file.as_ref(), up_is_running);
-        let document = documents.remove(&place).filter(is_own);
-        status(instance, document, pid_file.as_ref(), up_is_running, paths)
-    });
-    Ok(statuses.collect())
+    Ok(documents)
 }
 
 /// Returns whether a document comes from this control plane's instance.
@@ -74,6 +83,7 @@ fn status(
             format!("the control plane is not running; start it with `{}`", paths.command("up")),
         ),
     };
+
     let known = InstanceStatus {
         supervisor_pid: running.map(|file| file.process.pid),
         supervisor_restarts: pid_file.map_or(0, |file| file.restarts),

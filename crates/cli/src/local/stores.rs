@@ -13,6 +13,7 @@ pub(crate) fn trust(store: &mut StoreConfig, bundle: Option<&str>) -> Result<Opt
     let failed = |error: &dyn std::error::Error| {
         ConfigError::new("caBundle", format!("cannot write a temporary file; set TMPDIR: {error}"))
     };
+
     let directory = TempDir::new().map_err(|error| failed(&error))?;
     let path = store.ca_file.insert(directory.path().join("caBundle"));
     base_fs::write_private(path, bundle.as_bytes()).map_err(|error| failed(&error))?;
@@ -24,6 +25,7 @@ pub(crate) async fn check_backup(config: &Config, state: &Path) -> Result<(), Co
     let Some(mut store) = StoreConfig::for_backup(config)? else { return Ok(()) };
     let _bundle = trust(&mut store, config.backup.ca_bundle.as_deref())?;
     let failed = |error: &dyn std::error::Error| ConfigError::new("backup.url", error_chain(error));
+
     if let Some(directory) = store.url.directory() {
         let problem =
             "this is inside the state directory, which `down --purge` deletes; choose another place";
@@ -32,10 +34,8 @@ pub(crate) async fn check_backup(config: &Config, state: &Path) -> Result<(), Co
             base_fs::create_private_directory(directory).map_err(|error| failed(&error))?;
         }
     }
-    Store::open(&store)
-        .map_err(|error| failed(&error))?
-        .timelines()
-        .await
-        .map(drop)
-        .map_err(|error| failed(&error))
+
+    let opened = Store::open(&store).map_err(|error| failed(&error))?;
+    opened.timelines().await.map_err(|error| failed(&error))?;
+    Ok(())
 }

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::local::cluster_name::ClusterName;
 use crate::local::display::{Display, Row};
+use crate::local::manifest::Manifest;
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::pid_file::PidFile;
 use crate::local::plan::{Instance, LOOPBACK, Plan, SHUTDOWN_STAGES};
@@ -24,6 +25,7 @@ use crate::local::runner::{self, RunnerContext, Stop};
 use crate::local::views::Views;
 use crate::local::{admin_kubeconfig, caller_tokens, log_files, shell, status};
 
+/// An instance whose runner has been started.
 pub(crate) struct Running {
     instance: Rc<Instance>,
     pub(crate) stop: CancellationToken,
@@ -37,18 +39,11 @@ pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Disp
     let Prepared { mut directory, manifest, previous, plan, ports: _reserved } = prepared;
     let paths = directory.paths().clone();
     let views = Views::new(&plan.instances);
+
     let stop_proxy = CancellationToken::new();
     let mut tasks = JoinSet::new();
-    let direct = |instance: &Instance| instance.listener(PortUse::Secure);
-    if manifest.settings.config().hibernation.after.is_some() {
-        let ports = manifest.port_block;
-        let waking = |instance: &Instance| SocketAddr::new(LOOPBACK, ports.wake_port(instance.ordinal));
-        let internal = [SocketAddr::new(LOOPBACK, ports.internal_proxy_port())];
-        start_proxy(&plan.proxy, waking, &plan, &views, &stop_proxy, &mut tasks).await?;
-        start_proxy(&internal, direct, &plan, &views, &stop_proxy, &mut tasks).await?;
-    } else {
-        start_proxy(&plan.proxy, direct, &plan, &views, &stop_proxy, &mut tasks).await?;
-    }
+    start_proxies(&manifest, &plan, &views, &stop_proxy, &mut tasks).await?;
+
     let context =
         RunnerContext { paths: paths.clone(), views: views.clone(), client: status::health_client()? };
     let running: Vec<Running> = plan.instances.iter().map(|instance| start(instance, &context)).collect();
@@ -69,6 +64,7 @@ pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Disp
             // Read the message now. A restart during the shutdown would remove it.
             break Some((error_message(&paths, &views, &instance), instance));
         }
+
         tokio::select! {
             _ = changes.changed() => {}
             () = next_change(&mut kubeconfig_written), if !announced => {}
@@ -78,13 +74,18 @@ pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Disp
             }
         }
     };
+
     stop_in_order(running, &plan, &views, display).await;
     stop_proxy.cancel();
     tasks.shutdown().await;
     PidFile::remove(&paths, SELF);
+
     let Some((message, instance)) = rejected else { return Ok(()) };
     let values = match previous {
-        Some(previous) => directory.record(previous).map(|()| "The saved values are unchanged.")?,
+        Some(previous) => {
+            directory.record(previous)?;
+            "The saved values are unchanged."
+        }
         // etcd may already have data that depends on them.
         None => "The values of this first start are saved. Correct a key with --set, or set it to null.",
     };
@@ -98,6 +99,28 @@ async fn next_change<T>(of: &mut watch::Receiver<T>) {
     }
 }
 
+/// Starts the proxy for clients. With hibernation, it leads to the ports that wake the API servers, and
+/// a second proxy serves the components without waking them.
+async fn start_proxies(
+    manifest: &Manifest,
+    plan: &Plan,
+    views: &Views,
+    stop: &CancellationToken,
+    tasks: &mut JoinSet<()>,
+) -> Result<()> {
+    let direct = |instance: &Instance| instance.listener(PortUse::Secure);
+    if manifest.settings.config().hibernation.after.is_none() {
+        return start_proxy(&plan.proxy, direct, plan, views, stop, tasks).await;
+    }
+
+    let ports = manifest.port_block;
+    let waking = |instance: &Instance| SocketAddr::new(LOOPBACK, ports.wake_port(instance.ordinal));
+    start_proxy(&plan.proxy, waking, plan, views, stop, tasks).await?;
+
+    let internal = [SocketAddr::new(LOOPBACK, ports.internal_proxy_port())];
+    start_proxy(&internal, direct, plan, views, stop, tasks).await
+}
+
 /// Forwards `addresses` to the `backend` of each ready API server.
 async fn start_proxy(
     addresses: &[SocketAddr],
@@ -107,7 +130,7 @@ async fn start_proxy(
     stop: &CancellationToken,
     tasks: &mut JoinSet<()>,
 ) -> Result<()> {
-    let (ready, servers) = watch::channel(Routing::default());
+    let (routing, servers) = watch::channel(Routing::default());
     for address in addresses {
         let listener = TcpListener::bind(address).await.with_context(|| {
             format!(
@@ -116,29 +139,37 @@ async fn start_proxy(
         })?;
         tasks.spawn_local(net::proxy::serve(listener, servers.clone(), stop.clone()));
     }
-    let listeners: Vec<(String, SocketAddr)> = plan
+
+    let backends: Vec<(String, SocketAddr)> = plan
         .instances
         .iter()
         .filter(|instance| instance.component == Component::KubeApiserver)
         .map(|instance| (instance.name.clone(), backend(instance)))
         .collect();
-    let views = views.clone();
-    tasks.spawn_local(async move {
-        let mut changes = views.changes();
-        loop {
-            // A server that is not ready may be draining, so its open connections stay open.
-            let now = Routing { usable: views.ready_servers(&listeners), ..Routing::default() };
-            ready.send_if_modified(|known| {
-                let differs = *known != now;
-                *known = now;
-                differs
-            });
-            if changes.changed().await.is_err() {
-                return;
-            }
-        }
-    });
+    tasks.spawn_local(route_to_ready_servers(backends, views.clone(), routing));
     Ok(())
+}
+
+/// Updates `routing` whenever one of the `backends` becomes ready or unready.
+async fn route_to_ready_servers(
+    backends: Vec<(String, SocketAddr)>,
+    views: Views,
+    routing: watch::Sender<Routing>,
+) {
+    let mut changes = views.changes();
+    loop {
+        // A server that is not ready may be draining, so its open connections stay open.
+        let current = Routing { usable: views.ready_servers(&backends), ..Routing::default() };
+        routing.send_if_modified(|known| {
+            let differs = *known != current;
+            *known = current;
+            differs
+        });
+
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 pub(crate) fn start(instance: &Instance, context: &RunnerContext) -> Running {
@@ -162,35 +193,45 @@ fn start_tasks(
     written: watch::Sender<bool>,
     tasks: &mut JoinSet<()>,
 ) {
-    let shared = || (Rc::clone(plan), paths.clone());
-    let (task_plan, task_paths) = shared();
-    tasks.spawn_local(async move {
-        caller_tokens::rotate_periodically(&task_plan, &task_paths, OffsetDateTime::now_utc).await;
+    tasks.spawn_local({
+        let plan = Rc::clone(plan);
+        let paths = paths.clone();
+        async move { caller_tokens::rotate_periodically(&plan, &paths, OffsetDateTime::now_utc).await }
     });
-    let (task_plan, task_paths) = shared();
-    tasks.spawn_local(async move { log_files::rotate_periodically(&task_plan, &task_paths).await });
-    let ((task_plan, task_paths), name) = (shared(), name.clone());
-    tasks.spawn_local(async move {
-        admin_kubeconfig::maintain(&task_plan, &task_paths, &name, written).await;
+
+    tasks.spawn_local({
+        let plan = Rc::clone(plan);
+        let paths = paths.clone();
+        async move { log_files::rotate_periodically(&plan, &paths).await }
+    });
+
+    tasks.spawn_local({
+        let plan = Rc::clone(plan);
+        let paths = paths.clone();
+        let name = name.clone();
+        async move { admin_kubeconfig::maintain(&plan, &paths, &name, written).await }
     });
 }
 
+/// Stops the instances stage by stage. Those of one stage stop at the same time.
 async fn stop_in_order(running: Vec<Running>, plan: &Plan, views: &Views, display: &mut Display) {
     let mut changes = views.changes();
     let mut remaining = running;
     for stage in SHUTDOWN_STAGES {
-        let (now, later): (Vec<_>, Vec<_>) = remaining
+        let (in_stage, later): (Vec<_>, Vec<_>) = remaining
             .into_iter()
             .partition(|running| running.instance.component.descriptor().shutdown_stage == stage);
         remaining = later;
+
         let mut exit = JoinSet::new();
-        for running in now {
+        for running in in_stage {
             running.stop.cancel();
             exit.spawn_local(async move {
                 // A runner that panicked has dropped its `Child`, which killed the process.
                 let _ended = running.runner.await;
             });
         }
+
         while !exit.is_empty() {
             display.show(rows(plan, views));
             tokio::select! {

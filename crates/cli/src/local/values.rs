@@ -1,7 +1,7 @@
 //! The chart's values on one machine: their defaults there, their limits, and what may change. No I/O.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use backup::restore::Source;
@@ -45,15 +45,12 @@ impl TryFrom<Document> for Values {
 
     fn try_from(saved: Document) -> Result<Self, ConfigError> {
         let config = Arc::new(Config::new(&with_local_defaults(&saved))?);
-        let port = config.api_server.service.port;
-        let address = |it: &String| {
-            format!("{it}:{port}").parse().or_else(|_| parse("apiServer.externalAddresses", it))
-        };
-        let external_addresses =
-            config.api_server.external_addresses.iter().map(address).collect::<Result<_, _>>()?;
-        let variables =
-            SECTIONS.iter().map(|(component, section)| Ok((*component, environment(&saved, section)?)));
-        let environment = variables.collect::<Result<_, ConfigError>>()?;
+        let external_addresses = external_addresses(&config)?;
+
+        let mut environment = BTreeMap::new();
+        for (component, section) in SECTIONS {
+            environment.insert(component, extra_variables(&saved, section)?);
+        }
         Ok(Self { saved, config, external_addresses, environment })
     }
 }
@@ -76,16 +73,19 @@ impl Values {
         // A local default would replace a section of the wrong type.
         Config::new(&saved)?;
         let values = Self::try_from(saved)?;
+
         for (component, section) in SECTIONS {
             let max = max_replicas(component);
             let problem = format!("one machine runs at most {max} replicas; use fewer");
             ensure(values.replicas(component) <= max, format_args!("{section}.replicas"), problem)?;
         }
+
         values.config.validate()?;
         values.saved.check_upstream_fields()?;
         check_keys(values.saved.clone())?;
         check_advertised(&values.config)?;
         check_stores(&values.config)?;
+
         let are_local =
             values.config.manifests.iter().all(|it| matches!(it.location, ManifestLocation::Directory(_)));
         ensure(are_local, "manifests", "one machine has no ConfigMaps or Secrets; use [{directory: PATH}]")?;
@@ -94,23 +94,24 @@ impl Values {
 
     /// Rejects changes of etcd that one machine cannot apply. `remedy` says how to start over.
     pub(crate) fn check_change(&self, earlier: &Self, remedy: &str) -> Result<(), ConfigError> {
-        let (new, old) = (&self.config, &earlier.config);
-        let immutable = |is_kept, key, old: Value| {
-            ensure(
-                is_kept,
-                key,
-                format_args!("this control plane was created with {old}, which cannot be changed; {remedy}"),
-            )
+        let new = &self.config;
+        let old = &earlier.config;
+        let immutable = |is_kept, key, created: Value| {
+            let problem =
+                format!("this control plane was created with {created}, which cannot be changed; {remedy}");
+            ensure(is_kept, key, problem)
         };
+
         // The API servers check the prefix, which may be corrected until they have used it.
-        let (is_external, was) = (new.etcd.external.is_enabled(), &old.etcd.external);
-        immutable(is_external == was.is_enabled(), "etcd.external.endpoints", json!(was.endpoints))?;
+        let keeps_kind = new.etcd.external.is_enabled() == old.etcd.external.is_enabled();
+        immutable(keeps_kind, "etcd.external.endpoints", json!(old.etcd.external.endpoints))?;
         immutable(new.etcd.replicas == old.etcd.replicas, "etcd.replicas", json!(old.etcd.replicas))
     }
 
     /// Returns the number of instances of a component.
     pub(crate) fn replicas(&self, component: Component) -> u32 {
-        let (config, cloud) = (&self.config, &self.config.cloud_controller_manager);
+        let config = &self.config;
+        let cloud = &config.cloud_controller_manager;
         match component {
             Component::CertificateAuthority | Component::ClusterBootstrap => 1,
             Component::Etcd if !config.etcd.external.is_enabled() => config.etcd.replicas,
@@ -137,33 +138,55 @@ impl Values {
 
     /// Returns the keys of `given` that have no effect on this control plane.
     pub(crate) fn without_effect(&self, given: &Document) -> Result<Vec<String>, ConfigError> {
-        let (defaults, mut rest) = (Document::defaults()?, given.clone());
+        let defaults = Document::defaults()?;
+        let mut rest = given.clone();
         let mut keys = Vec::new();
         for key in self.unused() {
-            keys.extend(is_set(&rest, &defaults, key).then(|| key.to_owned()));
+            if is_set(&rest, &defaults, key) {
+                keys.push(key.to_owned());
+            }
             rest.remove(key);
         }
+
+        // `up` applies `extraEnv` itself, so it does not count as a key for Pods.
         for (_, section) in SECTIONS {
             rest.remove(&format!("{section}.extraEnv"));
         }
         keys.extend(rest.pod_only_keys()?);
+
         keys.sort();
         Ok(keys)
     }
 
+    /// Returns the keys of the features that are off, and those that need a management cluster.
     fn unused(&self) -> impl Iterator<Item = &'static str> {
-        let off = [
-            (!self.config.cloud_controller_manager.enabled).then_some("cloudControllerManager"),
-            self.config.api_server.encryption.plugin().is_none().then_some("apiServer.encryption.kms"),
-            self.config.etcd.external.is_enabled().then_some("etcd.extraEnv"),
-            self.config.hibernation.after.is_none().then_some("hibernation.freezeFor"),
+        let config = &self.config;
+        let features = [
+            ("cloudControllerManager", !config.cloud_controller_manager.enabled),
+            ("apiServer.encryption.kms", config.api_server.encryption.plugin().is_none()),
+            ("etcd.extraEnv", config.etcd.external.is_enabled()),
+            ("hibernation.freezeFor", config.hibernation.after.is_none()),
             // The backup has the imported keys and data.
-            self.config.restore.url.is_some().then_some("import"),
+            ("import", config.restore.url.is_some()),
         ];
+        let off = features.into_iter().filter(|(_, is_unused)| *is_unused).map(|(key, _)| key);
+
         let hosted =
             key_scopes().filter(|(_, scope)| matches!(scope, Scope::Hosted | Scope::HostedOr { .. }));
-        off.into_iter().flatten().chain(hosted.map(|(key, _)| key))
+        off.chain(hosted.map(|(key, _)| key))
     }
+}
+
+/// Parses `apiServer.externalAddresses`. An address without a port gets that of the API.
+fn external_addresses(config: &Config) -> Result<Vec<HostPort>, ConfigError> {
+    let port = config.api_server.service.port;
+    let addresses = config.api_server.external_addresses.iter();
+    addresses
+        .map(|address| match format!("{address}:{port}").parse::<HostPort>() {
+            Ok(with_port) => Ok(with_port),
+            Err(_) => parse("apiServer.externalAddresses", address),
+        })
+        .collect()
 }
 
 /// Adds the defaults that differ from the chart's.
@@ -175,14 +198,16 @@ fn with_local_defaults(saved: &Document) -> Document {
         ("apiServer.shutdown.watchGracePeriod", json!("5s")),
         ("apiServer.minRestartDelay", json!("0s")),
     ];
+
     let has = |key: &str| saved.get(key).is_some_and(|it| !it.is_null() && it != "");
     if has("import.snapshotFile") {
         // The imported cluster has add-ons of its own, and its tokens name kubeadm's default issuer.
         let issuers = ["https://kubernetes.default.svc.cluster.local", "https://kubernetes.default.svc"];
         defaults.push(("apiServer.serviceAccountIssuers", json!(issuers)));
-        defaults
-            .extend(["addons.coreDNS.enabled", "addons.kubeProxy.enabled"].map(|key| (key, json!(false))));
+        defaults.push(("addons.coreDNS.enabled", json!(false)));
+        defaults.push(("addons.kubeProxy.enabled", json!(false)));
     }
+
     let mut values = saved.clone();
     for (key, default) in defaults.into_iter().filter(|(key, _)| !has(key)) {
         values.set(key, default);
@@ -195,27 +220,38 @@ pub(crate) fn make_paths_absolute(values: &mut Document, base: &Path) {
     if let Some(directory) = values.get(ETCD_CLIENT).and_then(Value::as_str).map(|it| base.join(it)) {
         values.set(ETCD_CLIENT, directory.to_string_lossy());
     }
+
     let sources = values.0.get_mut("manifests").and_then(Value::as_array_mut).into_iter().flatten();
     for directory in sources.filter_map(|it| it.get_mut("directory")) {
         if let Value::String(path) = directory {
             *path = base.join(&*path).to_string_lossy().into_owned();
         }
     }
+
     for (section, keys) in &mut values.0 {
         for (name, value) in keys.as_object_mut().into_iter().flatten() {
-            let Some(text) = value.as_str().filter(|it| !it.is_empty()) else { continue };
-            let is_path = match (section.as_str(), name.as_str()) {
-                ("backup" | "restore", "url") => {
-                    text.parse::<StoreUrl>().is_ok_and(|it| it.directory().is_some_and(Path::is_relative))
-                }
-                (_, "command" | "directory") => true,
-                _ => name.ends_with("File") || name.ends_with("Directory"),
-            };
-            if is_path {
-                *value =
-                    base.join(text).components().collect::<std::path::PathBuf>().to_string_lossy().into();
+            if let Some(text) = value.as_str()
+                && is_path(section, name, text)
+            {
+                // Collecting the components removes each `.` from the path.
+                let absolute: PathBuf = base.join(text).components().collect();
+                *value = absolute.to_string_lossy().into();
             }
         }
+    }
+}
+
+/// Returns whether `text`, the value of the key `section.name`, is a path.
+fn is_path(section: &str, name: &str, text: &str) -> bool {
+    if text.is_empty() {
+        return false;
+    }
+    match (section, name) {
+        ("backup" | "restore", "url") => {
+            text.parse::<StoreUrl>().is_ok_and(|url| url.directory().is_some_and(Path::is_relative))
+        }
+        (_, "command" | "directory") => true,
+        _ => name.ends_with("File") || name.ends_with("Directory"),
     }
 }
 
@@ -230,20 +266,27 @@ fn is_set(values: &Document, defaults: &Document, key: &str) -> bool {
     values.get(key).is_some_and(|given| differs(given, defaults.get(key).unwrap_or(&Value::Null)))
 }
 
+/// Rejects the keys that `up` derives, that need a management cluster, or that contradict each other.
 fn check_keys(mut values: Document) -> Result<(), ConfigError> {
     let defaults = Document::defaults()?;
+
+    // These two keys are derived for a Pod, but on one machine the user sets them.
     values.remove(ADVERTISED);
     let has_etcd_client = values.remove(ETCD_CLIENT).is_some_and(|it| !it.is_null());
+
     let has = |key: &str| is_set(&values, &defaults, key) || (key == ETCD_CLIENT && has_etcd_client);
     ensure(
         !has_etcd_client || has("etcd.external.endpoints"),
         ETCD_CLIENT,
         "set etcd.external.endpoints, or remove this key",
     )?;
+
     for (key, scope) in key_scopes().filter(|(key, _)| has(key)) {
         let problem = match scope {
             Scope::Derived => {
-                "`pilothouse up` derives this from its flags, such as --name and --advertise-address; remove it".to_owned()
+                "`pilothouse up` derives this from its flags, such as --name and --advertise-address; \
+                 remove it"
+                    .to_owned()
             }
             Scope::HostedOr { local_key } if !has(local_key) => {
                 format!("this key needs a management cluster; set {local_key}")
@@ -267,6 +310,7 @@ fn check_advertised(config: &Config) -> Result<(), ConfigError> {
             &flag,
             "use an address that other machines can reach, or `none` to serve only 127.0.0.1",
         )?;
+
         let is_service = config.network.service_subnets.iter().any(|it| it.contains(address));
         ensure(
             !is_service,
@@ -278,30 +322,48 @@ fn check_advertised(config: &Config) -> Result<(), ConfigError> {
 }
 
 fn check_stores(config: &Config) -> Result<(), ConfigError> {
-    let key = "backup.recipients";
     Source::read(config)?;
+
     if StoreConfig::for_backup(config)?.is_some() {
+        let key = "backup.recipients";
         let recipients: Vec<_> =
             config.backup.recipients.iter().map(|it| parse(key, it)).collect::<Result<_, _>>()?;
+        // A trial encryption shows whether the recipients can be used together.
         pki_age::encrypt(&recipients, b"").map_err(|error| ConfigError::new(key, error))?;
     }
     Ok(())
 }
 
-fn environment(values: &Document, section: &str) -> Result<Vec<(String, String)>, ConfigError> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Variable {
-        name: String,
-        #[serde(default)]
-        value: String,
+/// An entry of `extraEnv`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Variable {
+    name: String,
+    #[serde(default)]
+    value: String,
+}
+
+impl Variable {
+    /// Whether the name is valid, and the value has no reference for a kubelet to expand.
+    fn is_plain(&self) -> bool {
+        !self.name.is_empty() && !self.name.contains('=') && !self.value.contains("$(")
     }
+}
+
+/// Returns the names and values in the `extraEnv` of a section.
+fn extra_variables(values: &Document, section: &str) -> Result<Vec<(String, String)>, ConfigError> {
     let key = format!("{section}.extraEnv");
     let Some(given) = values.get(&key).filter(|it| !it.is_null()) else { return Ok(Vec::new()) };
-    let is_plain = |it: &Variable| !it.name.is_empty() && !it.name.contains('=') && !it.value.contains("$(");
-    let variables = Vec::<Variable>::deserialize(given).ok().filter(|all| all.iter().all(is_plain));
-    let problem = "give each variable only a name and a string value; valueFrom and $(NAME) need a Pod";
-    let variables = variables.ok_or_else(|| ConfigError::new(&key, problem))?;
+
+    let variables = match Vec::<Variable>::deserialize(given) {
+        Ok(variables) if variables.iter().all(Variable::is_plain) => variables,
+        _ => {
+            let problem =
+                "give each variable only a name and a string value; valueFrom and $(NAME) need a Pod";
+            return Err(ConfigError::new(key, problem));
+        }
+    };
+
     let problem = "PILOTHOUSE_* variables have no effect; set a key instead, such as logging.level";
     ensure(!variables.iter().any(|it| it.name.starts_with("PILOTHOUSE_")), key, problem)?;
     Ok(variables.into_iter().map(|it| (it.name, it.value)).collect())

@@ -84,6 +84,7 @@ impl Views {
         change(view);
         let changed = *view != before;
         drop(views);
+
         if changed {
             self.inner.changes.send_modify(|count| *count = count.wrapping_add(1));
         }
@@ -101,9 +102,10 @@ impl Views {
     /// Returns the first instance that rejected its configuration.
     pub(crate) fn config_rejected(&self) -> Option<String> {
         let views = self.inner.views.borrow();
-        views.iter().find_map(|(name, view)| {
-            matches!(view.process, Process::BackingOff { config_rejected: true, .. }).then(|| name.clone())
-        })
+        let (name, _) = views
+            .iter()
+            .find(|(_, view)| matches!(view.process, Process::BackingOff { config_rejected: true, .. }))?;
+        Some(name.clone())
     }
 
     /// Returns the addresses of the ready servers, in the given order.

@@ -11,7 +11,7 @@ use pki_certificates::sha256_hex;
 use sha2::{Digest as _, Sha256};
 use supervisor_flags::EncryptionKey;
 use supervisor_runtime::config::Config;
-use supervisor_runtime::records::ApiServerSettings;
+use supervisor_runtime::records::{ApiServerSettings, KmsSettings};
 
 use super::rules::Rejection;
 use crate::stored_object::{Keyring, NONCE_BYTES};
@@ -67,7 +67,9 @@ pub(super) struct Report {
     returning_kms_keys: Vec<String>,
     /// The KMS keys that the running cluster uses, and that the KMS is known to have.
     pub(super) undo_kms_keys: Vec<String>,
+    /// The number of objects of each resource, indexed by [`Effect`].
     counts: BTreeMap<String, [usize; 3]>,
+    /// The objects of the [`NAMED`] resources that the restore deletes or recreates.
     names: BTreeMap<(Effect, String), Vec<String>>,
 }
 
@@ -82,6 +84,7 @@ impl Content {
     ) -> Self {
         let keys = api.map(|api| KeySpace::new(&api.etcd_prefix)).unwrap_or_default();
         let listed = config.into_iter().flat_map(|config| &config.api_server.encryption.resources);
+
         Self {
             current_key: Keyring::new(current.first()),
             all_keys: Keyring::new(current.iter().chain(restored)),
@@ -96,6 +99,7 @@ impl Content {
         }
     }
 
+    /// Notes the hash of an object's plain text, so that a new encryption key is not reported.
     pub(super) fn add_current(&mut self, object: &Change) {
         if let Some(value) = &object.value
             && self.running.add(&object.key, value).is_some()
@@ -108,10 +112,13 @@ impl Content {
     /// Returns the write that encrypts the object with the current key, if it has another one. A key that a
     /// rotation is about to remove counts as another one.
     pub(super) fn add_restored(&mut self, object: &Change, nonce: [u8; NONCE_BYTES]) -> Option<Change> {
-        let (key, value) = (&object.key, object.value.as_ref()?);
+        let key = &object.key;
+        let value = object.value.as_ref()?;
         let resource = self.restored.add(key, value)?;
         let stored = StoredValue::parse(value);
-        let (mut decrypted, mut write) = (self.current_key.decrypt(value), None);
+
+        let mut decrypted = self.current_key.decrypt(value);
+        let mut write = None;
         if stored.needs_kms() {
             self.report.needing_kms += 1;
         } else if decrypted.is_none() && matches!(stored, StoredValue::Encrypted { .. }) {
@@ -123,14 +130,27 @@ impl Content {
                 None => self.restored.add_unreadable(key),
             }
         }
+
         self.report.objects += 1;
         self.report.decrypted += usize::from(decrypted.is_some());
-        let kms_encrypts = self.api.as_ref().and_then(|api| api.kms.as_ref()).is_some_and(|kms| kms.encrypts);
-        if is_encrypted_resource(&resource, &self.encrypted_resources) && stored.needs_rotation(kms_encrypts)
-        {
-            self.report.needing_rotation += 1;
-        }
+        self.report.needing_rotation += usize::from(self.needs_rotation(&resource, &stored));
+
         let plain = decrypted.as_ref().unwrap_or(value);
+        self.compare_with_current(resource, key, plain);
+        if self.restored.keys().path(key) == Some(KUBEADM_CONFIG.as_bytes()) {
+            self.report.kubeadm_config = Some(plain.clone());
+        }
+        write
+    }
+
+    /// Whether an object has less protection than `apiServer.encryption` asks for.
+    fn needs_rotation(&self, resource: &str, stored: &StoredValue<'_>) -> bool {
+        let kms_encrypts = self.kms().is_some_and(|kms| kms.encrypts);
+        is_encrypted_resource(resource, &self.encrypted_resources) && stored.needs_rotation(kms_encrypts)
+    }
+
+    /// Reports a restored object that the running cluster lacks, or has with another content.
+    fn compare_with_current(&mut self, resource: String, key: &[u8], plain: &[u8]) {
         match self.current.remove(key) {
             None => self.report.add(resource, key, Effect::Recreated),
             Some(hash) if hash[..] != Sha256::digest(plain)[..] => {
@@ -138,25 +158,28 @@ impl Content {
             }
             Some(_) => {}
         }
-        if self.restored.keys().path(key) == Some(KUBEADM_CONFIG.as_bytes()) {
-            self.report.kubeadm_config = Some(plain.clone());
-        }
-        write
     }
 
     /// Fails if the API servers could not use the restored objects. The member checks the quota.
     pub(super) fn finish(mut self) -> Result<Report, Rejection> {
         let names = self.all_keys.names();
         check(&self.restored, &self.expected(&names))?;
+
+        // Only the objects that the restored data lacks are left.
         for key in self.current.keys() {
             if let Some(resource) = self.running.keys().resource(key) {
                 self.report.add(resource.name, key, Effect::Deleted);
             }
         }
+
         self.report.returning_kms_keys =
             self.restored.kms_key_ids().iter().filter(|id| !self.is_current_kms_key(id)).cloned().collect();
         self.report.undo_kms_keys = self.known_kms_keys(&self.running).take(MAX_UNDO_KMS_KEYS).collect();
         Ok(self.report)
+    }
+
+    fn kms(&self) -> Option<&KmsSettings> {
+        self.api.as_ref()?.kms.as_ref()
     }
 
     fn is_current_kms_key(&self, id: &str) -> bool {
@@ -171,7 +194,7 @@ impl Content {
     }
 
     fn expected<'a>(&'a self, secretbox: &'a [String]) -> Expected<'a> {
-        let kms = self.api.as_ref().and_then(|api| api.kms.as_ref());
+        let kms = self.kms();
         let serves = !self.running.resources().is_empty();
         Expected {
             is_kubernetes: true,
@@ -222,25 +245,25 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.write_notices(formatter)?;
+
         if self.counts.is_empty() {
             return writeln!(formatter, "Only Events and Leases differ from the current state.");
         }
+
         writeln!(formatter, "DELETE  REVERT  RECREATE  RESOURCE")?;
         for (resource, [deleted, reverted, recreated]) in &self.counts {
             writeln!(formatter, "{deleted:>6}  {reverted:>6}  {recreated:>8}  {resource}")?;
         }
+
         if !self.names.is_empty() {
             writeln!(formatter)?;
         }
         for ((effect, resource), names) in &self.names {
             let verb = if *effect == Effect::Deleted { "Deletes" } else { "Recreates" };
             let more = if names.len() > MAX_NAMES { ", ..." } else { "" };
-            writeln!(
-                formatter,
-                "{verb} {resource}: {}{more}",
-                names[..names.len().min(MAX_NAMES)].join(", ")
-            )?;
-            if (*effect, resource.as_str()) == (Effect::Deleted, "nodes") {
+            let shown = names[..names.len().min(MAX_NAMES)].join(", ");
+            writeln!(formatter, "{verb} {resource}: {shown}{more}")?;
+            if *effect == Effect::Deleted && resource == "nodes" {
                 writeln!(formatter, "  Restart their kubelets afterward, so that they register again.")?;
             }
         }
@@ -254,7 +277,6 @@ mod tests {
     use base64::engine::general_purpose::STANDARD;
     use proptest::prelude::*;
     use supervisor_runtime::config::Document;
-    use supervisor_runtime::records::KmsSettings;
 
     use super::*;
 
@@ -284,6 +306,7 @@ mod tests {
         ] {
             assert_eq!(content.add_restored(&object(path, value), NONCE), None);
         }
+
         let expected = [
             "DELETE  REVERT  RECREATE  RESOURCE",
             "     1       0         1  namespaces",
@@ -293,6 +316,7 @@ mod tests {
             "Recreates namespaces: shop\n",
         ];
         assert_eq!(content.finish().unwrap().to_string(), expected.join("\n"));
+
         assert!(
             Content::new(&[], &[], None, None, &[])
                 .finish()
@@ -319,6 +343,7 @@ mod tests {
             }
             content.finish().map(|report| report.to_string())
         };
+
         assert!(restore(Some("old"), &[]).unwrap().starts_with("Notice: 1 objects come back as plain text"));
         assert!(restore(Some("new"), &[]).unwrap_err().to_string().ends_with("add --kms-key-id='old'"));
         assert!(restore(Some("new"), &["old".into()]).is_ok());
@@ -343,9 +368,11 @@ mod tests {
             let plain = [b"k8s\0".to_vec(), message].concat();
             let stored = object("secrets/a/b", &Keyring::new([&used]).encrypt(&plain, NONCE).unwrap());
             let mut content = Content::new(&current, &restored, None, None, &[]);
+
             content.add_restored(&object("namespaces/a", b"{}"), NONCE);
             let after = content.add_restored(&stored, NONCE).unwrap_or(stored);
             let is_accepted = content.finish().is_ok();
+
             prop_assert_eq!(is_accepted, current.contains(&used) || restored.contains(&used));
             if is_accepted {
                 prop_assert_eq!(after.ttl, Some(60));

@@ -96,7 +96,9 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.process.as_ref().inspect(|process| process.abort());
+        if let Some(process) = &self.process {
+            process.abort();
+        }
     }
 }
 
@@ -135,13 +137,10 @@ impl<'a> Instances<'a> {
                     .filter(|name| PidFile::read_running(paths, name).is_some())
                     .collect()
             }
-            Self::Hosted(release) => release
-                .pods(&[component])
-                .await?
-                .iter()
-                .filter(|pod| is_running(pod))
-                .map(Pod::name_any)
-                .collect(),
+            Self::Hosted(release) => {
+                let pods = release.pods(&[component]).await?;
+                pods.iter().filter(|pod| is_running(pod)).map(Pod::name_any).collect()
+            }
         })
     }
 
@@ -163,11 +162,13 @@ impl<'a> Instances<'a> {
                 (Channel::new(tokio::io::join(stdout, stdin), RESPONSE_TIMEOUT), Some(process))
             }
         };
+
         let ended = match process.as_mut().and_then(AttachedProcess::take_status) {
             Some(status) => status.map(drop).boxed_local().fuse(),
             None => Fuse::terminated(),
         };
         let mut connection = Connection { instance: instance.to_owned(), channel, process, ended };
+
         if component == Component::EtcdBackup {
             connection.run(async |channel| channel.send(Purpose::Restore, &[]).await).await?;
         }
@@ -211,19 +212,9 @@ impl<'a> Instances<'a> {
             Self::Local(paths, plan) => (paths, plan),
             Self::Hosted(release) => return release.stop(components, IMMEDIATELY).await,
         };
+
         for instance in plan.instances.iter().filter(|instance| components.contains(&instance.component)) {
-            let Some(file) = PidFile::read(paths, &instance.name) else { continue };
-            let failed = || {
-                anyhow!(
-                    "cannot stop {}; run the command as the user who started the control plane",
-                    instance.name
-                )
-            };
-            // The kernel kills the child of a supervisor with it.
-            if let Some(process) = file.process.open().map_err(|_| failed())? {
-                process.signal(Signal::SIGKILL).map_err(|_| failed())?;
-                process.exited().await.map_err(|_| failed())?;
-            }
+            kill_local(paths, &instance.name).await?;
         }
         Ok(())
     }
@@ -237,6 +228,7 @@ impl<'a> Instances<'a> {
                 record.data.unwrap_or_default().remove(SETTINGS_RECORD_KEY)
             }
         };
+
         let text = text.context(
             "the settings record is missing, so the API servers could not start again; to rebuild \
              it, run `pilothouse down` and `pilothouse up`, or delete the empty ConfigMap of a \
@@ -254,17 +246,32 @@ impl<'a> Instances<'a> {
                 Some(ValueArguments { values, ..ValueArguments::default() }.document()?)
             }
             Self::Hosted(release) => {
-                let newest =
-                    release.pods(&[component]).await?.into_iter().max_by_key(Pod::creation_timestamp);
+                let pods = release.pods(&[component]).await?;
+                let newest = pods.into_iter().max_by_key(Pod::creation_timestamp);
                 let containers = newest.and_then(|pod| pod.spec).unwrap_or_default().containers;
-                containers
-                    .iter()
-                    .find_map(|container| Some(ContainerArguments::parse(container.args.as_ref()?)?.values))
+                containers.iter().find_map(|container| {
+                    let arguments = ContainerArguments::parse(container.args.as_ref()?)?;
+                    Some(arguments.values)
+                })
             }
         };
+
         // A newer release can have keys that this command does not know.
         Ok(values.and_then(|values| Config::new(&values).ok()))
     }
+}
+
+/// Kills the supervisor of an instance on this machine, if it runs, and waits until it has exited.
+async fn kill_local(paths: &StatePaths, instance: &str) -> Result<()> {
+    let failed =
+        || anyhow!("cannot stop {instance}; run the command as the user who started the control plane");
+    let Some(file) = PidFile::read(paths, instance) else { return Ok(()) };
+    let Some(process) = file.process.open().map_err(|_| failed())? else { return Ok(()) };
+
+    // The kernel kills the child of a supervisor with it.
+    process.signal(Signal::SIGKILL).map_err(|_| failed())?;
+    process.exited().await.map_err(|_| failed())?;
+    Ok(())
 }
 
 /// Repeats `attempt` until it succeeds, and returns its last error after `timeout`.

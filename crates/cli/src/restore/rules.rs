@@ -25,7 +25,8 @@ pub(crate) enum Rejection {
     )]
     MixedVersions,
     #[error(
-        "{0} does not respond, so the restore may be unable to stop it; check its node with `pilothouse status`"
+        "{0} does not respond, so the restore may be unable to stop it; check its node with \
+         `pilothouse status`"
     )]
     Unresponsive(String),
     #[error(
@@ -48,16 +49,26 @@ pub(crate) enum Rejection {
 
 /// Checks that the members that do not respond cannot form a quorum.
 pub(super) fn check_majority(states: &[MemberState]) -> Result<(), Rejection> {
-    let (responding, members) = (states.len(), members(states));
-    if responding * 2 >= members { Ok(()) } else { Err(Rejection::TooFewMembers { responding, members }) }
+    let responding = states.len();
+    let members = members(states);
+    if responding * 2 < members {
+        return Err(Rejection::TooFewMembers { responding, members });
+    }
+    Ok(())
 }
 
+/// Returns the size of the cluster: the highest number that any member reports.
 fn members(states: &[MemberState]) -> usize {
     states.iter().map(|state| state.members).max().unwrap_or(1)
 }
 
+fn all_respond(states: &[MemberState]) -> bool {
+    states.len() >= members(states)
+}
+
+/// Returns whether any member has data. A member that does not respond may have some.
 pub(super) fn may_have_data(states: &[MemberState]) -> bool {
-    states.len() < members(states) || states.iter().any(|state| state.has_data)
+    !all_respond(states) || states.iter().any(|state| state.has_data)
 }
 
 /// Returns whether the restore `id` has switched the cluster, or `None` while the API must stay stopped.
@@ -66,10 +77,13 @@ pub(super) fn has_switched(states: &[MemberState], id: &str, waited: Duration) -
     let switched = states.iter().filter(|state| state.recovery.as_deref() == Some(id)).count();
     if switched > 0 {
         // The others read the record before the switch, and may still serve the old data.
-        return (switched * 2 >= members(states)).then_some(true);
+        let others_lack_quorum = switched * 2 >= members(states);
+        return if others_lack_quorum { Some(true) } else { None };
     }
+
     // A member that does not respond may be about to commit.
-    (states.len() >= members(states) || waited > COMMIT_TIMEOUT * 2).then_some(false)
+    let may_still_commit = !all_respond(states) && waited <= COMMIT_TIMEOUT * 2;
+    if may_still_commit { None } else { Some(false) }
 }
 
 /// Checks that an instance can be stopped, and that its replacement can start.
@@ -92,13 +106,15 @@ pub(super) fn check_members(
     if states.iter().any(|state| state.version != states[0].version) {
         return Err(Rejection::MixedVersions);
     }
-    let serves = states.iter().any(|state| state.serves);
 
-    match serves {
-        true if is_latest && !discard_data => Err(Rejection::NoTarget),
-        false if may_have_data(states) && !discard_data => Err(Rejection::NewerData),
-        _ => Ok(serves),
+    let serves = states.iter().any(|state| state.serves);
+    if serves && is_latest && !discard_data {
+        return Err(Rejection::NoTarget);
     }
+    if !serves && may_have_data(states) && !discard_data {
+        return Err(Rejection::NewerData);
+    }
+    Ok(serves)
 }
 
 /// Compares two version records, and describes a difference that is allowed. Kubernetes reads the data of
@@ -106,6 +122,7 @@ pub(super) fn check_members(
 pub(super) fn check_version(then: Option<&str>, now: Option<&str>) -> Result<Option<String>, Rejection> {
     let parse = |record: Option<&str>| Release::parse(record?).ok();
     let Some((then, now)) = parse(then).zip(parse(now)) else { return Ok(None) };
+
     match now.minor().checked_sub(then.minor()) {
         Some(0) => Ok(None),
         Some(1) => Ok(Some(format!("kubernetesVersion was {then}, and is now {now}"))),
@@ -140,6 +157,7 @@ mod tests {
             };
             has_switched(&records.iter().map(state).collect::<Vec<_>>(), "new", Duration::from_secs(seconds))
         };
+
         assert_eq!(decide(&["new", "old", "old"], 60), None);
         assert_eq!(decide(&["new", "new"], 0), Some(true));
         assert_eq!(decide(&["old", "old", "old"], 0), Some(false));
@@ -157,6 +175,7 @@ mod tests {
                 responds.then_some(MemberState { members, version: None, serves, has_data, recovery: None })
             };
             let states: Vec<_> = members.iter().filter_map(state).collect();
+
             let others_are_a_quorum = members.len() - states.len() > members.len() / 2;
             prop_assert_eq!(check_majority(&states).is_err(), others_are_a_quorum);
             if check_members(&states, is_latest, false) == Ok(false) {

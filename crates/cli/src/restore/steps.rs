@@ -159,12 +159,14 @@ mod tests {
                 let Next::Step(step) = next else { break };
                 let response = (*fault != Some(Fault::RequestLost)).then(|| self.apply(step, undo));
                 next = next_step(step, response.filter(|_| fault.is_none()).unwrap_or(Outcome::Failed), undo);
+
                 self.is_api_stopped &= self.is_fenced;
                 if !self.is_api_stopped {
                     assert_ne!(self.etcd, Etcd::Both, "the API runs while two clusters serve");
                     self.revision += 1;
                 }
             }
+
             if let Next::Finished { has_switched } = next {
                 assert!(!self.is_fenced);
                 assert_eq!(has_switched, self.etcd == Etcd::Restored, "the command reports a wrong result");
@@ -207,6 +209,7 @@ mod tests {
                         model.run(Step::AFTER_INTERRUPTION, undo, run);
                     }
                 }
+
                 prop_assert!(!model.is_api_stopped);
                 if model.etcd == Etcd::Old {
                     model.run(Step::FIRST, undo, &[None; STEPS]);

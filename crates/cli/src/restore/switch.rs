@@ -53,11 +53,16 @@ pub(super) async fn run(
     };
     let mut driver = Driver { instances, switch, prepared, lock: None };
     let mut last_error = anyhow!(ABORTED);
+
     loop {
-        let outcome = Box::pin(driver.execute(step)).await.unwrap_or_else(|error| {
-            last_error = error;
-            Outcome::Failed
-        });
+        let outcome = match Box::pin(driver.execute(step)).await {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                last_error = error;
+                Outcome::Failed
+            }
+        };
+
         match next_step(step, outcome, undo) {
             Next::Step(next) => step = next,
             Next::Finished { has_switched: true } => {
@@ -74,6 +79,7 @@ pub(super) async fn run(
     }
 }
 
+/// Carries out the steps of one restore.
 struct Driver<'a, 'b> {
     instances: &'a Instances<'b>,
     switch: Switch,
@@ -98,9 +104,7 @@ impl Driver<'_, '_> {
                 self.switch.previous = Some(stored);
                 self.write_fence().await?;
             }
-            Step::PrepareCommit => {
-                check_keys(self.prepared()?).await?;
-            }
+            Step::PrepareCommit => check_keys(self.prepared()?).await?,
             Step::Commit => {
                 print_stderr("Switching etcd to the restored data.");
                 let id = self.switch.id.clone();
@@ -110,7 +114,8 @@ impl Driver<'_, '_> {
             Step::Confirm => {
                 // This closes the connection to the member, which serves one client at a time.
                 self.lock = self.prepared.take().map(|prepared| Box::new(prepared.backup));
-                return Ok(Outcome::Confirmed { has_switched: confirm(instances, &self.switch.id).await? });
+                let has_switched = confirm(instances, &self.switch.id).await?;
+                return Ok(Outcome::Confirmed { has_switched });
             }
             Step::Unfence { .. } => retry(FINISH_TIMEOUT, async || self.remove_fence().await).await?,
         }
@@ -169,19 +174,25 @@ pub(super) async fn check_before_outage(
     if let Target::Hosted(access) = target {
         crate::backup::check_cluster_is_paused(access, print_stderr).await?;
     }
-    let (components, status) =
-        ([&API_SERVERS[..], &CONTROLLERS].concat(), Box::pin(target.observer().await?.status()).await?);
-    components.iter().flat_map(|component| status.of(*component)).try_for_each(rules::check_restart)?;
+
+    let components = [&API_SERVERS[..], &CONTROLLERS].concat();
+    let status = Box::pin(target.observer().await?.status()).await?;
+    for instance in components.iter().flat_map(|component| status.of(*component)) {
+        rules::check_restart(instance)?;
+    }
     instances.check_replaceable(&components).await?;
+
     // The backup can have failed while the copy was built.
     if confirmed && prepared.undo == Undo::Required {
         prepared.backup.flush(FLUSH_TIMEOUT).await?.context(NO_UNDO)?;
     }
+
     check_keys(prepared).await?;
     ensure!(instances.fence().await?.is_none(), FENCED_FOR_MOVE);
     Ok(())
 }
 
+/// Fails if the data was prepared for other keys, versions or settings than the current ones.
 async fn check_keys(prepared: &mut Prepared) -> Result<()> {
     let keys: CurrentKeys = prepared.backup.call(service::Request::Keys).await?;
     ensure!(

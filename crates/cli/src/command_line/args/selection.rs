@@ -33,12 +33,14 @@ impl Selection {
         // If the variable is set, a command without `--name` could select another control plane.
         let is_implied = self.name.as_str() == DEFAULT_NAME && std::env::var_os(NAME_VARIABLE).is_none();
         let name = if is_implied { String::new() } else { format!(" --name {}", self.name) };
+
         if let Some(directory) = &self.state_dir {
             let absolute = std::path::absolute(directory)
                 .with_context(|| format!("--state-dir {}: invalid path", directory.display()))?;
             let flags = format!("{name} --state-dir {}", shell_quote(&absolute));
             return Ok(StatePaths::new(absolute).with_flags(flags));
         }
+
         let root =
             crate::local::state_root().context("neither XDG_STATE_HOME nor HOME is set; use --state-dir")?;
         Ok(StatePaths::new(root.join(self.name.as_str())).with_flags(name))
@@ -75,7 +77,12 @@ impl Management {
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Control plane installed with Helm")]
-#[command(group = ArgGroup::new("hosted").args(["namespace", "kubeconfig", "context", "request_timeout"]).multiple(true).requires("release"))]
+#[command(
+    group = ArgGroup::new("hosted")
+        .args(["namespace", "kubeconfig", "context", "request_timeout"])
+        .multiple(true)
+        .requires("release")
+)]
 pub(crate) struct HostedArguments {
     /// Name of the Helm release, or its `nameOverride` if that is set
     #[arg(long, value_name = "NAME")]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use serde_json::Value;
+use serde_json::{Value, json};
 use supervisor_runtime::config::{Document, ValueArguments};
 
 use super::selection::{DownloadArguments, Selection, own_directory, positive_duration};
@@ -85,19 +85,22 @@ impl UpArguments {
         })
     }
 
+    /// Returns the given values, with the shortcuts applied. The background process of `--detach`
+    /// gets them in a file instead.
     fn document(&self) -> Result<Document> {
         if let Some(file) = &self.background {
             let text = base_fs::read_private(file, MAX_VALUES_SIZE)?;
             base_fs::remove_file(file)?;
             return Ok(Document::parse(&String::from_utf8_lossy(&text), "--background")?);
         }
-        let (mut values, given) = (self.values.document()?, &self.shortcuts);
-        let addresses = |it: &str| Some(it).into_iter().filter(|it| *it != "none").collect();
+
+        let mut values = self.values.document()?;
+        let given = &self.shortcuts;
         for (key, value) in [
             ("etcd.replicas", given.etcd.map(Value::from)),
             ("apiServer.replicas", given.api_servers.map(Value::from)),
             ("apiServer.service.port", given.port.map(Value::from)),
-            (ADVERTISED, given.advertise_address.as_deref().map(addresses)),
+            (ADVERTISED, given.advertise_address.as_deref().map(advertised_addresses)),
             ("kubernetesVersion", self.binaries.download.kubernetes.map(|it| it.kubernetes().into())),
         ] {
             if let Some(value) = value {
@@ -106,4 +109,9 @@ impl UpArguments {
         }
         Ok(values)
     }
+}
+
+/// Converts `--advertise-address` into the list that it sets.
+fn advertised_addresses(flag: &str) -> Value {
+    if flag == "none" { json!([]) } else { json!([flag]) }
 }

@@ -35,6 +35,7 @@ impl Content {
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
         let Some(resource) = self.inventory.add(key, value) else { return };
         let counts = if resource == SECRETS { &mut self.secrets } else { &mut self.others };
+
         match StoredValue::parse(value) {
             stored if stored.needs_kms() => counts.kms += 1,
             StoredValue::Encrypted { .. } if self.keys.decrypt(value).is_some() => counts.decrypted += 1,
@@ -42,6 +43,7 @@ impl Content {
                 counts.failed += 1;
                 self.inventory.add_unreadable(key);
             }
+            // Of the other resources, only the encrypted objects are counted.
             _ if resource != SECRETS => {}
             StoredValue::Unknown => counts.failed += 1,
             _ => counts.plain += 1,
@@ -55,16 +57,14 @@ impl Content {
         kms_resources: Option<Vec<String>>,
     ) -> Result<(), Objections> {
         let names = self.keys.names();
-        check(
-            &self.inventory,
-            &Expected {
-                is_kubernetes: true,
-                secretbox: Some(&names),
-                kms,
-                kms_resources,
-                ..Expected::default()
-            },
-        )
+        let expected = Expected {
+            is_kubernetes: true,
+            secretbox: Some(&names),
+            kms,
+            kms_resources,
+            ..Expected::default()
+        };
+        check(&self.inventory, &expected)
     }
 
     /// Returns the last line of the report, for the result of [`Self::check`].
@@ -100,10 +100,12 @@ impl fmt::Display for Content {
         for id in self.inventory.kms_key_ids() {
             writeln!(formatter, "KMS key:    {}", id.escape_debug())?;
         }
+
         writeln!(formatter, "Objects:    {}", self.inventory.resources().values().sum::<u64>())?;
         for (resource, count) in self.inventory.resources() {
             writeln!(formatter, "{count:>10}  {resource}")?;
         }
+
         writeln!(formatter, "Secrets:    {}", self.secrets)?;
         if self.others != Counts::default() {
             writeln!(formatter, "Other encrypted objects: {}", self.others)?;
@@ -126,6 +128,7 @@ mod tests {
         for key in ["minions/a", "example.com/widgets/shop/a", "services/specs/shop/a", "secrets/shop/a"] {
             content.add(format!("/registry/{key}").as_bytes(), b"{}");
         }
+
         assert!(content.inventory.resources().keys().eq([
             "nodes",
             "secrets",
@@ -133,6 +136,7 @@ mod tests {
             "widgets.example.com"
         ]));
         assert!(content.check(KmsPlugin::Absent, None).is_err());
+
         content.add(b"/registry/namespaces/shop", b"{}");
         assert!(content.to_string().ends_with("0 failed, 1 not encrypted\n"));
         assert_eq!(content.check(KmsPlugin::Absent, None), Ok(()));

@@ -63,6 +63,7 @@ async fn a_failed_write_is_an_error_but_a_closed_pipe_is_not() {
     let mut full = OpenOptions::new().write(true).open("/dev/full").unwrap();
     let lost = print_logs(&plan, &paths, &request, &mut full).await;
     assert_eq!(lost.unwrap_err().to_string(), "cannot print the log");
+
     let (reads, mut writes) = io::pipe().unwrap();
     drop(reads);
     print_logs(&plan, &paths, &request, &mut writes).await.unwrap();
@@ -90,11 +91,14 @@ async fn a_rotated_log_is_followed_from_its_new_beginning() {
     let mut log = Log { path: path.clone(), prefix: String::new(), offset: 0 };
     let mut output = Vec::new();
     assert!(log.print_new(&mut output).await.unwrap());
+
     rotate_if_large(&path, &paths.rotated_log("etcd-0"), 3).unwrap();
     assert_eq!(fs::read(paths.rotated_log("etcd-0")).unwrap(), b"a\nb\nc\n");
+
     OpenOptions::new().append(true).open(&path).unwrap().write_all(b"d\n").unwrap();
     assert!(log.print_new(&mut output).await.unwrap());
     assert_eq!(output, b"a\nb\nc\nd\n");
+
     rotate_if_large(&path, &paths.rotated_log("etcd-0"), 1000).unwrap();
     assert_eq!(fs::read(&path).unwrap(), b"d\n");
 }

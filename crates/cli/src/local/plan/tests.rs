@@ -56,6 +56,7 @@ proptest! {
             "scheduler": {"replicas": controllers},
             "cloudControllerManager": {"enabled": cloud, "replicas": controllers},
         }).to_string());
+
         let names: HashSet<_> = plan.instances.iter().map(|instance| &instance.name).collect();
         prop_assert_eq!(names.len(), plan.instances.len());
         prop_assert!(names.iter().all(|name| base_names::is_dns_label(name)));

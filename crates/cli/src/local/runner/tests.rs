@@ -28,6 +28,7 @@ fn start_runner(program: &str, arguments: &[&str], timeout: Duration) -> Running
     for directory in [paths.run(), paths.instance(NAME)] {
         base_fs::create_private_directory(&directory).unwrap();
     }
+
     let instance = Instance {
         name: NAME.into(),
         component: Component::Etcd,
@@ -41,6 +42,7 @@ fn start_runner(program: &str, arguments: &[&str], timeout: Duration) -> Running
         stop_timeout: Duration::ZERO,
         data_directory: None,
     };
+
     let views = Views::new(std::slice::from_ref(&instance));
     let stop = CancellationToken::new();
     let context = RunnerContext {
@@ -90,6 +92,7 @@ async fn a_process_gets_its_own_hostname_and_stops_on_request() {
             let running = start_runner("/bin/sh", &["-c", "uname -n; exec sleep 600"], TIMEOUT);
             let pid = running.pid().await;
             assert_eq!(PidFile::read_running(&running.paths, NAME).unwrap().process.pid, pid);
+
             let log = running.paths.log(NAME);
             // Without root or user namespaces, the runner falls back to the machine's hostname.
             let probe = Spawn::new("/bin/true").hostname(NAME).allow_any_thread().start();
@@ -105,6 +108,7 @@ async fn a_process_gets_its_own_hostname_and_stops_on_request() {
                 }
             };
             tokio::time::timeout(TIMEOUT, named).await.expect("timed out waiting for the hostname");
+
             running.stop().await;
         })
         .await;
@@ -116,6 +120,7 @@ async fn a_killed_process_is_restarted_and_counted() {
         .run_until(async {
             let running = start_runner("/bin/sleep", &["600"], TIMEOUT);
             let first = running.pid().await;
+
             signal_process(first, Signal::SIGKILL);
             let reason = running
                 .until(|view| match &view.process {
@@ -125,6 +130,7 @@ async fn a_killed_process_is_restarted_and_counted() {
                 .await;
             assert_eq!(reason, "was killed by signal SIGKILL");
             assert!(PidFile::read(&running.paths, NAME).is_some(), "the restart count must stay readable");
+
             let second = running
                 .until(|view| match view.process {
                     Process::Alive { pid } if pid != first => Some(view.supervisor_restarts),
@@ -133,6 +139,7 @@ async fn a_killed_process_is_restarted_and_counted() {
                 .await;
             assert_eq!(second, 1);
             assert_eq!(PidFile::read(&running.paths, NAME).unwrap().restarts, 1);
+
             running.stop().await;
         })
         .await;
@@ -184,6 +191,7 @@ async fn a_process_that_ignores_sigterm_is_killed_after_the_timeout() {
                 }
             };
             tokio::time::timeout(TIMEOUT, deaf).await.expect("timed out waiting for the trap");
+
             let began = Instant::now();
             running.stop().await;
             assert!(began.elapsed() >= Duration::from_millis(300));

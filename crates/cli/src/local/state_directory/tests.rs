@@ -63,6 +63,7 @@ fn other_formats_and_damaged_manifests_are_rejected() {
         .unwrap();
     let error = read_manifest(&paths, &name("first")).unwrap_err();
     assert!(error.to_string().contains("has format version 1,"), "{error}");
+
     for broken in [&b"{\"formatVersion\": 2, \"na"[..], b"", br#"{"formatVersion": 2, "name": "first"}"#] {
         base_fs::write_private(&paths.manifest(), broken).unwrap();
         let error = StateDirectory::open_or_create(paths.clone(), &name("first")).unwrap_err();
@@ -78,12 +79,14 @@ fn a_foreign_directory_is_not_modified() {
     fs::set_permissions(&root, fs::Permissions::from_mode(0o755)).unwrap();
     fs::create_dir(root.join("album")).unwrap();
     let paths = StatePaths::new(root.clone());
+
     for error in [
         StateDirectory::open_or_create(paths.clone(), &name("first")).unwrap_err(),
         StateDirectory::open(paths.clone(), &name("first")).unwrap_err(),
     ] {
         assert!(error.to_string().contains("not a state directory"), "{error}");
     }
+
     assert_eq!(root.metadata().unwrap().permissions().mode() & 0o777, 0o755);
     assert!(root.join("album").exists());
 }
@@ -162,6 +165,7 @@ fn an_interrupted_purge_is_finished() {
         drop(reopened);
         assert_eq!(read_manifest(&paths, &name("second")).unwrap(), manifest("second"));
     }
+
     // `down --purge` finishes the removal too.
     let parent = TempDir::new().unwrap();
     let paths = half_removed(&parent, 1);
@@ -209,8 +213,10 @@ fn format_2_is_stable_and_newer_manifests_are_left_untouched() {
     let parent = TempDir::new().unwrap();
     let paths = made(&parent, "first");
     base_fs::write_private(&paths.manifest(), sample.as_bytes()).unwrap();
+
     let read = read_manifest(&paths, &name("first")).unwrap();
     assert_eq!(serde_json::json!(read), sample.parse::<serde_json::Value>().unwrap());
+
     for newer in [sample.replace(": 2,", ": 3,"), sample.replace("replicas", "addedLater")] {
         base_fs::write_private(&paths.manifest(), newer.as_bytes()).unwrap();
         let error = StateDirectory::open_or_create(paths.clone(), &name("first")).unwrap_err();

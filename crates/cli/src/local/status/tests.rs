@@ -62,11 +62,13 @@ async fn responding_hung_and_absent_supervisors_are_distinguished_in_time() {
             let state = TempDir::new().unwrap();
             let paths = StatePaths::new(state.path().to_owned());
             base_fs::create_private_directory(&paths.run()).unwrap();
+
             let waiting = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0.1.0");
             waiting.enter(State::Waiting, "waiting for a linearizable read");
             waiting.observed("connection refused");
             // This listener never responds.
             let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+
             let own = ProcessIdentity::own().unwrap();
             let ended = ProcessIdentity { start_time: own.start_time + 1, ..own.clone() };
             for (instance, process, restarts) in
@@ -77,6 +79,7 @@ async fn responding_hung_and_absent_supervisors_are_distinguished_in_time() {
             base_fs::create_private_directory(&paths.instance("kube-scheduler-1")).unwrap();
             let output = b"exit code 1 after 5 restarts: no kubeconfig\n";
             base_fs::write_private(&paths.termination_message("kube-scheduler-1"), output).unwrap();
+
             let absent = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
             let foreign = fake_supervisor(leading_etcd()).await;
             let plan = Plan {
@@ -90,10 +93,12 @@ async fn responding_hung_and_absent_supervisors_are_distinguished_in_time() {
                 proxy: Vec::new(),
                 server: String::new(),
             };
+
             let statuses = tokio::time::timeout(Duration::from_secs(5), collect_status(&plan, &paths))
                 .await
                 .unwrap()
                 .unwrap();
+
             let states: Vec<_> = statuses.iter().map(|status| (status.state.clone(), status.ready)).collect();
             assert_eq!(
                 states,
@@ -149,7 +154,9 @@ async fn another_control_plane_on_the_same_ports_is_ignored() {
                 proxy: Vec::new(),
                 server: String::new(),
             };
+
             assert_eq!(collect_status(&plan, &paths).await.unwrap()[0].state, RowState::Absent);
+
             // A killed control plane leaves its pid files behind.
             let own = ProcessIdentity::own().unwrap();
             let other = ProcessIdentity { pid: own.pid + 1, ..own.clone() };

@@ -83,8 +83,8 @@ impl KubeconfigSource {
     fn stored_for(kubeconfig: &OsStr) -> Option<Self> {
         // In a shared directory, another user could add the file and name a credential plugin.
         base_fs::ensure_private(std::path::Path::new(kubeconfig).parent()?).ok()?;
-        serde_json::from_slice(&base_fs::read_private(&Self::path_for(kubeconfig), Self::MAX_BYTES).ok()?)
-            .ok()
+        let text = base_fs::read_private(&Self::path_for(kubeconfig), Self::MAX_BYTES).ok()?;
+        serde_json::from_slice(&text).ok()
     }
 
     fn of_files(list: &OsStr) -> Self {
@@ -127,41 +127,45 @@ impl<R> Access<R> {
         Access { namespace, release, kubeconfig, context, timeout }
     }
 
+    /// Selects the kubeconfig: the flag, then `KUBECONFIG`, then the file in the home directory.
     fn source(&self) -> KubeconfigSource {
-        match (&self.kubeconfig, std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty())) {
-            (Some(path), _) => KubeconfigSource::of_files(path.as_os_str()),
-            (None, Some(list)) => {
-                KubeconfigSource::stored_for(&list).unwrap_or_else(|| KubeconfigSource::of_files(&list))
-            }
-            (None, None) => KubeconfigSource::of_files(
-                std::env::home_dir().unwrap_or_default().join(".kube/config").as_os_str(),
-            ),
+        if let Some(path) = &self.kubeconfig {
+            return KubeconfigSource::of_files(path.as_os_str());
         }
+
+        if let Some(list) = std::env::var_os("KUBECONFIG")
+            && !list.is_empty()
+        {
+            // After `pilothouse env`, the variable names the kubeconfig of a hosted cluster.
+            return KubeconfigSource::stored_for(&list).unwrap_or_else(|| KubeconfigSource::of_files(&list));
+        }
+
+        let default = std::env::home_dir().unwrap_or_default().join(".kube/config");
+        KubeconfigSource::of_files(default.as_os_str())
     }
 
     /// Reads the kubeconfig and runs its credential plugin, if any. Without a kubeconfig, uses the Pod's
     /// `ServiceAccount`. Sends no request.
     pub(crate) async fn connect(&self) -> Result<Connection> {
         let (mut configuration, proxy, source) = match self.read_kubeconfig().await {
-            Err(missing)
-                if matches!(missing.downcast_ref(), Some(HostedError::NoKubeconfig { .. }))
-                    && self.kubeconfig.is_none()
-                    && self.context.is_none() =>
-            {
+            Err(missing) if self.may_use_service_account(&missing) => {
                 (Config::incluster().map_err(|_not_in_a_pod| missing)?, None, KubeconfigSource::default())
             }
             read => read?,
         };
+
         configuration.connect_timeout = Some(self.timeout);
         // A followed log can be silent for any time.
         configuration.read_timeout = None;
         // Report failures at once. kube would silently retry 429, 503 and 504.
         configuration.default_retry = false;
+
         let server = configuration.cluster_url.to_string();
         let namespace = match &self.namespace {
             Some(namespace) => namespace.to_string(),
             None => configuration.default_namespace.clone(),
         };
+
         let variable = |name: &str| std::env::var(name).ok();
         let client = match proxy.or_else(|| proxy::from_environment(&configuration.cluster_url, variable)) {
             Some(proxy) => proxied_client(&configuration, &proxy)?,
@@ -172,9 +176,15 @@ impl<R> Access<R> {
         Ok(Connection { client, server: server.trim_end_matches('/').to_owned(), namespace, source })
     }
 
+    /// The Pod's `ServiceAccount` replaces only a missing kubeconfig that no flag has asked for.
+    fn may_use_service_account(&self, error: &anyhow::Error) -> bool {
+        let is_missing = matches!(error.downcast_ref(), Some(HostedError::NoKubeconfig { .. }));
+        is_missing && self.kubeconfig.is_none() && self.context.is_none()
+    }
+
     /// Returns the selected context's configuration, its `proxy-url` and its source.
     async fn read_kubeconfig(&self) -> Result<(Config, Option<String>, KubeconfigSource)> {
-        let KubeconfigSource { files, context } = self.source();
+        let KubeconfigSource { files, context: stored_context } = self.source();
         let read = match &self.kubeconfig {
             Some(path) => Kubeconfig::read_from(path),
             None => read_listed(files.as_ref()),
@@ -185,8 +195,10 @@ impl<R> Access<R> {
             }
             error => self.unusable(error.to_string()),
         })?;
-        kubeconfig.current_context = context.or(kubeconfig.current_context);
+
+        kubeconfig.current_context = stored_context.or(kubeconfig.current_context);
         let proxy = self.proxy(&kubeconfig);
+
         let context = self.context.clone().or_else(|| kubeconfig.current_context.clone());
         let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
         let configuration = Config::from_custom_kubeconfig(kubeconfig, &options).await;
@@ -196,8 +208,8 @@ impl<R> Access<R> {
 
     /// Returns the `proxy-url` of the selected cluster.
     fn proxy(&self, kubeconfig: &Kubeconfig) -> Option<String> {
-        let context = self.context.as_ref().or(kubeconfig.current_context.as_ref())?;
-        let context = kubeconfig.contexts.iter().find(|named| &named.name == context)?.context.as_ref()?;
+        let name = self.context.as_ref().or(kubeconfig.current_context.as_ref())?;
+        let context = kubeconfig.contexts.iter().find(|named| &named.name == name)?.context.as_ref()?;
         let cluster = kubeconfig.clusters.iter().find(|named| named.name == context.cluster)?;
         cluster.cluster.as_ref()?.proxy_url.clone().filter(|proxy| !proxy.is_empty())
     }
@@ -207,22 +219,26 @@ impl<R> Access<R> {
             Some(path) => format!("the kubeconfig {}", path.display()),
             None => "the default kubeconfig".to_owned(),
         };
-        let origin =
-            self.context.as_ref().map_or(file.clone(), |context| format!("{file} with context {context}"));
+        let origin = match &self.context {
+            Some(context) => format!("{file} with context {context}"),
+            None => file,
+        };
         anyhow!(message).context(format!("cannot use {origin}; check --kubeconfig and --context"))
     }
 }
 
 /// Builds a client that sends all requests through `proxy`, including exec and port forwarding.
-fn proxied_client(configuration: &Config, proxy: &str) -> Result<kube::Result<Client>> {
+fn proxied_client(configuration: &Config, url: &str) -> Result<kube::Result<Client>> {
     // The message omits the URL, because it may contain a password.
     let invalid =
         "cannot use the proxy; set proxy-url or HTTPS_PROXY to an http://, https:// or socks5:// URL";
-    let parsed = Matcher::builder().all(proxy).build().intercept(&configuration.cluster_url);
+    let parsed = Matcher::builder().all(url).build().intercept(&configuration.cluster_url);
     let proxy = parsed.context(invalid)?;
+
     // TCP keepalive would only reach the proxy.
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
+
     match proxy.uri().scheme_str() {
         Some("http" | "https") => {
             Ok(configuration.rustls_https_connector_with_connector(tcp).and_then(|tcp| {
@@ -235,8 +251,9 @@ fn proxied_client(configuration: &Config, proxy: &str) -> Result<kube::Result<Cl
         }
         // As in Go, the proxy resolves the server's name with both schemes.
         Some("socks5" | "socks5h") => {
-            let (host, port) = (proxy.uri().host().unwrap_or_default(), proxy.uri().port_u16());
-            let address = format!("socks5://{host}:{}", port.unwrap_or(SOCKS_PORT));
+            let host = proxy.uri().host().unwrap_or_default();
+            let port = proxy.uri().port_u16().unwrap_or(SOCKS_PORT);
+            let address = format!("socks5://{host}:{port}");
             let mut socks = SocksV5::new(address.parse().map_err(|_| anyhow!(invalid))?, tcp);
             if let Some((user, password)) = proxy.raw_auth() {
                 socks = socks.with_auth(user.to_owned(), password.to_owned());

@@ -1,6 +1,6 @@
 //! Lists the Pods and workloads of a hosted control plane and requests each running Pod's status.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use anyhow::{Result, anyhow, bail};
@@ -13,6 +13,7 @@ use kube::{Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
 use tokio::task::JoinSet;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 use verdict::{Answer, ControlPlaneStatus, NoAnswer, Observation, component_of_pod, status_port};
 
@@ -52,6 +53,7 @@ impl HostedControlPlane {
         if !pods.is_empty() {
             return Ok(pods);
         }
+
         let deployments = Box::pin(self.list::<Deployment>("deployments")).await.unwrap_or_default();
         let workloads = Observation { deployments, ..Observation::default() };
         if workloads.is_paused() {
@@ -70,8 +72,10 @@ impl HostedControlPlane {
     pub(crate) async fn status(&mut self) -> Result<ControlPlaneStatus> {
         if self.last_attempt_failed {
             let connection = self.access.connect().await?;
-            (self.connection.client, self.connection.server) = (connection.client, connection.server);
+            self.connection.client = connection.client;
+            self.connection.server = connection.server;
         }
+
         let result = self.collect().await;
         self.last_attempt_failed = result.is_err();
         result
@@ -84,15 +88,18 @@ impl HostedControlPlane {
         );
         // The Pods are listed last. Ready Pods from before a rollout would hide that it has begun.
         let pods = self.list::<Pod>("pods").await?;
-        let ((deployments, stateful_sets), answers) = (workloads?, self.answers(&pods).await?);
+        let (deployments, stateful_sets) = workloads?;
+        let answers = self.answers(&pods).await?;
         let mut observation =
             Observation { pods, deployments, stateful_sets, answers, ..Observation::default() };
+
         let now = OffsetDateTime::now_utc();
         if observation.needs_pause_record() {
             observation.pause_record = Box::pin(self.pause_record()).await?;
         } else if observation.needs_evictions(now) {
             observation.evictions = Box::pin(self.evictions()).await.unwrap_or_default();
         }
+
         let status = observation.status(now);
         if status.instances.is_empty() && !status.is_paused() {
             Err(self.not_found().await?)
@@ -103,28 +110,32 @@ impl HostedControlPlane {
 
     async fn pause_record(&self) -> Result<Option<ConfigMap>, HostedError> {
         let name = ReleaseObjects::of(self.access.release.to_string()).pause_record();
-        let action = || format!("get ConfigMap {name} in namespace {}", self.connection.namespace);
-        let found = timeout(self.access.timeout, self.objects::<ConfigMap>().get_opt(&name)).await;
-        let found = found.map_err(|_elapsed| self.timed_out(action()))?;
-        found.map_err(|error| self.failed("get", "configmaps", action(), &error))
+        let action = format!("get ConfigMap {name} in namespace {}", self.connection.namespace);
+        let response = timeout(self.access.timeout, self.objects::<ConfigMap>().get_opt(&name)).await;
+        self.check(response, "get", "configmaps", action)
     }
 
     /// Kubernetes gives no guarantee for Events, so the status does without them after a failure.
     async fn evictions(&self) -> Option<Vec<Event>> {
         let selection = ListParams::default().fields("involvedObject.kind=Pod,reason=Evicted");
-        Some(timeout(self.access.timeout, self.objects::<Event>().list(&selection)).await.ok()?.ok()?.items)
+        let response = timeout(self.access.timeout, self.objects::<Event>().list(&selection)).await;
+        let Ok(Ok(events)) = response else { return None };
+        Some(events.items)
     }
 
     async fn answers(&self, pods: &[Pod]) -> Result<BTreeMap<String, Answer>, HostedError> {
         let mut requests = JoinSet::new();
         for pod in pods {
             let Some(port) = status_port(pod) else { continue };
-            let (api, name, request_timeout) = (self.objects::<Pod>(), pod.name_any(), self.access.timeout);
+            let api = self.objects::<Pod>();
+            let name = pod.name_any();
+            let request_timeout = self.access.timeout;
             requests.spawn(async move {
                 let answer = timeout(request_timeout, statusz::fetch(&api, &name, port)).await;
                 (name, answer.unwrap_or(Err(FetchError::Timeout(request_timeout))))
             });
         }
+
         let mut answers = BTreeMap::new();
         while let Some(answered) = requests.join_next().await {
             let Ok((name, answer)) = answered else { continue };
@@ -148,10 +159,9 @@ impl HostedControlPlane {
         K: Clone + Debug + DeserializeOwned + Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
     {
         let labelled = ListParams::default().labels(&format!("{}={}", labels::INSTANCE, self.access.release));
-        let action = || format!("list {resource} in namespace {}", self.connection.namespace);
-        let listed = timeout(self.access.timeout, self.objects::<K>().list(&labelled)).await;
-        let listed = listed.map_err(|_elapsed| self.timed_out(action()))?;
-        Ok(listed.map_err(|error| self.failed("list", resource, action(), &error))?.items)
+        let action = format!("list {resource} in namespace {}", self.connection.namespace);
+        let response = timeout(self.access.timeout, self.objects::<K>().list(&labelled)).await;
+        Ok(self.check(response, "list", resource, action)?.items)
     }
 
     /// Returns a client for the release's namespace.
@@ -164,62 +174,64 @@ impl HostedControlPlane {
 
     /// Explains an empty result: either the namespace or the release does not exist.
     async fn not_found(&self) -> Result<anyhow::Error> {
+        let Connection { namespace, server, .. } = &self.connection;
+
         let namespaces = Api::<Namespace>::all(self.connection.client.clone());
-        let namespace = timeout(self.access.timeout, namespaces.get_opt(&self.connection.namespace)).await;
+        let found = timeout(self.access.timeout, namespaces.get_opt(namespace)).await;
         // A user who may not read namespaces can still have named an existing one.
-        if matches!(namespace, Ok(Ok(None))) {
-            let Connection { namespace, server, .. } = &self.connection;
+        if matches!(found, Ok(Ok(None))) {
             return Ok(anyhow!(
                 "there is no namespace {namespace} at {server}; check --namespace and --context"
             ));
         }
+
         let labelled = ListParams::default().labels(&format!("{}={}", labels::NAME, labels::CHART));
-        let action = || format!("list pods in namespace {}", self.connection.namespace);
-        let listed = timeout(self.access.timeout, self.objects::<Pod>().list(&labelled)).await;
-        let listed = listed.map_err(|_elapsed| self.timed_out(action()))?;
-        let listed = listed.map_err(|error| self.failed("list", "pods", action(), &error))?;
-        let mut others: Vec<&String> =
-            listed.items.iter().filter_map(|pod| pod.labels().get(labels::INSTANCE)).collect();
-        others.sort();
-        others.dedup();
-        let hint = match others.as_slice() {
-            [] => "search for it with `helm list --all-namespaces`".to_owned(),
-            others => {
-                let names: Vec<&str> = others.iter().map(|name| name.as_str()).collect();
-                format!("set --release to one of: {}", names.join(", "))
-            }
-        };
-        let (release, namespace) = (&self.access.release, &self.connection.namespace);
+        let response = timeout(self.access.timeout, self.objects::<Pod>().list(&labelled)).await;
+        let pods = self.check(response, "list", "pods", format!("list pods in namespace {namespace}"))?;
+
+        let release = &self.access.release;
+        let hint = suggest_releases(&pods.items);
         Ok(anyhow!("there is no control plane {release} in namespace {namespace}; {hint}"))
     }
 
-    fn failed(
+    /// Returns the result of a request, or words its failure. `verb` and `resource` name the
+    /// permission that it needs, and `action` completes the phrase "cannot".
+    fn check<T>(
         &self,
+        response: Result<kube::Result<T>, Elapsed>,
         verb: &'static str,
         resource: &'static str,
         action: String,
-        error: &kube::Error,
-    ) -> HostedError {
-        match error {
-            kube::Error::Api(status) if status.code == 403 => self.forbidden(verb, resource),
-            kube::Error::Api(status) if status.code == 401 => {
-                HostedError::Unauthorized { server: self.connection.server.clone() }
+    ) -> Result<T, HostedError> {
+        let server = self.connection.server.clone();
+        match response {
+            Ok(Ok(value)) => Ok(value),
+            Ok(Err(kube::Error::Api(status))) if status.code == 403 => Err(self.forbidden(verb, resource)),
+            Ok(Err(kube::Error::Api(status))) if status.code == 401 => {
+                Err(HostedError::Unauthorized { server })
             }
-            error => HostedError::Call {
-                action,
-                server: self.connection.server.clone(),
-                source: KubeMessage(describe(error)),
-            },
+            Ok(Err(error)) => {
+                Err(HostedError::Call { action, server, source: KubeMessage(describe(&error)) })
+            }
+            Err(_elapsed) => Err(HostedError::Timeout { action, server, timeout: self.access.timeout }),
         }
     }
 
     fn forbidden(&self, verb: &'static str, resource: &'static str) -> HostedError {
         HostedError::Forbidden { verb, resource, namespace: self.connection.namespace.clone() }
     }
+}
 
-    fn timed_out(&self, action: String) -> HostedError {
-        HostedError::Timeout { action, server: self.connection.server.clone(), timeout: self.access.timeout }
+/// Words the remedy for a missing release. `pods` are the chart's Pods in the same namespace.
+fn suggest_releases(pods: &[Pod]) -> String {
+    let releases: BTreeSet<&str> =
+        pods.iter().filter_map(|pod| pod.labels().get(labels::INSTANCE)).map(String::as_str).collect();
+    if releases.is_empty() {
+        return "search for it with `helm list --all-namespaces`".to_owned();
     }
+
+    let names: Vec<&str> = releases.into_iter().collect();
+    format!("set --release to one of: {}", names.join(", "))
 }
 
 #[cfg(test)]

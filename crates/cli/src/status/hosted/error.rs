@@ -23,7 +23,8 @@ pub(crate) enum HostedError {
     )]
     Timeout { action: String, server: String, timeout: std::time::Duration },
     #[error(
-        "the management cluster's API server {server} rejected your credentials; log in again, or use another --context"
+        "the management cluster's API server {server} rejected your credentials; log in again, or use \
+         another --context"
     )]
     Unauthorized { server: String },
     #[error(

@@ -14,14 +14,20 @@ pub(super) fn from_environment(server: &Uri, variable: impl Fn(&str) -> Option<S
     let either_case = |name: &str| {
         [variable(name), variable(&name.to_lowercase())].into_iter().flatten().find(|it| !it.is_empty())
     };
+
     let (name, default_port) =
         if server.scheme_str() == Some("http") { ("HTTP_PROXY", 80) } else { ("HTTPS_PROXY", 443) };
     let host = server.host()?.trim_matches(['[', ']']).to_lowercase();
     let port = server.port_u16().unwrap_or(default_port);
+
     let is_loopback = host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
     let exemptions = either_case("NO_PROXY").unwrap_or_default().to_lowercase();
     let is_exempt = exemptions.split(',').any(|entry| exempts(entry.trim(), &host, port));
-    either_case(name).filter(|_| !is_loopback && !is_exempt)
+    if is_loopback || is_exempt {
+        return None;
+    }
+
+    either_case(name)
 }
 
 /// Returns whether an entry of `NO_PROXY` matches. An invalid entry matches nothing.
@@ -32,6 +38,7 @@ fn exempts(entry: &str, host: &str, port: u16) -> bool {
         Some((pattern, _)) => pattern.trim_matches(['[', ']']),
         None => entry,
     };
+
     match (pattern, host.parse::<IpAddr>()) {
         ("", _) => false,
         ("*", _) => true,

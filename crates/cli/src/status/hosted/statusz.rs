@@ -45,6 +45,7 @@ pub(crate) async fn fetch(pods: &Api<Pod>, name: &str, port: u16) -> Result<Stat
     let (Some(stream), Some(failure)) = (forwarder.take_stream(port), forwarder.take_error(port)) else {
         return Err(FetchError::PortForward(format!("port {port} is not forwarded")));
     };
+
     let result = tokio::select! {
         result = document(stream) => result,
         // If the kubelet cannot reach the port, the stream stays silent forever.
@@ -60,12 +61,14 @@ async fn document(
 ) -> Result<StatusDocument, FetchError> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(Box::from)?;
     let connection = tokio::spawn(connection);
+
     let request = Request::get("/statusz").header(header::HOST, "localhost").body(Empty::<Bytes>::new());
     let request = request.map_err(Box::from)?;
     let response = sender.send_request(request).await.map_err(Box::from)?;
     if response.status() != StatusCode::OK {
         return Err(FetchError::Status(response.status()));
     }
+
     let body = Limited::new(response.into_body(), MAX_DOCUMENT_BYTES).collect().await?.to_bytes();
     connection.abort();
     Ok(serde_json::from_slice(&body)?)

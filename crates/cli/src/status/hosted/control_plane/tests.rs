@@ -39,6 +39,7 @@ async fn with_fake_server<T>(answer: fn(&str, &str) -> Reply, test: impl AsyncFn
         "contexts": [{"name": "fake", "context": {"cluster": "fake", "namespace": "tenant"}}],
     });
     base_fs::write_private(&kubeconfig, content.to_string().as_bytes()).unwrap();
+
     let access = Access {
         namespace: None,
         release: "demo".parse().unwrap(),
@@ -46,6 +47,7 @@ async fn with_fake_server<T>(answer: fn(&str, &str) -> Reply, test: impl AsyncFn
         context: None,
         timeout: Duration::from_millis(500),
     };
+
     let handler = move |request: Request| async move {
         let (code, body) = answer(&request.path, &request.query.unwrap_or_default());
         if code == HANGS {
@@ -94,6 +96,7 @@ async fn a_missing_permission_is_named_with_verb_and_resource() {
     let message = message.unwrap_err();
     assert!(message.starts_with("you may not list statefulsets in namespace tenant"), "{message}");
     assert!(message.contains("`edit`"), "{message}");
+
     let message =
         collect(|path, _| if path.ends_with("/portforward") { error_response(403) } else { of_pods(path) })
             .await;
@@ -114,6 +117,7 @@ async fn an_unreachable_pod_is_a_row_and_not_an_error() {
     assert_eq!(rows.len(), 1);
     assert_eq!(rows[0].state, verdict::RowState::Unresponsive);
     assert!(rows[0].reason.contains("500"), "{}", rows[0].reason);
+
     let rows =
         collect(|path, _| if path.ends_with("/portforward") { error_response(HANGS) } else { of_pods(path) })
             .await;
@@ -127,6 +131,7 @@ async fn an_empty_result_names_the_missing_namespace_or_release() {
             .await;
     let message = message.unwrap_err();
     assert!(message.starts_with("there is no namespace tenant at http://127.0.0.1:"), "{message}");
+
     let message =
         collect(|path, _| if path.ends_with("/namespaces/tenant") { error_response(403) } else { list(&[]) })
             .await;
@@ -135,6 +140,7 @@ async fn an_empty_result_names_the_missing_namespace_or_release() {
         message.starts_with("there is no control plane demo in namespace tenant; search for it"),
         "{message}"
     );
+
     let others =
         collect(|path, query| match (path.ends_with("/pods"), query.contains("hosted-control-plane")) {
             (true, true) => list(&[pod("two"), pod("one"), pod("two")]),
@@ -152,6 +158,7 @@ async fn after_a_failure_the_same_context_is_read_again() {
         let mut hosted = HostedControlPlane::open(&access).await.unwrap();
         let error = hosted.status().await.unwrap_err();
         assert!(matches!(error.downcast_ref(), Some(HostedError::Unauthorized { .. })));
+
         let kubeconfig = access.kubeconfig.unwrap();
         let mut content: Value = serde_json::from_slice(&std::fs::read(&kubeconfig).unwrap()).unwrap();
         content["current-context"] = json!("another");
@@ -167,11 +174,13 @@ async fn after_a_failure_the_same_context_is_read_again() {
 async fn authentication_failures_server_errors_and_timeouts_are_distinguished() {
     let message = collect(|_, _| error_response(401)).await.unwrap_err();
     assert!(message.contains("rejected your credentials"), "{message}");
+
     let message = collect(|_, _| error_response(503)).await.unwrap_err();
     assert!(
         message.starts_with("cannot list ") && message.ends_with(": 503 the fake's sentence"),
         "{message}"
     );
+
     let message = collect(|_, _| error_response(HANGS)).await.unwrap_err();
     assert!(message.contains("did not respond within 500ms; increase --request-timeout"), "{message}");
 }
