@@ -19,6 +19,11 @@
   {{- if regexMatch "^[0-9.]+$|:" . }}true{{ end }}
 {{- end }}
 
+{{/* "true" for a host name, or nothing for an IP address or an empty string. Argument: host. */}}
+{{- define "pilothouse.isHostName" }}
+  {{- if and . (not (include "pilothouse.isIP" .)) }}true{{ end }}
+{{- end }}
+
 {{/* "true" for a loopback address or localhost, or nothing. Argument: host. */}}
 {{- define "pilothouse.isLoopback" }}
   {{- if regexMatch `^127\.|^[0:]*:0*1$|^(?i:localhost)$` . }}true{{ end }}

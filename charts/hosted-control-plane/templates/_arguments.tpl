@@ -91,7 +91,7 @@ peers:
   kube-apiserver:
     url: {{ include "pilothouse.apiServerURL" .root }}
     service: {{ include "pilothouse.release" .root }}-kube-apiserver-addresses.{{ .root.Release.Namespace }}.svc
-    {{- if (.root.Values.hibernation).after }}
+    {{- if include "pilothouse.hibernates" .root }}
     hibernates: true
     {{- end }}
 {{- end }}
@@ -100,7 +100,7 @@ peers:
      (docs/design/supervisors.md#hibernation), as YAML. Argument: context. */}}
 {{- define "pilothouse.internalApiServer" -}}
 {{- $release := include "pilothouse.release" . }}
-{{- if (.Values.hibernation).after -}}
+{{- if include "pilothouse.hibernates" . -}}
 url: https://{{ $release }}-kube-apiserver-internal.{{ .Release.Namespace }}.svc:6443
 service: {{ $release }}-kube-apiserver-addresses.{{ .Release.Namespace }}.svc
 hibernates: true

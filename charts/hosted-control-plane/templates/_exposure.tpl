@@ -62,6 +62,11 @@ selector:
   {{- .Values.addons.apiServerProxy.nodeAddress | default ($isIPv6 | ternary "fd70:696c:6f74::1" "240.0.0.1") }}
 {{- end }}
 
+{{/* Whether the API servers' Service has a load balancer. */}}
+{{- define "pilothouse.hasApiLoadBalancer" }}
+  {{- if eq .Values.apiServer.service.type "LoadBalancer" }}true{{ end }}
+{{- end }}
+
 {{/* Whether the API's load balancer also has the port for konnectivity's agents. */}}
 {{- define "pilothouse.sharesLoadBalancer" }}
   {{- $api := .Values.apiServer.service }}
@@ -77,7 +82,8 @@ selector:
     {{- $portsConflict = or $portsConflict $isAgentPort $leadsToBoth }}
   {{- end }}
   {{- $needsOwnService := or (include "pilothouse.isRouted" .) $hasOwnSettings $isLocal $portsConflict }}
-  {{- if and .Values.konnectivity.enabled (eq $api.type "LoadBalancer") (not $needsOwnService) }}true{{ end }}
+  {{- $hasLoadBalancer := include "pilothouse.hasApiLoadBalancer" . }}
+  {{- if and .Values.konnectivity.enabled $hasLoadBalancer (not $needsOwnService) }}true{{ end }}
 {{- end }}
 
 {{/* Whether konnectivity has a load balancer of its own. */}}

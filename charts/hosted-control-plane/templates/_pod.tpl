@@ -316,7 +316,7 @@ livenessProbe:
 readinessProbe:
   httpGet: {path: /readyz, port: health}
   {{- /* With hibernation, the supervisor holds connections while its only API server starts. */}}
-  {{- $routes := and (eq .name "kube-apiserver") (not (and $lowPower (.root.Values.hibernation).after)) }}
+  {{- $routes := and (eq .name "kube-apiserver") (not (and $lowPower (include "pilothouse.hibernates" .root))) }}
   {{- /* These components receive no traffic, or only from clients that retry in the background. The new
          replicas of a controller must still become ready well within the 8 s for which the old leader waits
          (docs/design/supervisors.md#leader-handover). */}}

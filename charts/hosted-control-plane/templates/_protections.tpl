@@ -35,6 +35,6 @@
 
 {{/* `encryptionKeyRetention`, or its default for an external etcd, or nothing. Argument: context. */}}
 {{- define "pilothouse.encryptionKeyRetention" }}
-  {{- $default := (.Values.etcd.external).endpoints | empty | ternary "" "30d" }}
+  {{- $default := include "pilothouse.hasExternalEtcd" . | empty | ternary "" "30d" }}
   {{- .Values.certificateAuthority.rotation.encryptionKeyRetention | default $default }}
 {{- end }}

@@ -8,7 +8,7 @@
   {{- $prefix = printf "%s-%s" $prefix (sha256sum .Template.BasePath | trunc 8) }}
 {{- end }}
 {{- $release := include "pilothouse.release" . }}
-{{- $etcdMode := (.Values.etcd.external).endpoints | empty | ternary "own" "external" }}
+{{- $etcdMode := include "pilothouse.hasExternalEtcd" . | empty | ternary "own" "external" }}
 {{- /* Argo CD prunes in reverse order, beginning in the earliest wave that has an object to prune. A new
        name prunes all other objects, so its check needs a wave before all of them. */}}
 {{- $fixed := list

@@ -1,5 +1,4 @@
 {{- $api := .Values.apiServer }}
-{{- $kms := $api.encryption.kms }}
 {{- $annotations := dict }}
 {{- $direct := $api.directEgress | default list }}
 {{- if $api.audit.enabled }}
@@ -29,7 +28,7 @@ spec:
   {{- if not $api.autoscaled }}
   replicas: {{ include "pilothouse.replicas" (dict "root" $ "replicas" $api.replicas) }}
   {{- end }}
-  {{- if and (eq $api.service.type "LoadBalancer") (not (include "pilothouse.hasSeveralApiServers" .)) }}
+  {{- if and (include "pilothouse.hasApiLoadBalancer" .) (not (include "pilothouse.hasSeveralApiServers" .)) }}
   {{- /* A load balancer that targets Pods can drop the old Pod as soon as it is deleted. It uses the new Pod
          only after its own health checks, commonly three in 30 s. */}}
   minReadySeconds: 30
@@ -73,7 +72,7 @@ spec:
             - {{ . | quote }}
             {{- end }}
           ports:
-            {{- if (.Values.hibernation).after }}
+            {{- if include "pilothouse.hibernates" . }}
             {{- /* The Service targets the name, so old and new Pods both serve while hibernation is turned on. */}}
             - {name: https, containerPort: 6444}
             - {name: direct, containerPort: 6443}
@@ -86,13 +85,13 @@ spec:
             - {name: health, containerPort: 8686}
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
-            {{- if (.Values.etcd.external).endpoints }}
+            {{- if include "pilothouse.hasExternalEtcd" . }}
             - {name: etcd-client, mountPath: /etc/pilothouse/etcd-client, readOnly: true}
             {{- end }}
             {{- if $api.jwtAuthenticators }}
             - {name: authentication, mountPath: /etc/pilothouse/authentication, readOnly: true}
             {{- end }}
-            {{- if ne $kms.mode "Disabled" }}
+            {{- if include "pilothouse.usesKMS" . }}
             - {name: kms, mountPath: /run/kms}
             {{- end }}
             {{- if $api.audit.enabled }}
@@ -100,7 +99,7 @@ spec:
             {{- end }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
-        {{- if (.Values.etcd.external).endpoints }}
+        {{- if include "pilothouse.hasExternalEtcd" . }}
         - name: etcd-client
           secret: {secretName: {{ quote (.Values.etcd.external).secretName }}}
         {{- end }}
@@ -108,7 +107,7 @@ spec:
         - name: authentication
           {{- include "pilothouse.annotationFile" (dict "name" "jwt-authenticators" "path" "jwt.json") | nindent 10 }}
         {{- end }}
-        {{- if ne $kms.mode "Disabled" }}
+        {{- if include "pilothouse.usesKMS" . }}
         - name: kms
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
         {{- end }}
@@ -148,17 +147,17 @@ addons:
       featureGates: {{ toJson $proxy.configuration.featureGates }}
 {{- end }}
 network: {{ pick .Values.network "serviceSubnets" | toJson }}
-{{- if (.Values.hibernation).after }}
+{{- if include "pilothouse.hibernates" . }}
 hibernation: {{ toJson .Values.hibernation }}
 {{- end }}
-{{- if (.Values.etcd.external).endpoints }}
+{{- if include "pilothouse.hasExternalEtcd" . }}
 etcd:
   external: {{ omit .Values.etcd.external "secretName" | toJson }}
 credentials:
   files: {apiserver-etcd-client: /etc/pilothouse/etcd-client}
 {{- end }}
 peers:
-  {{- if not (.Values.etcd.external).endpoints }}
+  {{- if not (include "pilothouse.hasExternalEtcd" .) }}
   etcd:
     url: https://{{ $release }}-etcd.{{ .Release.Namespace }}.svc:2379
     service: {{ $release }}-etcd-peers.{{ .Release.Namespace }}.svc
@@ -172,7 +171,7 @@ peers:
     service: {{ $release }}-konnectivity-addresses.{{ .Release.Namespace }}.svc
   {{- end }}
 state:
-  {{- if (.Values.etcd.external).endpoints }}
+  {{- if include "pilothouse.hasExternalEtcd" . }}
   clusterRecord: {object: {{ $release }}-etcd-record}
   {{- end }}
   versionRecord: {object: {{ $release }}-version-record}

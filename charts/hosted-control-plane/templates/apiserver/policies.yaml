@@ -2,7 +2,7 @@
 {{ include "pilothouse.disruptionBudget" (dict "root" $ "name" "kube-apiserver") }}
 ---
 {{- end }}
-{{- $hibernates := (.Values.hibernation).after }}
+{{- $hibernates := include "pilothouse.hibernates" . }}
 
 {{- /* The other replicas. */}}
 {{- $replicas := dict "root" $ "components" (list "kube-apiserver") "ports" (list 6443 8686) }}

@@ -12,7 +12,7 @@ rules:
     resources: [configmaps]
     resourceNames:
       - {{ $release }}-version-record
-      {{- if (.Values.etcd.external).endpoints }}
+      {{- if include "pilothouse.hasExternalEtcd" . }}
       - {{ $release }}-etcd-record
       {{- end }}
     verbs: [get, create, patch, update]

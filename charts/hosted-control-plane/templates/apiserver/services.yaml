@@ -55,7 +55,7 @@ spec:
     {{- include "pilothouse.selector" (dict "root" $ "name" "kube-apiserver") | nindent 4 }}
   ports:
     - {name: https, port: 6443, targetPort: https}
-{{- if (.Values.hibernation).after }}
+{{- if include "pilothouse.hibernates" . }}
 ---
 {{- /* Bypasses the port that wakes the API servers, for the control plane's own components. */}}
 apiVersion: v1

@@ -8,3 +8,8 @@ credentialsDirectory: /var/run/secrets/backup
 caFile: /etc/pilothouse/backup/ca.crt
 {{- end }}
 {{- end }}
+
+{{/* "true" if a store is a directory in the Pod, or nothing. Argument: the store's URL. */}}
+{{- define "pilothouse.isDirectory" }}
+  {{- if regexMatch "^(file://)?/" . }}true{{ end }}
+{{- end }}

@@ -1,6 +1,6 @@
 {{- $values := .Values.backup }}
 {{- if $values.url }}
-{{- $isDirectory := regexMatch "^(file://)?/" $values.url }}
+{{- $isDirectory := include "pilothouse.isDirectory" $values.url }}
 {{- $image := include "pilothouse.pilothouseImage" (dict "root" $ "image" $values.image "name" "etcd-backup") }}
 {{- $component := dict
       "root" $ "name" "etcd-backup" "values" $values

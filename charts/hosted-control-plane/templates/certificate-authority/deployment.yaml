@@ -54,7 +54,7 @@ certificateAuthority:
   {{- end }}
 management:
   release: {{ $release | quote }}
-{{- if not (.Values.etcd.external).endpoints }}
+{{- if not (include "pilothouse.hasExternalEtcd" .) }}
 peers:
   etcd: {statefulSet: {{ $release }}-etcd}
 {{- end }}

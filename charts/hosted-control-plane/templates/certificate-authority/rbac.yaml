@@ -62,7 +62,7 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list]
-  {{- if not (.Values.etcd.external).endpoints }}
+  {{- if not (include "pilothouse.hasExternalEtcd" .) }}
   # Outdated etcd Pods are replaced while etcd has no leader.
   - apiGroups: [apps]
     resources: [statefulsets]

@@ -38,7 +38,7 @@ advertise:
 peers:
   kube-apiserver:
     {{- include "pilothouse.internalApiServer" . | nindent 4 }}
-    {{- if not (.Values.hibernation).after }}
+    {{- if not (include "pilothouse.hibernates" .) }}
     {{- /* A re-encryption asks the supervisors for the room in etcd. Hibernation sets this key too. */}}
     service: {{ $release }}-kube-apiserver-addresses.{{ .Release.Namespace }}.svc
     {{- end }}
@@ -127,10 +127,10 @@ endpoints: {{ include "pilothouse.advertisedEndpoints" . }}
 join:
   {{- if $externalAddresses }}
   address: {{ first $externalAddresses | quote }}
-  {{- else if ne $api.service.type "LoadBalancer" }}
+  {{- else if not (include "pilothouse.hasApiLoadBalancer" .) }}
   address: {{ $release }}-kube-apiserver.{{ .Release.Namespace }}.svc:{{ $api.service.port }}
   {{- end }}
-  {{- if eq $api.service.type "LoadBalancer" }}
+  {{- if include "pilothouse.hasApiLoadBalancer" . }}
   service: {{ $release }}-kube-apiserver
   {{- end }}
 {{- if .Values.konnectivity.enabled }}
@@ -178,7 +178,7 @@ konnectivity: {{ include "pilothouse.advertisedKonnectivity" . }}
     {{- $key := empty $ips | ternary "names" "addresses" }}
     {{- $settings := dict $key $hosts "port" (atoi $port) }}
     {{- /* A DNS record is usually made from the load balancer's address, after the install. */}}
-    {{- if and (empty $ips) (eq $.Values.apiServer.service.type "LoadBalancer") }}
+    {{- if and (empty $ips) (include "pilothouse.hasApiLoadBalancer" $) }}
       {{- $_ := set $settings "service" $service }}
     {{- end }}
     {{- toJson $settings }}

@@ -21,7 +21,7 @@
      immutable, so the name has its hash. Argument: context. */}}
 {{- define "pilothouse.preflightSuffix" }}
   {{- $etcd := .Values.etcd }}
-  {{- $isNeverUpdated := or ($etcd.external).endpoints .Values.paused }}
+  {{- $isNeverUpdated := or (include "pilothouse.hasExternalEtcd" .) .Values.paused }}
   {{- if and $etcd.preflight (eq (int $etcd.replicas) 1) (not $isNeverUpdated) -}}
     etcd-preflight-{{ include "pilothouse.preflightPod" . | sha256sum | trunc 8 }}
   {{- end }}

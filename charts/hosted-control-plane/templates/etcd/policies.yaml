@@ -1,4 +1,4 @@
-{{- if not (.Values.etcd.external).endpoints }}
+{{- if not (include "pilothouse.hasExternalEtcd" .) }}
 {{- /* IfHealthyBudget protects unready members, which may hold the last copy of the data on a
        node-local disk. The budget allows one disruption even with five members, because two
        concurrent drains would leave no margin. If two members are unhealthy, the budget therefore

@@ -1,4 +1,4 @@
-{{- if not (.Values.etcd.external).endpoints }}
+{{- if not (include "pilothouse.hasExternalEtcd" .) }}
 {{- $release := include "pilothouse.release" . }}
 {{- $component := dict "root" $ "name" "etcd" "annotations" .Values.restore.serviceAccountAnnotations }}
 {{- /* Lists the Pods of the largest cluster, so that scaling does not change the Role. */}}

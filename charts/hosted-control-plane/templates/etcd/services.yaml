@@ -1,4 +1,4 @@
-{{- if not (.Values.etcd.external).endpoints }}
+{{- if not (include "pilothouse.hasExternalEtcd" .) }}
 {{- /* The Service for clients. It routes to ready members. */}}
 apiVersion: v1
 kind: Service

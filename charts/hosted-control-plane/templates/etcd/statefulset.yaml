@@ -85,7 +85,7 @@
         {{- end }}
 {{- end }}
 
-{{- if not (.Values.etcd.external).endpoints }}
+{{- if not (include "pilothouse.hasExternalEtcd" .) }}
 {{- $release := include "pilothouse.release" . }}
 {{- $etcd := .Values.etcd }}
 {{- $component := dict "root" $ "name" "etcd" }}
@@ -170,13 +170,13 @@ state:
   clusterRecord: {object: {{ $release }}-etcd-record}
   settingsRecord: {object: {{ $release }}-settings-record}
 {{- $prefix := include "pilothouse.etcdPrefix" .Values.apiServer.extraArgs }}
-{{- if or .Values.restore.url .Values.import.awaitSnapshot }}
+{{- if include "pilothouse.startsFromExistingData" . }}
 restore:
   required: true
   expect:
     etcdPrefix: {{ toJson $prefix }}
     serviceSubnet: {{ first .Values.network.serviceSubnets | toJson }}
-    {{- if ne .Values.apiServer.encryption.kms.mode "Disabled" }}
+    {{- if include "pilothouse.usesKMS" . }}
     kmsName: {{ toJson .Values.apiServer.encryption.kms.name }}
     kmsResources: {{ .Values.apiServer.encryption.resources | default (list "secrets") | toJson }}
     {{- end }}

@@ -17,7 +17,7 @@
       (dict "port" "health")
       (dict "port" "metrics")
       (dict "port" "https" "scheme" "https" "tlsConfig" $tls "relabelings" (list $upstream)) }}
-{{- if (.Values.hibernation).after }}
+{{- if include "pilothouse.hibernates" . }}
   {{- /* A scrape of the API servers' https port would keep them awake. */}}
   {{- $_ := set $upstream "regex" (trimPrefix "kube-apiserver|" $upstream.regex) }}
   {{- $endpoints = append $endpoints (dict "port" "direct" "scheme" "https" "tlsConfig" $tls) }}

@@ -13,7 +13,7 @@
       {{- $rules = append $rules $rule }}
     {{- end }}
   {{- end }}
-  {{- if not (and ($.Values.etcd.external).endpoints (eq $group.name "pilothouse.etcd")) }}
+  {{- if not (and (include "pilothouse.hasExternalEtcd" $) (eq $group.name "pilothouse.etcd")) }}
     {{- $groups = append $groups (dict "name" $group.name "rules" $rules) }}
   {{- end }}
 {{- end }}

@@ -8,20 +8,25 @@
       "konnectivity-client" "node-client" "kube-proxy-client" }}
 {{- range $profile, $lifetime := .Values.certificateAuthority.lifetimes }}
   {{- $minimum := has $profile $reloadedByClientGo | ternary "12m" "10s" }}
-  {{- if lt (include "pilothouse.seconds" $lifetime | int64) (include "pilothouse.seconds" $minimum | int64) }}
+  {{- $seconds := include "pilothouse.seconds" $lifetime | int64 }}
+  {{- $minimumSeconds := include "pilothouse.seconds" $minimum | int64 }}
+  {{- if lt $seconds $minimumSeconds }}
     - With a lifetime of {{ $lifetime }}, {{ $profile }} certificates would expire before they are reloaded. Set
       certificateAuthority.lifetimes.{{ $profile }} to at least {{ $minimum }}.
   {{- end }}
 {{- end }}
 
-{{- range list
+{{- /* etcd's supervisor has the same limits. The schema cannot compare durations. */}}
+{{- range $rule := list
       (dict "key" "etcd.defragmentation.settleTime" "value" $etcd.defragmentation.settleTime "minimum" 6)
       (dict "key" "etcd.updateSettleTime" "value" $etcd.updateSettleTime "minimum" 8) }}
-  {{- if lt (include "pilothouse.seconds" .value | int64) .minimum }}
-    - {{ .key }} is too short. Set it to at least {{ .minimum }}s.
+  {{- $seconds := include "pilothouse.seconds" $rule.value | int64 }}
+  {{- if lt $seconds $rule.minimum }}
+    - {{ $rule.key }} is too short. Set it to at least {{ $rule.minimum }}s.
   {{- end }}
 {{- end }}
 
+{{- /* After the grace period, the kubelet kills an API server even if it still has requests. */}}
 {{- $shutdownTime := include "pilothouse.apiServerShutdownTime" . | int }}
 {{- $gracePeriod := $api.terminationGracePeriodSeconds | default $shutdownTime | int }}
 {{- if lt $gracePeriod $shutdownTime }}

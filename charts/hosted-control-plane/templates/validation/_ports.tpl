@@ -4,27 +4,34 @@
       "etcd" (dict "flag" "listen-metrics-urls" "used" (list 2379 2380 2381 8686))
       "konnectivity" (dict "flag" "admin-port" "used" (list 8092 8131 8132 8686))
       "cloudControllerManager" (dict "flag" "webhook-secure-port" "used" (list 8686 10258)) }}
-{{- range $section, $rule := $rules }}
-  {{- $values := get $.Values $section }}
-  {{- /* Each value is a port, or a comma-separated list of URLs. */}}
-  {{- $listeners := dict
-        (printf "--%s in %s.extraArgs" $rule.flag $section)
-        (include "pilothouse.flagValue" (dict "args" $values.extraArgs "flag" $rule.flag)) }}
-  {{- if eq $section "etcd" }}
-    {{- $_ := set $listeners "etcd.metricsPort" (include "pilothouse.etcdMetricsPort" $) }}
-    {{- range $values.extraEnv }}
-      {{- if eq (toString .name) "ETCD_LISTEN_METRICS_URLS" }}
-        {{- $_ := set $listeners (printf "%s in etcd.extraEnv" .name) (toString .value) }}
-      {{- end }}
-    {{- end }}
+
+{{- /* A value and a variable can also set etcd's flag. */}}
+{{- $etcdListeners := dict "etcd.metricsPort" (include "pilothouse.etcdMetricsPort" .) }}
+{{- range $variable := .Values.etcd.extraEnv }}
+  {{- if eq (toString $variable.name) "ETCD_LISTEN_METRICS_URLS" }}
+    {{- $_ := set $etcdListeners (printf "%s in etcd.extraEnv" $variable.name) (toString $variable.value) }}
   {{- end }}
+{{- end }}
+
+{{- range $section, $rule := $rules }}
+  {{- $listeners := eq $section "etcd" | ternary $etcdListeners dict }}
+  {{- $args := (get $.Values $section).extraArgs }}
+  {{- $flagValue := include "pilothouse.flagValue" (dict "args" $args "flag" $rule.flag) }}
+  {{- $_ := set $listeners (printf "--%s in %s.extraArgs" $rule.flag $section) $flagValue }}
+
   {{- range $name, $value := $listeners }}
-    {{- range splitList "," $value }}
-      {{- $port := splitList ":" . | last | trim | atoi }}
-      {{- if has $port $rule.used }}
-        - Port {{ $port }} is one of the ports that Pilothouse uses in that Pod: {{ join ", " $rule.used }}. Set
-          {{ $name }} to another port.
-      {{- end }}
+    {{- include "pilothouse.validate.listener" (dict "name" $name "value" $value "used" $rule.used) }}
+  {{- end }}
+{{- end }}
+
+{{/* Errors for one setting. Argument: dict with name, value (a port, or a comma-separated list of URLs)
+     and used (a list of ports). */}}
+{{- define "pilothouse.validate.listener" }}
+  {{- range $address := splitList "," .value }}
+    {{- $port := splitList ":" $address | last | trim | atoi }}
+    {{- if has $port $.used }}
+      - Port {{ $port }} is one of the ports that Pilothouse uses in that Pod: {{ join ", " $.used }}. Set
+        {{ $.name }} to another port.
     {{- end }}
   {{- end }}
 {{- end }}

@@ -1,4 +1,6 @@
-{{/* Errors for replica counts that are null. */}}
+{{/* Errors in the replica counts. */}}
+
+{{- /* In other charts, null leaves the count to an autoscaler. Here, the templates need the number. */}}
 {{- range $section := list
       "etcd" "controllerManager" "scheduler" "cloudControllerManager" "konnectivity" "certificateAuthority"
       "clusterBootstrap" "apiServer" }}
@@ -6,7 +8,9 @@
     - Set {{ $section }}.replicas to a number. The only value for an autoscaler is apiServer.autoscaled.
   {{- end }}
 {{- end }}
-{{- if and .Values.apiServer.autoscaled (.Values.hibernation).after }}
+
+{{- /* The autoscaler and hibernation would keep triggering each other. */}}
+{{- if and .Values.apiServer.autoscaled (include "pilothouse.hibernates" .) }}
   - An autoscaler would take each wake for load, and each new Pod wakes the control plane. Set
     apiServer.autoscaled to false, or remove hibernation.after.
 {{- end }}

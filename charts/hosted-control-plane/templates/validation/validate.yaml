@@ -6,23 +6,42 @@ file per topic. tests/system/chart/settings.yaml checks that the binaries have t
 
 Each file gets Helm's context, and prints its errors as plain text. An error begins with "- " on a new
 line, may continue on the next lines, and says what to set. Indentation does not matter.
+
+`and` and `or` stop at the first argument that decides. Some conditions rely on that to skip a
+missing value, so a part of a condition cannot always move into a variable of its own.
 */}}
-{{- $report := "" }}
-{{- range $topic := list
-      "names" "versions" "management-cluster" "replicas" "audit" "extra-settings" "ports" "subnets" "addresses"
-      "exposure" "konnectivity" "durations" "external-etcd" "etcd-storage" "monitoring" "backup" "integrations" }}
-  {{- $report = print $report (include (printf "%s/validation/_%s.tpl" $.Template.BasePath $topic) $) }}
+
+{{- $valueErrors := include "pilothouse.validate.values" . }}
+{{- $changeErrors := include (print .Template.BasePath "/validation/_changes.tpl") . | trim }}
+{{- $errors := include "pilothouse.errorLines" (print $valueErrors "\n" $changeErrors) }}
+
+{{- /* A forgotten values file looks like a change, because its values return to their defaults. */}}
+{{- $hint := "" }}
+{{- if and $changeErrors .Release.IsUpgrade }}
+  {{- $command := printf "helm --namespace %s get values %s" .Release.Namespace .Release.Name }}
+  {{- $hint = printf "Check first that you passed all values files. `%s` prints the values in use.\n" $command }}
 {{- end }}
-{{- $changes := include (print .Template.BasePath "/validation/_changes.tpl") . | trim }}
-{{- $errors := list }}
-{{- range regexSplit `\n *- ` (print $report "\n" $changes) -1 }}
-  {{- $errors = append $errors (regexReplaceAll `\n *` (trim .) " ") | compact }}
-{{- end }}
+
+{{- /* Helm stops at the first `fail`, so one call reports all errors. */}}
 {{- if $errors }}
-  {{- $hint := "" }}
-  {{- if and $changes .Release.IsUpgrade }}
-    {{- $command := printf "helm --namespace %s get values %s" .Release.Namespace .Release.Name }}
-    {{- $hint = printf "Check first that you passed all values files. `%s` prints the values in use.\n" $command }}
+  {{- fail (printf "\n\n%s  %s\n" $hint $errors) }}
+{{- end }}
+
+{{- /* The errors of all topics, in the order in which the operator sees them. Argument: context. */}}
+{{- define "pilothouse.validate.values" }}
+  {{- range $topic := list
+        "names" "versions" "management-cluster" "replicas" "audit" "extra-settings" "ports" "subnets" "addresses"
+        "exposure" "konnectivity" "durations" "external-etcd" "etcd-storage" "monitoring" "backup" "integrations" }}
+    {{- include (printf "%s/validation/_%s.tpl" $.Template.BasePath $topic) $ }}
   {{- end }}
-  {{- fail (printf "\n\n%s  %s\n" $hint (join "\n  " $errors)) }}
+{{- end }}
+
+{{- /* One line for each error, or nothing. Argument: the text that the files have printed. */}}
+{{- define "pilothouse.errorLines" }}
+  {{- $lines := list }}
+  {{- range $error := regexSplit `\n *- ` . -1 }}
+    {{- $lines = append $lines (regexReplaceAll `\n *` (trim $error) " ") }}
+  {{- end }}
+
+  {{- compact $lines | join "\n  " }}
 {{- end }}
