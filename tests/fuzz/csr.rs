@@ -94,6 +94,7 @@ fn seed() {
     allowed.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let mut authority = allowed.clone();
     authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
+
     for (name, parameters, is_accepted) in [
         ("kubelet", kubelet, [true, true]),
         ("usages", allowed, [true, false]),
@@ -104,6 +105,7 @@ fn seed() {
         let key = info.subject_pki.raw;
         let after_key = info.raw.windows(key.len()).position(|window| window == key).unwrap() + key.len();
         let parts = [info.subject.as_raw(), &info.raw[after_key..]].concat();
+
         for (mode, input) in [(BODY, pem(request.der())), (DER, request.der().to_vec()), (SIGNED, parts)] {
             assert_eq!(check(mode, &input), is_accepted, "{name} in mode {mode}");
             support::write_seed(&format!("{name}-{mode}"), mode, &input);

@@ -95,6 +95,7 @@ async fn claims() {
 async fn run_steps(cluster: &ManagementCluster, queue: &mut Queue) {
     while let Some(first) = queue.current() {
         Box::pin(installations::remove(cluster)).await;
+
         match step(first) {
             Step::Own(check) => queue.run(check(cluster)).await,
             Step::Default(_) => {

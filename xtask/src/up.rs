@@ -41,16 +41,19 @@ pub(crate) struct EnvArguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let release = Release::pinned(&arguments.kubernetes)?;
     arguments.check_order()?;
+
     let needs_components =
         !["--components", "--help", "-h"].into_iter().any(|flag| arguments.passes_on(flag));
     let downloads = needs_components && !arguments.from_source;
     let mut steps = Steps::new(if downloads { 3 } else { 2 });
+
     let workspace = Workspace::read()?;
     let build_pilothouse = || program::run(&mut products::debug_build(&workspace));
     let build_components = || components::ensure_minimal(&release);
     let pilothouse = pilothouse(&workspace);
     let mut up = program::in_current_directory(&pilothouse);
     up.arg("up");
+
     if needs_components && arguments.from_source {
         steps.start(steps::BUILD_ALL);
         let ((), directory) = steps::in_parallel(build_pilothouse, build_components)?;
@@ -59,11 +62,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         steps.start(steps::BUILD_PILOTHOUSE);
         build_pilothouse()?;
     }
+
     if downloads {
         steps.start(steps::GET_COMPONENTS);
         up.arg("--components")
             .arg(arguments.download(&pilothouse, &release)?.map_or_else(build_components, Ok)?);
     }
+
     steps.start(steps::START);
     Err(program::exec(up.args(&arguments.flags)))
 }

@@ -66,6 +66,7 @@ async fn workers(arguments: &Arguments, page: &mut Page) {
             rounds.push(Box::pin(WorkerRecovery::measure("bench-node-failure", build)).await);
         }
     }
+
     let row = |name: &str, time: fn(&WorkerRecovery) -> Duration| {
         let seconds = |rounds: &[WorkerRecovery]| Sample::of(rounds, |round| time(round).as_secs_f64());
         let this = seconds(&results[0]);
@@ -82,6 +83,7 @@ async fn workers(arguments: &Arguments, page: &mut Page) {
         row("**The Pod runs, and answers through its Service**", |it| it.after_failure.total()),
         row("The same without a failure", |it| it.healthy.total()),
     ];
+
     page.table("workers", &["Event", "Seconds"], rows);
     page.describe_this_run("workers-run", &format!("Rounds: {}.", arguments.rounds));
 }
@@ -119,6 +121,7 @@ async fn measure(plane: &HostedPlane<'_>, evicts: bool, kills_leader: bool) -> R
     if evicts {
         until_monitored(plane).await;
     }
+
     let victim = if (node_of(&plane.etcd_leader().await) == 2) == kills_leader { 2 } else { 3 };
     let service = (plane.hosted.server(), plane.hosted.server_name());
     let (gateway, [name, ..]) = (format!("https://{}:{PORT}", HOSTED_API.ip()), host_names("tenant"));
@@ -127,7 +130,9 @@ async fn measure(plane: &HostedPlane<'_>, evicts: bool, kills_leader: bool) -> R
         OpenLoopClients::start(plane, service, &SHORT_KEEPALIVE, DURATION),
         OpenLoopClients::start(plane, (&gateway, &name), &[], DURATION),
     );
+
     plane.cluster.kill_node(victim).await?;
+
     let mut rows = Vec::new();
     for (path, clients) in
         [("kube-proxy", default), ("kube-proxy, short keepalive", short), ("Gateway", routed)]

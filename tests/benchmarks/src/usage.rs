@@ -100,6 +100,7 @@ pub(crate) async fn during<T>(processes: &[Process], work: impl Future<Output = 
             readings.extend(Reading::of(process.pid));
         }
     };
+
     sample();
     let mut work = pin!(work);
     let result = loop {
@@ -109,6 +110,7 @@ pub(crate) async fn during<T>(processes: &[Process], work: impl Future<Output = 
             break result;
         }
     };
+
     let seconds = began.elapsed().as_secs_f64();
     let usage = |(process, readings): (&Process, Vec<Reading>)| {
         let [first, last] = [readings.first(), readings.last()].map(|it| it.copied().unwrap_or_default());

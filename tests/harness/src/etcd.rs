@@ -165,6 +165,7 @@ pub(crate) async fn check_members_agree(plane: &impl Plane, namespace: &str) -> 
         .into_iter()
         .map(|map| (map.metadata.name.unwrap_or_default(), number(map.metadata.resource_version)))
         .collect();
+
     let prefix = format!("/registry/configmaps/{namespace}/");
     let name = |key: &[u8]| String::from_utf8_lossy(&key[prefix.len()..]).into_owned();
     let mut hashes = BTreeSet::new();
@@ -175,11 +176,13 @@ pub(crate) async fn check_members_agree(plane: &impl Plane, namespace: &str) -> 
         if !reported.is_empty() {
             return Err(format!("{} at revision {revision}: {}", member.name, reported.join("; ")));
         }
+
         let hash =
             member.client.hash_kv(revision).await.map_err(|error| format!("{}: {error}", member.name))?;
         let cluster = hash.header().map(etcd_client::ResponseHeader::cluster_id);
         hashes.insert(format!("cluster {cluster:x?}: {:x} since {}", hash.hash(), hash.compact_version()));
     }
+
     if hashes.len() == 1 {
         Ok(())
     } else {

@@ -34,6 +34,7 @@ impl KubeadmControlPlane {
         let directory = TempDir::with_prefix("pilothouse-kubeadm-").expect("a temporary directory");
         let (root, port) = (directory.path(), free_port());
         generate(root, port, settings).await;
+
         let etcd_url = format!("https://127.0.0.1:{}", free_port());
         let etcd = run_manifest(
             root,
@@ -44,15 +45,18 @@ impl KubeadmControlPlane {
                 format!("--listen-metrics-urls=http://127.0.0.1:{}", free_port()),
             ],
         );
+
         let addresses = [format!("--etcd-servers={etcd_url}"), "--bind-address=127.0.0.1".to_owned()];
         let api_server = Some(run_manifest(root, "kube-apiserver", &addresses));
         let plane = Self { api_server, _etcd: etcd, etcd_url, directory };
+
         let admin = client(&plane.file("super-admin.conf")).await;
         eventually("kubeadm's API server is ready", TIMEOUT, async || {
             let request = kube::core::Request::new("").get("readyz", &kube::api::GetParams::default());
             admin.request_text(request.expect("a request")).await
         })
         .await;
+
         for phase in [["upload-config", "all"], ["addon", "kube-proxy"]] {
             let files = [("config", "kubeadm.yaml"), ("kubeconfig", "super-admin.conf")];
             let files = files.map(|(flag, name)| format!("--{flag}={}", plane.file(name).display()));
@@ -125,6 +129,7 @@ etcd: {{local: {{dataDir: {at}/etcd}}}}
     );
     let file = root.join("kubeadm.yaml");
     base_fs::write_private(&file, configuration.as_bytes()).expect("writing the configuration");
+
     let manifests = root.join("manifests");
     base_fs::create_private_directory(&manifests).expect("creating a directory");
     for phase in [

@@ -34,6 +34,7 @@ impl Listener {
         if instance.pid.is_none() {
             return Vec::new();
         }
+
         let flag =
             |name| instance.child_flag(name).unwrap_or_else(|| panic!("{} without --{name}", instance.name));
         let listener = |what: &str, address: &str, certificate, bundle| Self {
@@ -42,10 +43,12 @@ impl Listener {
             certificate: PathBuf::from(flag(certificate)),
             bundle: state_directory.join(files::TRUST).join(bundle),
         };
+
         if instance.component != "etcd" {
             let address = format!("{}:{}", flag("bind-address"), flag("secure-port"));
             return vec![listener("secure port", &address, "tls-cert-file", files::CLUSTER_BUNDLE)];
         }
+
         [
             ("listen-client-urls", "cert-file", files::ETCD_BUNDLE),
             ("listen-client-http-urls", "cert-file", files::ETCD_BUNDLE),

@@ -131,6 +131,7 @@ impl Load {
     /// invalid.
     pub async fn finish(self, what: &str) -> Report {
         let report = self.report().await;
+
         let within = |work: &WorkSummary| format!("{} within {:.1} s", work.name, work.longest_wait);
         let worked: Vec<String> = report.work.iter().map(within).collect();
         println!(
@@ -148,10 +149,12 @@ impl Load {
             report.longest_controller_pause(),
             worked.join(", "),
         );
+
         let text = report.text();
         let prefixes = ["  failed", "  retryable", "the machine"];
         let is_detail = |line: &&str| prefixes.iter().any(|prefix| line.starts_with(prefix));
         text.lines().filter(is_detail).for_each(|line| println!("{line}"));
+
         assert_eq!(report.problems(), [""; 0], "{what}: {text}");
         report
     }

@@ -159,6 +159,7 @@ impl LocalPlane {
                 Nobody::runs(&nobody.binaries().join("pilothouse")).environment("HOME", self.directory.path())
             }
         };
+
         let spawn = spawn
             .arguments(["up", "--name", "test"])
             .arguments([Path::new("--state-dir"), &state])
@@ -174,6 +175,7 @@ impl LocalPlane {
             .death_signal(Some(Signal::SIGTERM))
             // Tests do not run on the main thread, but their thread outlives the control plane.
             .allow_any_thread();
+
         *self.process.lock().unwrap() = Some(spawn.start().expect("pilothouse up starts"));
     }
 

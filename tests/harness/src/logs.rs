@@ -59,6 +59,7 @@ pub async fn without_warnings_except<T>(
             }
         }
     };
+
     let result = loop {
         open_new();
         if let Ok(result) = tokio::time::timeout(POLL_INTERVAL, &mut change).await {
@@ -66,6 +67,7 @@ pub async fn without_warnings_except<T>(
         }
     };
     open_new();
+
     let (mut found, mut has_lines) = (Vec::new(), false);
     for (path, mut file) in files {
         let mut bytes = Vec::new();
@@ -74,6 +76,7 @@ pub async fn without_warnings_except<T>(
         has_lines |= own_lines(&log).next().is_some();
         found.extend(alarming(&log, caused).into_iter().map(|line| format!("{}: {line}", path.display())));
     }
+
     assert!(has_lines, "found no log of a Pilothouse process");
     assert!(found.is_empty(), "a healthy change has logged:\n{}", found.join("\n"));
     result

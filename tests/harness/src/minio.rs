@@ -100,6 +100,7 @@ impl Minio {
         let (root, [(_, user), (_, password)]) = (self.directory.path(), Self::CREDENTIALS);
         let log = root.join("log");
         base_fs::remove_file(&log).expect("removing the old log");
+
         let spawn = spawn
             .arguments(["server", "--address", &self.address.to_string()])
             .arguments([root.join("data")])
@@ -115,6 +116,7 @@ impl Minio {
             .death_signal(Some(Signal::SIGKILL))
             .allow_any_thread();
         self.process = Some(spawn.start().expect("MinIO starts"));
+
         // The log can be read from any network namespace.
         eventually("MinIO is ready", Duration::from_secs(120), async || {
             let text = std::fs::read_to_string(&log).unwrap_or_default();

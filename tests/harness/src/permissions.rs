@@ -66,6 +66,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
             Permission::new("", "events", Vec::new(), &["create"]),
         ],
     };
+
     if component == Component::KubeApiserver {
         permissions.push(Permission::config_maps(vec![objects.version_record()], MANAGE));
     }
@@ -76,6 +77,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
         // A standby checks whether the leader's container has exited.
         permissions.push(Permission::new("", "pods", Vec::new(), &["get"]));
     }
+
     let settings_record: &[&str] = match component {
         Component::CertificateAuthority => OWN,
         Component::KubeApiserver | Component::ClusterBootstrap | Component::EtcdBackup => &["get", "update"],
@@ -85,6 +87,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
     if !settings_record.is_empty() {
         permissions.push(Permission::config_maps(vec![objects.settings_record()], settings_record));
     }
+
     // Both order their shutdown in a pause.
     if matches!(component, Component::Etcd | Component::EtcdBackup) {
         permissions.push(Permission::new("", "pods", Vec::new(), &["list"]));
@@ -98,6 +101,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
             &["get"],
         ));
     }
+
     let members: Vec<String> = (0..5).map(|ordinal| objects.etcd_member(ordinal)).collect();
     // Both replace outdated etcd Pods.
     if matches!(component, Component::Etcd | Component::CertificateAuthority) {
@@ -116,6 +120,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
             Permission::new("", "pods/eviction", members, &["create"]),
         ]);
     }
+
     permissions.sort_unstable();
     permissions
 }
@@ -145,6 +150,7 @@ fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {
     let watched = vec![objects.authority_secret("cluster"), objects.kubeconfig()];
     let secrets = [authorities.as_slice(), &keys, &[objects.kubeconfig()]].concat();
     let accounts = Vec::from(Component::ALL.map(|component| objects.component(component)));
+
     vec![
         Permission::new("", "secrets", secrets, OWN),
         Permission::new("", "secrets", watched, &["watch"]),

@@ -65,6 +65,7 @@ pub fn follow(rejection: &str, previous: &Document, values: &mut Document) -> Re
         }
         return Ok(());
     }
+
     bail!("no instruction can be followed in: {rejection}")
 }
 

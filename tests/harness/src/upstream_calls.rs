@@ -107,9 +107,11 @@ impl UpstreamCalls {
     pub async fn stop_and_check(self, plane: &LocalPlane) {
         self.stop.store(true, Ordering::Relaxed);
         let calls = self.calls.await.expect("the calling task finishes");
+
         // An APIService without a backend would make API discovery fail.
         let services: Api<APIService> = Api::all(self.client);
         let _may_not_exist = services.delete(&format!("v1.{GROUP}"), &DeleteParams::default()).await;
+
         let elections = plane.elections();
         let mut failed: BTreeMap<String, u32> = BTreeMap::new();
         let mut renewals: BTreeMap<&String, usize> =
@@ -126,6 +128,7 @@ impl UpstreamCalls {
                 *failed.entry(reported).or_default() += 1;
             }
         }
+
         assert!(failed.is_empty(), "{failed:#?}; leaders of etcd were elected at {elections:?}");
         for (caller, presented) in &calls.presented {
             println!("{caller}: presented {} different certificates", presented.len());

@@ -109,6 +109,7 @@ impl Writer {
             let mut report = Report::default();
             let mut last_success = Instant::now();
             let mut number = 0_u64;
+
             while !stopped.load(Ordering::Relaxed) {
                 number += 1;
                 let now = own.stamp();
@@ -116,12 +117,14 @@ impl Writer {
                     stamp = now;
                     maps = Api::namespaced(own.client().await, &own_namespace);
                 }
+
                 let name = format!("write-{number}");
                 let map = ConfigMap {
                     metadata: ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() },
                     data: Some(content(&name)),
                     ..ConfigMap::default()
                 };
+
                 let started = SystemTime::now();
                 match tokio::time::timeout(Duration::from_secs(10), maps.create(&PostParams::default(), &map))
                     .await
@@ -139,12 +142,15 @@ impl Writer {
                         report.fail(name, started, message.clone(), message);
                     }
                 }
+
                 tokio::time::sleep(pause).await;
             }
+
             // Count an outage that lasted until the end.
             report.longest_gap = report.longest_gap.max(last_success.elapsed());
             report
         });
+
         Self { stop, task, credentials, namespace: namespace.to_owned() }
     }
 

@@ -120,6 +120,7 @@ async fn namespace_admin_can_install_upgrade_and_uninstall() {
 async fn the_policy_of_the_guide_rejects_only_token_secrets(management: &Management) {
     let policy = chart().join("../../docs/how-to/secret-type-policy.yaml");
     management.run(Command::new(component("kubectl")).args(["apply", "-f"]).arg(policy));
+
     let create = |kind: &str| {
         let metadata = serde_json::json!({"name": "small-kubeconfig", "annotations": {"kubernetes.io/service-account.name": "none"}});
         let secret =
@@ -141,11 +142,13 @@ async fn the_policy_of_the_guide_rejects_only_token_secrets(management: &Managem
             .output()
             .expect("it starts")
     };
+
     eventually("the policy rejects a token Secret", Duration::from_secs(30), async || {
         let output = create("kubernetes.io/service-account-token");
         if String::from_utf8_lossy(&output.stderr).contains("must not create") { Ok(()) } else { Err(output) }
     })
     .await;
+
     let allowed = create("Opaque");
     assert!(allowed.status.success(), "{allowed:?}");
 }
@@ -239,14 +242,17 @@ async fn repeated_syncs_keep_what_the_processes_wrote() {
 async fn helm_test_waits_for_the_control_plane_and_passes() {
     let plane = LocalPlane::starting(&SMALLEST);
     let rendered = Rendered::of("charts/hosted-control-plane", &[], &[]).expect("it renders");
+
     let directory = tempfile::tempdir().expect("a directory");
     let written = rendered.object("ConfigMap", "demo-test").expect("the test's objects");
     for (name, text) in written["data"].as_object().expect("its files") {
         let mut file = File::create(directory.path().join(name)).expect("the file is created");
         file.write_all(text.as_str().expect("a string").as_bytes()).expect("the file is written");
     }
+
     let pod = rendered.object("Pod", "demo-test").expect("the test");
     assert!(containers(pod).count() > 5);
+
     let kubectl = |arguments: &[&str], uid: &str| {
         let mut command = Command::new(component("kubectl"));
         command.arg("--kubeconfig").arg(plane.kubeconfig());
@@ -267,6 +273,7 @@ async fn helm_test_waits_for_the_control_plane_and_passes() {
             Err(String::from_utf8_lossy(&output.stderr).into_owned())
         }
     };
+
     // The main container needs a release, so the `local` and `hosted` suites run it.
     let passes = async |uid: &str| {
         for container in pod["spec"]["initContainers"].as_array().expect("the steps") {

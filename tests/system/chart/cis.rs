@@ -153,6 +153,7 @@ async fn results(values: &[&str]) -> BTreeMap<&'static str, bool> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_published_table_matches_the_flags() {
     let (default, hardened) = (results(&[]).await, results(&["values-hardened.yaml"]).await);
+
     let word = |passes| if passes { "pass" } else { "**fail**" };
     let mut tables = String::new();
     for (component, checks) in CHECKS {
@@ -166,6 +167,7 @@ async fn the_published_table_matches_the_flags() {
                 .expect("a string");
         }
     }
+
     let path = repository_root().join(PAGE);
     let page = std::fs::read_to_string(&path).expect("the page is readable");
     let (introduction, published) = page.split_once(MARKER).expect("the page has the marker");

@@ -64,6 +64,7 @@ fn each_component_runs_its_own_binary_as_its_own_user() -> Result<()> {
 #[test]
 fn ports_match_the_binaries() -> Result<()> {
     let rendered = everything()?;
+
     for component in Component::ALL {
         let main = container(rendered.pod(&demo().component(component))?, component.name())?;
         let found: Vec<_> = main["ports"].as_array().into_iter().flatten().filter_map(port).collect();
@@ -74,10 +75,12 @@ fn ports_match_the_binaries() -> Result<()> {
         expected.push(("health", ports::HEALTH));
         expected.sort_unstable();
         assert_eq!(sorted(found), expected, "{component}");
+
         for probe in ["livenessProbe", "readinessProbe"] {
             assert_eq!(main[probe]["httpGet"]["port"], "health", "{component}");
         }
     }
+
     let services = [
         (demo().component(Component::Etcd), vec![ports::ETCD_CLIENT]),
         (demo().etcd_peers(), vec![ports::ETCD_PEER, ports::HEALTH]),
@@ -114,6 +117,7 @@ fn sorted<T: Ord>(mut list: Vec<T>) -> Vec<T> {
 fn object_names_match_the_binaries() -> Result<()> {
     let rendered = everything()?;
     let demo = demo();
+
     for component in Component::ALL {
         let name = demo.component(component);
         let kind = if component == Component::Etcd { "StatefulSet" } else { "Deployment" };
@@ -122,6 +126,7 @@ fn object_names_match_the_binaries() -> Result<()> {
         }
         assert_eq!(rendered.pod(&name)?["spec"]["serviceAccountName"], name.as_str());
     }
+
     rendered.object("ConfigMap", &demo.anchor())?;
     let peers = demo.etcd_peers();
     assert_eq!(
@@ -129,6 +134,7 @@ fn object_names_match_the_binaries() -> Result<()> {
         peers.as_str()
     );
     assert_eq!((CLUSTER_RECORD_KEY, VERSION_RECORD_KEY), ("record.json", "kubernetes"));
+
     let test = rendered.object("Pod", "demo-test")?;
     let volumes = test["spec"]["volumes"].to_string();
     assert!(volumes.contains(&demo.kubeconfig()), "{volumes}");
@@ -145,6 +151,7 @@ fn arguments_refer_to_the_right_services_and_objects() -> Result<()> {
     let rendered = everything()?;
     let demo = demo();
     let host = |name: String| format!("{name}.tenants.svc");
+
     for component in
         Component::ALL.into_iter().filter(|component| *component != Component::CertificateAuthority)
     {
@@ -156,11 +163,13 @@ fn arguments_refer_to_the_right_services_and_objects() -> Result<()> {
         let reaches = |peer: Component, port: u16| {
             has(&format!("peers.{peer}.url"), format!("https://{}:{port}", host(demo.component(peer))));
         };
+
         reaches(Component::CertificateAuthority, ports::CERTIFICATE_AUTHORITY);
         has("state.trust.object", demo.trust());
         if component.has_child() {
             has("state.restartLock.object", demo.restart_lease(component));
         }
+
         match component {
             Component::Etcd => {
                 has("state.clusterRecord.object", demo.cluster_record());
@@ -190,6 +199,7 @@ fn arguments_refer_to_the_right_services_and_objects() -> Result<()> {
                 }
             }
         }
+
         let volumes = pod["spec"]["volumes"].to_string();
         assert!(volumes.contains(&format!("\"audience\":\"{}\"", demo.audience("tenants"))), "{volumes}");
     }
@@ -252,10 +262,12 @@ fn example_chart_grants_matching_permissions() -> Result<()> {
             .map(|permission| (permission.group, permission.resource, permission.verbs))
             .collect())
     };
+
     for component in [Component::Etcd, Component::KubeApiserver, Component::ClusterBootstrap] {
         let (granted, allowed) = (without_names(&example, component)?, without_names(&chart, component)?);
         assert!(granted.is_subset(&allowed), "{component}: {granted:?}");
     }
+
     let authority = Component::CertificateAuthority;
     let mut needed = without_names(&chart, authority)?;
     // The example does not give it the optional `peers.etcd.statefulSet`.

@@ -84,10 +84,12 @@ async fn the_page_lists_exactly_the_flags_that_differ() {
     let commands = KubeadmControlPlane::default_commands(COMPONENTS.map(Component::name)).await;
     let rendered = Rendered::of(CHART, &[], &[]).unwrap();
     let plane = LocalPlane::ready(&["--etcd=1", "--api-servers=2"]).await;
+
     let mut errors = Vec::new();
     for (component, command) in COMPONENTS.into_iter().zip(commands) {
         let (theirs, mut ours) = (parse(&command), running_flags(&plane, component).await);
         ours.extend(flags_of_pod(&rendered, component));
+
         let differs = |flag: &&str| match (ours.get(*flag), theirs.get(*flag)) {
             _ if IDENTITY.contains(flag) => false,
             (Some(value), None) => !IMPLIED.contains(&format!("{flag}={value}").as_str()),
@@ -95,6 +97,7 @@ async fn the_page_lists_exactly_the_flags_that_differ() {
         };
         let mut unlisted: BTreeSet<_> =
             ours.keys().chain(theirs.keys()).map(String::as_str).filter(differs).collect();
+
         for entry in documented(component, 2) {
             let is_current = match entry.split_once('=') {
                 Some((flag, value)) => unlisted.remove(flag) && ours.get(flag).is_some_and(|it| it == value),
@@ -106,6 +109,7 @@ async fn the_page_lists_exactly_the_flags_that_differ() {
             format!("{component}: {flag} is {:?} instead of {:?}", ours.get(flag), theirs.get(flag))
         }));
     }
+
     assert!(errors.is_empty(), "remove the difference, or update {PAGE}: {errors:#?}");
 }
 

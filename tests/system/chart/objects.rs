@@ -28,6 +28,7 @@ fn every_pod_is_restricted() -> Result<()> {
         for (name, pod) in rendered.pods() {
             let place = format!("{scenario}: {name}");
             let spec = &pod["spec"];
+
             assert_eq!(spec["securityContext"]["runAsNonRoot"], true, "{place}");
             assert!(spec["securityContext"]["runAsUser"].as_u64() >= Some(10_000), "{place}");
             assert_eq!(
@@ -40,6 +41,7 @@ fn every_pod_is_restricted() -> Result<()> {
             for host in ["hostNetwork", "hostPID", "hostIPC"] {
                 assert!(spec[host].is_null(), "{place}: {host}");
             }
+
             // The user is responsible for sidecars.
             for container in containers(pod).filter(|container| container["name"] != "sidecar") {
                 let context = &container["securityContext"];
@@ -55,6 +57,7 @@ fn every_pod_is_restricted() -> Result<()> {
                 assert_eq!(context["capabilities"], capabilities, "{place}: {}", container["name"]);
                 assert!(context["privileged"].is_null() && context["runAsUser"].is_null(), "{place}");
             }
+
             for volume in spec["volumes"].as_array().into_iter().flatten() {
                 let limit = &volume["emptyDir"]["sizeLimit"];
                 assert!(volume["emptyDir"].is_null() || limit.is_string(), "{place}: {volume} has no limit");
@@ -89,6 +92,7 @@ fn a_container_mounts_only_the_secrets_that_it_uses() -> Result<()> {
     let restoring = Rendered::of(CHART, &["tests/scenarios/restore.yaml"], &stores)?;
     assert!(restoring.objects().any(|it| it["kind"] == "Job"));
     let external = r#"etcd.external={"endpoints":["https://etcd.example:2379"],"secretName":"etcd-client"}"#;
+
     for rendered in [
         restoring,
         Rendered::of(CHART, &[EVERYTHING], &[NAMED])?,
@@ -101,11 +105,13 @@ fn a_container_mounts_only_the_secrets_that_it_uses() -> Result<()> {
             for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
                 let token = volume["name"].as_str().filter(|_| volume["projected"].is_object());
                 let Some(secret) = volume["secret"]["secretName"].as_str().or(token) else { continue };
+
                 let mounts = |it: &&Value| {
                     it["volumeMounts"].as_array().into_iter().flatten().any(|it| it["name"] == volume["name"])
                 };
                 let users: Vec<_> =
                     containers(pod).filter(mounts).filter_map(|it| it["name"].as_str()).collect();
+
                 assert!(token.is_some() || !users.is_empty(), "{name} does not mount {secret}");
                 for user in users {
                     assert!(used_secrets(name, user).contains(&secret), "{name}: {user} mounts {secret}");
@@ -189,6 +195,7 @@ fn probes_have_no_fixed_delays() -> Result<()> {
                 assert!(main[probe]["initialDelaySeconds"].is_null(), "{scenario}: {name}");
                 assert_eq!(main[probe]["httpGet"]["port"], "health", "{scenario}: {name}");
             }
+
             let unrouted = [
                 "-controller-manager",
                 "-scheduler",
@@ -199,6 +206,7 @@ fn probes_have_no_fixed_delays() -> Result<()> {
             let default = if unrouted.iter().any(|suffix| name.ends_with(suffix)) { 3 } else { 1 };
             let period = if scenario == "small" && !name.ends_with("-kube-apiserver") { 5 } else { default };
             assert_eq!(main["readinessProbe"]["periodSeconds"], period, "{scenario}: {name}");
+
             let grace = &main["livenessProbe"]["terminationGracePeriodSeconds"];
             assert_eq!(grace, 15, "{scenario}: {name}");
             let limit = &main["resources"]["limits"]["memory"];
@@ -270,7 +278,8 @@ fn immutable(rendered: &Rendered) -> Vec<(String, Value)> {
             _ => {}
         }
     }
-    fields.sort_by(|left, permission| left.0.cmp(&permission.0));
+
+    fields.sort_by(|left, right| left.0.cmp(&right.0));
     fields
 }
 

@@ -31,10 +31,12 @@ fn every_pod_avoids_meshes_and_nodes_that_cannot_run_it() -> Result<()> {
     let copies = ChartCopies::new()?;
     let released = copies.with_version(CHART, "1.0.0")?;
     std::fs::write(released.join("architectures.json"), r#"["arm64"]"#)?;
+
     let required = "requiredDuringSchedulingIgnoredDuringExecution";
     let architecture = json!({"key": "kubernetes.io/arch", "operator": "In", "values": ["arm64"]});
     let [a, b] = ["a", "b"].map(|key| json!({"key": key, "operator": "Exists"}));
     let own = json!([{"matchExpressions": [a]}, {"matchExpressions": [b]}]);
+
     for (values, setting, expected) in [
         (None, "etcd.replicas=1", json!([{"matchExpressions": [architecture]}])),
         (None, r#"pods.nodeSelector={"kubernetes.io/arch": "amd64"}"#, json!(null)),

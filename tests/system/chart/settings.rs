@@ -32,6 +32,7 @@ fn values(component: Component) -> Value {
             "initContainers": [{"name": "sidecar", "image": name, "restartPolicy": "Always"}],
         },
     });
+
     if component.has_child() {
         values["extraArgs"] = json!([format!("--extra={name}")]);
         values["supervisorImage"] =
@@ -49,6 +50,7 @@ fn values(component: Component) -> Value {
         values["enabled"] = json!(true);
         values["command"] = json!("/cloud");
     }
+
     values
 }
 
@@ -64,11 +66,13 @@ fn component_values_reach_its_pods() -> Result<()> {
             .map(|component| format!("{}={}", component.descriptor().values_key, values(component))),
     );
     let rendered = with(&settings)?;
+
     for component in Component::ALL {
         let name = component.name();
         let (given, own) = (values(component), &ReleaseObjects::of("demo").component(component));
         let workload = rendered.object("Deployment", own).or_else(|_| rendered.object("StatefulSet", own))?;
         assert_eq!(workload["spec"]["replicas"], 1, "{name}");
+
         let pod = rendered.pod(own)?;
         let (spec, main) = (&pod["spec"], container(pod, name)?);
         assert_eq!(main["image"], format!("example.com/{name}@{DIGEST}"), "{name}");
@@ -79,6 +83,7 @@ fn component_values_reach_its_pods() -> Result<()> {
             assert_eq!(spec[field], given["pod"][field], "{name}: {field}");
         }
         assert_eq!(spec["imagePullSecrets"], json!([{"name": "one"}, {"name": "two"}]), "{name}");
+
         let holds = |list: &Value, entry: &Value| list.as_array().is_some_and(|list| list.contains(entry));
         assert!(holds(&main["env"], &given["extraEnv"][0]), "{name}: {}", main["env"]);
         for (list, field) in [
@@ -89,9 +94,11 @@ fn component_values_reach_its_pods() -> Result<()> {
         ] {
             assert!(holds(list, &given["pod"][field][0]), "{name}: {field}: {list}");
         }
+
         let zones = spec["topologySpreadConstraints"].as_array().into_iter().flatten();
         let mut zones = zones.filter(|spread| spread["topologyKey"] == "topology.kubernetes.io/zone");
         assert_eq!(zones.next().context("over zones")?["whenUnsatisfiable"], "DoNotSchedule", "{name}");
+
         if component.has_child() {
             assert_eq!(strings(&main["args"]).last(), Some(&format!("--extra={name}").as_str()), "{name}");
             let install = container(pod, "install")?;
@@ -153,6 +160,7 @@ fn a_value_rolls_exactly_the_components_that_read_it() -> Result<()> {
     let render =
         |setting| Rendered::of(CHART, &[EVERYTHING, RESTORE], &[NAMED, r#"hibernation.after="1h""#, setting]);
     let before = render(NAMED)?;
+
     for (setting, readers) in [
         ("etcd.replicas=1", &[][..]),
         (
@@ -290,6 +298,7 @@ fn global_image_settings_and_platform_ids_reach_every_pod() -> Result<()> {
         "platformAssignedIDs=true",
     ];
     let rendered = Rendered::of(CHART, &[EVERYTHING], &settings)?;
+
     let mut images = Vec::new();
     for (name, pod) in rendered.pods() {
         assert_eq!(
@@ -305,9 +314,11 @@ fn global_image_settings_and_platform_ids_reach_every_pod() -> Result<()> {
             images.push(path.with_context(|| format!("{name}: {}", container["image"]))?);
         }
     }
+
     for expected in [&format!("team/pilothouse/cluster-bootstrap@{DIGEST}"), "library/scheduler:v", "etcd@"] {
         assert!(images.iter().any(|image| image.starts_with(expected)), "no {expected} in {images:?}");
     }
+
     // The images of the add-ons appear in configuration, not in Pods.
     let upstream = rendered.objects().find(|object| object.to_string().contains("registry.k8s.io"));
     assert_eq!(upstream, None);

@@ -103,11 +103,13 @@ fn the_guide_states_the_quota_for_a_rollout() -> Result<()> {
     for (size, files) in SIZES {
         let rendered = Rendered::of(CHART, files, &[&backup])?;
         let pods = pods_in_a_rollout(&rendered);
+
         let total = |kind, resource| pods.iter().map(|it| charge(it, kind, resource)).sum::<Result<u64>>();
         let largest =
             pods.iter().try_fold(0, |max, it| charge(it, "limits", "memory").map(|it| it.max(max)))?;
         let etcd = &rendered.object("StatefulSet", "demo-etcd")?["spec"];
         let volume = mebibytes(&etcd["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"])?;
+
         let rounded = |mebibytes: u64| format!("{}Gi", mebibytes.div_ceil(1024));
         for (row, needed) in [
             ("`limits.memory`", rounded(total("limits", "memory")?)),
@@ -119,6 +121,7 @@ fn the_guide_states_the_quota_for_a_rollout() -> Result<()> {
         ] {
             assert_eq!(stated(size, row), needed, "{size}: {row}");
         }
+
         if files.is_empty() {
             assert!(largest <= 4 << 10 && total("limits", "memory")? <= 32 << 10, "the defaults have grown");
         }

@@ -131,6 +131,7 @@ fn null_values_are_accepted_or_rejected_by_name() -> Result<()> {
     lists_and_maps("", &read_chart_file(CHART, "values.yaml")?, &mut defaults);
     let defaults_rendered = Rendered::of(CHART, &[], &[])?;
     let settings = Process::all(&defaults_rendered).map(|it| it.settings()).collect::<Result<Vec<_>>>()?;
+
     for (path, default) in defaults {
         let is_empty = [json!([]), json!({})].contains(&default);
         match Rendered::of(CHART, &[], &[&format!("{path}=null")]) {

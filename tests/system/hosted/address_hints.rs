@@ -90,6 +90,7 @@ async fn with_wrong_addresses(plane: &HostedPlane<'_>, tenant: &Tenant) {
         let endpoints = addresses.each_ref().map(|it| json!({"addresses": [it]}));
         let slice = json!({"metadata": {"name": "wrong", "labels": labels}, "addressType": "IPv4", "endpoints": endpoints});
         slices.create(&PostParams::default(), &serde_json::from_value(slice).unwrap()).await.unwrap();
+
         let client = plane.pods_of(client).await.remove(0);
         eventually("the proxy has rejected both addresses", TIMEOUT, async || {
             let backends = plane.document(&client).await?.details.remove(detail).unwrap_or_default();
@@ -100,6 +101,7 @@ async fn with_wrong_addresses(plane: &HostedPlane<'_>, tenant: &Tenant) {
             if addresses.iter().all(is_rejected) { Ok(()) } else { Err(backends) }
         })
         .await;
+
         slices.delete("wrong", &DeleteParams::default()).await.unwrap();
     }
 }

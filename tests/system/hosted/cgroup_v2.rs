@@ -29,6 +29,7 @@ fn faults_take_effect_and_end() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_small_preset_runs_and_a_standby_takes_over_after_an_out_of_memory_kill() {
     assert!(management_cluster::is_cgroup_v2(), "this test needs cgroup v2");
+
     let values = [&*Release::values_file("values-small.yaml"), "--set=scheduler.replicas=2"];
     let test =
         with_release_on(TestNodes::own("v2", |it| it.nodes = 1).await, &values, 8, async |plane, tenant| {
@@ -48,6 +49,7 @@ async fn the_small_preset_runs_and_a_standby_takes_over_after_an_out_of_memory_k
                 );
                 println!("{}: {expected}", pod.name);
             }
+
             // The third kill at the latest hits a container whose restart the kubelet delays.
             for kill in 1.. {
                 let takeover = Takeover::after(plane, tenant, KubeScheduler, |pod| {
@@ -62,11 +64,13 @@ async fn the_small_preset_runs_and_a_standby_takes_over_after_an_out_of_memory_k
                 }
                 assert!(kill < 3, "no standby released the Lease");
             }
+
             plane.until_healthy(WORKER_TIMEOUT).await;
             let reasons =
                 tenant.kubectl(&["get", "pods", "--output=jsonpath={..terminated.reason}"]).await.unwrap();
             assert!(reasons.contains("OOMKilled"), "{reasons}");
         });
+
     with_slow_polling(Box::pin(test)).await;
     assert!(!Path::new(ROOT).join("pilothouse-v2").exists(), "the cluster's cgroups are removed");
 }

@@ -32,23 +32,29 @@ async fn machines_get_replaced_and_complete_a_ca_rotation() {
     let nodes = TestNodes::own("capi", |it| it.nodes = 1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
+
     let error =
         Release::new(&tenant, &helm, "demo", &["--set=clusterAPI.enabled=true"]).install_rejected().await;
     assert!(error.contains("apply the chart's cluster-api-crd.yaml"), "{error}");
+
     let api = ClusterApi::start(&nodes.cluster).await;
     api.until("create secret generic demo-ca --from-literal=tls.key=precious").await;
     let hosted = api.install(tenant, &VALUES).await;
     let release = hosted.release();
     let plane = HostedPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted.api, pods: 9 };
     let test = Test { api: &api, hosted: &hosted, plane };
+
     let steps = async {
         test.mistakes_are_reported().await;
         println!("the mistakes were reported");
+
         api.until("scale machinedeployment demo --replicas=1").await;
         hosted.api.apply(1, &resolver()).await;
         test.until_nodes(&["worker-1"]).await;
+
         test.replace_a_dead_machine().await;
         println!("a dead machine was replaced");
+
         test.rotate().await;
         println!("the old CA is gone");
     };

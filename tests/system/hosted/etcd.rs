@@ -156,6 +156,7 @@ impl<'a> EtcdTest<'a> {
         let before = self.members().await;
         let tracker = self.tracker(3);
         let load = self.load().await;
+
         load.mark("an image that does not exist");
         self.release.upgrade(&chart(), &["--set=etcd.image.tag=3.7.5-does-not-exist"]).await;
         let stuck = eventually("one member waits for its image", TIMEOUT, async || {
@@ -164,6 +165,7 @@ impl<'a> EtcdTest<'a> {
             members.iter().find(waits).map(|pod| pod.name.clone()).ok_or(members)
         })
         .await;
+
         let reported = eventually("the leader reports the stuck member", TIMEOUT, async || {
             let leader = self.leader().await.map_err(|rows| format!("{rows:?}"))?;
             let reported = leader.details.get("update").cloned().unwrap_or_default();
@@ -175,15 +177,18 @@ impl<'a> EtcdTest<'a> {
         })
         .await;
         println!("stuck: {reported}");
+
         // A fixed sleep, because the test checks that nothing happens.
         tokio::time::sleep(QUIET_PERIOD).await;
         assert_eq!(tracker.observations().replaced, [stuck.as_str()]);
+
         let started = Instant::now();
         load.mark("corrected");
         self.release.upgrade(&chart(), &[]).await;
         self.until_listed(3).await;
         let what = format!("missing etcd image, recovered {:.0?} after the fix", started.elapsed());
         let report = load.finish(&what).await;
+
         // The leader is replaced last, so leadership has not moved.
         assert_leader_transfers(&report, 0);
         let seen = tracker.observations();

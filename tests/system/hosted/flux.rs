@@ -80,6 +80,7 @@ async fn install(
     backups: &Backups,
 ) {
     let shell = Shell::new(tenant).with_environment(registry.environment());
+
     let mut objects: Vec<Value> =
         example.split("---\n").map(|it| serde_saphyr::from_str(it).unwrap()).collect();
     let spec = &mut objects.last_mut().unwrap()["spec"];
@@ -96,12 +97,14 @@ async fn install(
     }});
     // A pause requires it.
     spec["values"]["keepStateOnUninstall"] = json!(true);
+
     objects.push(json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "store", "namespace": "tenant"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     }));
     let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
     std::fs::write(shell.directory().join("objects.json"), list.to_string()).unwrap();
+
     let commands = format!(
         "helm package {chart}
          helm push hosted-control-plane-*.tgz oci://$REGISTRY

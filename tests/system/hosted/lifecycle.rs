@@ -119,6 +119,7 @@ async fn schedules(hosted: &HostedApi<'_>) {
         },
     });
     hosted.apply(1, &json!({"apiVersion": "v1", "kind": "List", "items": [node, deployment]})).await;
+
     eventually("both Pods are bound to the node", Duration::from_secs(60), async || {
         let line = [
             "get",

@@ -128,11 +128,13 @@ async fn create_flow_schemas(tenant: &Tenant) {
         });
         schemas.create(&PostParams::default(), &serde_json::from_value(schema).unwrap()).await.unwrap();
     };
+
     let rule = |verb: &str, resource: &str| {
         json!({"resourceRules": [{
             "verbs": [verb], "apiGroups": ["*"], "resources": [resource], "namespaces": ["*"], "clusterScope": true,
         }]})
     };
+
     for resource in RESOURCES {
         for verb in ["get", "list", "watch"] {
             create(&format!("{verb}-{resource}"), 8000, rule(verb, resource)).await;

@@ -154,12 +154,14 @@ pub(super) async fn install_custom_resources(cluster: &ManagementCluster) {
         "metadata": {"name": "monitoring", "labels": {"rbac.authorization.k8s.io/aggregate-to-admin": "true"}},
         "rules": [{"apiGroups": ["monitoring.coreos.com"], "resources": ["*"], "verbs": ["*"]}],
     });
+
     let items =
         [definition("PodMonitor", "podmonitors"), definition("PrometheusRule", "prometheusrules"), role];
     let file = tempfile::NamedTempFile::with_suffix(".json").unwrap();
     std::fs::write(file.path(), json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string())
         .unwrap();
     cluster.kubectl(["apply", "--filename", file.path().to_str().unwrap()]).await.unwrap();
+
     eventually("the CRDs are served and the admin role covers them", TIMEOUT, async || {
         let served = cluster.kubectl(["get", "podmonitors,prometheusrules"]).await;
         served.map_err(|error| error.to_string())?;

@@ -118,6 +118,7 @@ async fn check_all_policies(plane: &HostedPlane<'_>, tenant: &Tenant, clients: &
     let (dns, dns_port) = first_endpoint(tenant, "kube-system", "kube-dns").await;
     inside.until_reaches(&clients.unrelated.address(), PROBE_PORT).await;
     inside.until_reaches(&dns, dns_port).await;
+
     let mut values = vec![
         format!(
             "--set-json=networkPolicies.apiServerFrom={}",
@@ -132,11 +133,14 @@ async fn check_all_policies(plane: &HostedPlane<'_>, tenant: &Tenant, clients: &
     inside.until_blocked(&clients.unrelated.address(), PROBE_PORT).await;
     // Policies match the DNS Pod's port, which is not 53 in this cluster.
     inside.until_blocked(&dns, dns_port).await;
+
     values.push(format!("--set-json=networkPolicies.egress.dnsPorts=[{dns_port}]"));
     upgrade(plane, &values).await;
     inside.until_reaches(&dns, dns_port).await;
+
     check_restricted_api_access(plane, clients).await;
     helm_test_passes(plane).await;
+
     replace_one_pod_per_component(plane).await;
     nothing_restarted(plane.release).await;
     check_restricted_api_access(plane, clients).await;
@@ -144,6 +148,7 @@ async fn check_all_policies(plane: &HostedPlane<'_>, tenant: &Tenant, clients: &
         !inside.reaches(&clients.unrelated.address(), PROBE_PORT).await,
         "egress to an unrelated Pod is allowed again"
     );
+
     check_second_release(plane, tenant, &values).await;
 }
 

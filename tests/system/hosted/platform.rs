@@ -40,8 +40,10 @@ async fn assign_ids(client: &kube::Client) {
         }],
     });
     create(client, "MutatingAdmissionPolicy", "mutatingadmissionpolicies", policy).await;
+
     let binding = json!({"policyName": "assign-ids"});
     create(client, "MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings", binding).await;
+
     // The API server compiles policies in the background. A Pod that it admitted earlier would
     // never start, so wait until the policy applies to a dry run.
     let pods: Api<Pod> = Api::namespaced(client.clone(), "default");
@@ -60,6 +62,7 @@ async fn assign_ids(client: &kube::Client) {
 async fn runs_with_assigned_ids_and_a_kms_sidecar() {
     let nodes = TestNodes::own("platform", |_| ()).await;
     assign_ids(&test_harness::client(&nodes.cluster.kubeconfig()).await).await;
+
     let sidecar = json!([{
         "name": "kms",
         "image": "pilothouse.test/kms-plugin-fake:1",
@@ -76,12 +79,14 @@ async fn runs_with_assigned_ids_and_a_kms_sidecar() {
         "--set=apiServer.anonymousIssuerDiscovery=true,certificateAuthority.serviceAccountAlgorithm=RS256",
         &format!("--set-json=apiServer.pod.initContainers={sidecar}"),
     ];
+
     with_release_on(nodes, &values, PODS, async |plane, tenant| {
         for pod in tenant.objects::<Pod>().list(&ListParams::default()).await.unwrap() {
             let context = pod.spec.unwrap().security_context.unwrap();
             let ids = (context.run_as_user, context.run_as_group, context.fs_group);
             assert_eq!(ids, (Some(ID), None, Some(ID)), "{:?}", pod.metadata.name);
         }
+
         plane.hosted.kubectl(1, &["create", "configmap", "kept", "--from-literal=a=b"]).await.unwrap();
         let configuration = plane.hosted.configuration().await;
         let metrics = NetworkNamespace::enter(plane.cluster, 1)
@@ -89,6 +94,7 @@ async fn runs_with_assigned_ids_and_a_kms_sidecar() {
             .await;
         let encrypted = ["\"to_storage\"", "resource=\"configmaps\"", "k8s:enc:kms:v2:kms:"];
         assert!(metrics.lines().any(|line| encrypted.iter().all(|part| line.contains(part))));
+
         let keys = plane.hosted.kubectl(1, &["get", "--raw=/openid/v1/jwks", "--as=system:anonymous"]).await;
         assert!(keys.unwrap().contains("RS256"));
 

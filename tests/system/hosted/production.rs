@@ -178,6 +178,7 @@ async fn create_objects(operator: &Operator, tenant: &Tenant) {
     operator.in_hosted("-n shop create service clusterip web --tcp=80").await;
     let deployment = "-n shop create deployment web --image=web --output=jsonpath={.metadata.uid}";
     let uid = operator.in_hosted(deployment).await;
+
     let owner = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": uid});
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "stringData": {"key": "value"},
@@ -191,6 +192,7 @@ async fn create_objects(operator: &Operator, tenant: &Tenant) {
     });
     operator.write("objects.json", &format!("{secret}\n{node}"));
     operator.in_hosted("create --filename=objects.json").await;
+
     eventually("the Node's address is recorded", SETTLE_TIMEOUT, async || {
         let data = tenant.objects::<ConfigMap>().get("demo-settings-record").await.unwrap().data.unwrap();
         let record: Value = serde_json::from_str(&data["settings.json"]).unwrap();

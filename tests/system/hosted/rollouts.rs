@@ -63,6 +63,7 @@ async fn kill_the_leaders(plane: &HostedPlane<'_>) {
         assert!(plane.kill_child(&leader).await, "the Pod has a supervised process");
     })
     .await;
+
     let leader = plane.leader(1, Component::KubeControllerManager).await;
     let killed =
         under_load(plane, "the leading controller-manager and its supervisor killed", 1, async || {
@@ -73,10 +74,12 @@ async fn kill_the_leaders(plane: &HostedPlane<'_>) {
     let pause = killed.longest_controller_pause_without_stalls();
     assert!(pause <= MAX_PAUSE_AFTER_CONTAINER_KILL, "{}", killed.text());
     assert_controllers_resumed(&killed);
+
     let killed = under_load(plane, "etcd's leader killed", 1, async || {
         assert!(plane.kill_child(&plane.etcd_leader().await).await, "the Pod has a supervised process");
     });
     assert_leader_crash(&killed.await);
+
     // Drain a node with an API server but without the etcd leader. Other tests cover the leader.
     let leads = plane.etcd_leader().await;
     let servers = plane.pods_of(Component::KubeApiserver).await;

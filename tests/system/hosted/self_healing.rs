@@ -133,6 +133,7 @@ async fn the_management_api_is_down(plane: &HostedPlane<'_>, revived: u8) {
     for component in COMPONENTS.into_iter().filter(|component| component.has_child()) {
         victims.push(plane.pods_of(component).await.remove(0));
     }
+
     let report = under_load(plane, "management API server down", revived, async || {
         plane.cluster.stop_api_server().await.unwrap();
         // A fixed sleep, because the test checks that nothing happens.
@@ -145,12 +146,14 @@ async fn the_management_api_is_down(plane: &HostedPlane<'_>, revived: u8) {
         "{}",
         report.text()
     );
+
     for victim in &victims {
         under_load(plane, &format!("container killed meanwhile: {}", victim.component), 1, async || {
             plane.kill_container(victim).await;
         })
         .await;
     }
+
     plane.cluster.start_api_server().await.unwrap();
     for victim in &victims {
         until_restart_reported(plane, victim).await;
@@ -189,6 +192,7 @@ async fn a_node_dies(plane: &HostedPlane<'_>, tenant: &Tenant) -> u8 {
         })
         .await;
     }
+
     let holds = plane.release.pods().await.iter().filter(|pod| node_of(pod) == victim).count();
     let name = format!("node-{victim}");
     let nodes: Api<Node> = Api::all(tenant.administrator().clone());
@@ -205,11 +209,13 @@ async fn a_node_dies(plane: &HostedPlane<'_>, tenant: &Tenant) -> u8 {
             }
         })
         .await;
+
         status_names_the_dead_node(plane, tenant, victim).await;
         plane.cluster.revive_node(victim).await.unwrap();
         plane.until_healthy(READY_TIMEOUT).await;
     })
     .await;
+
     assert!(report.longest_controller_pause() <= MAX_PAUSE_SECONDS, "{}", report.text());
     victim
 }

@@ -124,9 +124,11 @@ async fn check_address(plane: &HostedPlane<'_>, tenant: &Tenant, what: &str, hos
     })
     .await;
     let took = started.elapsed();
+
     let as_that = format!("--tls-server-name={host}");
     let carried = hosted.kubectl(1, &[&as_that, "get", "--raw=/readyz"]).await;
     assert!(carried.is_ok(), "{what}: the kubeconfig was ahead of the certificate: {carried:?}");
+
     for location in [Location::Outside, Location::Node(1), Location::Node(2)] {
         eventually(&format!("a client reaches {server} from {location:?}"), TIMEOUT, async || {
             hosted.kubectl_direct(location, &["get", "--raw=/readyz"]).await
@@ -137,6 +139,7 @@ async fn check_address(plane: &HostedPlane<'_>, tenant: &Tenant, what: &str, hos
         "{what}: the kubeconfig named {server} after {took:.1?}, clients reached it after {:.1?}",
         started.elapsed()
     );
+
     until_endpoint(hosted, host, port).await;
 }
 

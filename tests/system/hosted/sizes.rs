@@ -109,6 +109,7 @@ async fn fill_and_restart(
         assert!(plane.kill_child(&pod).await);
     }
     plane.until_healthy(TIMEOUT).await;
+
     let kubectl = async |arguments: &[&str]| plane.hosted.kubectl(1, arguments).await;
     kubectl(&["create", "quota", resource, &format!("--hard=count/{resource}=1M")]).await.unwrap();
     eventually("the controller manager has cached the objects", TIMEOUT, async || {
@@ -116,6 +117,7 @@ async fn fill_and_restart(
         if used.trim().replace('k', "000") == count.to_string() { Ok(()) } else { Err(used) }
     })
     .await;
+
     for (component, port) in
         [(KubeControllerManager, ports::KUBE_CONTROLLER_MANAGER), (KubeScheduler, ports::KUBE_SCHEDULER)]
     {
@@ -128,6 +130,7 @@ async fn fill_and_restart(
         let metrics = kubectl(&[&server, "--tls-server-name=localhost", "get", "--raw=/metrics"]).await;
         live_heap(component, &metrics.unwrap());
     }
+
     let collections = |metrics: &str| metric(metrics, "go_gc_duration_seconds_count ");
     let before = collections(&api_server_metrics(client).await);
     let metrics = eventually("the garbage of the start is collected", TIMEOUT, async || {

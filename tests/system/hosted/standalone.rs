@@ -32,12 +32,15 @@ async fn an_existing_api_server_gains_the_supervisor_and_new_secrets() {
         store(tenant, "api-etcd-client", &etcd_ca.issue("api", &[])).await;
         store(tenant, "api-service-account", &tokens).await;
         store(tenant, "api-encryption", &TlsSecret::encryption_configuration()).await;
+
         start_plain_etcd(tenant, &etcd_ca).await;
         roll_out(tenant, "before").await;
+
         let address =
             tenant.kubectl(&["get", "service", "api", "--output=jsonpath={.spec.clusterIP}"]).await.unwrap();
         let server = format!("https://{}:6443", address.trim());
         let hosted = HostedApi::at(cluster, &server, API_NAME, ca.kubeconfig(&server, API_NAME).as_bytes());
+
         // kube-proxy follows a rollout with a delay.
         let kubectl = async |line: &str| {
             let words: Vec<_> = line.split(' ').collect();
@@ -49,14 +52,17 @@ async fn an_existing_api_server_gains_the_supervisor_and_new_secrets() {
 
         roll_out(tenant, "after").await;
         kubectl("get secret before").await;
+
         let settings =
             Settings { leases: Vec::new(), duration: 4 * TIMEOUT, ..Settings::light(hosted.kubeconfig()) };
         let load = Load::start_with(cluster, 1, &hosted, settings).await;
         let (serving, client) = (ca.issue("api", &[API_NAME]), etcd_ca.issue("api", &[]));
+
         load.mark("wrong key");
         store(tenant, "api-serving", &serving.with("tls.key", &client.0["tls.key"])).await;
         until_all(cluster, tenant, "rejected", |it| it.rejected_files.contains_key("apiserver-serving"))
             .await;
+
         load.mark("renewal");
         store(tenant, "api-serving", &serving).await;
         store(tenant, "api-etcd-client", &client).await;
@@ -64,6 +70,7 @@ async fn an_existing_api_server_gains_the_supervisor_and_new_secrets() {
             it.restarts == 0 && serving.is_used_by(it) && client.is_used_by(it)
         })
         .await;
+
         load.mark("new CA and token key");
         store(tenant, "api-etcd-client", &client.appending("ca.crt", &TestCa::new("next").pem)).await;
         store(
@@ -77,6 +84,7 @@ async fn an_existing_api_server_gains_the_supervisor_and_new_secrets() {
                 && it.trusted("etcd").is_some_and(|cas| cas.len() == 2)
         })
         .await;
+
         assert_no_failures(&load.finish("Secrets replaced").await);
         hosted.kubectl_as(1, &old_token, &["auth", "whoami"]).await.unwrap();
         kubectl("create secret generic after --from-literal=a=b").await;
@@ -93,6 +101,7 @@ async fn etcd_alone_keeps_every_write_when_it_loses_a_volume() {
         for name in ["etcd-server", "etcd-peer"] {
             store(tenant, name, &TestCa::new(name).issue(name, &["*.db.shop.svc", "127.0.0.1"])).await;
         }
+
         let helm = Helm::new(helm_binary(), tenant.kubeconfig());
         let release = Release::new(tenant, &helm, "db", &[])
             .from_chart(repository_root().join("charts/examples/standalone-etcd"));
@@ -100,9 +109,11 @@ async fn etcd_alone_keeps_every_write_when_it_loses_a_volume() {
         release.until_ready(3, TIMEOUT).await;
         let status = test_harness::Status::of(&release, tenant.kubeconfig()).await;
         assert_eq!(status.rows.iter().filter(|row| row.ready).count(), 3, "{}", status.output);
+
         let etcdctl = async |pod: &str, command: &str| etcdctl(tenant, pod, command).await;
         etcdctl("db-0", "put key/0 value").await.unwrap();
         let mut written = 1;
+
         let old = lose_volume(tenant, "db-0").await;
         eventually("db-0 has joined again", TIMEOUT, async || {
             written += usize::from(etcdctl("db-1", &format!("put key/{written} value")).await.is_ok());
@@ -110,6 +121,7 @@ async fn etcd_alone_keeps_every_write_when_it_loses_a_volume() {
             if pods.iter().filter(|it| it.ready && it.uid != old).count() == 3 { Ok(()) } else { Err(pods) }
         })
         .await;
+
         let keys = etcdctl("db-0", "get key/ --prefix --keys-only").await.unwrap();
         assert!(
             written > 1 && (0..written).all(|number| keys.lines().any(|it| it == format!("key/{number}"))),
@@ -117,6 +129,7 @@ async fn etcd_alone_keeps_every_write_when_it_loses_a_volume() {
         );
         let members = etcdctl("db-0", "member list").await.unwrap();
         assert_eq!(members.lines().filter(|it| it.ends_with(", false")).count(), 3, "{members}");
+
         tenant.kubectl(&["get", "configmap", "db-record"]).await.unwrap();
         assert_eq!(cluster.denied_requests("system:serviceaccount:shop:db").unwrap(), [""; 0]);
     })
@@ -197,6 +210,7 @@ async fn until_all(
         .kubectl(&["annotate", "pods", "--selector=app=api", "--overwrite", &format!("step={step}")])
         .await
         .unwrap();
+
     let network = NetworkNamespace::enter(cluster, 1);
     eventually(step, TIMEOUT, async || {
         for pod in pods(tenant, "app=api").await {
@@ -218,6 +232,7 @@ async fn until_all(
 /// Starts one member without a supervisor, behind the Service `etcd`.
 pub(crate) async fn start_plain_etcd(tenant: &Tenant, ca: &TestCa) {
     store(tenant, "etcd", &ca.issue("etcd", &["etcd"])).await;
+
     let version = ComponentVersions::of(&components()).await.unwrap().etcd;
     let command = "/usr/local/bin/etcd --data-dir=/data/etcd --listen-client-urls=https://0.0.0.0:2379 \
         --advertise-client-urls=https://etcd:2379 --client-cert-auth --trusted-ca-file=/tls/ca.crt \
@@ -237,6 +252,7 @@ pub(crate) async fn start_plain_etcd(tenant: &Tenant, ca: &TestCa) {
             "volumes": [{"name": "tls", "secret": {"secretName": "etcd"}}, {"name": "data", "emptyDir": {}}],
         },
     });
+
     let (api, pod) = (tenant.objects::<Pod>(), serde_json::from_value(pod).unwrap());
     // The namespace's default ServiceAccount may not exist yet.
     eventually("the Pod is created", TIMEOUT, async || api.create(&PostParams::default(), &pod).await).await;

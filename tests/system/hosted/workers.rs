@@ -29,31 +29,40 @@ async fn two_workers_behind_nat_run_workloads() {
     let nodes = TestNodes::own("workers", |it| it.nodes = 1).await;
     let lifetimes = log_stream::values();
     let values: Vec<_> = lifetimes.iter().map(String::as_str).chain(QUICK_SHUTDOWN).collect();
+
     with_workers(&nodes, &values, async |workers| {
         let started = Instant::now();
         let passed = |step: &str| println!("{:>4.0?}: {step}", started.elapsed());
+
         join_with_both_commands(workers).await;
         assert_no_route_to_workers(workers).await;
         passed("two workers joined");
+
         let samples = Samples::generate();
         workloads::start(workers, &samples).await;
         let stream = LogStream::follow(workers).await;
         workloads::assert_services_work(workers).await;
         workloads::assert_kubectl_reaches_pods(workers).await;
         passed("DNS, Services, logs, exec, cp and port-forward");
+
         let pages = ManagementPages::serve(workers).await;
         assert_eq!(pages.reached_by(workers).await, [""; 0], "requests reached the management network");
         passed("no request of the tenant reached the management network");
+
         workers.apply(&samples.registrations).await;
         workloads::until_extensions_work(workers).await;
         passed("an admission webhook and an aggregated API");
+
         stream.assert_survives_renewals(workers).await;
         passed("`kubectl logs -f` survived the renewal of certificates");
+
         upgrade_node(workers).await;
         passed("`kubeadm upgrade node`");
+
         drop(pages);
         cold_start(workers).await;
         passed("a cold start with a webhook that fails closed");
+
         without_tunnel(workers).await;
         passed("without the tunnel, logs fail and the management network is exposed");
     })
@@ -68,6 +77,7 @@ async fn a_rollout_of_the_tunnel_fails_no_request() {
         workers.join_all().await;
         let path = format!("--raw=/api/v1/nodes/{}/proxy/healthz", workers.machines[0].name());
         workers.until(&["get", &path]).await;
+
         let mut sent = 0;
         let requests = async {
             let mut pace = tokio::time::interval(Duration::from_millis(500));
@@ -83,6 +93,7 @@ async fn a_rollout_of_the_tunnel_fails_no_request() {
             error = Box::pin(requests) => panic!("{error}"),
             () = Box::pin(workers.plane.roll(Component::Konnectivity, WORKER_TIMEOUT)) => {}
         }
+
         workers.kubectl(&["get", &path]).await.unwrap();
         println!("none of {sent} requests failed");
     })
@@ -105,12 +116,14 @@ async fn upstream_tests_of_the_path_to_nodes_pass() {
     let mut names = conformance_tests().await;
     names.retain(|name| parts.iter().any(|part| name.contains(part)));
     assert_eq!(names.len(), 31, "{names:#?}");
+
     let nodes = TestNodes::shared(1).await;
     with_workers(&nodes, &[], async |workers| {
         workers.join_all().await;
         let (kubeconfig, log) = (workers.kubeconfig(), tempfile::NamedTempFile::new().unwrap());
         let run =
             Run { kubeconfig: &kubeconfig, parallel: 3, timeout: Duration::from_secs(900), log: log.path() };
+
         let mut failed = run.tests(&names).await;
         failed.retain(|outcome| !outcome.passed());
         assert!(failed.is_empty(), "{}\n{failed:#?}", std::fs::read_to_string(&log).unwrap());

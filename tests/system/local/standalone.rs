@@ -98,11 +98,14 @@ async fn bad_files_never_reach_a_working_child() {
         let status = etcd.until(expected, TIMEOUT, |it| it.ready && rejects(it, expected)).await;
         assert!(status.pid == pid && good.is_used_by(&status), "{expected}: {status:?}");
     }
+
     let metrics = etcd.metrics().await;
     assert!(metrics.contains("pilothouse_supervisor_rejected_files 3"), "{metrics}");
+
     send_signal(pid.unwrap(), Signal::SIGKILL);
     etcd.until("a new child is ready", TIMEOUT, |it| it.ready && it.pid != pid).await;
     assert_eq!(etcd.log().matches("drops a CA").count(), 1);
+
     etcd.kill();
     etcd.start();
     let pid = etcd.until("a new container is ready", TIMEOUT, |it| it.ready && good.is_used_by(it)).await.pid;
@@ -320,6 +323,7 @@ async fn a_whole_control_plane_runs_on_files() {
         "signer",
         &ca.issue_with("signer", &[], |it| it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)),
     );
+
     let run = |program: &str, set: &str, files: &str, child: &str| {
         let files: Vec<_> =
             files.split(' ').map(|it| format!("credentials.files.{}", it.replace('=', "=/tls/"))).collect();
@@ -328,6 +332,7 @@ async fn a_whole_control_plane_runs_on_files() {
     let start = |name: &str, set: &str, files: &str| {
         run(&format!("{name}-supervisor"), set, files, &format!("/usr/local/bin/kube-{name}"))
     };
+
     // Without a cluster record, the supervisor accepts a prefix that already has data.
     eventually("etcd has data", TIMEOUT, async || {
         etcd_client(&machine).await.put("/registry/old", "", None).await
@@ -340,6 +345,7 @@ async fn a_whole_control_plane_runs_on_files() {
          apiserver-front-proxy-client=proxy service-account=keys encryption=keys",
     );
     api.until_ready(TIMEOUT).await;
+
     let server = "peers.kube-apiserver.url=https://api.example.com:6443";
     let mut controllers = Vec::new();
     for (name, keys) in
@@ -361,6 +367,7 @@ async fn a_whole_control_plane_runs_on_files() {
             values = format!("{server},acceptedChanges={{{}}}", entry.unwrap());
             rejecting.stop(TIMEOUT).await;
         }
+
         let controller = start(name, &values, &files);
         controller.until_ready(TIMEOUT).await;
         controllers.push(controller);

@@ -104,6 +104,7 @@ async fn etcd_members_are_the_pods_of_a_stateful_set() {
         if all && unready == 0 { Ok(()) } else { Err(format!("{restarts_before:?} {now:?}")) }
     })
     .await;
+
     let leases: Api<Lease> = management.objects();
     eventually("the restart lease is released", TIMEOUT, async || {
         let lease = leases.get("demo-restart-etcd").await.unwrap();
@@ -217,11 +218,13 @@ async fn replicas_services_and_records_are_found_in_the_cluster() {
 async fn many_create_one_record(management: &Management) {
     management.account("demo-etcd", &etcd_rules()).await;
     management.admit("demo-etcd-0", "demo-etcd", Component::Etcd, &[]).await;
+
     let stores: Vec<RecordStore> = (0..8)
         .map(|_| RecordStore::config_map(management.api_of("demo-etcd-0"), "demo-etcd-record"))
         .collect();
     let member = InitialMember { name: "demo-etcd-0".into(), peer_url: "https://demo-etcd-0:2380".into() };
     assert_eq!(stores[0].read().await.unwrap(), None, "there is no record yet");
+
     let mut creations = JoinSet::new();
     for store in stores.clone() {
         let record = ClusterRecord::for_bootstrap(vec![member.clone()]);
@@ -230,6 +233,7 @@ async fn many_create_one_record(management: &Management) {
     let creations = creations.join_all().await;
     let created: Vec<_> = creations.iter().filter(|(creation, _)| *creation == Creation::Created).collect();
     assert_eq!(created.len(), 1, "exactly one creates it: {creations:?}");
+
     let mut changes = JoinSet::new();
     for (number, store) in stores.clone().into_iter().enumerate() {
         changes.spawn(async move {
@@ -240,6 +244,7 @@ async fn many_create_one_record(management: &Management) {
         });
     }
     changes.join_all().await;
+
     let record = stores[0].read().await.unwrap().unwrap();
     assert_eq!((record.token, record.members.len(), record.version), (created[0].1.clone(), 8, 9));
 }

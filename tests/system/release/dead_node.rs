@@ -42,29 +42,35 @@ async fn the_node_dies(workers: &Workers<'_>) {
     plane.kill_child(&pod_on(plane, KubeApiserver, 3).await).await;
     plane.until_healthy(TIMEOUT).await;
     until_monitored(plane).await;
+
     let before = transitions(workers).await;
     let service = (plane.hosted.server(), plane.hosted.server_name());
     let clients = OpenLoopClients::start(plane, service, &[], OBSERVATION).await;
     let (survivor, _endpoint) = plane.client_of(&pod_on(plane, KubeApiserver, 3).await).await;
     let last = heartbeat_after(&survivor, Timestamp::now()).await;
+
     // The worst moment: the kubelet receives a watch event just before its next heartbeat is due.
     let due = last + Duration::from_secs(8);
     tokio::time::sleep(Timestamp::now().duration_until(due).try_into().unwrap_or_default()).await;
     let change = Patch::Merge(json!({"metadata": {"annotations": {"changed": "true"}}}));
     Api::<Node>::all(survivor.clone()).patch("worker-1", &PatchParams::default(), &change).await.unwrap();
+
     let died = Timestamp::now();
     plane.cluster.kill_node(2).await.unwrap();
     let (next, ()) = tokio::join!(heartbeat_after(&survivor, last), async {
         until_only_node_3_serves(workers.tenant).await;
         assert!(pod_on(plane, Etcd, 2).await.ready, "Kubernetes noticed the dead node first");
     });
+
     let (gap, noticed) = (last.duration_until(next), died.duration_until(next));
     println!("worker-1 sent no heartbeat for {gap:#}, until {noticed:#} after the node's death");
     assert!(gap > LONGEST_NORMAL_GAP, "the fault missed the kubelet's connection");
     assert!(noticed <= PROMISE, "the kubelet needed {noticed:#} to notice the dead API server");
+
     println!("{:?}", clients.finish().await);
     assert_eq!(transitions(workers).await, before);
     workers.until_add_ons_ready().await;
+
     eventually("the status names the node instead of its Pods", TIMEOUT, async || {
         let verdict = Status::of(plane.release, workers.tenant.kubeconfig()).await.verdict;
         let is_named = verdict.is_degraded_by(Reason::ManagementNodeNotReady, "node-2");

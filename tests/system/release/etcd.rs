@@ -23,6 +23,7 @@ pub(super) async fn lose_a_volume(plane: &HostedPlane<'_>) {
     let claim = format!("data-{}", victim.name);
     let claims = tenant.objects::<PersistentVolumeClaim>();
     let before = claims.get(&claim).await.unwrap().metadata.uid;
+
     let load = Load::start(plane.cluster, 1, plane.hosted).await;
     claims.delete(&claim, &DeleteParams::default()).await.unwrap();
     tenant.objects::<Pod>().delete(&victim.name, &DeleteParams::default()).await.unwrap();
@@ -33,6 +34,7 @@ pub(super) async fn lose_a_volume(plane: &HostedPlane<'_>) {
     .await;
     EtcdTest::of(plane).until_listed(3).await;
     load.finish("Pod of etcd deleted with its volume").await;
+
     let members = plane.pods_of(Component::Etcd).await;
     let mut keys = Vec::new();
     for member in &members {
@@ -44,6 +46,7 @@ pub(super) async fn lose_a_volume(plane: &HostedPlane<'_>) {
         assert!(value("etcd_server_is_learner") < 0.5, "{} votes", member.name);
         keys.push(value("etcd_debugging_mvcc_keys_total"));
     }
+
     println!("keys of the members: {keys:?}");
     // The members are scraped at slightly different times, so their key counts can differ a little.
     assert!(keys.iter().all(|count| *count > 100.0 && (count - keys[0]).abs() < 50.0), "{keys:?}");
@@ -55,6 +58,7 @@ pub(super) async fn roll(plane: &HostedPlane<'_>) {
     let before = test.members().await;
     let tracker = test.tracker(3);
     let load = test.load().await;
+
     let started = Instant::now();
     load.mark("settings changed");
     plane.release.change(&[CHANGED_ANNOTATION]).await;
@@ -64,9 +68,11 @@ pub(super) async fn roll(plane: &HostedPlane<'_>) {
     })
     .await;
     test.until_listed(3).await;
+
     let took = started.elapsed();
     let report = load.finish(&format!("etcd rolled in {took:.0?}, its leadership moved once")).await;
     assert_leader_transfers(&report, 1);
+
     let seen = tracker.observations();
     println!(
         "replaced: {}; at most {} unavailable; {leader} was the leader",

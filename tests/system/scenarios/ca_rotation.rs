@@ -46,6 +46,7 @@ impl Before {
         // A newly started API server denies all requests until it has loaded the RBAC rules.
         assert_eq!(plane.until_settled(SETTLE_TIMEOUT).await, Settled::Complete);
         let admin = plane.admin().await.unwrap();
+
         for (name, server) in plane.api_servers().await.unwrap() {
             let read = async |credentials: &Credentials| {
                 let namespace = Api::<Namespace>::all(credentials.client_of(&server)).get(NAMESPACE).await;
@@ -56,6 +57,7 @@ impl Before {
             assert!(error.contains("InvalidCertificate"), "the old bundle trusts {name}: {error}");
             let error = read(&self.kubeconfig.trusting(&admin.credentials)).await.unwrap_err();
             assert!(error.contains("Unauthorized"), "{name} accepts the old certificate: {error}");
+
             // Tokens do not depend on the CAs.
             admin
                 .credentials
@@ -65,6 +67,7 @@ impl Before {
                 .await
                 .unwrap();
         }
+
         let current = EtcdCredentials::copy(plane).await.unwrap();
         let old = TlsFiles { authority: current.files().authority, ..self.etcd_client.files() };
         for member in plane.replicas(Etcd).await {
@@ -73,6 +76,7 @@ impl Before {
             read(&current.files()).await.unwrap();
             assert!(read(&old).await.is_err(), "{} accepts the old certificate", member.name);
         }
+
         assert_hosted_cluster_uses_the_new_ca(&admin.client).await;
         assert_aggregated_servers_trust_the_new_ca(&admin.client).await;
     }
@@ -139,6 +143,7 @@ async fn signed_request(client: &Client) -> String {
     let mut parameters = rcgen::CertificateParams::default();
     parameters.distinguished_name.push(rcgen::DnType::CommonName, "test-client");
     let pem = parameters.serialize_request(&key).unwrap().pem().unwrap();
+
     let request = CertificateSigningRequest {
         metadata: ObjectMeta { name: Some("test-client".to_owned()), ..ObjectMeta::default() },
         spec: CertificateSigningRequestSpec {
@@ -150,10 +155,12 @@ async fn signed_request(client: &Client) -> String {
         status: None,
     };
     requests.create(&PostParams::default(), &request).await.unwrap();
+
     let approved =
         json!({ "status": { "conditions": [{ "type": "Approved", "status": "True", "reason": "Test" }] } });
     let (approving, approved) = (PatchParams::default(), Patch::Merge(approved));
     requests.patch_approval("test-client", &approving, &approved).await.expect("it is approved");
+
     eventually("the request is signed", Duration::from_secs(30), async || {
         let request = requests.get("test-client").await.map_err(|error| error.to_string())?;
         let signed = request.status.and_then(|status| status.certificate).ok_or("not yet")?;

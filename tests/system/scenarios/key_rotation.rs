@@ -90,15 +90,18 @@ async fn kill_at_every_stage(plane: &impl Plane, checker: &Checker) -> usize {
         else {
             return Err("the certificate authority is restarting".to_owned());
         };
+
         if signing.phase == Some(Phase::Retiring) {
             checker.first_token_may_expire.store(true, Ordering::Relaxed);
         }
+
         let stage = [&signing, &encryption].map(|rotation| (rotation.key, rotation.phase));
         if stages.last() != Some(&stage) {
             println!("{:.0?}: {stage:?}", began.elapsed());
             stages.push(stage);
             plane.inject(&Fault::KillAll(CertificateAuthority)).await;
         }
+
         let is_complete = |rotation: &Rotation| rotation.key == 2 && !rotation.in_progress;
         if is_complete(&signing) && is_complete(&encryption) { Ok(()) } else { Err(format!("{stage:?}")) }
     })
@@ -208,6 +211,7 @@ impl Checker {
                     }
                     Err(_) => seen.unanswered += 1,
                 }
+
                 // Check the newest token, and in every tenth round all that should still be valid.
                 tokens.retain(|(made, _)| made.elapsed() + Duration::from_secs(5) < overlap);
                 let all = seen.tokens % 10 == 0;
@@ -215,10 +219,12 @@ impl Checker {
                     let accepted = servers.accept(token).await;
                     seen.note(accepted, || format!("a token of {:?}", made.elapsed()));
                 }
+
                 let accepted = servers.accept(&first_token).await;
                 if !first_token_may_expire.load(Ordering::Relaxed) {
                     seen.note(accepted, || "the first token".to_owned());
                 }
+
                 let name = secret_name(seen.reads as usize % SECRETS);
                 let secrets: Api<Secret> = Api::namespaced(client.clone(), NAMESPACE);
                 let mut read = secrets.get(&name).await;
@@ -229,6 +235,7 @@ impl Checker {
                     read = secrets.get(&name).await;
                     retries += 1;
                 }
+
                 seen.repeated_reads += u32::from(retries > 0);
                 seen.retries += retries;
                 match read {
@@ -237,10 +244,12 @@ impl Checker {
                     }
                     other => seen.rejected.push(format!("{name}: {other:?}")),
                 }
+
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
             seen
         });
+
         Self { stop, first_token_may_expire: may_end, task }
     }
 

@@ -32,6 +32,7 @@ impl Datastore {
         let credentials = ca.issue("client", &[]);
         credentials.mount(&directory.path().join("client"));
         Nobody::owns(directory.path());
+
         let (path, port) = (directory.path().display().to_string(), free_port());
         let address = (Ipv4Addr::LOCALHOST, port).into();
         let mut store = Self { address, credentials, processes: Vec::new(), directory };
@@ -39,9 +40,11 @@ impl Datastore {
             .run("initdb", &["--no-sync", "--no-locale", "--encoding=UTF8", "--username=kine"])
             .await
             .unwrap();
+
         let flags = ["-k", &path, "--listen_addresses=", "--dynamic_shared_memory_type=mmap"];
         store.spawn(store.tool("postgres").arguments(flags));
         eventually("PostgreSQL serves", TIMEOUT, async || store.query("SELECT 1").await).await;
+
         let line = format!(
             "--endpoint=postgres://kine@/postgres?host={path} --listen-address=127.0.0.1:{port} \
              --datastore-max-open-connections=20 --trusted-ca-file={path}/server/ca.crt \

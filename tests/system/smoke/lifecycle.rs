@@ -71,6 +71,7 @@ async fn schedule_pods(client: &Client, name: &str, controller_timeout: Duration
         if cidr.starts_with("10.244.") { Ok(()) } else { Err(cidr) }
     })
     .await;
+
     let deployment: Deployment = serde_json::from_value(json!({
         "metadata": {"name": name},
         "spec": {
@@ -87,6 +88,7 @@ async fn schedule_pods(client: &Client, name: &str, controller_timeout: Duration
     }))
     .unwrap();
     Api::default_namespaced(client.clone()).create(&PostParams::default(), &deployment).await.unwrap();
+
     let selector = ListParams::default().labels(&format!("app={name}"));
     eventually("three Pods are bound to the node", TIMEOUT, async || {
         let pods = Api::<Pod>::default_namespaced(client.clone()).list(&selector).await;
@@ -124,11 +126,13 @@ async fn fail_over(plane: &LocalPlane, client: &Client, component: &str) {
         }
     })
     .await;
+
     let old_holder = lease_holder(client, component).await.unwrap().expect("the lease is held");
     let port = ChildPort::of(&leader);
     kill_child(&leader);
     // If the port cannot be taken in time, the restarted leader may win the election again.
     let blocked_port = port.take().await;
+
     eventually(&format!("{component} has a new leader"), TIMEOUT, async || {
         let holder = lease_holder(client, component).await.map_err(|error| error.to_string())?;
         let changed = holder.as_ref().is_some_and(|holder| *holder != old_holder);

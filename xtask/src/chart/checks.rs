@@ -23,18 +23,22 @@ pub(crate) fn check() -> Result<()> {
     for generated in generated()? {
         generated.check()?;
     }
+
     // A template passes a component's section without naming its keys.
     let users = [folder().join("templates"), checkout::root().join("crates"), checkout::root().join("bin")];
     let unused =
         unused::unused(&annotated()?, &users.iter().map(|it| sources(it)).collect::<Result<String>>()?);
     ensure!(unused.is_empty(), "nothing uses these values: {}", unused.join(", "));
+
     let tools = Tools::ensure()?;
     let work = checkout::root().join("target/chart");
     let schemas = work.join("schemas");
     for pin in MANAGEMENT_CLUSTERS {
         write_schemas(pin, &schemas.join(pin))?;
     }
+
     program::run(program::program(&tools.unittest).arg(folder()))?;
+
     for scenario in scenarios()? {
         let rendered = render(&tools, &scenario)?;
         let file = work.join(format!("{}.yaml", scenario.name));
@@ -86,6 +90,7 @@ fn scenarios() -> Result<Vec<Scenario>> {
         Scenario { name: "custom".to_owned(), chart: checkout::root().join(EXAMPLE), values: None },
         Scenario { name: "etcd".to_owned(), chart: checkout::root().join(STANDALONE_ETCD), values: None },
     ];
+
     for directory in [chart.clone(), chart.join("tests/scenarios")] {
         let entries =
             fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))?;
@@ -101,6 +106,7 @@ fn scenarios() -> Result<Vec<Scenario>> {
             }
         }
     }
+
     scenarios.sort_by(|left, right| left.name.cmp(&right.name));
     Ok(scenarios)
 }

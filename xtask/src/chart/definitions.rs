@@ -28,6 +28,7 @@ struct Types {
 pub(super) fn add(schema: &mut Value, formats: &str, types: &str) -> Result<()> {
     let formats: Formats = serde_saphyr::from_str(formats).context("cannot parse formats.yaml")?;
     let types: Types = serde_json::from_str(types).context("cannot parse upstream-types.json")?;
+
     let mut definitions = Map::new();
     for (key, name) in &types.values {
         // A value with `like` gets its type from the value that it refers to.
@@ -41,6 +42,7 @@ pub(super) fn add(schema: &mut Value, formats: &str, types: &str) -> Result<()> 
             types.add_fields(object, name, &mut definitions)?;
         }
     }
+
     for (name, format) in &formats {
         if let Some(expected) = &format.expected {
             let condition = condition(format, &formats).with_context(|| format!("formats.yaml: {name}"))?;
@@ -50,6 +52,7 @@ pub(super) fn add(schema: &mut Value, formats: &str, types: &str) -> Result<()> 
             definitions.insert(name.clone(), json!({"if": condition, "else": rejection}));
         }
     }
+
     schema["definitions"] = definitions.into();
     resolve(schema, &formats)
 }

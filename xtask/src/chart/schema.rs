@@ -62,6 +62,7 @@ fn property(annotated: &Annotated, path: &str, value: &Value) -> Result<Value> {
         }
         return Ok(json!({ "$ref": format!("#/properties/{}", like.replace('.', "/properties/")) }));
     }
+
     let mut schema = match annotation.schema.get("open") {
         Some(open) => json!({ "type": "object", "additionalProperties": additional(path, open)? }),
         None if value.is_object() => object(annotated, path, value)?,
@@ -70,6 +71,7 @@ fn property(annotated: &Annotated, path: &str, value: &Value) -> Result<Value> {
     if annotation.description.is_empty() && !value.is_object() {
         bail!("{path} has no description; add a `# -- ...` comment above it");
     }
+
     let Some(keywords) = schema.as_object_mut() else { return Ok(schema) };
     if !annotation.description.is_empty() {
         keywords.insert("description".to_owned(), annotation.description.into());
@@ -80,6 +82,7 @@ fn property(annotated: &Annotated, path: &str, value: &Value) -> Result<Value> {
     keywords.extend(
         annotation.schema.into_iter().filter(|(keyword, _)| keyword != "open" && keyword != "notNull"),
     );
+
     // Helm reports a `propertyNames` error at the path of an unrelated value, so list the keys instead.
     if let Some(names) = keywords.remove("propertyNames") {
         let Some(names) = names["enum"].as_array() else { bail!("{path}: give `propertyNames` an `enum`") };

@@ -114,6 +114,7 @@ fn check_version(recipe: &Recipe, binary: &Path) -> Result<()> {
         "coredns" => &["-version"],
         _ => &["--version"],
     };
+
     let output = program::combined_output(Command::new(binary).args(arguments))?;
     let is_version =
         |word: &str| word.trim_start_matches("CoreDNS-").trim_start_matches('v') == recipe.version;

@@ -154,8 +154,10 @@ fn build_set(set: &ComponentSet) -> Result<PathBuf> {
     if cache::is_complete(&directory, recipes) {
         return Ok(directory);
     }
+
     requirements::ensure_go(minimum_go)?;
     let _lock = cache.lock()?;
+
     let stopwatch = Stopwatch::start();
     let mut built = 0;
     for (index, recipe) in recipes.iter().enumerate() {
@@ -168,6 +170,7 @@ fn build_set(set: &ComponentSet) -> Result<PathBuf> {
             built += 1;
         }
     }
+
     cache::link_set(&directory, recipes)?;
     eprintln!("{set_title}: built {built} binaries in {stopwatch}");
     Ok(directory)

@@ -104,10 +104,12 @@ impl Recipe {
         let own = source.module.is_empty();
         let version = if own { source.own_version.to_owned() } else { module.version_of(source.module)? };
         let linker_flags = source.linker_flags(module, &version)?;
+
         let inputs = ["go.mod", "go.sum", "main.go"].map(|name| module.folder.join(name));
         let inputs: Vec<_> = inputs.iter().filter(|file| file.exists()).collect();
         let print = fingerprint(&inputs, &format!("{linker_flags} {}", source.tags))?;
         let built_in = format!("{}-{version}-{print}", source.folder);
+
         if own {
             let package = module.folder.join("main.go").to_string_lossy().into_owned();
             return Ok(vec![Self {
@@ -122,6 +124,7 @@ impl Recipe {
                 compiler_flags: COMPILER_FLAGS,
             }]);
         }
+
         let mut recipes = recipes(module, &version, &linker_flags, source.tags, &built_in);
         if let ([only], false) = (recipes.as_mut_slice(), source.binary.is_empty()) {
             source.binary.clone_into(&mut only.name);
@@ -187,6 +190,7 @@ fn kubernetes(release: &Release) -> Result<Vec<Recipe>> {
     let fingerprint = fingerprint(&inputs, &format!("{linker_flags} {KUBERNETES_TAGS}"))?;
     let built_in = format!("kubernetes-{version}-{fingerprint}");
     let mut recipes = recipes(module, version, &linker_flags, KUBERNETES_TAGS, &built_in);
+
     // It has its own fingerprint, so that a change to it does not rebuild Kubernetes.
     let kms = pins().join("kms-plugin-fake/main.go");
     recipes.push(Recipe {
@@ -198,6 +202,7 @@ fn kubernetes(release: &Release) -> Result<Vec<Recipe>> {
         ),
         ..recipes.first().context("the Kubernetes module has no tools")?.clone()
     });
+
     // The fake is built inside this module, so that it always matches the API server's version.
     recipes.push(Recipe {
         name: "cloud-controller-manager".to_owned(),

@@ -49,6 +49,7 @@ impl Help {
                 text.extend([line, "\n"]);
                 continue;
             };
+
             if is_flag(line) {
                 let (usage, rest) = line.trim().split_once("  ").unwrap_or((line.trim(), ""));
                 flags.push(Flag {
@@ -63,6 +64,7 @@ impl Help {
                 flag.description.push('.');
             }
         }
+
         flags.retain(|flag| !["--help", "--version"].contains(&flag.name()));
         for flag in &mut flags {
             flag.description = flag.description.trim_end_matches('.').replace(". [", " [");
@@ -91,10 +93,12 @@ pub(super) fn page(helps: &[Help]) -> String {
         }
     }
     let shared = shared_flags(&commands);
+
     let binaries = commands.iter().filter(|help| !help.command.contains(' '));
     let contents: Vec<_> = binaries.map(|help| format!("- [{0}](#{0})\n", help.command)).collect();
     let mut parts = vec![HEADER.to_owned(), contents.concat(), "## Shared flags\n".to_owned()];
     parts.extend(tables(&shared));
+
     for help in commands {
         let level = if help.command.contains(' ') { "###" } else { "##" };
         parts.push(format!("{level} {}\n\n```text\n{}\n```\n", help.command, help.text.trim_end()));

@@ -154,6 +154,7 @@ fn build(
     for left in test_leftovers::find_orphans(output, STORAGE) {
         let _best_effort = builder::remove(&left);
     }
+
     let builder = Builder::open(output.join(format!("{STORAGE}{}", std::process::id())))?;
     let mut images = Vec::new();
     for &(binary, size) in binaries {
@@ -167,6 +168,7 @@ fn build(
             version: &binary.version,
             commit,
         };
+
         let archive = output.join(format!("{}.tar", binary.name));
         let built = builder.build(&image, &output.join("context"), &archive)?;
         images.push(Image {

@@ -19,6 +19,7 @@ pub(super) fn check(helm: &Path, architectures: &[Architecture], work: &Path) ->
     // An older Helm assumes a cluster that the chart rejects.
     let template = ["template", &format!("charts/{NAME}"), &format!("--kube-version={DEFAULT_KUBERNETES}.0")];
     let rendered = program::output(program::program(helm).args(template))?;
+
     let (mut missing, mut unreachable) = (Vec::new(), BTreeSet::new());
     for image in &default_images(&rendered) {
         let registry = image.split('/').next().unwrap_or_default();
@@ -26,6 +27,7 @@ pub(super) fn check(helm: &Path, architectures: &[Architecture], work: &Path) ->
         if unreachable.contains(registry) {
             continue;
         }
+
         eprintln!("Checking {image}");
         match images::published_index(image, work) {
             Ok(index) => {
@@ -38,6 +40,7 @@ pub(super) fn check(helm: &Path, architectures: &[Architecture], work: &Path) ->
             }
         }
     }
+
     ensure!(
         missing.is_empty(),
         "an install with the default values could not pull {}; if your values name other images, pass \

@@ -23,6 +23,7 @@ impl Sidebar {
             || tree.files().filter(|(path, _)| path.starts_with("docs/") && has_extension(path, "md"));
         let mut summary = format!("[Overview](README.md)\n[All pages and terms]({INDEX})\n");
         let mut pages = vec!["README.md".to_owned(), INDEX.to_owned()];
+
         let mut heading = None;
         for line in tree.text(INDEX).unwrap_or_default().lines() {
             heading = line.strip_prefix("## ").or(heading);
@@ -30,8 +31,10 @@ impl Sidebar {
             if let Some(heading) = heading.take() {
                 writeln!(summary, "\n# {heading}\n")?;
             }
+
             let (page, _) = resolve_link(INDEX, link);
             writeln!(summary, "- [{title}]({page})")?;
+
             if let Some(folder) = page.strip_suffix("README.md") {
                 let readme = tree.text(&page).unwrap_or_default();
                 let mut children: Vec<_> =
@@ -47,6 +50,7 @@ impl Sidebar {
             }
             pages.push(page);
         }
+
         for (path, _) in documents() {
             ensure!(pages.iter().any(|page| page == path), "{path} is not in the site: list it in {INDEX}");
         }

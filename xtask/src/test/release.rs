@@ -74,12 +74,14 @@ pub(super) fn run(
     let directory = target_directory.join("release-suite");
     fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
     let file = directory.join(format!("{}.jsonl", checkout_hash()?));
+
     let earlier = read(&file)?;
     let pending = pending(selected, &earlier);
     if pending.len() < selected.len() {
         let count = selected.len() - pending.len();
         eprintln!("Resuming after {count} finished steps. To repeat them, delete {}", file.display());
     }
+
     let mut has_succeeded = true;
     if !pending.is_empty() {
         let stopwatch = Stopwatch::start();
@@ -88,6 +90,7 @@ pub(super) fn run(
         command.args(["--", "--nocapture", "--exact", "release::claims"]).env("PILOTHOUSE_RESULTS", &file);
         command.env("PILOTHOUSE_STEPS", pending.iter().map(step_of).collect::<Vec<_>>().join(","));
         has_succeeded = command.status().context("cannot start cargo")?.success();
+
         // A test process that crashes records nothing, and an earlier pass of its step must not count.
         if let Some(step) = pending.get(read(&file)?.len().saturating_sub(earlier.len())) {
             has_succeeded = false;
@@ -98,6 +101,7 @@ pub(super) fn run(
                 .with_context(|| format!("cannot write {}", file.display()))?;
         }
     }
+
     let attempts = read(&file)?;
     println!("\n{}", table(selected, &attempts, earlier.len()));
     ensure!(has_succeeded, "some steps failed or did not run, as listed above");
@@ -123,12 +127,14 @@ fn table(selected: &[Test], attempts: &[Attempt], earlier: usize) -> String {
         format!("{step:16}{result:8}{time:>11}  {claim}").trim_end().to_owned()
     };
     let time = |count: u64| seconds(Duration::from_secs(count));
+
     let (mut rows, mut total) = (vec![row("STEP", "RESULT", "TIME", "THE README SAYS")], 0);
     for (step, claim) in CLAIMS.iter().filter(|(step, _)| selected.iter().any(|it| step_of(it) == *step)) {
         let Some(index) = attempts.iter().rposition(|it| it.step == *step) else {
             rows.push(row(step, "not run", "", claim));
             continue;
         };
+
         let last = &attempts[index];
         let source = if index < earlier { " [earlier run]" } else { "" };
         let has_failed = attempts[..index].iter().any(|it| it.step == *step && it.result == Failed);
@@ -141,6 +147,7 @@ fn table(selected: &[Test], attempts: &[Attempt], earlier: usize) -> String {
         rows.push(row(step, result, &time(last.seconds), &format!("{claim}{source}{history}")));
         total += last.seconds;
     }
+
     rows.push(row("total", "", &time(total), ""));
     rows.join("\n")
 }

@@ -72,6 +72,7 @@ fn load(tree: &Tree, file: &str, path: &[String], modules: &mut Modules) {
     let Some(code) = tree.text(file).map(code) else { return };
     let folder = ["/lib.rs", "/main.rs", "/mod.rs", ".rs"].iter().find_map(|it| file.strip_suffix(it));
     let mut module = Module { file: file.to_owned(), ..Module::default() };
+
     let tokens = tokens(&code);
     let mut rest = tokens.as_slice();
     loop {
@@ -103,6 +104,7 @@ fn load(tree: &Tree, file: &str, path: &[String], modules: &mut Modules) {
             }
         };
     }
+
     modules.insert(path.to_vec(), module);
 }
 
@@ -131,6 +133,7 @@ impl Module {
                 }
             };
         }
+
         // The names behind a glob are unknown, so even a re-export counts as a use.
         let name = alias.or_else(|| path.last().cloned()).filter(|name| name != "*");
         if is_used || name.is_none() {

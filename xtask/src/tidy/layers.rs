@@ -94,6 +94,7 @@ mod tests {
             root: "/checkout".into(),
         };
         let tree = Tree::of(&[("crates/base/names/src/lib.rs", "//! Names. No I/O.\n")]);
+
         check(&workspace, &tree).into_iter().map(|finding| finding.message).collect()
     }
 

@@ -38,6 +38,7 @@ pub(super) fn etcd(names: &Names<'_>) -> Vec<String> {
     let service = service.split_once('.').map(|(_, service)| service).unwrap_or_default();
     let own = format!("$(POD_NAME).{service}");
     let pki = ETCD_PKI_DIRECTORY;
+
     command(
         "etcd",
         &[

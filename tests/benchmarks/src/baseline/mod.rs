@@ -83,11 +83,13 @@ impl Baseline {
                 .await
                 .with_context(|| format!("cannot create Secret {secret}"))?;
         }
+
         let chart = tempfile::tempdir()?;
         let templates = chart.path().join("templates");
         std::fs::create_dir(&templates)?;
         let about = json!({ "apiVersion": "v2", "name": NAME, "version": "0.0.0" });
         base_fs::write_public(&chart.path().join("Chart.yaml"), about.to_string().as_bytes())?;
+
         let mut objects = workloads::all(&names, images, api_server_flag);
         if let Some(node) = node {
             for pod in objects.iter_mut().filter_map(|object| object.pointer_mut("/spec/template/spec")) {
@@ -97,6 +99,7 @@ impl Baseline {
         let objects: Vec<String> = objects.iter().map(Value::to_string).collect();
         // JSON is valid YAML, and these objects never contain Helm's `{{`.
         base_fs::write_public(&templates.join("objects.yaml"), objects.join("\n---\n").as_bytes())?;
+
         Ok(Self { chart })
     }
 

@@ -29,6 +29,7 @@ struct Workload<'a> {
 
 pub(super) fn all(names: &Names<'_>, images: &Images, api_server_flag: Option<&str>) -> Vec<Value> {
     let image = |component| images.of(component).unwrap_or_default();
+
     let etcd = Workload {
         component: Component::Etcd,
         image: image(Component::Etcd),
@@ -44,6 +45,7 @@ pub(super) fn all(names: &Names<'_>, images: &Images, api_server_flag: Option<&s
             json!({ "name": "data", "mountPath": ETCD_DATA_DIRECTORY }),
         ],
     };
+
     let api_server = Workload {
         component: Component::KubeApiserver,
         image: image(Component::KubeApiserver),
@@ -56,6 +58,7 @@ pub(super) fn all(names: &Names<'_>, images: &Images, api_server_flag: Option<&s
         volumes: vec![pki()],
         mounts: vec![mount("pki", PKI_DIRECTORY)],
     };
+
     let controller_manager = Workload {
         component: Component::KubeControllerManager,
         image: image(Component::KubeControllerManager),
@@ -68,6 +71,7 @@ pub(super) fn all(names: &Names<'_>, images: &Images, api_server_flag: Option<&s
         volumes: vec![pki(), kubeconfigs()],
         mounts: vec![mount("pki", PKI_DIRECTORY), kubeconfig(flags::CONTROLLER_MANAGER_KUBECONFIG)],
     };
+
     let scheduler = Workload {
         component: Component::KubeScheduler,
         image: image(Component::KubeScheduler),
@@ -80,6 +84,7 @@ pub(super) fn all(names: &Names<'_>, images: &Images, api_server_flag: Option<&s
         volumes: vec![kubeconfigs()],
         mounts: vec![kubeconfig(flags::SCHEDULER_KUBECONFIG)],
     };
+
     vec![
         etcd.members_service(),
         api_server.clients_service(),
@@ -195,6 +200,7 @@ impl Workload<'_> {
         if let Some(path) = self.readiness {
             container["readinessProbe"] = self.probe(path, 0, 3, 1);
         }
+
         json!({
             "metadata": { "labels": self.labels() },
             "spec": {
@@ -246,6 +252,7 @@ mod tests {
             .filter(|object| object["kind"] != "Service")
             .map(|object| &object["spec"]["template"]["spec"]["containers"][0])
             .collect();
+
         assert_eq!(pods.len(), 4);
         for container in pods {
             let numbers = |probe: &str| {

@@ -118,13 +118,16 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
         let tests = conformance_tests().await.into_iter().map(|name| (name, None)).collect();
         results = Results { kubernetes, tests, ..Results::default() };
     }
+
     let names = results.select(arguments);
     ensure!(!names.is_empty(), "no test is selected: change --focus, --part or --remaining");
+
     // Not among the temporary files, because it explains failures after the run.
     let log =
         management_cluster::user_directory("XDG_CACHE_HOME", ".cache").join("pilothouse/conformance.log");
     base_fs::write_private(&log, b"")?;
     println!("running {} tests; their output goes to {}", names.len(), log.display());
+
     let tests = async {
         let nodes = TestNodes::own("conformance", |it| it.nodes = 1).await;
         let outcomes = with_workers(&nodes, &[], async |workers| {
@@ -137,11 +140,13 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
         Ok(outcomes.await)
     };
     let outcomes = with_timeout(TYPICAL * names.len() as u32, arguments.timeout + SETUP_TIME, tests).await?;
+
     results.merge(outcomes, &machine::today());
     results.machine = machine::describe();
     // One line for each test keeps the file short and its changes readable.
     let text = serde_json::to_string(&results)?.replace(",\"[", ",\n\"[") + "\n";
     base_fs::write_public(&files::path(RESULTS), text.as_bytes())?;
+
     tables::of(&results).render()
 }
 

@@ -21,6 +21,7 @@ pub(super) fn of(results: &Results) -> Page {
             problems.push([title, reason(name, result.as_ref())]);
         }
     }
+
     let rows = groups.into_iter().chain([("**All**", total)]).map(|(group, counts)| {
         let [passed, failed, left] = counts.map(|count| count.to_string());
         let tests = results.tests.iter().filter(|(name, _)| name.starts_with(&format!("[{group}]")));
@@ -32,6 +33,7 @@ pub(super) fn of(results: &Results) -> Page {
         results.tests.len(),
         results.kubernetes
     );
+
     let mut page = Page::new("conformance");
     page.text("run", describe_run(&summary, &days(results.tests.values()), &results.machine));
     page.table("groups", &["Group", "Passed", "Did not pass", "Did not run", "Date"], rows);

@@ -135,6 +135,7 @@ impl Scenario {
             }
             (_, Victim::Pod(pod)) => killed(side, pod).await?,
         }
+
         side.until_healthy(HEALTHY_TIMEOUT).await;
         Ok(())
     }
@@ -171,6 +172,7 @@ async fn upgraded(side: &Side<'_>) -> Result<()> {
         })
         .await;
     };
+
     if side.kind == Kind::Pilothouse {
         side.set("kubernetesVersion", version.as_str()).await;
         all_run(Component::KubeApiserver).await;
@@ -182,6 +184,7 @@ async fn upgraded(side: &Side<'_>) -> Result<()> {
             side.set_image(controller, version).await?;
         }
     }
+
     for controller in CONTROLLERS {
         all_run(controller).await;
     }

@@ -45,8 +45,10 @@ pub(super) async fn with_sides(
         let tenant = Tenant::new(&installation.cluster.kubeconfig(), namespace).await;
         tenants.push((Helm::new(helm_binary(), tenant.kubeconfig()), tenant));
     }
+
     let installs = installations.iter().zip(&tenants).map(|(it, (helm, tenant))| it.install(tenant, helm));
     let installed = try_join_all(installs).await?;
+
     let sides = installations.iter().zip(&installed).map(|(it, (release, hosted, pods))| Side {
         kind: it.kind,
         cluster_name: it.cluster_name,
@@ -57,6 +59,7 @@ pub(super) async fn with_sides(
     });
     let sides: Vec<_> = sides.collect();
     with_slow_polling(try_join_all(sides.iter().map(Side::until_controllers_work))).await?;
+
     work(&sides).await?;
     Ok(tenants.into_iter().map(|(_, tenant)| tenant).collect())
 }

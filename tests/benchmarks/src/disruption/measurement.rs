@@ -72,6 +72,7 @@ impl Measurement {
                 *failures.entry(format!("{} {kind}", operation.name())).or_default() += count;
             }
         }
+
         Self {
             failures,
             failed_reads: report.failed_reads() as f64,
@@ -129,6 +130,7 @@ impl fmt::Display for Measurement {
             self.elections,
             self.busy
         )?;
+
         self.slowness.iter().try_for_each(|slowness| write!(formatter, "; {slowness:.3?}"))?;
         self.failures.iter().try_for_each(|(kind, count)| write!(formatter, "; {count} {kind}"))?;
         self.problems.iter().take(3).try_for_each(|problem| write!(formatter, "; PROBLEM: {problem}"))

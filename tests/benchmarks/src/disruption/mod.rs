@@ -233,6 +233,7 @@ async fn one_at_a_time(arguments: &Arguments, recorder: &mut Recorder<'_>) -> Re
     let older = &ComponentVersions::of(&first).await?;
     let newest = &ComponentVersions::of(&components()).await?;
     let options = arguments.options();
+
     for round in 1..=arguments.rounds {
         for (group, (values, changes)) in groups(selected).into_iter().enumerate() {
             let kubernetes = if changes.contains(&Scenario::MinorUpgrade) { older } else { newest };
@@ -242,6 +243,7 @@ async fn one_at_a_time(arguments: &Arguments, recorder: &mut Recorder<'_>) -> Re
                 if possible.is_empty() {
                     continue;
                 }
+
                 let installation = Installation {
                     kind,
                     build: &Build::This,
@@ -252,6 +254,7 @@ async fn one_at_a_time(arguments: &Arguments, recorder: &mut Recorder<'_>) -> Re
                     values: [values.clone(), arguments.set.clone()].concat(),
                     changes: &changes,
                 };
+
                 let all = async |sides: &[Side<'_>]| {
                     for change in possible {
                         recorder.add(
@@ -265,11 +268,13 @@ async fn one_at_a_time(arguments: &Arguments, recorder: &mut Recorder<'_>) -> Re
                     }
                     Ok(())
                 };
+
                 let namespace = format!("{kind:?}-{round}-{group}").to_lowercase();
                 let tenants = Box::pin(with_sides(&[installation], &namespace, all)).await?;
                 remove(&[&tenants[0]]).await?;
             }
         }
     }
+
     Ok(nodes.cluster.down().await?)
 }

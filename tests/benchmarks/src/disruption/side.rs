@@ -129,18 +129,22 @@ impl Side<'_> {
     ) -> Result<Measurement> {
         change.prepare(self).await?;
         let victim = change.victim(self).await?;
+
         let cluster = self.plane.cluster;
         // Run the clients on a node that the change does not affect.
         let node = victim.node().map_or(1, |node| node % 3 + 1);
         let settings = load_settings(self.plane.hosted.kubeconfig(), change, options);
         let namespace = settings.namespace.clone();
+
         let term = elections::term(self).await;
         let processes = self.upstream_processes().await;
         let counts = matches!(change, Scenario::Nothing | Scenario::TooLittleCpu | Scenario::FarTooLittleCpu);
         let overhead = if counts { Some(Overhead::read(&self.plane).await) } else { None };
+
         let load = Load::start_with(cluster, node, self.plane.hosted, settings).await;
         sleep(WARM_UP).await;
         start.wait().await;
+
         load.mark(change.name());
         let started = Instant::now();
         let action = machine::busy_during(with_slow_polling(Box::pin(change.make(self, &victim))));
@@ -153,9 +157,11 @@ impl Side<'_> {
         let (made, busy) = tokio::select! { made = action => made?, never = Box::pin(observe) => never };
         made?;
         let healthy_after = started.elapsed();
+
         // This is not a wait for a condition. It only keeps the load running.
         sleep(COOL_DOWN).await;
         let report = load.report().await;
+
         let [health_requests, new_connections] = match overhead {
             Some(before) => Overhead::read(&self.plane).await.rates_since(&before),
             None => [None; 2],
@@ -163,8 +169,10 @@ impl Side<'_> {
         let elections = elections::term(self).await.saturating_sub(term);
         let remaining = self.upstream_processes().await;
         let restarted = processes.difference(&remaining).count();
+
         change.undo(self).await?;
         self.until_cleared(&namespace).await;
+
         Ok(Measurement {
             slowness: change
                 .is_slowness()
@@ -314,9 +322,11 @@ pub(super) fn load_settings(
         duration: LOAD_TIMEOUT,
         ..Settings::new(kubeconfig)
     };
+
     if change != Scenario::PeakWrites {
         return settings;
     }
+
     let mix = Mix { reads: 0, lists: 0, writes: 1, deletes: 0 };
     Settings { clients: PEAK_CLIENTS, fresh_clients: 0, rate: PEAK_RATE, watches: 0, mix, ..settings }
 }

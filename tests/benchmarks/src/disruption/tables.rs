@@ -128,6 +128,7 @@ fn slowness(page: &mut Page, results: &Results) {
     fn sample(rounds: &[Measurement], value: fn(&Slowness) -> Option<f64>) -> Sample {
         Sample(rounds.iter().filter_map(|round| value(round.slowness.as_ref()?)).collect())
     }
+
     let mut rows = Vec::new();
     for (change, run) in results.changes().filter(|(change, _)| change.is_slowness()) {
         let cell = |decimals: usize, value: fn(&Slowness) -> Option<f64>| {
@@ -143,6 +144,7 @@ fn slowness(page: &mut Page, results: &Results) {
                 .filter(|it| !it.0.is_empty())
         };
         let both = writes(Kind::Pilothouse).zip(writes(Kind::Baseline));
+
         rows.push([
             change.name().to_owned(),
             cell(3, |it| Some(it.median_write)),
@@ -154,6 +156,7 @@ fn slowness(page: &mut Page, results: &Results) {
             cell(0, |it| Some(it.restarted)),
         ]);
     }
+
     let header = [
         "Fault (plain Pods / Pilothouse)",
         "Median write (s)",

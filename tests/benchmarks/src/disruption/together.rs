@@ -19,6 +19,7 @@ pub(super) async fn measure(arguments: &Arguments, recorder: &mut Recorder<'_>) 
         let is_possible = change.values().is_empty() && *change != Scenario::MinorUpgrade;
         ensure!(is_possible, "{:?} needs its own install: measure it without --together", change.name());
     }
+
     let other = arguments.builds.all().into_iter().skip(1).map(|build| (Kind::OtherBuild, build));
     let kinds = other.chain(arguments.kinds().iter().map(|kind| (*kind, Build::This)));
     let clusters = join_all(kinds.enumerate().map(async |(index, (kind, build))| {
@@ -27,6 +28,7 @@ pub(super) async fn measure(arguments: &Arguments, recorder: &mut Recorder<'_>) 
         (start_nodes(&name, changes, images).await, name, kind, build)
     }))
     .await;
+
     let newest = &ComponentVersions::of(&components()).await?;
     let installations = clusters.iter().map(|(nodes, cluster_name, kind, build)| Installation {
         kind: *kind,
@@ -38,6 +40,7 @@ pub(super) async fn measure(arguments: &Arguments, recorder: &mut Recorder<'_>) 
         values: arguments.set.clone(),
         changes,
     });
+
     let options = arguments.options();
     let all = async |sides: &[Side<'_>]| {
         for change in changes.repeat(arguments.rounds as usize) {
@@ -45,6 +48,7 @@ pub(super) async fn measure(arguments: &Arguments, recorder: &mut Recorder<'_>) 
             if recorder.runs.get(&change).is_some_and(|run| run.rounds() % 2 == 1) {
                 sides.reverse();
             }
+
             // Peak writes need the whole machine, so the sides take turns.
             let at_once = if change == Scenario::PeakWrites { 1 } else { sides.len() };
             for group in sides.chunks(at_once) {
@@ -59,6 +63,7 @@ pub(super) async fn measure(arguments: &Arguments, recorder: &mut Recorder<'_>) 
         }
         Ok(())
     };
+
     Box::pin(with_sides(&installations.collect::<Vec<_>>(), "tenant", all)).await?;
     try_join_all(clusters.into_iter().map(|(nodes, ..)| nodes.cluster.down())).await?;
     Ok(())

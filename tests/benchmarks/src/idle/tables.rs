@@ -37,8 +37,10 @@ fn idle(page: &mut Page, part: &str, run: &Run<Vec<Idle>>) {
             run.measured.iter().map(row),
         );
     };
+
     quantity("CPU", "millicores", |side| &side.millicores);
     quantity("Memory", "MiB", |side| &side.memory);
+
     let Run { rounds, round_seconds, settle_seconds, .. } = run;
     let schedule = format!(
         "{rounds} idle rounds of {round_seconds} s, beginning {settle_seconds} s after the last start."

@@ -167,12 +167,15 @@ async fn measure(
         let etcd_port = if side.build.is_some() { ETCD_METRICS_PORT } else { baseline::ETCD_HEALTH_PORT };
         counters.push(Counters::read(plane, etcd_port).await?);
     }
+
     println!("measuring for {period:?}");
     let all = join_all(groups.iter().map(|group| usage::during(group, sleep(period))));
     let (mut usages, busy) = machine::busy_during(all).await?;
+
     let ((), empty_node) = usages.remove(0);
     let empty_millicores = empty_node.total(|process| process.millicores);
     println!("the machine was {busy:.0}% busy, and an empty node used {empty_millicores:.0} millicores");
+
     let mut exited = Vec::new();
     for (index, ((), usage)) in usages.iter().enumerate() {
         costs[index].add_round(usage, &empty_node, counters[index].rates_since(&planes[index]).await?);
@@ -191,6 +194,7 @@ impl Side {
     ) -> Result<(Release<'a>, usize)> {
         let node = format!("node-{}", self.node);
         let versions = ComponentVersions::of(&test_harness::components()).await?;
+
         let Some(build) = &self.build else {
             let images = Images::loaded(tenant.administrator(), &versions).await?;
             let prepared = Baseline::prepare(tenant, &images, Some(&node), None).await?;
@@ -198,6 +202,7 @@ impl Side {
             release.install().await;
             return Ok((release, baseline::PODS));
         };
+
         cluster.load_images_into(self.node, &build.images()).await?;
         let required = [
             // Another build's chart can have other defaults.

@@ -90,6 +90,7 @@ pub(super) fn fill(mut page: Page, sides: &[Cost]) -> Page {
         totals.push(row(&title, sides, 2, |side| side.millicores() / baseline.millicores()));
         totals.push(row("The same, only in the Pods", sides, 2, |side| side.in_pods() / baseline.in_pods()));
     }
+
     let cpu = [breakdown(sides, 1, |side| &side.pods), breakdown(sides, 1, |side| &side.node)].concat();
     for (block, title, rows) in [
         ("totals", "", totals),

@@ -129,6 +129,7 @@ async fn measure_rounds(arguments: &Arguments, workload: &Workload) -> Result<Re
         for round in 1..=arguments.rounds {
             let bare = if arguments.without_baseline { None } else { Some(measure_bare(workload).await) };
             let pilothouse = Some(measure_pilothouse(workload, &mut results.incidents).await);
+
             for (name, outcome, measured) in
                 [("Bare", bare, &mut results.bare), ("Pilothouse", pilothouse, &mut results.pilothouse)]
             {
@@ -145,8 +146,10 @@ async fn measure_rounds(arguments: &Arguments, workload: &Workload) -> Result<Re
         }
         Ok(())
     };
+
     let typical = workload.typical_round * arguments.rounds;
     with_timeout(typical, typical * 6, rounds).await?;
+
     anyhow::ensure!(
         (arguments.without_baseline || !results.bare.is_empty()) && !results.pilothouse.is_empty(),
         "a side finished no round; reduce --nodes and --pods"
@@ -179,23 +182,27 @@ async fn measure(
     let cluster = Cluster::start(server, files).await?;
     cluster.add_nodes(workload.nodes).await?;
     cluster.warm_up().await?;
+
     let load = Box::pin(async {
         let began = tokio::time::Instant::now();
         let (scheduled, scheduling) =
             usage::during(processes, cluster.schedule(workload.pods, workload.pods_per_deployment)).await;
         scheduled.with_context(|| format!("exited processes: {:?}", scheduling.exited()))?;
+
         let start =
             async { tokio::try_join!(cluster.running_pods(), cluster.until_pods_are_ready(workload.pods)) };
         let (ready, starting) = usage::during(processes, start).await;
         let (running, ()) = ready?;
         anyhow::Ok((scheduling, running, starting, began.elapsed().as_secs_f64()))
     });
+
     let (outcome, requests) = latency::during(cluster.client(), load).await?;
     let (scheduling, running, starting, ready_seconds) = outcome?;
     println!(
         "{side}: Pods are scheduled after {:.1} s, with {running} running, and ready after {ready_seconds:.1} s",
         scheduling.seconds
     );
+
     let ((), steady) = usage::during(processes, tokio::time::sleep(workload.steady_time)).await;
     Ok(Measurement { scheduling, running, starting, ready_seconds, steady, requests })
 }

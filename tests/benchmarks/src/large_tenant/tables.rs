@@ -20,8 +20,10 @@ pub(super) fn publish(part: Part, workload: &Workload, results: &Results) -> Res
         results.pilothouse.len(),
         results.failures.len()
     );
+
     let (mut page, mut printed) = (Page::saved(PAGE)?, Page::new(PAGE));
     let compared = if results.bare.is_empty() { &mut printed } else { &mut page };
+
     if part == Part::Cluster {
         let conditions = format!("{conditions} Steady state: {} s.", workload.steady_time.as_secs());
         compared.describe_this_run("run", &conditions);
@@ -38,6 +40,7 @@ pub(super) fn publish(part: Part, workload: &Workload, results: &Results) -> Res
         let rows = std::iter::once(scheduled).chain(common_rows(results));
         compared.table(name, &["One Deployment", "Bare", "Pilothouse", "Ratio"], rows);
     }
+
     printed.print();
     page.publish()
 }

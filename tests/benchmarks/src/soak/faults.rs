@@ -72,11 +72,13 @@ pub(super) async fn apply(workers: &Workers<'_>, trial: &Trial) -> Result<()> {
             for worker in &workers.machines {
                 worker.cut_off_from_api().await?;
             }
+
             sleep(WORKER_OUTAGE).await;
             let taints = workers.until(&["get", "nodes", "--output=jsonpath={..taints}"]).await;
             for worker in &workers.machines {
                 worker.reconnect_to_api().await?;
             }
+
             ensure!(taints.trim().is_empty(), "the workers were tainted: {taints}");
         }
         Trial::LargeCsrs => {

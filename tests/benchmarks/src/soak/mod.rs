@@ -84,12 +84,15 @@ async fn soak(arguments: &Arguments, results: &mut Results, csv: File) -> Result
     let (backup, tenant) =
         (Move::through(minio.url("soak")), Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await);
     backup.create_secrets(&tenant).await;
+
     let (helm, values) = (Helm::new(helm_binary(), tenant.kubeconfig()), values(&backup));
     let release =
         Release::new(&tenant, &helm, "demo", &values.iter().map(String::as_str).collect::<Vec<_>>());
+
     Box::pin(with_workers_of(&nodes.cluster, &tenant, &release, async |workers| {
         workers.join_all().await;
         create_secrets(workers.plane.hosted).await;
+
         let began = Instant::now();
         let trials = async {
             for fault in Trial::all(arguments.seed).take_while(|_| began.elapsed() < arguments.duration) {
@@ -105,10 +108,12 @@ async fn soak(arguments: &Arguments, results: &mut Results, csv: File) -> Result
                 results.duration = began.elapsed();
             }
         };
+
         tokio::select! {
             () = trials => {}
             Err(error) = samples::collect(&workers.plane, &mut results.samples, csv) => return Err(error),
         }
+
         read_secrets(workers.plane.hosted).await;
         Move::command(&tenant, &release, "backup verify").await;
         Ok(())

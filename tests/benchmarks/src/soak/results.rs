@@ -55,6 +55,7 @@ impl Results {
         for (fault, report) in &self.trials {
             kinds.entry(fault.kind().to_owned()).or_default().push(report);
         }
+
         let rows = kinds.into_iter().map(|(kind, reports)| {
             let sum = |count: fn(&Report) -> u64| reports.iter().copied().map(count).sum::<u64>().to_string();
             [

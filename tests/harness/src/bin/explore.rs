@@ -46,6 +46,7 @@ fn main() -> Result<()> {
         options.build =
             Some(std::env::var_os("PILOTHOUSE_PREVIOUS").context("use `cargo xtask explore`")?.into());
     }
+
     let first_seed = arguments.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let mut plans: Box<dyn Iterator<Item = Plan>> = if let Some(file) = &arguments.plan {
         Box::new(std::iter::once(read_plan(file, place)?))
@@ -53,16 +54,19 @@ fn main() -> Result<()> {
         options.deadline = Some(Instant::now() + arguments.duration);
         Box::new((first_seed..).map(|seed| Plan::generate(seed, place, arguments.steps)))
     };
+
     if arguments.dry_run {
         print!("{}", plans.next().context("there is no plan")?.text());
         return Ok(());
     }
+
     let (mut steps, mut events) = (0, 0);
     for mut plan in plans {
         let outcome = explore(&plan, place, &options);
         steps += outcome.steps;
         events += outcome.events;
         println!("{steps} steps with {events} changes and faults have passed so far");
+
         if !outcome.violations.is_empty() {
             plan.steps.truncate(outcome.steps + 1);
             bail!(

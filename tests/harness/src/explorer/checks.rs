@@ -153,12 +153,14 @@ pub(super) async fn credentials(
                 if model.is_valid(kind, step) != valid {
                     continue;
                 }
+
                 let request = http::Request::get(path).body(Vec::new()).unwrap();
                 let is_accepted = match credentials.client_of(&server).request_text(request).await {
                     Ok(_) => true,
                     Err(kube::Error::Api(status)) if [401, 403].contains(&status.code) => false,
                     Err(error) => return Err(format!("{name}: {}", describe(error))),
                 };
+
                 if is_accepted != valid {
                     let verb = if is_accepted { "accepts the retired" } else { "rejects the current" };
                     return Err(format!("{name} {verb} {kind:?} of step {step}"));
@@ -257,9 +259,11 @@ async fn configuration(plane: &impl Plane) -> Result<Configuration, String> {
             settings.extend(replica.arguments()?.into_iter().filter(|flag| !is_per_process(flag)));
             settings.extend(replica.environment()?.into_iter().filter(|variable| variable.starts_with("GO")));
         }
+
         found.extend(settings.iter().map(|setting| (format!("{setting} of {component}"), json!("set"))));
         found.insert(format!("the number of replicas of {component}"), json!(replicas.len()));
     }
+
     let admin = plane.admin().await?;
     found.extend(system_objects::<Deployment>(&admin.client, "spec").await?);
     found.extend(system_objects::<DaemonSet>(&admin.client, "spec").await?);

@@ -131,6 +131,7 @@ impl Generator {
         if self.place == Place::Hosted && self.random.random_bool(0.3) {
             self.values = preset(include_str!("../../../../charts/hosted-control-plane/values-small.yaml"));
         }
+
         let one_of_each =
             json!({"apiServer.replicas": 1, "controllerManager.replicas": 1, "scheduler.replicas": 1});
         let options = [
@@ -148,6 +149,7 @@ impl Generator {
                 self.values.extend(values(option));
             }
         }
+
         self.plan.nodes = self.random.random();
         if self.plan.nodes {
             // A CA rotation must not wait for the fake nodes, which cannot run its script.
@@ -162,6 +164,7 @@ impl Generator {
                 })));
             }
         }
+
         self.plan.values = self.values.clone();
         self.plan.backup = self.random.random_bool(0.75);
         self.moves_clock = self.random.random_bool(0.3);
@@ -380,6 +383,7 @@ impl Generator {
         let member = self.choose(&[replica, Target::EtcdLeader]);
         let with_disk = if self.place == Place::Local { MEMBER_WITH_DISK } else { replica };
         let lasts = self.millis(SHORT_FAULT);
+
         match (self.place, self.random.random_range(0..8_u32)) {
             (_, 0) => Fault::LoseVolume(replica),
             (_, 1) => Fault::Loss { percent: self.random.random_range(LOSS), lasts },

@@ -88,12 +88,14 @@ pub(super) async fn run(
     if plan.nodes {
         eventually("the Nodes register", SETTLE_TIMEOUT, async || fake_nodes::register(plane).await).await;
     }
+
     let mut outcome = Outcome::default();
     let start: &[TimedEvent] = &[];
     for (number, events) in [start].into_iter().chain(plan.steps.iter().map(Vec::as_slice)).enumerate() {
         if number > 0 && deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             break;
         }
+
         println!("step {number} of {} ({})", plan.steps.len(), plan.about);
         let began = Instant::now();
         Box::pin(run.step(events)).await;
@@ -102,6 +104,7 @@ pub(super) async fn run(
             plane.print_diagnostics().await;
             break;
         }
+
         println!("step {number} passed after {:.0?}", began.elapsed());
         outcome.steps = number;
         outcome.events += events.len();
@@ -177,6 +180,7 @@ impl<P: Plane> Run<'_, P> {
             load.inspect(|load| load.mark(&timed.text()));
             self.attempt(&timed.text(), self.apply(&timed.event, load)).await;
         };
+
         let started = stream::iter(events).filter_map(async |timed| {
             sleep(timed.after).await;
             match timed.event {
@@ -214,6 +218,7 @@ impl<P: Plane> Run<'_, P> {
                 return self.plane.inject(fault).await;
             }
         };
+
         let undo = self.model.borrow().undo.as_ref().map(|undo| undo.kind);
         match (change, undo) {
             (Change::SetForbidden(values), _) => {
@@ -237,6 +242,7 @@ impl<P: Plane> Run<'_, P> {
             }
             _ => self.plane.apply(change).await,
         }
+
         self.model.borrow_mut().apply(change);
     }
 
@@ -342,12 +348,14 @@ impl<P: Plane> Run<'_, P> {
         if is_stored.await.is_none() {
             return;
         }
+
         let model = self.model.borrow();
         let mut values = model.applied_values().clone();
         values.retain(|key, _| RESTORED_VALUES.iter().any(|prefix| key.starts_with(prefix)));
         let flags = backup.store.restore_flags();
         let mut copy = LocalPlane::planned(&[&SMALLEST[..], &flags.each_ref().map(String::as_str)].concat());
         copy.start_with_values(&values);
+
         let restored = self.check("the backup restores", async || checks::secrets(&copy, &model).await).await;
         if restored.is_none() || self.check_credentials(&copy, &model).await.is_none() {
             self.violations.borrow_mut().push("the last violation is in a restored copy".to_owned());

@@ -67,6 +67,7 @@ async fn offset_clocks(plane: &HostedPlane<'_>, node: u8, seconds: i32, duration
         TARGET_TIMEOUT + duration,
         async || {
             clocks.retain(|_, clock| clock.is_in_use());
+
             let mut missed = Vec::new();
             for pod in plane.release.pods().await {
                 for process in plane.cluster.pod_processes(node, &pod.uid).unwrap_or_default() {
@@ -85,6 +86,7 @@ async fn offset_clocks(plane: &HostedPlane<'_>, node: u8, seconds: i32, duration
                     }
                 }
             }
+
             let is_over = since.is_some_and(|since| since.elapsed() >= duration);
             if is_over && missed.is_empty() { Ok(()) } else { Err(missed) }
         },

@@ -125,6 +125,7 @@ pub async fn start_traefik(cluster: &ManagementCluster, directory: &Path) -> Chi
         format!("--filename={}/config/crd/standard", variable("PILOTHOUSE_GATEWAY_API").display());
     cluster.kubectl(["apply", "--server-side", &definitions]).await.unwrap();
     cluster.kubectl(["wait", "crds", "--all", "--for=condition=Established"]).await.unwrap();
+
     let gateway = "gateway.networking.k8s.io";
     let listener = json!({
         "name": "tls", "port": PORT, "protocol": "TLS", "tls": { "mode": "Passthrough" },
@@ -150,9 +151,11 @@ pub async fn start_traefik(cluster: &ManagementCluster, directory: &Path) -> Chi
             "rules": [{ "apiGroups": [gateway], "resources": ["tlsroutes"], "verbs": ["*"] }],
         },
     ] });
+
     let (file, kubeconfig) = (directory.join("objects.json"), directory.join("kubeconfig"));
     base_fs::write_private(&file, objects.to_string().as_bytes()).unwrap();
     cluster.kubectl(["apply", "--filename", file.to_str().unwrap()]).await.unwrap();
+
     let from_nodes =
         std::fs::read_to_string(cluster.kubeconfig()).unwrap().replace("127.0.0.1", &HUB_ADDRESS.to_string());
     base_fs::write_private(&kubeconfig, from_nodes.as_bytes()).unwrap();

@@ -107,6 +107,7 @@ impl OpenLoopClients {
             .allow_any_thread()
             .start()
             .unwrap();
+
         eventually("the clients are connected", WORKER_TIMEOUT, async || started.metadata()).await;
         Self { _process: process, directory }
     }

@@ -56,6 +56,7 @@ impl From<Pod> for PodView {
             .flatten()
             .collect();
         let ready = |kind: &str, status: &str| (kind, status) == ("Ready", "True");
+
         Self {
             name: pod.metadata.name.unwrap_or_default(),
             uid: pod.metadata.uid.unwrap_or_default(),

@@ -62,6 +62,7 @@ pub async fn until_rotated(
 ) {
     eventually(&format!("{} is rotated to {key}", what.name()), timeout, async || {
         plane.hosted.refresh_kubeconfig(tenant, plane.release).await;
+
         // Check this first: `pilothouse status` port-forwards to every Pod, which costs the clients
         // CPU.
         for authority in plane.pods_of(Component::CertificateAuthority).await {
@@ -73,6 +74,7 @@ pub async fn until_rotated(
                 return Err(format!("{reported:?}"));
             }
         }
+
         match Status::of(plane.release, tenant.kubeconfig()).await.rotations().remove(what.name()) {
             Some(reported) if reported.key == key && !reported.in_progress => Ok(()),
             other => Err(format!("{other:?}")),

@@ -95,14 +95,17 @@ pub async fn delete_namespace(client: &kube::Client, name: &str) {
     let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), name);
     // With a grace period of 0, a Pod would disappear before its containers exit.
     let (promptly, all) = (DeleteParams::default().grace_period(1), ListParams::default());
+
     let started = Instant::now();
     eventually(&format!("the namespace {name} is deleted"), DELETION_TIMEOUT, async || {
         let Some(namespace) = namespaces.get_opt(name).await? else { return anyhow::Ok(()) };
         if namespace.metadata.deletion_timestamp.is_none() {
             namespaces.delete(name, &DeleteParams::default()).await?;
         }
+
         pods.delete_collection(&promptly, &all).await?;
         claims.delete_collection(&DeleteParams::default(), &all).await?;
+
         // After the namespace controller has found a Pod, it waits for half of the Pod's normal grace
         // period, or for a change of the namespace.
         if namespace.status.as_ref().is_some_and(|status| status.conditions.is_some()) {

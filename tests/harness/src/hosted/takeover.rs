@@ -31,6 +31,7 @@ impl Takeover {
         fault: impl FnOnce(&PodView),
     ) -> Self {
         plane.until_healthy(TIMEOUT).await;
+
         let (network, configuration) =
             (NetworkNamespace::enter(plane.cluster, 1), plane.hosted.configuration().await);
         let client = network.run(async { kube::Client::try_from(configuration).unwrap() }).await;
@@ -41,6 +42,7 @@ impl Takeover {
                 .await
                 .unwrap_or_default()
         };
+
         let old = eventually("the leader has led for some seconds", TIMEOUT, async || {
             let lease = read().await;
             let led = lease
@@ -50,6 +52,7 @@ impl Takeover {
             lease.holder_identity.filter(|_| led >= Some(3)).ok_or(led)
         })
         .await;
+
         let leader = plane.leader(1, component).await;
         let standby = plane.pods_of(component).await.into_iter().find(|pod| pod.uid != leader.uid).unwrap();
         let releases = async || {
@@ -57,12 +60,14 @@ impl Takeover {
                 tenant.kubectl(&["logs", &standby.name, "--container", component.name()]).await.unwrap();
             log.matches("released the leader Lease of a container").count()
         };
+
         let (before, began) = (releases().await, Instant::now());
         fault(&leader);
         eventually("the Lease has a new holder", TIMEOUT, async || {
             read().await.holder_identity.filter(|new| !new.is_empty() && *new != old).ok_or(&old)
         })
         .await;
+
         let takeover = Self { took: began.elapsed(), released_by_standby: releases().await > before };
         println!("{} with {} earlier restarts: {takeover:?}", leader.name, leader.restarts);
         takeover

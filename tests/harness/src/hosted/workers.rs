@@ -84,6 +84,7 @@ pub async fn with_workers_of<T>(
     test: impl AsyncFnOnce(&Workers<'_>) -> T,
 ) -> T {
     release.install().await;
+
     let port = free_port();
     let options = WorkerOptions {
         tools: worker_tools(),
@@ -91,9 +92,11 @@ pub async fn with_workers_of<T>(
         api_port: port,
     };
     let machines = cluster.start_workers(&[1, 2], &options).await.expect("the workers start");
+
     let hosted = HostedApi::new(cluster, tenant, release, WORKER_TIMEOUT).await;
     let plane = HostedPlane { cluster, release, hosted: &hosted, pods: replicas(tenant).await };
     let workers = Workers { plane, tenant, machines, port, directory: tempfile::tempdir().unwrap() };
+
     let work = with_slow_polling(async {
         release.until_ready(workers.plane.pods, WORKER_TIMEOUT).await;
         workers.refresh_kubeconfig().await;

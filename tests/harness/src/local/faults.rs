@@ -96,6 +96,7 @@ pub(super) async fn inject(plane: &LocalPlane, fault: &Fault) {
     let disk_of = async |member: Target| {
         tools.small_volume(&name_of(plane, member).await).expect("call `prepare_for` before this fault")
     };
+
     match *fault {
         Fault::KillAll(component) => {
             for replica in plane.replicas(component).await {

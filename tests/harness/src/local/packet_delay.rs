@@ -35,6 +35,7 @@ impl PacketDelay {
         let device = format!("slow{number}");
         let tun = Tun::builder().name(&device).mtu(LONGEST).up().build();
         let tun = tun.expect("a TUN device").pop().expect("one queue");
+
         // Packets from the device have loopback source addresses and an asymmetric route.
         for (interface, setting, value) in [
             ("all", "rp_filter", "0"),
@@ -46,13 +47,16 @@ impl PacketDelay {
             let written = File::options().write(true).open(&file);
             written.and_then(|mut file| file.write_all(value.as_bytes())).expect("setting a sysctl");
         }
+
         run(&["ip", "route", "add", "default", "dev", &device, "table", &number], "");
         run(&["ip", "rule", "add", "pref", &number, "fwmark", &number, "lookup", &number], "");
+
         let ports = ports.into_iter().map(|port| port.to_string()).collect::<Vec<_>>().join(", ");
         let marked = |end: &str| format!("tcp {end} {{ {ports} }} meta mark set {number}");
         let rules = [marked("sport"), marked("dport")].join("\n");
         let chain = format!("chain output {{ type route hook output priority 0\n{rules}\n}}");
         run(&["nft", "--file", "-"], &format!("table ip {device} {{\n{chain}\n}}\n"));
+
         Self { number, carrier: tokio::spawn(carry(tun, packet)) }
     }
 }

@@ -24,6 +24,7 @@ pub(super) async fn register_api(client: &Client, namespace: &str, port: u16, au
     let authority = ByteString(std::fs::read(authority).expect("the cluster CA"));
     let services: Api<Service> = Api::namespaced(client.clone(), namespace);
     create(&services, json!({"metadata": {"name": NAME}, "spec": {"ports": [{"port": 443}]}})).await;
+
     let slices: Api<EndpointSlice> = Api::namespaced(client.clone(), namespace);
     create(
         &slices,
@@ -36,6 +37,7 @@ pub(super) async fn register_api(client: &Client, namespace: &str, port: u16, au
         }),
     )
     .await;
+
     create(
         &Api::<APIService>::all(client.clone()),
         json!({
@@ -48,6 +50,7 @@ pub(super) async fn register_api(client: &Client, namespace: &str, port: u16, au
         }),
     )
     .await;
+
     format!("/apis/{GROUP}/v1")
 }
 
@@ -65,6 +68,7 @@ pub(super) async fn register_kubelet(client: &Client, namespace: &str, port: u16
         }),
     )
     .await;
+
     create(
         &Api::<Pod>::namespaced(client.clone(), namespace),
         json!({
@@ -78,6 +82,7 @@ pub(super) async fn register_kubelet(client: &Client, namespace: &str, port: u16
         }),
     )
     .await;
+
     format!("/api/v1/namespaces/{namespace}/pods/{NAME}/log")
 }
 

@@ -85,11 +85,13 @@ async fn answer(stream: TlsStream<TcpStream>, callers: &dyn ClientCertVerifier) 
                 return Ok(());
             }
         }
+
         let (status, body) = match callers.verify_client_cert(&presented, &[], UnixTime::now()) {
             Err(error) => ("401 Unauthorized", error.to_string()),
             Ok(_) if ANSWERED.iter().any(|path| head.starts_with(path)) => ("200 OK", discovery(&presented)),
             Ok(_) => ("404 Not Found", String::new()),
         };
+
         let length = body.len();
         let answer = format!(
             "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"

@@ -50,6 +50,7 @@ impl Disruption {
             .map_err(|failure| DisruptionError::check("create the namespace", &server, &failure))?;
         let revision =
             checker.revision().await.map_err(|failure| DisruptionError::check("list", &server, &failure))?;
+
         let recorder = Arc::new(Recorder::default());
         let context = Arc::new(ClientContext {
             server,
@@ -59,11 +60,13 @@ impl Disruption {
             time_limit: settings.request_timeout,
             mix: settings.mix,
         });
+
         let (load, watching) = (CancellationToken::new(), CancellationToken::new());
         let group = |number: usize| settings.selective_watches.then_some(number as u64 % GROUPS);
         let watches: Vec<_> = (0..settings.watches)
             .map(|number| watch(&context, number, group(number), revision, &watching))
             .collect();
+
         for name in &settings.leases {
             let server = context.server.clone();
             let lease = follow_lease(
@@ -75,6 +78,7 @@ impl Disruption {
             );
             tokio::spawn(lease);
         }
+
         let mut disruption = Self {
             _load_ends: load.clone().drop_guard(),
             _watching_ends: watching.clone().drop_guard(),
@@ -146,6 +150,7 @@ impl Disruption {
         while let Some(ended) = self.clients.join_next().await {
             ended.map_err(DisruptionError::Task)?;
         }
+
         let server = &self.context.server;
         let mut checker =
             Checker::new(server.clone(), self.context.collection.clone(), self.settings.check_timeout);
@@ -153,6 +158,7 @@ impl Disruption {
             .last_revision()
             .await
             .map_err(|failure| DisruptionError::check("write the last object", server, &failure))?;
+
         let recorder = &self.context.recorder;
         let begun = recorder.read_begins();
         let found = checker
@@ -160,14 +166,17 @@ impl Disruption {
             .await
             .map_err(|failure| DisruptionError::check("read everything back", server, &failure))?;
         recorder.read_ends(|history, now| history.read_back(&found, begun, now));
+
         // The report lists watches that do not catch up as behind.
         let _behind = timeout(self.settings.check_timeout, until_reached(&mut self.watches, last)).await;
+
         let leases_until = self.context.recorder.began() + end;
         self.watching.cancel();
         let mut logs = Vec::new();
         for (_, task) in self.watches.drain(..) {
             logs.push(task.await.map_err(DisruptionError::Task)?);
         }
+
         let deleted = checker.delete_namespace().await;
         let mut report = report(&self.settings, &self.context, end, leases_until, &logs, last);
         if let Err(failure) = deleted {
@@ -207,6 +216,7 @@ impl Disruption {
         let recorder = Arc::clone(&self.context.recorder);
         recorder.begin();
         start_stall_meter(Arc::clone(&recorder), settings.shares_disk, self.load.clone());
+
         for name in &settings.leases {
             let Some(object_kind) = ProbeObject::of(name) else { continue };
             let probe = ControllerProbe {
@@ -219,6 +229,7 @@ impl Disruption {
             };
             tokio::spawn(probe.run(self.load.clone(), self.watching.clone()));
         }
+
         let count = settings.clients + settings.fresh_clients;
         let period = Duration::from_secs_f64(count.max(1) as f64 / settings.rate.max(0.001));
         for number in 0..count {
@@ -226,6 +237,7 @@ impl Disruption {
             let delay = period.mul_f64(number as f64 / count as f64);
             self.clients.spawn(client.run(period, delay, self.load.clone()));
         }
+
         let (load, duration) = (self.load.clone(), settings.duration);
         self.timer = tokio::spawn(async move {
             let _stopped_earlier = timeout(duration, load.cancelled()).await;
@@ -278,6 +290,7 @@ fn report(
         let written = records.leases.get(name).map(Vec::as_slice).unwrap_or_default();
         without_jumps(written, recorder.began(), &records.clock_jumps)
     };
+
     Report {
         load: LoadSummary {
             servers: context.server.addresses().to_vec(),

@@ -77,6 +77,7 @@ async fn run() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     let run = Disruption::start(settings(&arguments)).await.context("cannot start the load")?;
     println!("generating load in namespace {}", run.namespace());
+
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut marks = BufReader::new(tokio::io::stdin()).lines();
     let mut more_marks = true;
@@ -92,6 +93,7 @@ async fn run() -> Result<ExitCode> {
             },
         }
     }
+
     let report = run.stop().await.context("cannot verify the run")?;
     print!("{}", report.text());
     if let Some(directory) = &arguments.output {

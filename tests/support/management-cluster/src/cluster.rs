@@ -90,6 +90,7 @@ impl ManagementCluster {
         let hub = self.hub();
         options.progress("starting the control plane");
         hub::boot(&hub, &self.layout, options, &self.record).await?;
+
         let components = &options.binaries.components;
         let versions = ComponentVersions::of(components).await?;
         let mut stand_ins = images::of_nodes(&options.binaries).to_vec();
@@ -102,6 +103,7 @@ impl ManagementCluster {
         }
         let mut archives = images::build_all(&stand_ins, &options.image_cache).await?;
         archives.extend(options.images.iter().cloned());
+
         options.progress(&format!(
             "starting {} nodes, loading {} images into each",
             self.record.nodes,
@@ -110,23 +112,28 @@ impl ManagementCluster {
         let (hub_ref, archives) = (&hub, &archives);
         let booted = self.nodes().map(|node| async move { node.boot(&self.record, hub_ref, archives).await });
         try_join_all(booted).await?;
+
         options.progress("waiting for the API server");
         self.wait_for("the API server to be ready", async || {
             self.kubectl(["get", "--raw=/readyz"]).await.map(|_| ()).map_err(|error| error.to_string())
         })
         .await?;
+
         let started_at = OffsetDateTime::now_utc();
         let joined = self.nodes().map(|node| async move {
             node.enrol(&self.record, &self.layout, hub_ref).await?;
             node.join(&self.record).await
         });
         try_join_all(joined).await?;
+
         self.apply_own_objects(options.dns_cache_seconds).await?;
         hub.send_command(&format!("start {}", hub::VOLUME_RECYCLER)).await?;
+
         options.progress("waiting for the nodes");
         for node in self.nodes() {
             self.wait_for_node(&node, started_at).await?;
         }
+
         options.progress("waiting for cluster DNS");
         self.wait_for_dns().await
     }

@@ -81,6 +81,7 @@ impl Demo {
             let link = directory.join(name);
             symlink(target, &link).map_err(ClusterError::path("create", link))?;
         }
+
         let quoted = |path: &Path| format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"));
         let script = format!(
             r#"cd {} || exit
@@ -94,6 +95,7 @@ exec nsenter --net --target {} bash --norc "$@"
             quoted(&options.binaries.pilothouse),
             cluster.hub().pid()?,
         );
+
         let shell = directory.join("shell");
         base_fs::write_private(&shell, script.as_bytes())?;
         Ok(shell)

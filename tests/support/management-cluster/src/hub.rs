@@ -67,6 +67,7 @@ fn specification(
 
 fn control_plane(layout: &Layout, options: &Options, record: &Record) -> ServiceSpecification {
     let (members, replicas) = options.control_plane;
+
     // OpenShift enables this plugin.
     let mut api_server = vec!["--enable-admission-plugins=OwnerReferencesPermissionEnforcement".to_owned()];
     let mut controller_manager = Vec::new();
@@ -84,6 +85,7 @@ fn control_plane(layout: &Layout, options: &Options, record: &Record) -> Service
     if options.audit_denials {
         api_server.extend(denials::arguments(layout));
     }
+
     let cloud = serde_json::json!({
         "enabled": true,
         "command": record.binaries.components.join(CLOUD_BINARY),
@@ -101,6 +103,7 @@ fn control_plane(layout: &Layout, options: &Options, record: &Record) -> Service
         "nodes": {"delayCARotation": false},
         "addons": {"coreDNS": {"enabled": false}, "kubeProxy": {"enabled": false}},
     });
+
     let flag = |name: &str, value: &dyn std::fmt::Display| [format!("--{name}"), value.to_string()];
     let mut arguments = vec!["up".to_owned()];
     for [name, value] in [

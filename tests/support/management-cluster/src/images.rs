@@ -201,6 +201,7 @@ impl StandIn {
         let text = format!("{} {} {} {capability}", self.reference, self.path, self.entrypoint);
         hash.update(text.as_bytes());
         hash.update(self.instructions.as_bytes());
+
         let mut contents = self.contents();
         for (path, entry) in &self.files.0 {
             match entry {
@@ -208,6 +209,7 @@ impl StandIn {
                 other => hash.update(format!("{path} {other:?}").as_bytes()),
             }
         }
+
         for (binary, path) in contents {
             hash.update(path.as_bytes());
             let failed = || ClusterError::path("read", binary);
@@ -221,6 +223,7 @@ impl StandIn {
                 hash.update(&buffer[..count]);
             }
         }
+
         let mut print = self.reference.replace(['/', ':'], "_") + "-";
         for byte in &hash.finish().as_ref()[..6] {
             // Writing to a String cannot fail.
@@ -273,12 +276,14 @@ async fn build_in(image: &StandIn, work: &Path, archive: &Path) -> Result<()> {
             .await?;
     }
     base_fs::write_public(&context.join("Containerfile"), image.containerfile().as_bytes())?;
+
     buildah(work, "build")?
         .arguments(["--quiet", "--isolation", "chroot", "--identity-label=false", "--format", "oci"])
         .arguments(["--timestamp", "0", "--tag", &image.reference, "--file"])
         .arguments([context.join("Containerfile"), context])
         .run()
         .await?;
+
     let incoming = work.join("image.tar");
     buildah(work, "push")?
         .arguments(["--quiet", &image.reference])

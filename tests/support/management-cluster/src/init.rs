@@ -21,15 +21,18 @@ use crate::specification::{MachineSpecification, write_json};
 pub fn run(specification: &Path) -> Result<()> {
     let specification = MachineSpecification::read(specification)?;
     let installed = InstalledSignals::install().map_err(|error| failed(&specification, error))?;
+
     // Bind before leaving the host's network. A socket stays in the namespace it was created in.
     let port_forward = specification.port_forward.map(proxy::bind).transpose()?;
     nix::sched::unshare(CloneFlags::CLONE_NEWNET).map_err(|error| failed(&specification, error))?;
     write_json(&specification.identity, &own_identity(&specification)?)?;
     mounts::make(&specification)?;
+
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(ClusterError::path("create a runtime for", &specification.hostname))?;
+
     let serve = async {
         let signals = installed.listen().map_err(|error| failed(&specification, error))?;
         let services = Rc::new(Services::new(&specification));

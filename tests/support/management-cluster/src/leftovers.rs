@@ -43,6 +43,7 @@ async fn kill_machines(layout: &Layout) -> Result<()> {
         if found.is_empty() {
             return Ok(());
         }
+
         for process in &found {
             let failed = || ClusterError::path("kill", format!("/proc/{}", process.pid()));
             process.signal(Signal::SIGKILL).map_err(failed())?;

@@ -35,11 +35,13 @@ impl Machine {
         for directory in [layout.logs(), layout.configuration()] {
             base_fs::create_private_directory(&directory)?;
         }
+
         // Remove the files of an earlier boot.
         for stale in [layout.control_socket(), layout.identity()] {
             let _absent = std::fs::remove_file(stale);
         }
         specification.write(&layout.specification())?;
+
         // With --kill-child, killing the `unshare` process kills the machine too.
         let child = Spawn::new(find("unshare")?)
             .arguments(["--fork", "--kill-child", "--pid", "--mount", "--uts", "--ipc", "--"])
@@ -52,6 +54,7 @@ impl Machine {
             .map_err(|source| ClusterError::Start { machine: self.name.clone(), source: source.into() })?;
         // The machine must outlive this process, and dropping the handle would kill it.
         std::mem::forget(child);
+
         let started = async {
             while self.send_command("status").await.is_err() {
                 tokio::time::sleep(POLL_INTERVAL).await;

@@ -16,6 +16,7 @@ const INTERRUPTED: u8 = 130;
 fn main() -> ExitCode {
     let action = CommandLine::parse().action;
     net::tls::install_provider();
+
     let outcome = match action {
         Action::Init { specification } => {
             management_cluster::run_init(&specification).map(|()| ExitCode::SUCCESS)
@@ -35,6 +36,7 @@ fn main() -> ExitCode {
             }
         },
     };
+
     outcome.unwrap_or_else(|error| {
         eprintln!("management-cluster: {}", base_telemetry::error_chain(&error));
         ExitCode::FAILURE
@@ -102,6 +104,7 @@ async fn demo(arguments: DemoArguments) -> Result<ExitCode> {
     let (demo, flags) = (arguments.demo(), arguments.cluster.selector.flags());
     let mut options = arguments.cluster.options();
     options.images.extend(management_cluster::archives_in(&arguments.image_directory)?);
+
     let starting = async {
         let cluster = ManagementCluster::up(options.clone()).await?;
         demo.install(&cluster, &options).await.map(|shell| (cluster, shell))
@@ -111,6 +114,7 @@ async fn demo(arguments: DemoArguments) -> Result<ExitCode> {
         _ = tokio::signal::ctrl_c() => return Ok(ExitCode::from(INTERRUPTED)),
     };
     cluster.detach();
+
     println!(
         "\nThe release `demo` runs in the namespace `tenant`. Open a shell for the commands in docs/how-to:\n\n  \
          sh {}\n  \

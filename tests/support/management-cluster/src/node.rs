@@ -166,6 +166,7 @@ impl Node {
         };
         let file = |name: &str| configuration.join(name).display().to_string();
         let credential = |name: &str| layout.credentials().join(name).display().to_string();
+
         let mut services = vec![
             self.containerd(binaries).service(),
             service(
@@ -179,6 +180,7 @@ impl Node {
             ),
             service(KUBE_PROXY, vec![format!("--config={}", file("kube-proxy.json"))]),
         ];
+
         if let Some(tools) = &binaries.policy_tools {
             let arguments = [format!("--config={}", file(node_configuration::POLICIES))];
             let agent = ServiceSpecification::new(policies::AGENT, tools.join(policies::AGENT), arguments);

@@ -112,6 +112,7 @@ impl Options {
                 "a management cluster needs root to create namespaces, mounts and cgroups".to_owned(),
             );
         }
+
         if !(1..=9).contains(&self.nodes) {
             return reject(format!("cannot create {} nodes: use 1 to 9", self.nodes));
         }
@@ -124,6 +125,7 @@ impl Options {
                 self.name
             ));
         }
+
         let hidden = HIDDEN.iter().find(|hidden| self.directory.starts_with(hidden));
         if let Some(hidden) = hidden {
             return reject(format!(
@@ -137,6 +139,7 @@ impl Options {
                 self.directory.display()
             ));
         }
+
         for (directory, program) in [
             (&self.binaries.pilothouse, "pilothouse"),
             (&self.binaries.pilothouse, "management-cluster"),
@@ -148,12 +151,14 @@ impl Options {
                 return reject(format!("{program} is missing from {}", directory.display()));
             }
         }
+
         for program in ["runc", "nsenter", "unshare", "ip", "nft", "buildah", "mount"] {
             find(program)?;
         }
         if self.volume_disk.is_some() {
             find("mkfs.ext4")?;
         }
+
         let Some(tools) = &self.binaries.policy_tools else { return Ok(()) };
         find("iptables")?;
         for needed in [tools.join(policies::AGENT), Path::new(policies::COMPILER_DIRECTORY).join("clang")] {

@@ -82,6 +82,7 @@ pub(crate) fn objects() -> Vec<Value> {
         .into_iter()
         .map(|(plural, kind, version, namespaced)| definition(plural, kind, version, namespaced))
         .collect();
+
     let rule = |groups: &[&str], resources: &[&str], verbs: &[&str]| json!({ "apiGroups": groups, "resources": resources, "verbs": verbs });
     let read = ["get", "list", "watch"];
     objects.push(json!({
@@ -103,6 +104,7 @@ pub(crate) fn objects() -> Vec<Value> {
         "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": AGENT },
         "subjects": [{ "apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": "system:nodes" }],
     }));
+
     objects
 }
 

@@ -74,6 +74,7 @@ pub(crate) fn services(kubernetes: &Path, layout: &Layout, record: &Record) -> V
         let flags = flags.iter().map(|flag| format!("--{flag}"));
         ServiceSpecification::new(name, directory.join(name), flags.chain(files))
     };
+
     let api_server = service(
         kubernetes,
         "kube-apiserver",
@@ -100,6 +101,7 @@ pub(crate) fn services(kubernetes: &Path, layout: &Layout, record: &Record) -> V
     let controller = |name: &str| {
         service(kubernetes, name, &["leader-elect=false", "secure-port=0"], &[("kubeconfig", KUBECONFIG)])
     };
+
     vec![
         service(&record.binaries.components, "etcd", &[], &[("data-dir", "etcd-data")]),
         api_server,

@@ -77,22 +77,26 @@ pub(crate) async fn start(
     if let Some(number) = numbers.iter().find(|number| !(1..=9).contains(*number)) {
         return Err(ClusterError::Options(format!("cannot create worker {number}: use 1 to 9")));
     }
+
     let binaries = &record.binaries;
     let versions = ComponentVersions::of(&binaries.components).await?;
     let mut stand_ins = images::of_add_ons(binaries, &versions).await?;
     stand_ins
         .extend(images::of_tests(&options.tools, images::of_etcd(&binaries.components, &versions)).await?);
     let archives = images::build_all(&stand_ins, &options.image_cache).await?;
+
     let router = router::machine(layout);
     if !router.is_alive() {
         router::boot(&router, &hub::machine(layout), record, options.api_port).await?;
     }
+
     let started = numbers.iter().map(async |&number| {
         let machine = Machine::new(layout, &format!("worker-{number}"));
         let (router, record, tools) = (router.clone(), record.clone(), options.tools.clone());
         let worker = Worker { number, machine, router, record, tools };
         worker.install()?;
         worker.boot().await?;
+
         for (image, archive) in stand_ins.iter().zip(&archives) {
             worker.containerd().load(archive).await?;
             for alias in &image.aliases {
@@ -286,12 +290,14 @@ impl Worker {
         for directory in [&configuration.join("cni"), &configuration.join(KUBELET), &etc, &programs] {
             std::fs::create_dir_all(directory).map_err(ClusterError::path("create", directory))?;
         }
+
         for (directory, name) in
             [(&self.tools, "kubeadm"), (&binaries.node_tools, KUBELET), (&binaries.components, "kubectl")]
         {
             let link = programs.join(name);
             symlink(directory.join(name), &link).map_err(ClusterError::path("create", &link))?;
         }
+
         let kubelet = node_configuration::kubelet_on_shared_host(&self.cgroup(), json!({}));
         for (path, content) in [
             (

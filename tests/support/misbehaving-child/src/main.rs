@@ -69,6 +69,7 @@ async fn misbehave(
     leave_orphans(misbehavior)?;
     let hung_forever = hangs_once(misbehavior)?;
     let exits_at = misbehavior.exit_after.map(|after| began + Duration::from_millis(after));
+
     let listener = match &misbehavior.health_socket {
         Some(path) => {
             drop(std::fs::remove_file(path));
@@ -76,6 +77,7 @@ async fn misbehave(
         }
         None => None,
     };
+
     let health = async {
         let Some(listener) = listener else { return std::future::pending().await };
         let state = || {
@@ -86,6 +88,7 @@ async fn misbehave(
         serve(listener, state).await
     };
     tokio::pin!(health);
+
     let mut terminated_at = None;
     let mut terminates = 0;
     loop {

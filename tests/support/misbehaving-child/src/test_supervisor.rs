@@ -48,8 +48,10 @@ fn main() -> Result<ExitCode> {
 async fn supervise(command_line: CommandLine, signals: &Signals) -> Result<ExitCode> {
     let CommandLine { arguments, child } = command_line;
     let registry = StatusRegistry::new("test", Component::Etcd, "0");
+
     // This blocking thread exits after 10s of idleness, which must not kill the child.
     tokio::task::spawn_blocking(|| ()).await?;
+
     let (sender, restarts) = mpsc::channel(1);
     let mut restart_signal = signal(SignalKind::user_defined1())?;
     tokio::spawn(async move {
@@ -57,9 +59,11 @@ async fn supervise(command_line: CommandLine, signals: &Signals) -> Result<ExitC
             drop(sender.send(RestartReason("SIGUSR1".into())).await);
         }
     });
+
     if let Some(path) = arguments.status.clone() {
         tokio::spawn(write_status(path, registry.clone()));
     }
+
     let mut configuration = Configuration::new(if arguments.sigterm_is_clean {
         CleanExits::EXIT_ZERO_OR_SIGTERM
     } else {
@@ -74,6 +78,7 @@ async fn supervise(command_line: CommandLine, signals: &Signals) -> Result<ExitC
         ..Timings::default()
     };
     configuration.termination_message.clone_from(&arguments.termination_message);
+
     let needed = Cell::new(arguments.restarts_during_delay);
     let component = TestComponent { arguments: &arguments, child: &child, needed };
     let run = supervisor_runtime::lifecycle::run(&component, configuration, &registry, signals, restarts);

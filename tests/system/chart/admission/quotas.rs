@@ -52,6 +52,7 @@ async fn install_and_roll(
     kubectl(&format!("create --filename={}", file.path().display()));
     // Admission ignores a quota until it has a status.
     kubectl("wait quota/guide --for=jsonpath={.status.used} --timeout=90s");
+
     for count in pods {
         let mut helm = Command::new(std::env::var_os(HELM).unwrap());
         helm.args(["upgrade", "--install", "--namespace", namespace, "demo"]).arg(chart());

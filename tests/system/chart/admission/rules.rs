@@ -91,6 +91,7 @@ async fn run_table(is_selected: fn(&Setup) -> bool) -> Result<String> {
     let management = Management::ready().await;
     add_routers(&management)?;
     management.protect_endpoints().await;
+
     let (mut failures, mut printed) = (Vec::new(), String::new());
     for (name, setup) in table.iter().filter(|(_, setup)| is_selected(setup)) {
         let mut release = Release::install(&management, name, setup).await?;
@@ -99,6 +100,7 @@ async fn run_table(is_selected: fn(&Setup) -> bool) -> Result<String> {
             failures.extend(result.err().map(|error| format!("{name}, {}: {error:#}", json!(case.set))));
         }
         printed.extend(release.dry_runs.take().into_values().flat_map(|it| it.errors));
+
         for edit in &setup.edits {
             let edited = changed(&release.values, edit);
             release.check_sync(&edited, None).with_context(|| format!("{name}, {}", json!(edit)))?;
@@ -107,6 +109,7 @@ async fn run_table(is_selected: fn(&Setup) -> bool) -> Result<String> {
                 .apply(&release.values.clone())
                 .with_context(|| format!("{name}, revert of {}", json!(edit)))?;
         }
+
         if name == "protected" {
             for key in authority_config(&release.values)?.protections.keys() {
                 ensure!(printed.contains(&format!("drop-protection/{key}-")), "no case loses {key}");
@@ -116,9 +119,11 @@ async fn run_table(is_selected: fn(&Setup) -> bool) -> Result<String> {
         if name == "node-port" {
             failures.extend(consent_is_valid_once(&release).err().map(|error| format!("{error:#}")));
         }
+
         // Each dry run lists the Pods in the namespace.
         management.helm(HELM, &format!("uninstall {name}"), None, &[]);
     }
+
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(printed)
 }
@@ -153,12 +158,15 @@ impl<'a> Release<'a> {
         if setup.protected {
             record.record_protections(&authority_config(&values)?, true, OffsetDateTime::now_utc());
         }
+
         let release = Self { management, name, values, record, dry_runs: RefCell::default() };
         let output = release.helm(&["upgrade", "--install"], &release.values)?;
         ensure!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
+
         let text = json!(release.record);
         kubectl(&format!("create configmap {name}-settings-record --from-literal=settings.json={text}"));
         kubectl(&format!("create configmap {name}-etcd-record --from-literal=record.json={{}}"));
+
         for component in &setup.ready {
             let selector =
                 format!("app.kubernetes.io/instance={name},app.kubernetes.io/component={component}");
@@ -169,6 +177,7 @@ impl<'a> Release<'a> {
             let patch = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
             kubectl(&format!("patch {} --subresource=status --patch={patch}", pod.await));
         }
+
         for line in &setup.kubectl {
             kubectl(line);
         }
@@ -379,6 +388,7 @@ fn add_routers(management: &Management) -> Result<()> {
             }],
         },
     ]});
+
     let file = NamedTempFile::new()?;
     serde_json::to_writer(&file, &objects)?;
     management.kubectl(&format!("create --filename={}", file.path().display()));

@@ -20,15 +20,18 @@ async fn the_guide_undoes_a_change_with_an_empty_file_and_after_a_failed_upgrade
         lines.find(|line| line.starts_with(verb)).context("the guide lacks a command")
     };
     let (upgrade, rollback) = (command("upgrade")?, command("rollback")?);
+
     let management = Management::ready().await;
     let directory = tempfile::tempdir()?;
     std::os::unix::fs::symlink(chart(), directory.path().join("CHART"))?;
+
     let objects = || {
         management.kubectl(
             "--namespace=tenants get deployments,services,serviceaccounts,roles,rolebindings,networkpolicies \
              --selector=helm.sh/chart --output=custom-columns=:kind,:metadata.name,:metadata.labels.team",
         )
     };
+
     for helm in [HELM, HELM_3] {
         let run = |line: &str, values: &str, succeeds: bool| {
             std::fs::write(directory.path().join("demo.yaml"), values)?;
@@ -41,6 +44,7 @@ async fn the_guide_undoes_a_change_with_an_empty_file_and_after_a_failed_upgrade
             assert_eq!(output.status.success(), succeeds, "{helm} {line}: {output:?}");
             anyhow::Ok(objects())
         };
+
         let installed = run("install demo CHART -f demo.yaml", "", true)?;
         let changed = run(upgrade, CHANGE, true)?;
         assert_ne!(changed, installed);

@@ -43,11 +43,13 @@ impl Controllers {
         let home = directory.path();
         create_objects(cluster, home).await;
         std::os::unix::fs::symlink(std::path::absolute(helm_binary()).unwrap(), home.join("helm")).unwrap();
+
         let start = |spawn: Spawn, arguments: String| {
             let spawn = spawn.arguments(arguments.split(' ')).working_directory(home);
             let spawn = spawn.output(Output::Append(home.join(LOG)));
             spawn.death_signal(Some(Signal::SIGKILL)).allow_any_thread().start().unwrap()
         };
+
         let (redis_port, repo_port) = (free_port(), free_port());
         let argo_cd = |name: &str| {
             let spawn = Spawn::new(provided("PILOTHOUSE_ARGO_CD"))
@@ -66,6 +68,7 @@ impl Controllers {
                 .environment("TMPDIR", home);
             environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value))
         };
+
         let redis =
             start(Spawn::new(provided("PILOTHOUSE_REDIS")), format!("--bind 127.0.0.1 --port {redis_port}"));
         let repo_server = start(
@@ -75,6 +78,7 @@ impl Controllers {
         for (what, port) in [("Redis listens", redis_port), ("the repo server listens", repo_port)] {
             eventually(what, SETTLE_TIMEOUT, async || TcpStream::connect(("127.0.0.1", port)).await).await;
         }
+
         // No flag limits its metrics port to loopback.
         let controller = start(
             argo_cd("argocd-application-controller"),

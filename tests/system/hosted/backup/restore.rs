@@ -68,6 +68,7 @@ async fn the_backup_commands_reach_a_release_that_backs_up_to_a_volume() {
     let nodes = TestNodes::shared(1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
+
     let identity: Identity = Identity::generate_text().parse().unwrap();
     let backup = [
         "etcd.replicas=1",
@@ -78,9 +79,11 @@ async fn the_backup_commands_reach_a_release_that_backs_up_to_a_volume() {
     ];
     let values = [set(SMALL), set(backup)].concat();
     let release = Release::new(&tenant, &helm, "demo", &borrowed(&values));
+
     release.install().await;
     release.until_ready(OTHER_PODS + 2, WORKER_TIMEOUT).await;
     until_reported(&release, &tenant, "restorable").await;
+
     let (program, kubeconfig) = (test_harness::binary("pilothouse"), tenant.kubeconfig().display());
     let flags = format!("--release=demo --namespace=tenant --kubeconfig={kubeconfig} --request-timeout=30s");
     for (command, expected) in
@@ -89,6 +92,7 @@ async fn the_backup_commands_reach_a_release_that_backs_up_to_a_volume() {
         let output = test_harness::shell(&format!("{} backup {command} {flags}", program.display())).await;
         assert!(output.contains(expected) && output.contains("tenant.demo_"), "{output}");
     }
+
     nodes.finish().await;
 }
 
@@ -176,6 +180,7 @@ async fn go_back_in_time(
     let admin = client(&workers.kubeconfig()).await;
     let target = create_secret(&admin, "default", "kept").await;
     let mistake = create_secret(&admin, "default", "mistake").await;
+
     let (backups, network) = (Backups::at(url.clone()), NetworkNamespace::outside(cluster));
     base_fs::write_private(&backups.identity_file(), identity.as_bytes()).unwrap();
     eventually("the mistake is stored", WORKER_TIMEOUT, async || {
@@ -185,13 +190,16 @@ async fn go_back_in_time(
         if highest >= mistake { Ok(()) } else { Err(highest) }
     })
     .await;
+
     release.uninstall().await;
     let selector = format!("--selector=app.kubernetes.io/instance={}", release.name());
     tenant.kubectl(&["delete", "pvc,secret,configmap", &selector]).await.unwrap();
+
     let values = set([format!("restore.url={url}"), format!("restore.revision={target}")]);
     let with_mistake = ["--install", "--set=network.dnsDomain=wrong.example"];
     release.upgrade(&chart(), &[&with_mistake, &borrowed(&values)[..]].concat()).await;
     until_reported(release, tenant, r#"{"network":{"dnsDomain":"cluster.local"}}"#).await;
+
     release
         .upgrade(&chart(), &[&["--set=network.dnsDomain=cluster.local"], &borrowed(&values)[..]].concat())
         .await;

@@ -23,6 +23,7 @@ fn write_bundle(directory: &Path) {
             base_fs::write_private(&root.join(name).join(file), content.as_bytes()).unwrap();
         }
     }
+
     let replicas = json!([
         {"name": "db-0", "url": "https://127.0.0.1:2379", "peerURL": "https://127.0.0.1:2380", "health": "127.0.0.1:8686"},
     ]);
@@ -32,6 +33,7 @@ fn write_bundle(directory: &Path) {
          --set=instance.name=db-0,instance.dataDirectory=/data,instance.runtimeDirectory=/runtime \
          --set-json=peers.etcd.replicas={replicas} -- /etcd"
     );
+
     let configuration = json!({
         "ociVersion": "1.0.2",
         "root": {"path": root},

@@ -35,12 +35,15 @@ async fn each_build_starts_the_state_directory_of_the_other() {
             &format!("--port={}", free_port()),
             "--set=etcd.replicas=1,apiServer.replicas=1,controllerManager.replicas=1,scheduler.replicas=1",
         ];
+
         creator.pilothouse("up --detach", &flags).await;
         let admin = client(&state.join("kubeconfig")).await;
         create_secret(&admin, "default", "kept").await;
+
         for build in [other, creator] {
             build.pilothouse("down", &[&flag.0]).await;
             build.pilothouse("up --detach", &[&flag.0]).await;
+
             for component in [Component::CertificateAuthority, Component::Etcd, Component::KubeApiserver] {
                 let pid_file =
                     std::fs::read_to_string(state.join(format!("run/{component}-0.json"))).unwrap();

@@ -94,11 +94,13 @@ async fn until_running(workers: &Workers<'_>, build: Build) {
         if pods.len() != plane.pods || pods.iter().any(|pod| !pod.ready || pod.terminating) {
             return Err(format!("{pods:?}"));
         }
+
         for pod in pods {
             assert_eq!(pod.restarts, 0, "{pod:?}");
             if confirmed.contains(&pod.uid) {
                 continue;
             }
+
             let component = Component::ALL.into_iter().find(|it| it.name() == pod.component).unwrap();
             let processes = plane.cluster.pod_processes(node_of(&pod), &pod.uid).unwrap_or_default();
             if !processes.iter().any(|process| build.runs_in(component.supervisor(), process.pid)) {
@@ -109,6 +111,7 @@ async fn until_running(workers: &Workers<'_>, build: Build) {
         Ok(())
     })
     .await;
+
     plane.until_healthy(TIMEOUT).await;
     workers.until_add_ons_ready().await;
     workers.until(&["--namespace", NAMESPACE, "exec", "deployment/web", "--", "hostname"]).await;

@@ -61,12 +61,14 @@ async fn nodes_of(plane: &HostedPlane<'_>, component: Component) -> usize {
 async fn fill_half(neighbor: &Tenant, node: &str) {
     let found = Api::<Node>::all(neighbor.administrator().clone()).get(node).await.unwrap();
     assert!(!found.metadata.labels.unwrap().contains_key("topology.kubernetes.io/zone"));
+
     let allocatable = found.status.unwrap().allocatable.unwrap();
     let half = |resource: &str| {
         let amount = &allocatable[resource].0;
         let (number, unit) = amount.split_at(amount.find(char::is_alphabetic).unwrap_or(amount.len()));
         format!("{}{unit}", number.parse::<f64>().unwrap() / 2.0)
     };
+
     let pod = json!({
         "metadata": {"name": node},
         "spec": {
@@ -80,6 +82,7 @@ async fn fill_half(neighbor: &Tenant, node: &str) {
         },
     });
     let pod: Pod = serde_json::from_value(pod).unwrap();
+
     // A new namespace has no default ServiceAccount at first.
     let pods = neighbor.objects::<Pod>();
     eventually("the Pod is created", TIMEOUT, async || pods.create(&PostParams::default(), &pod).await).await;

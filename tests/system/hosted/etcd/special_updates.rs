@@ -17,10 +17,12 @@ impl EtcdTest<'_> {
         let leader = self.leader().await.unwrap().name;
         let leader = before.iter().find(|pod| pod.name == leader).expect("the leader has a Pod");
         let load = self.load().await;
+
         let started = Instant::now();
         self.release.upgrade(&chart(), &[CHANGED_ANNOTATION]).await;
         // Patch after the upgrade, because Helm owns the budget. The first eviction is 8 s away.
         self.budget(0).await;
+
         let reported = async |words: &str| {
             eventually(&format!("the leader reports {words:?}"), TIMEOUT, async || {
                 let reported =
@@ -30,14 +32,17 @@ impl EtcdTest<'_> {
             .await
         };
         println!("blocked by the budget: {}", reported("eviction denied: 429").await);
+
         self.plane.cluster.stop_api_server().await.unwrap();
         println!("management API down: {}", reported("paused: cannot read").await);
         self.plane.cluster.start_api_server().await.unwrap();
         println!("management API back: {}", reported("eviction denied: 429").await);
+
         let uids = |pods: Vec<_>| -> Vec<String> {
             pods.into_iter().map(|pod: test_harness::hosted::PodView| pod.uid).collect()
         };
         assert_eq!(uids(self.members().await), uids(before.clone()), "no member was replaced");
+
         self.budget(1).await;
         eventually("every member is replaced", TIMEOUT, async || {
             let now = self.members().await;
@@ -46,6 +51,7 @@ impl EtcdTest<'_> {
         })
         .await;
         self.until_listed(3).await;
+
         let what = format!(
             "etcd rolled in {:.0?}, delayed by a disruption budget and a management API outage",
             started.elapsed()

@@ -28,6 +28,7 @@ impl Controllers {
         }
         let served = async || cluster.kubectl(["get", "ocirepositories,helmreleases"]).await;
         eventually("the CRDs are served", SETTLE_TIMEOUT, served).await;
+
         let directory = tempfile::tempdir().unwrap();
         let start = |name: &str, arguments: &[&str]| {
             let spawn = Spawn::new(Path::new(&variable("PILOTHOUSE_FLUX")).join(name))
@@ -39,6 +40,7 @@ impl Controllers {
             let spawn = environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
             spawn.death_signal(Some(Signal::SIGKILL)).allow_any_thread().start().unwrap()
         };
+
         let path = format!("--storage-path={}", directory.path().display());
         let address = format!("--storage-addr=127.0.0.1:{}", free_port());
         let processes =

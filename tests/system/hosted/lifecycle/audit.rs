@@ -27,18 +27,21 @@ pub(crate) async fn follows_the_rules(tenant: &Tenant, release: &Release<'_>, ho
     // The empty body is rejected, so the scheduler keeps its Lease.
     let lease = "--raw=/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-scheduler";
     hosted.kubectl(1, &["replace", lease, "--filename=/dev/null"]).await.unwrap_err();
+
     let whoami = ["auth", "whoami", "--output=jsonpath={.status.userInfo.username}"];
     let administrator = hosted.kubectl(1, &whoami).await.unwrap();
     let is_creation = |event: &Value| event["objectRef"]["name"] == RECORDED && event["verb"] == "create";
     let is_takeover = |event: &Value| {
         event["objectRef"]["name"] == "kube-scheduler" && event["user"]["username"] == administrator.trim()
     };
+
     let events = eventually("both requests are recorded", TIMEOUT, async || {
         let events = recorded(tenant, release).await;
         let found = events.iter().any(is_creation) && events.iter().any(is_takeover);
         if found { Ok(events) } else { Err(events.len()) }
     })
     .await;
+
     let of_it: Vec<&Value> = events.iter().filter(|event| is_creation(event)).collect();
     let [event] = of_it.as_slice() else {
         panic!("expected one event, because RequestReceived is omitted: {of_it:?}")
@@ -50,6 +53,7 @@ pub(crate) async fn follows_the_rules(tenant: &Tenant, release: &Release<'_>, ho
         "{event}"
     );
     assert_eq!(event["requestObject"]["metadata"]["name"], RECORDED, "{event}");
+
     for event in events.iter().filter(|event| !is_takeover(event)) {
         let path = event["requestURI"].as_str().unwrap();
         let is_probe =

@@ -144,6 +144,7 @@ async fn parent_chart(helm: &Helm) -> tempfile::TempDir {
     let chart_path: PathBuf = chart().canonicalize().unwrap();
     let description = std::fs::read_to_string(chart_path.join("Chart.yaml")).unwrap();
     let version = description.lines().find_map(|line| line.strip_prefix("version: ")).unwrap();
+
     let parent = format!(
         "apiVersion: v2\nname: platform\nversion: 1.0.0\ndependencies:\n  - name: hosted-control-plane\n    version: \
          {version}\n    repository: file://{}\n    condition: hosted-control-plane.enabled\n",
@@ -155,8 +156,10 @@ async fn parent_chart(helm: &Helm) -> tempfile::TempDir {
     }
     std::fs::write(directory.path().join("Chart.yaml"), parent).unwrap();
     std::fs::write(directory.path().join("values.yaml"), values).unwrap();
+
     let path = directory.path().display().to_string();
     helm.succeeds(&["dependency", "build", &path], TIMEOUT).await;
+
     let without = ["template", "demo", &path, "--set=hosted-control-plane.enabled=false"];
     assert_eq!(
         helm.succeeds(&without, TIMEOUT).await.output.trim(),

@@ -46,11 +46,13 @@ impl IdentityProvider {
         let listener = network.run(async move { std::net::TcpListener::bind((host, 0)).unwrap() }).await;
         listener.set_nonblocking(true).unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());
+
         let serving_key = rcgen::KeyPair::generate().unwrap();
         let certificate = CertificateParams::new([address]).unwrap().self_signed(&serving_key).unwrap().pem();
         let configuration =
             net::tls::server_configuration(certificate.as_bytes(), serving_key.serialize_pem().as_bytes());
         let configuration = Arc::new(configuration.unwrap());
+
         let key = new_key();
         let (discovery, keys) = documents(&url, &key);
         let response = move |request: Request| {
@@ -66,6 +68,7 @@ impl IdentityProvider {
                 )
             }
         };
+
         let stop = CancellationToken::new();
         let stopped = stop.clone();
         std::thread::spawn(move || {

@@ -27,8 +27,10 @@ pub(crate) async fn are_reported(tenant: &Tenant, helm: &Helm) {
         ],
     );
     invalid_values_are_rejected(tenant, helm, &small).await;
+
     release.install().await;
     missing_storage_class_is_reported(tenant).await;
+
     eventually("the image pulls fail", TIMEOUT, async || {
         let pods = release.pods().await;
         let waits = |component: Component| {
@@ -39,6 +41,7 @@ pub(crate) async fn are_reported(tenant: &Tenant, helm: &Helm) {
         if both { Ok(()) } else { Err(pods) }
     })
     .await;
+
     let others = [Component::KubeApiserver, Component::ClusterBootstrap, Component::CertificateAuthority];
     let pods = eventually("all others run", TIMEOUT, async || {
         let pods = release.pods().await;
@@ -50,9 +53,11 @@ pub(crate) async fn are_reported(tenant: &Tenant, helm: &Helm) {
     for pod in &pods {
         assert_eq!(pod.restarts, 0, "a waiting Pod must not restart: {pod:?}");
     }
+
     let reported = release.test().await;
     assert!(!reported.succeeded, "helm test passes without an API: {}", reported.output);
     println!("helm test reports: {}", reported.errors.trim());
+
     release.uninstall().await;
 }
 
@@ -80,6 +85,7 @@ async fn missing_storage_class_is_reported(tenant: &Tenant) {
     })
     .await;
     println!("without the storage class, the Pod says: {reason}");
+
     let reported = eventually("the claim says which class is missing", TIMEOUT, async || {
         let of_claim = ListParams::default().fields("involvedObject.name=data-poor-etcd-0");
         let listed = tenant.objects::<Event>().list(&of_claim).await.map_err(|error| error.to_string())?;

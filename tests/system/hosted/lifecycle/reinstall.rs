@@ -39,12 +39,15 @@ pub(crate) async fn with_all_options(
     std::fs::write(file.path(), values.to_string()).unwrap();
     let mut settings: Vec<String> = settings.iter().map(|setting| (*setting).to_owned()).collect();
     settings.push(format!("--values={}", file.path().display()));
+
     let without_consent: Vec<&str> = settings.iter().map(String::as_str).collect();
     let rejection = Release::new(tenant, helm, "demo", &without_consent).install_rejected().await;
     settings.push(format!("--set=acceptedChanges={{{}}}", offered_consent(&rejection).join(",")));
+
     let borrowed: Vec<&str> = settings.iter().map(String::as_str).collect();
     let helm_3 = Helm::new(helm_3_binary(), tenant.kubeconfig());
     let release = Release::new(tenant, &helm_3, "demo", &borrowed);
+
     let platform = Platform::new(tenant, helm, &cluster.node_states()[0].address).await;
     let neighbor = Tenant::new(&cluster.kubeconfig(), "neighbor").await;
     let neighbor_helm = Helm::new(helm_binary(), neighbor.kubeconfig());

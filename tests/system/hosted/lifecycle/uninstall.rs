@@ -38,6 +38,7 @@ pub(crate) async fn check_kept_objects(
         if kept == wanted { Ok(()) } else { Err(kept) }
     })
     .await;
+
     let maps = tenant.objects::<ConfigMap>();
     eventually("only the cluster record is kept", TIMEOUT, async || {
         let listed = maps.list(&ListParams::default()).await.unwrap().items;
@@ -50,8 +51,10 @@ pub(crate) async fn check_kept_objects(
         }
     })
     .await;
+
     let claims = tenant.objects::<PersistentVolumeClaim>().list(&ListParams::default()).await.unwrap().items;
     assert_eq!(claims.len(), 3);
+
     // This includes objects that supervisors created at run time.
     eventually("nothing else of the release is left", TIMEOUT, async || {
         let kept = ["secret/", "configmap/", "persistentvolumeclaim/"];

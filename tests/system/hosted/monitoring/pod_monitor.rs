@@ -83,6 +83,7 @@ pub(super) async fn scrape_configurations(tenant: &Tenant, monitor: &Value, dire
     let labels: Vec<_> =
         monitor.selector.match_labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let pods = tenant.objects::<Pod>().list(&ListParams::default().labels(&labels.join(","))).await.unwrap();
+
     let mut configurations = Vec::new();
     for endpoint in monitor.pod_metrics_endpoints {
         let mut configuration = json!({

@@ -31,6 +31,7 @@ impl Prometheus {
                 rule.as_object_mut().unwrap().remove("for");
             }
         }
+
         let configuration = json!({
             "global": {"evaluation_interval": "2s"},
             "rule_files": ["rules.json"],
@@ -38,6 +39,7 @@ impl Prometheus {
         });
         std::fs::write(directory.join("rules.json"), rules.to_string()).unwrap();
         std::fs::write(directory.join("prometheus.json"), configuration.to_string()).unwrap();
+
         let process = Spawn::new("/usr/bin/nsenter")
             .arguments([format!("--net={}", cluster.outside_network().unwrap().display())])
             .arguments(["prometheus", "--config.file=prometheus.json", "--storage.tsdb.path=data"])

@@ -81,12 +81,14 @@ impl PortMatrix {
                 );
             }
         }
+
         eventually("exactly the expected connections succeed", SETTLE_TIMEOUT, async || {
             let wrong: Vec<String> =
                 join_all(attempts.iter().map(Attempt::wrong)).await.into_iter().flatten().collect();
             if wrong.is_empty() { Ok(()) } else { Err(wrong) }
         })
         .await;
+
         let allowed = attempts.iter().filter(|attempt| attempt.expected).count();
         println!(
             "{allowed} of {} connections succeeded and the others were blocked, as expected",

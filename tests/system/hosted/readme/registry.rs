@@ -32,6 +32,7 @@ impl Registry {
         let directory = tempfile::tempdir().unwrap();
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let tls = rcgen::generate_simple_self_signed([address.ip().to_string()]).unwrap();
+
         let configuration = json!({
             "version": 0.1,
             "storage": {"filesystem": {"rootdirectory": directory.path().join("data")}},
@@ -48,6 +49,7 @@ impl Registry {
         ] {
             std::fs::write(directory.path().join(name), content).unwrap();
         }
+
         let process = Spawn::new("/usr/bin/docker-registry")
             .arguments(["serve", "registry.json"])
             .working_directory(directory.path())
@@ -55,6 +57,7 @@ impl Registry {
             .allow_any_thread()
             .start()
             .unwrap();
+
         let client = net::tls::http_client(&directory.path().join("tls.crt"), None, TIMEOUT).unwrap();
         let anonymous = eventually("the registry responds", TIMEOUT, async || {
             client.get(format!("https://{address}/v2/")).send().await

@@ -114,12 +114,15 @@ async fn a_second_claim_is_reported(red: &SmallCluster<'_>, blue: &SmallCluster<
         })
         .await
     };
+
     until_warnings(0).await;
+
     let [own, taken] = ["blue", "red"].map(|namespace| format!("{}:{PORT}", host_names(namespace)[0]));
     blue.release().change(&[&format!("--set=apiServer.externalAddresses={{{own},{taken}}}")]).await;
     let warning = until_warnings(1).await;
     println!("{warning}");
     assert!(warning.contains(&format!("at {taken}:")) && warning.contains("apiServer.externalAddresses"));
+
     blue.release().change(&[&routed("blue")]).await;
     until_warnings(0).await;
 }

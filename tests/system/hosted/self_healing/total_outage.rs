@@ -21,14 +21,17 @@ pub(crate) async fn all_nodes_die(plane: &HostedPlane<'_>) {
     let (network, load) = clients_outside(plane).await;
     wait_for_progress(&load).await;
     let before = addresses(plane).await;
+
     load.mark("all nodes killed");
     for node in 1..=3 {
         plane.cluster.kill_node(node).await.unwrap();
     }
+
     let started = Instant::now();
     let revive = |node| plane.cluster.revive_node(node);
     tokio::try_join!(revive(1), revive(2), revive(3)).unwrap();
     let revived = started.elapsed();
+
     eventually("every Pod has another address", READY_TIMEOUT, async || {
         let now = addresses(plane).await;
         if before.is_disjoint(&now) { Ok(()) } else { Err((before.clone(), now)) }
@@ -36,6 +39,7 @@ pub(crate) async fn all_nodes_die(plane: &HostedPlane<'_>) {
     .await;
     plane.until_healthy(READY_TIMEOUT).await;
     let healthy = started.elapsed();
+
     wait_for_progress(&load).await;
     let report = network.run(load.stop()).await.expect("the final checks succeed");
     assert_eq!(report.problems(), [""; 0], "{}", report.text());

@@ -34,6 +34,7 @@ pub(crate) async fn check_failover(plane: &HostedPlane<'_>) {
         LeaseHistory::follow(client, COMPONENT.name())
     };
     let history = network.run(following).await;
+
     let leader = plane.leader(1, COMPONENT).await;
     gets_its_address(plane.hosted, "before").await;
     let holder = eventually("the lease is seen", TIMEOUT, async || {
@@ -41,6 +42,7 @@ pub(crate) async fn check_failover(plane: &HostedPlane<'_>) {
         if holder.starts_with(&format!("{}_", leader.name)) { Ok(holder) } else { Err(holder) }
     })
     .await;
+
     let killed_at = Instant::now();
     let victim = plane.kill_upstream(&leader);
     let next = eventually("a new leader holds the lease", TIMEOUT, async || {
@@ -50,6 +52,7 @@ pub(crate) async fn check_failover(plane: &HostedPlane<'_>) {
     })
     .await;
     let took = next.at - killed_at;
+
     gets_its_address(plane.hosted, "after").await;
     println!(
         "process {victim}, the leading {COMPONENT}, killed: {} leads after {took:.1?}; the next Service had its address after {:.1?}",
@@ -57,6 +60,7 @@ pub(crate) async fn check_failover(plane: &HostedPlane<'_>) {
         killed_at.elapsed()
     );
     assert!(took <= MAX_FAILOVER, "{took:?}: {:#?}", history.terms());
+
     plane.until_healthy(TIMEOUT).await;
 }
 

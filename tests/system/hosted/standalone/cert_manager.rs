@@ -108,6 +108,7 @@ async fn renew(cluster: &ManagementCluster, name: &str) {
 async fn until_renewed(cluster: &ManagementCluster, tenant: &Tenant, since: OffsetDateTime) {
     // A changed Pod makes the kubelet update its volumes now, instead of within 90 s.
     kubectl(cluster, &format!("annotate pods --all --overwrite renewed={}", since.unix_timestamp())).await;
+
     let (network, mut served) = (NetworkNamespace::enter(cluster, 1), Instant::now());
     eventually("all Pods use the renewed Secrets", 3 * TIMEOUT, async || {
         let all = pods(tenant, "").await;
@@ -116,6 +117,7 @@ async fn until_renewed(cluster: &ManagementCluster, tenant: &Tenant, since: Offs
             served = Instant::now();
         }
         assert!(served.elapsed() < MAX_UNREADY && all.iter().all(|it| it.restarts == 0), "{all:?}");
+
         for pod in all {
             let url = format!("http://{}:8686", pod.address.unwrap());
             let query = async move { HealthClient::new(Duration::from_secs(5))?.status(&url).await };

@@ -90,6 +90,7 @@ pub(crate) async fn begin<'a>(
         }
     })
     .await;
+
     scale(tenant, release, 0).await;
     let name = Component::CertificateAuthority.name();
     eventually("the certificate authority is stopped", TIMEOUT, async || {
@@ -97,6 +98,7 @@ pub(crate) async fn begin<'a>(
         if pods.iter().any(|pod| pod.component == name) { Err(pods) } else { Ok(()) }
     })
     .await;
+
     let since = Instant::now();
     let before = observe(cluster, release).await.unwrap();
     let profiles = before.iter().flat_map(Observed::certificates).count();
@@ -194,6 +196,7 @@ impl Outage<'_> {
             let service = self.release.objects().component(component);
             let service = self.tenant.objects::<Service>().get(&service).await.unwrap();
             let address = format!("{}:{port}", service.spec.unwrap().cluster_ip.unwrap());
+
             // Both reload their certificates within seconds.
             eventually(&format!("{profile} is the one that is served"), TIMEOUT, async || {
                 let line = ["s_client", "-connect", address.as_str()];

@@ -109,6 +109,7 @@ fn changed() -> Value {
             "pod": {"annotations": {"example.com/own": "yes"}, "spreadOverNodes": "None"},
         })
     };
+
     json!({
         "featureGates": {"AllAlpha": false},
         "logging": {"level": "debug", "format": "text"},

@@ -25,9 +25,11 @@ async fn nodes_survive_a_ca_rotation() {
         "certificateAuthority.rotation.certificateAuthorityOverlap=30s",
     ];
     let values = [QUICK_SHUTDOWN, values];
+
     with_workers(&nodes, &values.concat(), async |workers| {
         workers.join_all().await;
         workloads::start(workers, &Samples::generate()).await;
+
         workers.plane.release.change(&["--set", &format!("{}=2", rotation_value(AUTHORITIES))]).await;
         for (worker, remaining) in workers.machines.iter().zip(["worker-1, worker-2", "worker-2"]) {
             until_waiting_for(workers, remaining).await;
@@ -41,6 +43,7 @@ async fn nodes_survive_a_ca_rotation() {
         }
         until_rotated(&workers.plane, workers.tenant, AUTHORITIES, 2, ROTATION_TIMEOUT).await;
         println!("the old CA is gone");
+
         // An open connection would hide a kubelet that still needs the old CA.
         for worker in &workers.machines {
             worker.restart_kubelet().await.unwrap();
@@ -77,8 +80,10 @@ async fn refresh(workers: &Workers<'_>, worker: &Worker) {
         let list = "find /etc/kubernetes /var/lib/kubelet/pki ! -type d | sort | xargs sha256sum";
         worker.run_script(list).await.unwrap().output
     };
+
     let (before, old_files) = (identities().await, files().await);
     assert!(before[0].contains("containerd://"), "{before:?}");
+
     let expired = workers.join_command_with(&["--refresh"]).await;
     let tokens = "--field-selector=type=bootstrap.kubernetes.io/token";
     workers.until(&["--namespace=kube-system", "delete", "secrets", tokens]).await;
@@ -86,6 +91,7 @@ async fn refresh(workers: &Workers<'_>, worker: &Worker) {
     assert_eq!(files().await, old_files);
     assert_cluster_works(workers).await;
     println!("a refresh with an expired token changed nothing");
+
     worker.run_script(&workers.join_command_with(&["--refresh"]).await).await.unwrap();
     assert!(!files().await.contains("bootstrap-kubelet.conf"), "the token is still on the node");
     assert_cluster_works(workers).await;

@@ -39,6 +39,7 @@ impl Authority {
         for (name, content) in [("token", token), ("ca.crt", bundle), ("namespace", &tenancy.namespace)] {
             base_fs::write_private(&credentials.join(name), content.as_bytes()).unwrap();
         }
+
         let (secure, health) = (free_port(), free_port());
         let values = json!({
             "listenAddress": "127.0.0.1",
@@ -52,6 +53,7 @@ impl Authority {
             "network": {"serviceSubnets": ["10.128.0.0/16"], "dnsDomain": "example.internal"},
             "apiServer": {"certSANs": ["api.example.com"]},
         });
+
         let spawn = Spawn::new(binary_for("certificate-authority", environment))
             .arguments(["run", "--set-json", &values.to_string()])
             .arguments(arguments);
@@ -59,6 +61,7 @@ impl Authority {
         let log = directory.path().join("log");
         let mut process = Process::new(&pod.name_any(), spawn, &log, &format!("127.0.0.1:{health}"));
         process.start();
+
         Self {
             process,
             _directory: directory,

@@ -19,6 +19,7 @@ pub(crate) async fn two_replicas_create_one_key_set(tenancy: &Tenancy) -> [Autho
     for authority in &both {
         authority.until("the authority is ready", |document| document.ready).await;
     }
+
     let secrets: Api<Secret> = Api::namespaced(tenancy.client.clone(), &tenancy.namespace);
     let wanted = [
         "demo-ca-cluster",
@@ -44,6 +45,7 @@ pub(crate) async fn two_replicas_create_one_key_set(tenancy: &Tenancy) -> [Autho
             secret.metadata
         );
     }
+
     let pod = tenancy.pod("demo-kube-apiserver-0", "demo-kube-apiserver").await;
     let token = tenancy.token(&pod, AUDIENCE).await;
     let mut keys = Vec::new();
@@ -54,6 +56,7 @@ pub(crate) async fn two_replicas_create_one_key_set(tenancy: &Tenancy) -> [Autho
         keys.push(body);
     }
     assert_eq!(keys[0], keys[1], "both hand out the same keys");
+
     tenancy.delete(&pod).await;
     both
 }
@@ -102,11 +105,13 @@ pub(crate) async fn keep_state_controls_owner_references(tenancy: &Tenancy, both
     for authority in both {
         authority.stop().await;
     }
+
     let secrets: Api<Secret> = Api::namespaced(tenancy.client.clone(), &tenancy.namespace);
     let records: Api<ConfigMap> = Api::namespaced(tenancy.client.clone(), &tenancy.namespace);
     // etcd's supervisors would create this record, but none runs here.
     let record = json!({ "metadata": { "name": "demo-etcd-record" }, "data": { "record": "{}" } });
     let contents = tenancy.create::<ConfigMap>(record).await.data;
+
     let owned = async |wanted: bool| {
         eventually("the owner of keys and record", TIMEOUT, async || {
             let record = records.get("demo-etcd-record").await.unwrap();
@@ -120,6 +125,7 @@ pub(crate) async fn keep_state_controls_owner_references(tenancy: &Tenancy, both
         })
         .await;
     };
+
     for (argument, wanted) in
         [("--set=keepStateOnUninstall=false", true), ("--set=keepStateOnUninstall=true", false)]
     {
@@ -127,6 +133,7 @@ pub(crate) async fn keep_state_controls_owner_references(tenancy: &Tenancy, both
         let authority = tenancy.authority(0, &arguments).await;
         authority.until("the authority is ready", |document| document.ready).await;
         owned(wanted).await;
+
         if wanted {
             tenancy.create::<ConfigMap>(json!({ "metadata": { "name": "demo-version-record" } })).await;
             eventually("a record that appears later gets its owner", TIMEOUT, async || {
@@ -135,11 +142,13 @@ pub(crate) async fn keep_state_controls_owner_references(tenancy: &Tenancy, both
             })
             .await;
         }
+
         eventually("the operator's address comes first", TIMEOUT, async || {
             let text = kubeconfig_of(&secrets.get("demo-kubeconfig").await.unwrap());
             if text.contains("https://api.example.net:443\n") { Ok(()) } else { Err("another server") }
         })
         .await;
+
         let pod = tenancy.pod("demo-kube-apiserver-0", "demo-kube-apiserver").await;
         let token = tenancy.token(&pod, AUDIENCE).await;
         let (_, names) = authority.get("/v1/certificates/apiserver-serving", &token).await;
@@ -147,6 +156,7 @@ pub(crate) async fn keep_state_controls_owner_references(tenancy: &Tenancy, both
             assert!(names.contains(name), "{name}: {names}");
         }
     }
+
     assert_eq!(records.get("demo-etcd-record").await.unwrap().data, contents, "only its owner is changed");
 }
 
@@ -221,6 +231,7 @@ pub(crate) async fn concurrent_replicas_agree_on_keys(tenancy: &Tenancy) {
             tenancy.authority(3, &[])
         );
         let all = [all.0, all.1, all.2, all.3];
+
         let pod = tenancy.pod("demo-kube-controller-manager-0", "demo-kube-controller-manager").await;
         let token = tenancy.token(&pod, AUDIENCE).await;
         let mut seen = std::collections::BTreeSet::new();
@@ -233,6 +244,7 @@ pub(crate) async fn concurrent_replicas_agree_on_keys(tenancy: &Tenancy) {
             }
         }
         assert_eq!(seen.len(), 2, "all have the same keys");
+
         let creators =
             all.iter().filter(|authority| authority.process.log().contains("created the CA keys")).count();
         println!("{creators} of four concurrent replicas created keys");

@@ -37,6 +37,7 @@ impl Tenancy {
             server: format!("https://127.0.0.1:{}", plane.port()),
             bundle: plane.state_directory().join("trust/cluster.crt"),
         };
+
         for there in [&tenancy, &tenancy.elsewhere()] {
             create_namespace(&there.client, &there.namespace).await;
             for component in Component::ALL {
@@ -45,6 +46,7 @@ impl Tenancy {
         }
         tenancy.service_account("other-etcd").await;
         tenancy.service_account("stranger").await;
+
         let anchor = json!({ "metadata": { "name": "demo-anchor" } });
         tenancy.create::<ConfigMap>(anchor).await;
         let service = json!({

@@ -70,6 +70,7 @@ async fn bad_stores_and_damaged_objects_are_reported_and_the_backup_recovers() {
             let content = "age-encryption.org/v1\n".into();
             store.write_segment(&plan.timeline.id, &SealedSegment { name, content }).await.unwrap();
         }
+
         let (code, output) = backups.command("verify").await;
         assert!(code == 1 && output.contains("with no base after it"), "{output}");
         let (code, output, _) = plane.command(&["backup", "verify"]).await;
@@ -78,11 +79,13 @@ async fn bad_stores_and_damaged_objects_are_reported_and_the_backup_recovers() {
         plane.until_backup("the failure", |status| status.verification_failure.is_some()).await;
         let (code, text) = plane.status_text().await;
         assert!(code == 3 && text.contains("Degraded (BackupDamaged)"), "{text}");
+
         plane.until_backup("a new base", has_gaps(round, revisions[1])).await;
         backups.until_stored(put(&mut etcd, 2, 10).await).await;
         let inside = backups.catalog().await.plan(None, Target::Revision(revisions[0]));
         assert!(matches!(inside, Err(PlanError::InGap { .. })), "{inside:?}");
     }
+
     let mut checker = Checker::new(&backups);
     checker.check(&etcd, Target::Revision(early)).await;
     checker.check(&etcd, Target::Latest).await;

@@ -19,6 +19,7 @@ pub(crate) async fn drill(backups: &Backups, arguments: &[&str], signal: Option<
         .allow_any_thread()
         .start()
         .unwrap();
+
     if let Some(signal) = signal {
         let running = eventually("etcd runs", TIMEOUT, async || {
             let running = processes_of(scratch.path());
@@ -34,6 +35,7 @@ pub(crate) async fn drill(backups: &Backups, arguments: &[&str], signal: Option<
             assert!(["certificate-authority", "etcd-supervisor", "etcd", "etcdutl"].contains(&program));
         }
     }
+
     let ChildExit::Exited(code) = process.wait().await.unwrap() else { panic!("the drill was killed") };
     let output = std::fs::read_to_string(&log).unwrap();
     println!("{output}");

@@ -225,6 +225,7 @@ async fn changes(data: Data, etcd: &mut Client, prefix: &str) -> Vec<(String, Op
     let moved = namespaces
         .iter()
         .map(|pair| (pair.key_str().unwrap().replace(prefix, "/other"), Some(pair.value().to_vec())));
+
     match data {
         Data::Intact => Vec::new(),
         Data::OtherPrefix => deleted.chain(moved).collect(),

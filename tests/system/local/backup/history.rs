@@ -26,6 +26,7 @@ async fn write(etcd: &mut Client, random: &mut XorShiftRng) -> Result<(), etcd_c
     let folder = format!("{PREFIX}{}/", random.random_range(0..8));
     let key = format!("{folder}{}", random.random_range(0..20));
     let value: Vec<u8> = (0..random.random_range(0..300)).map(|_| random.random()).collect();
+
     match random.random_range(0..100) {
         0..55 => drop(etcd.put(key, value, None).await?),
         55..75 => drop(etcd.delete(key, None).await?),

@@ -56,13 +56,16 @@ async fn a_kubeadm_cluster_keeps_its_credentials_and_its_secrets_get_encrypted()
     rehearsal.start();
     rehearsal.until_ready(TIMEOUT).await;
     drop(rehearsal);
+
     let mut plane = importing(&old, &snapshot, &[SUBNET, &backup]);
     plane.start();
     plane.until_ready(TIMEOUT).await;
+
     let timelines = backups.catalog().await.timelines;
     let (first, second) =
         (backups.data_identity(&timelines[0]).await, backups.data_identity(&timelines[1]).await);
     assert_ne!(first.recipient(), second.recipient(), "the backup's key follows from the imported files");
+
     let url = format!("https://127.0.0.1:{}", plane.port());
     let super_admin = Credentials::read(&old.file("super-admin.conf")).await;
     assert!(has_secret(&super_admin.client(&url), "shop", "password").await);
@@ -72,6 +75,7 @@ async fn a_kubeadm_cluster_keeps_its_credentials_and_its_secrets_get_encrypted()
     }
     let new_admin = client(&plane.kubeconfig()).await;
     assert!(create_secret(&new_admin, "shop", "new").await > revision + 1_000_000_000);
+
     eventually("all Secrets are encrypted", TIMEOUT, async || {
         let (stored, rotations) = (stored_objects(&plane, "secrets").await.unwrap(), plane.rotations().await);
         let encrypted =

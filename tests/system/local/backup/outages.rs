@@ -132,6 +132,7 @@ async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
     let mut etcd = plane.etcd().await;
     let timeline = async || backups.catalog().await.timelines.remove(0);
     let first = timeline().await.bases.remove(0).name;
+
     // As after a rollback, the record has a longer time than the values.
     record_retention(&plane, 3600).await;
     assert_eq!(plane.command(&["backup", "create"]).await.0, 0);
@@ -140,6 +141,7 @@ async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
         last = put(&mut etcd, key, 100).await;
         backups.until_stored(last).await;
     }
+
     let small: Vec<_> = timeline().await.segments;
     let bases = eventually("two rounds have joined and deleted a segment", TIMEOUT, async || {
         let now = timeline().await;
@@ -151,6 +153,7 @@ async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
         }
     });
     assert_eq!(bases.await[0].name, first, "a base has expired without consent");
+
     record_retention(&plane, 1).await;
     eventually("the old base is deleted, and segments are joined", TIMEOUT, async || {
         let now = timeline().await;

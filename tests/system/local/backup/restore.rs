@@ -117,6 +117,7 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
         ..Event::default()
     };
     events(&admin).create(&PostParams::default(), &event).await.unwrap();
+
     write_randomly(&admin).await;
     let first = create_secret(&admin, "shop", "first").await;
     write_randomly(&admin).await;
@@ -124,6 +125,7 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     let at_first = config_maps(&admin, &at_first).await;
     backups.until_stored(create_secret(&admin, "shop", "second").await).await;
     let before = rfc3339(OffsetDateTime::now_utc());
+
     create_secret(&admin, "default", "late").await;
     let namespaces = Api::<Namespace>::all(admin.clone());
     namespaces.delete("shop", &DeleteParams::default()).await.unwrap();
@@ -131,6 +133,7 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     eventually("the namespace is gone", TIMEOUT, is_gone).await;
     let last = create_secret(&admin, "default", "last").await;
     backups.until_stored(last).await;
+
     // A shutdown stores the settings record without waiting for the next poll.
     source.stop().await;
     drop(source);
@@ -208,6 +211,7 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
     let token = create_token(&admin, "shop", "worker").await;
     let under_key_1 = create_secret(&admin, "shop", "first").await;
     backups.until_stored(under_key_1).await;
+
     // A file in its place makes the store unavailable.
     let moved = format!("{}.moved", backups.url);
     std::fs::rename(&backups.url, &moved).unwrap();
@@ -216,6 +220,7 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
         let (code, output, error) = source.command(&["rotate", key]).await;
         assert_eq!(code, 0, "{output}{error}");
     }
+
     eventually("only the backup holds the rotations up", TIMEOUT, async || {
         let awaited: Vec<_> =
             source.rotations().await.into_values().filter_map(|it| it.waiting_for).collect();
@@ -223,6 +228,7 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
         if awaited.iter().filter(only_backup).count() == 3 { Ok(()) } else { Err(awaited) }
     })
     .await;
+
     std::fs::remove_file(&backups.url).unwrap();
     std::fs::rename(&moved, &backups.url).unwrap();
     eventually("both keys are being retired", 2 * TIMEOUT, async || {
@@ -232,10 +238,12 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
     })
     .await;
     source.until_ready(TIMEOUT).await;
+
     let new_token = create_token(&admin, "shop", "newcomer").await;
     backups.until_stored(create_secret(&admin, "shop", "second").await).await;
     let stored = stored_objects(&source, "secrets").await.unwrap();
     assert!(stored["/registry/secrets/shop/second"].starts_with("k8s:enc:secretbox:v1:key2:"));
+
     let authorities =
         |plane: &LocalPlane| std::fs::read(plane.state_directory().join("trust/cluster.crt")).unwrap();
     let both_authorities = authorities(&source);
@@ -247,6 +255,7 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
         let more: Vec<&str> = target.iter().map(String::as_str).chain(["--etcd=1"]).collect();
         let mut plane = LocalPlane::planned(&[]);
         let url = start(&mut plane, &restoring(&backups, &backups, &more)).await;
+
         let admin = old.client(&url);
         let rotations = eventually("all rotations are reported", TIMEOUT, async || {
             let reported = plane.rotations().await;
@@ -260,6 +269,7 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
         assert!(has_secret(&admin, "shop", "first").await);
         assert_eq!(has_secret(&admin, "shop", "second").await, target.is_none());
         assert_eq!(old.with_token(&token).user_at(&url).await, "system:serviceaccount:shop:worker");
+
         if target.is_none() {
             assert_eq!(old.with_token(&new_token).user_at(&url).await, "system:serviceaccount:shop:newcomer");
             eventually("the rotation of the encryption key finishes", TIMEOUT, async || {
@@ -269,6 +279,7 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
             .await;
             let stored = stored_objects(&plane, "secrets").await.unwrap();
             assert!(stored.values().all(|it| it.starts_with("k8s:enc:secretbox:v1:key2:")), "{stored:?}");
+
             let (code, _, errors) = plane.command(&["rotate", "admin-kubeconfig"]).await;
             assert_eq!(code, 0, "{errors}");
             eventually("the old kubeconfig is revoked", TIMEOUT, async || {

@@ -44,6 +44,7 @@ impl<'a> Checker<'a> {
         let (store, identity) =
             (self.backups.store().await, self.backups.data_identity(&plan.timeline).await);
         let revision = store.resolve(&plan, &identity).await.unwrap().point.revision;
+
         let (mut state, mut fold) = (self.base(&plan).await, store.fold(&plan, &identity));
         while let Some(changes) = fold.next().await.unwrap() {
             for change in changes {
@@ -54,6 +55,7 @@ impl<'a> Checker<'a> {
                 };
             }
         }
+
         let mut expected = read(source, "/", revision).await;
         // These leases last 15 s, so the etcd that opens a base can expire them on a busy machine.
         let is_stable = |key: &Vec<u8>, _: &mut _| {
@@ -62,6 +64,7 @@ impl<'a> Checker<'a> {
         state.retain(is_stable);
         expected.retain(is_stable);
         state.retain(|key, _| key.starts_with(b"/"));
+
         assert_same(&state, &expected, &format!("{target} from the base at {}", plan.base.name.start));
         revision
     }

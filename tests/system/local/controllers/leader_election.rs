@@ -111,11 +111,13 @@ impl<'a> Replicas<'a> {
         let (leader, _, holder) = self.ready().await;
         let changes_before = self.history.terms().len();
         let port = ChildPort::of(&leader);
+
         let terminated_at = Instant::now();
         let mut outage = OutageMonitor::since(terminated_at);
         termination.terminate(&leader);
         self.terminated += 1;
         let taken_port = if block_restart { port.take().await } else { None };
+
         let what = format!("{} has another leader", self.history.name());
         let next = eventually(&what, RECOVERY_TIMEOUT, async || {
             let mut changes = self.history.terms().into_iter().skip(changes_before);
@@ -126,6 +128,7 @@ impl<'a> Replicas<'a> {
             next = next => next,
             never = outage.poll(&self.client, self.history.name()) => match never {},
         };
+
         let round = Round {
             took: next.at - terminated_at,
             outage: outage.longest(),

@@ -35,6 +35,7 @@ impl Etcd {
         for name in ["server", "root", "a", "ab"] {
             ca.issue(name, &["localhost"]).mount(&directory.path().join(name));
         }
+
         let (path, url) = (directory.path().display(), format!("https://localhost:{port}"));
         let line = format!(
             "--data-dir={path}/data --listen-client-urls=https://127.0.0.1:{port} --advertise-client-urls={url} \
@@ -50,6 +51,7 @@ impl Etcd {
         let process = spawn.death_signal(Some(Signal::SIGKILL)).allow_any_thread().start().unwrap();
         let etcd = Self { url, process, directory };
         eventually("etcd serves", TIMEOUT, async || etcd.client("root").await.get("a", None).await).await;
+
         let mut root = etcd.client("root").await;
         for user in ["root", "a", "ab"] {
             root.user_add(user, "", Some(etcd_client::UserAddOptions::new().with_no_pwd())).await.unwrap();
@@ -185,6 +187,7 @@ async fn a_wrong_etcd_or_prefix_never_starts_an_api_server() {
             plane.stop().await;
             seen
         };
+
         root.put("/registry/namespaces/default", "foreign", None).await.unwrap();
         root.role_grant_permission("a", Permission::read("/read-only/").with_prefix()).await.unwrap();
         for (user, value, text) in [
@@ -200,6 +203,7 @@ async fn a_wrong_etcd_or_prefix_never_starts_an_api_server() {
         ] {
             blocked(&mut plane, user, value, text).await;
         }
+
         // None of these mistakes has tied the control plane to a prefix.
         etcd.up(&mut plane, "a", &[]);
         plane.until_ready(TIMEOUT).await;

@@ -71,6 +71,7 @@ impl Cluster {
         let directory = tempfile::tempdir().unwrap();
         let pki = Pki::new();
         pki.publish(&directory.path().join("trust"));
+
         let members: Vec<Member> = (0..size)
             .map(|ordinal| Member {
                 name: format!("etcd-{ordinal}"),
@@ -81,6 +82,7 @@ impl Cluster {
         for member in &members {
             pki.install_certificates(&directory.path().join(&member.name).join("runtime"), &member.name);
         }
+
         Self {
             members,
             directory,
@@ -153,6 +155,7 @@ impl Cluster {
                 "restartLock": {"path": self.directory().join("restart-locks")},
             },
         });
+
         let spawn = self
             .on_its_volume(member)
             .arguments(["run", "--set-json", &values.to_string()])
@@ -330,6 +333,7 @@ impl Cluster {
             if ready == self.members.len() && voters == Some(self.members.len()) {
                 return started.elapsed();
             }
+
             self.restart_exited();
             let reasons: Vec<String> = statuses
                 .iter()

@@ -21,6 +21,7 @@ async fn a_stopping_leader_transfers_leadership_and_every_write_gets_a_response(
     let rounds = rounds(5, 6);
     let plane = LocalPlane::ready(&[]).await;
     let run = Disruption::start(Settings::light(plane.kubeconfig())).await.expect("the load starts");
+
     let mut moves = Vec::new();
     for number in 1..=rounds {
         let all = plane.until("everything is ready and etcd has a leader", TIMEOUT, |all| {
@@ -28,6 +29,7 @@ async fn a_stopping_leader_transfers_leadership_and_every_write_gets_a_response(
         });
         let leader = all.await.into_iter().find(leads).unwrap();
         until_requests_succeed(&run).await;
+
         run.mark(&format!("leader {number}, {}, is stopped", leader.name));
         let supervisor = leader.supervisor_pid.expect("the process is running");
         let began = Instant::now();
@@ -36,11 +38,13 @@ async fn a_stopping_leader_transfers_leadership_and_every_write_gets_a_response(
         plane.until("another member leads", TIMEOUT, |all| all.iter().any(another)).await;
         moves.push(began.elapsed());
     }
+
     plane.until_ready(TIMEOUT).await;
     let report = run.stop().await.expect("the checks succeed");
     println!("{}", report.text());
     moves.sort_unstable();
     println!("from SIGTERM until another member reports that it leads: {moves:.1?}");
+
     assert_eq!(report.problems(), [""; 0]);
     assert_eq!(report.failed_reads(), 0, "{report:#?}");
     assert!(report.failed_writes() <= rounds as u64, "{report:#?}");

@@ -13,12 +13,14 @@ async fn three_members_bootstrap_restart_and_stop_together() {
     let writer = Writer::start(&cluster).await;
     cluster.until("one leader", SOON, |all| all.iter().filter(|it| leads(it)).count() == 1).await;
     assert_eq!(cluster.cluster_ids().await.len(), 1);
+
     for member in 0..3 {
         cluster.kill_supervisor(member);
     }
     cluster.start_all();
     println!("healthy again after {:?}", cluster.until_healthy(SOON).await);
     println!("{} writes", writer.check(&cluster).await);
+
     let record = std::fs::read_to_string(cluster.record()).unwrap();
     cluster
         .until("all members to be in the record", seconds(15), |_| {
@@ -26,12 +28,14 @@ async fn three_members_bootstrap_restart_and_stop_together() {
         })
         .await;
     assert!(record.contains("etcd-2"), "{record}");
+
     cluster.terminate_all();
     let started = tokio::time::Instant::now();
     for member in 0..3 {
         cluster.until_stopped(member, seconds(25)).await;
     }
     println!("stopped after {:?}", started.elapsed());
+
     cluster.start_all();
     cluster.until_healthy(SOON).await;
 }
@@ -41,6 +45,7 @@ async fn member_with_a_deleted_data_directory_is_replaced_automatically() {
     let mut cluster = Cluster::healthy(3, &[]).await;
     let writer = Writer::start(&cluster).await;
     let before = cluster.member_id(1).await;
+
     println!("deleting the whole volume while etcd runs");
     delete_directory(cluster.volume(1));
     cluster
@@ -51,6 +56,7 @@ async fn member_with_a_deleted_data_directory_is_replaced_automatically() {
         })
         .await;
     println!("three voters again after {:?}", cluster.until_healthy(SOON).await);
+
     println!("deleting only the data directory and killing etcd");
     delete_directory(cluster.volume(2).join("member-data"));
     cluster.signal_child(2, Signal::SIGKILL).await;
@@ -60,6 +66,7 @@ async fn member_with_a_deleted_data_directory_is_replaced_automatically() {
         })
         .await;
     println!("three voters again after {:?}", cluster.until_healthy(SOON).await);
+
     println!("{} writes", writer.check(&cluster).await);
     assert_eq!(cluster.cluster_ids().await.len(), 1);
 }
@@ -121,6 +128,7 @@ async fn two_of_five_lose_their_volumes_at_once() {
 async fn lost_majority_is_reported_and_nothing_is_bootstrapped() {
     let mut cluster = Cluster::healthy(3, &[]).await;
     let record = std::fs::read_to_string(cluster.record()).unwrap();
+
     for member in [0, 1] {
         cluster.lose_volume(member);
     }
@@ -136,6 +144,7 @@ async fn lost_majority_is_reported_and_nothing_is_bootstrapped() {
             waits("etcd-0") && waits("etcd-1")
         })
         .await;
+
     for member in 0..3 {
         cluster.kill_supervisor(member);
         cluster.start(member);
@@ -147,6 +156,7 @@ async fn lost_majority_is_reported_and_nothing_is_bootstrapped() {
                     == 2
         })
         .await;
+
     assert!(cluster.statuses().await.iter().all(|it| !it.ready));
     let token = |record: &str| serde_json::from_str::<serde_json::Value>(record).unwrap()["token"].clone();
     assert_eq!(token(&record), token(&std::fs::read_to_string(cluster.record()).unwrap()));
@@ -195,6 +205,7 @@ async fn assert_quarantined_then_deleted(cluster: &Cluster, member: usize, reaso
 async fn four_removed_members_return_together_and_join_the_remaining_one() {
     let mut cluster = Cluster::healthy(5, &[]).await;
     let writer = Writer::start(&cluster).await;
+
     for member in (1..5).rev() {
         let id = u64::from_str_radix(&cluster.member_id(member).await, 16).unwrap();
         if member == 1 {
@@ -204,6 +215,7 @@ async fn four_removed_members_return_together_and_join_the_remaining_one() {
         } else {
             cluster.kill_supervisor(member);
         }
+
         let mut client = cluster.client_of(0).await;
         let deadline = tokio::time::Instant::now() + SOON;
         while cluster.voters().await != Some(member) {
@@ -214,9 +226,11 @@ async fn four_removed_members_return_together_and_join_the_remaining_one() {
         }
         cluster.kill_supervisor(member);
     }
+
     (1..5).for_each(|member| cluster.start(member));
     println!("five voters again after {:?}", cluster.until_healthy(seconds(120)).await);
     println!("{} writes", writer.check(&cluster).await);
+
     assert_eq!(cluster.cluster_ids().await.len(), 1);
     for member in 1..5 {
         assert_quarantined_then_deleted(&cluster, member, "removed").await;
@@ -285,6 +299,7 @@ async fn frozen_learner_releases_the_rejoin_lock_once_it_is_removed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_majority_is_not_killed_and_shutdown_waits_for_a_frozen_peer() {
     let mut cluster = Cluster::healthy(3, &[]).await;
+
     let frozen =
         [cluster.signal_child(0, Signal::SIGSTOP).await, cluster.signal_child(1, Signal::SIGSTOP).await];
     cluster.until("all members to be unready", seconds(20), |all| all.iter().all(|it| !it.ready)).await;
@@ -295,6 +310,7 @@ async fn frozen_majority_is_not_killed_and_shutdown_waits_for_a_frozen_peer() {
         assert!(statuses.iter().all(|it| it.restarts == 0), "{statuses:#?}");
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
+
     cluster.signal_child(0, Signal::SIGCONT).await;
     cluster.signal_child(1, Signal::SIGCONT).await;
     println!("healthy after {:?}", cluster.until_healthy(SOON).await);
@@ -302,6 +318,7 @@ async fn frozen_majority_is_not_killed_and_shutdown_waits_for_a_frozen_peer() {
         [cluster.status(0).await.unwrap().pid, cluster.status(1).await.unwrap().pid],
         frozen.map(Some)
     );
+
     println!("freezing etcd-0 and stopping etcd-1");
     cluster.signal_child(0, Signal::SIGSTOP).await;
     cluster
@@ -309,6 +326,7 @@ async fn frozen_majority_is_not_killed_and_shutdown_waits_for_a_frozen_peer() {
             all.iter().any(|it| it.name == "etcd-0" && !it.ready)
         })
         .await;
+
     let times_ready = |cluster: &Cluster| cluster.supervisor(0).log().matches(" ready=true").count();
     let before = times_ready(&cluster);
     cluster.supervisor(1).signal(Signal::SIGTERM);
@@ -322,6 +340,7 @@ async fn frozen_majority_is_not_killed_and_shutdown_waits_for_a_frozen_peer() {
     while cluster.voters().await != Some(3) {
         assert!(tokio::time::Instant::now() < until, "the other two members must keep serving");
     }
+
     cluster.until_stopped(1, seconds(60)).await;
     // etcd-0 may be unready right now, because the stop of a leader causes an election.
     assert!(times_ready(&cluster) > before, "etcd-1 stopped before etcd-0 was back");
@@ -353,9 +372,11 @@ async fn a_port_clash_is_reported_and_leaves_the_data_alone() {
     for size in [3, 1] {
         let mut cluster = Cluster::healthy(size, &["etcd.supervision.maxCrashes=20"]).await;
         let id = cluster.member_id(0).await;
+
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let flag = format!("--listen-metrics-urls=http://{}", taken.local_addr().unwrap());
         cluster.etcd_arguments = vec![flag.leak()];
+
         // The second supervisor has only the crash history on the volume.
         for _supervisor in 0..2 {
             cluster.kill_supervisor(0);
@@ -373,6 +394,7 @@ async fn a_port_clash_is_reported_and_leaves_the_data_alone() {
                 })
                 .await;
         }
+
         drop(taken);
         cluster.until_healthy(seconds(120)).await;
         assert_eq!(cluster.member_id(0).await, id);
@@ -387,8 +409,10 @@ async fn random_faults_on_one_member_at_a_time_lose_no_writes() {
     let seed = std::env::var("PILOTHOUSE_SEED").map_or(0, |seed| seed.parse().unwrap());
     println!("PILOTHOUSE_SEED={seed}");
     let mut random = rand::rngs::StdRng::seed_from_u64(seed);
+
     let mut cluster = Cluster::healthy(3, &["etcd.supervision.maxCrashes=20"]).await;
     let writer = Writer::start(&cluster).await;
+
     let mut victim = 0;
     for fault in 0..14 {
         let healthy = cluster.statuses().await.iter().filter(|it| it.ready).count() == 3
@@ -401,6 +425,7 @@ async fn random_faults_on_one_member_at_a_time_lose_no_writes() {
             "{fault}: kind {kind} on etcd-{victim} ({})",
             if healthy { "cluster healthy" } else { "member still recovering" }
         );
+
         match kind {
             0 => cluster.kill_supervisor(victim),
             1 => cluster.lose_volume(victim),
@@ -417,10 +442,12 @@ async fn random_faults_on_one_member_at_a_time_lose_no_writes() {
         if kind < 3 {
             cluster.start(victim);
         }
+
         // The time between faults is random too.
         tokio::time::sleep(Duration::from_millis(random.random_range(0..6000))).await;
         cluster.restart_exited();
     }
+
     println!("healthy after {:?}", cluster.until_healthy(seconds(120)).await);
     println!("{} writes", writer.check(&cluster).await);
     assert_eq!(cluster.cluster_ids().await.len(), 1);

@@ -66,6 +66,7 @@ impl Pki {
         if let Some(organization) = contents.organization {
             parameters.distinguished_name.push(DnType::OrganizationName, organization);
         }
+
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = contents
             .usages
@@ -75,9 +76,11 @@ impl Pki {
                 Usage::Client => ExtendedKeyUsagePurpose::ClientAuth,
             })
             .collect();
+
         let now = rcgen::date_time_ymd(2026, 1, 1);
         parameters.not_before = now;
         parameters.not_after = rcgen::date_time_ymd(2090, 1, 1);
+
         let key = KeyPair::generate().unwrap();
         let (_, _, issuer) =
             self.authorities.iter().find(|(authority, _, _)| *authority == profile.authority()).unwrap();

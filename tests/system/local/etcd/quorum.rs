@@ -21,6 +21,7 @@ async fn api_servers_fail_over_from_a_frozen_member_within_seconds() {
         .iter()
         .find(|instance| instance.component == "etcd" && instance.leader == Some(false))
         .expect("a follower");
+
     // Two connections, so that the proxy sends one to each API server.
     let mut writers = Vec::new();
     for namespace in ["first", "second"] {
@@ -28,6 +29,7 @@ async fn api_servers_fail_over_from_a_frozen_member_within_seconds() {
         create_namespace(&client, namespace).await;
         writers.push(Writer::start(client, namespace, Duration::from_millis(20)));
     }
+
     send_signal(follower.pid.unwrap(), Signal::SIGSTOP);
     plane
         .until("the frozen member is replaced", Duration::from_secs(60), |instances| {
@@ -35,6 +37,7 @@ async fn api_servers_fail_over_from_a_frozen_member_within_seconds() {
             instances.iter().find(now).is_some_and(|now| now.ready && now.pid != follower.pid)
         })
         .await;
+
     for writer in writers {
         let report = writer.stop_and_check().await;
         println!("frozen member: longest gap {:?}, failed: {:?}", report.longest_gap, report.failed);

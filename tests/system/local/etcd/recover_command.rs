@@ -173,20 +173,24 @@ async fn recovers_from_a_surviving_member_and_then_from_a_snapshot() {
         })
         .await;
     println!("{}", plane.status_text().await.1);
+
     let (code, printed) = recover(&plane, "etcd-2", &["--yes"]).await;
     assert!(code == 1 && printed.contains("add --lost etcd-0"), "{printed}");
     let before = plane.instances().await.unwrap();
     let (code, printed) = recover(&plane, "etcd-2", &BOTH_LOST).await;
     assert!(code == 0 && printed.contains("Nothing was changed"), "{printed}");
+
     let began = tokio::time::Instant::now();
     let (code, printed) = recover(&plane, "etcd-2", &[&BOTH_LOST[..], &["--yes"]].concat()).await;
     assert_eq!(code, 0, "{printed}");
     println!("a cluster of one after {:?}", began.elapsed());
     until_back(&plane, &before).await;
     println!("everything ready after {:?}", began.elapsed());
+
     let up_to = promised(&printed);
     let found = in_etcd(&plane, "writes").await;
     assert!(written.iter().all(|(name, at)| *at > up_to || found.contains(name)), "promised up to {up_to}");
+
     let admin = client(&plane.kubeconfig()).await;
     let maps: Api<ConfigMap> = Api::namespaced(admin, "writes");
     write(&maps, "after", 3).await;

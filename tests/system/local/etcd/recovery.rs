@@ -131,6 +131,7 @@ async fn recovery_resumes_after_the_supervisor_is_killed_in_any_phase() {
     let (mut cluster, written) = two_of_three_lost().await;
     let volume = cluster.volume(2);
     let command = cluster.spawn_recover(2, &and(&BOTH_LOST, &["--yes"]));
+
     let checkpoint = volume.join("recovery.json");
     let phase = |wanted: &str| {
         std::fs::read_to_string(&checkpoint).is_ok_and(|checkpoint| checkpoint.contains(wanted))
@@ -143,12 +144,14 @@ async fn recovery_resumes_after_the_supervisor_is_killed_in_any_phase() {
         ("a complete copy", &|| phase("built") || phase("switched") || !checkpoint.exists()),
         ("the record switch", &|| phase("switched") || !checkpoint.exists()),
     ];
+
     for (what, reached) in moments {
         let started = tokio::time::Instant::now();
         while !reached() {
             assert!(started.elapsed() < SOON, "did not reach {what}");
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
+
         cluster.kill_supervisor(2);
         println!(
             "killed at {what}, {}",
@@ -158,6 +161,7 @@ async fn recovery_resumes_after_the_supervisor_is_killed_in_any_phase() {
         );
         cluster.start(2);
     }
+
     let (code, output) = run_to_exit(command, Vec::new()).await;
     assert_eq!(code, 0, "{output}");
     cluster.until_healthy(RECOVERY_TIMEOUT).await;
@@ -173,6 +177,7 @@ async fn snapshot_is_restored_after_all_volumes_are_lost() {
     let snapshot = cluster.directory().join("snapshot.db");
     cluster.etcdctl(0, &["snapshot", "save", &snapshot.display().to_string()]).await;
     write(&cluster, "after", 20).await;
+
     for member in 0..3 {
         cluster.lose_volume(member);
     }
@@ -185,6 +190,7 @@ async fn snapshot_is_restored_after_all_volumes_are_lost() {
             })
         })
         .await;
+
     let others = ["--lost", "etcd-0", "--lost", "etcd-2"];
     let whole = std::fs::read(&snapshot).unwrap();
     let mut damaged = whole.clone();
@@ -197,9 +203,11 @@ async fn snapshot_is_restored_after_all_volumes_are_lost() {
     let left = std::fs::read_dir(cluster.volume(1)).unwrap().flatten();
     let left: Vec<PathBuf> = left.map(|entry| entry.path()).collect();
     assert!(!left.iter().any(|path| path.display().to_string().contains("recovery-snapshot")), "{left:?}");
+
     let path = snapshot.display().to_string();
     let (code, output) = cluster.recover(1, &and(&others, &["--snapshot", &path])).await;
     assert!(code == 0 && output.contains("The snapshot is valid: revision"), "{output}");
+
     let started = tokio::time::Instant::now();
     let command = cluster.spawn_recover(1, &and(&others, &["--snapshot", "-", "--yes"]));
     let (code, output) = run_to_exit(command, whole).await;
@@ -207,6 +215,7 @@ async fn snapshot_is_restored_after_all_volumes_are_lost() {
     println!("{output}a cluster of one after {:?}", started.elapsed());
     cluster.until_healthy(RECOVERY_TIMEOUT).await;
     println!("three voters after {:?}", started.elapsed());
+
     let (keys, revision) = stored(&cluster, "before").await;
     assert_eq!(keys, written.keys().cloned().collect::<Vec<_>>());
     assert!(revision > 1_000_000_000);
@@ -218,21 +227,25 @@ async fn snapshot_is_restored_after_all_volumes_are_lost() {
 async fn lost_members_that_return_never_serve_their_old_data() {
     let mut cluster = Cluster::healthy(3, &[]).await;
     write(&cluster, "before", 50).await;
+
     for member in [0, 1] {
         cluster.kill_supervisor(member);
     }
     let (code, output) = cluster.recover(2, &and(&BOTH_LOST, &["--yes"])).await;
     assert_eq!(code, 0, "{output}");
     let written = write_to(&cluster, 2, "after", 50).await;
+
     cluster.start(0);
     cluster.start(1);
     cluster.until_healthy(RECOVERY_TIMEOUT).await;
+
     assert_eq!(cluster.cluster_ids().await.len(), 1);
     for member in 0..3 {
         let mut client = cluster.client_of(member).await;
         let response = client.get("after/", Some(GetOptions::new().with_prefix())).await.unwrap();
         assert_eq!(response.kvs().len(), written, "etcd-{member}");
     }
+
     for member in [0, 1] {
         let quarantined = std::fs::read_dir(cluster.volume(member)).unwrap().flatten();
         let quarantined =
@@ -254,11 +267,13 @@ async fn frozen_members_that_return_abandon_their_quorum_and_join() {
     cluster.until("all members to be in the record", seconds(30), |_| written()).await;
     let old = record(&cluster)["clusterId"].as_str().unwrap().to_owned();
     write(&cluster, "before", 50).await;
+
     let mut children = Vec::new();
     for member in [0, 1] {
         children.push(cluster.signal_child(member, Signal::SIGSTOP).await);
         cluster.supervisor(member).signal(Signal::SIGSTOP);
     }
+
     let started = tokio::time::Instant::now();
     loop {
         // Retry until the survivor has noticed that it has no quorum.
@@ -269,6 +284,7 @@ async fn frozen_members_that_return_abandon_their_quorum_and_join() {
         assert!(output.contains("is serving with quorum") && started.elapsed() < SOON, "{output}");
     }
     let written = write_to(&cluster, 2, "after", 20).await;
+
     for (member, child) in [0, 1].into_iter().zip(children) {
         send_signal(child, Signal::SIGCONT);
         cluster.supervisor(member).signal(Signal::SIGCONT);
@@ -284,6 +300,7 @@ async fn frozen_members_that_return_abandon_their_quorum_and_join() {
         .await;
     cluster.until_healthy(RECOVERY_TIMEOUT).await;
     println!("one cluster {:?} after they were back", started.elapsed());
+
     assert_eq!(cluster.cluster_ids().await.len(), 1);
     for member in 0..3 {
         let mut client = cluster.client_of(member).await;

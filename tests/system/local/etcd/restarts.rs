@@ -17,6 +17,7 @@ async fn restarts_for_new_cas_wait_for_a_dead_member_and_run_one_at_a_time() {
     let delay = format!("etcd.supervision.maxShutdownDelay={}s", MAX_SHUTDOWN_DELAY.as_secs());
     let mut cluster = Cluster::healthy(3, &[&delay]).await;
     let writer = Writer::start(&cluster).await;
+
     cluster.kill_supervisor(2);
     cluster.trust_next_cas();
     // Changes are batched for 2 s. A shutdown would proceed after the maximum delay; a restart must
@@ -27,6 +28,7 @@ async fn restarts_for_new_cas_wait_for_a_dead_member_and_run_one_at_a_time() {
         assert!(statuses.iter().all(|it| it.restarts == 0), "{statuses:#?}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+
     let waits = "to load the trust bundle etcd.crt, waiting: this replica is needed: quorum needs 2 members, but only 1 would remain";
     let reported =
         |it: &StatusDocument| it.details.get("restart").is_some_and(|reported| reported.starts_with(waits));
@@ -38,6 +40,7 @@ async fn restarts_for_new_cas_wait_for_a_dead_member_and_run_one_at_a_time() {
             "{log}"
         );
     }
+
     cluster.start(2);
     cluster
         .until("all members to trust both CAs", SOON, |all| {
@@ -46,6 +49,7 @@ async fn restarts_for_new_cas_wait_for_a_dead_member_and_run_one_at_a_time() {
             all.iter().filter(|it| it.ready && trusts_both(it)).count() == 3
         })
         .await;
+
     let restarts: Vec<u32> = cluster.statuses().await.iter().map(|it| it.restarts).collect();
     assert_eq!(restarts, [1, 1, 0]);
     assert!(cluster.statuses().await.iter().all(|it| !it.details.contains_key("restart")));

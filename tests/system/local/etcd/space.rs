@@ -144,6 +144,7 @@ async fn exceeded_quota_on_full_volumes_is_reported_until_space_is_freed() {
     cluster.start_all();
     cluster.until_healthy(SOON).await;
     let mut client = cluster.client_of(0).await;
+
     // Small values in large transactions leave few free pages. etcd commits ten times a second, and
     // each commit frees the last pages of the previous one.
     let value = vec![b'x'; 8 * 1024];
@@ -158,9 +159,11 @@ async fn exceeded_quota_on_full_volumes_is_reported_until_space_is_freed() {
         }
         assert!(stored < 50 && filling.elapsed() < SOON, "no NOSPACE alarm after {stored} writes");
     }
+
     cluster.until("all supervisors to respond", SOON, |all| all.len() == 3).await;
     let pids = |all: &[StatusDocument]| all.iter().map(|it| (it.pid, it.restarts)).collect::<Vec<_>>();
     let before = pids(&cluster.statuses().await);
+
     let alarm = |all: &[StatusDocument]| all.iter().find_map(|it| it.details.get("alarm").cloned());
     let reported = |all: &[StatusDocument], what: &str| {
         let objects = "live data fills the 32 MiB quota on etcd-";
@@ -171,10 +174,12 @@ async fn exceeded_quota_on_full_volumes_is_reported_until_space_is_freed() {
     cluster
         .until("all members to be ready", SOON, |all| all.len() == 3 && all.iter().all(|it| it.ready))
         .await;
+
     let all = cluster.statuses().await;
     assert_eq!(pids(&all), before);
     let defragmented = |it: &StatusDocument| it.details.contains_key("lastDefragmentation");
     assert!(!all.iter().any(defragmented), "{all:#?}");
+
     // Delete first. With only more space, a futile defragmentation would delay the next by a
     // minute.
     client.delete("distinct/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
@@ -187,6 +192,7 @@ async fn exceeded_quota_on_full_volumes_is_reported_until_space_is_freed() {
     }
     println!("writes succeeded {:?} after the volumes were enlarged", enlarged.elapsed());
     cluster.until("the alarm to clear", Duration::from_secs(15), accepts_writes).await;
+
     // 29 MiB is 90% of the quota, above which a database counts as full.
     let bytes =
         |it: &StatusDocument| it.details.get("databaseBytes").and_then(|reported| reported.parse().ok());
@@ -334,10 +340,12 @@ async fn defragment_under_load() -> bool {
     let megabytes = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let kept = megabytes("PILOTHOUSE_KEPT_MIB").unwrap_or(16);
     let mib = megabytes("PILOTHOUSE_BALLAST_MIB").unwrap_or(64);
+
     let settle = ["etcd.defragmentation.minFreeBytes=32Mi", "etcd.defragmentation.settleTime=6s"];
     let cluster = Cluster::healthy(3, &settle).await;
     cluster.until("one leader", SOON, |all| all.iter().filter(|it| leads(it)).count() == 1).await;
     let leader = cluster.statuses().await.into_iter().find(leads).unwrap().name;
+
     let stalls_before = stalls(&cluster);
     let writer = Writer::start(&cluster).await;
     let (stop, stopped) = watch::channel(false);
@@ -346,6 +354,7 @@ async fn defragment_under_load() -> bool {
     for member in 0..3 {
         stats.push(write_through(&cluster, member, stopped.clone()).await);
     }
+
     let mut clients = Vec::new();
     for member in 0..3 {
         clients.push(cluster.client_of(member).await);
@@ -366,11 +375,13 @@ async fn defragment_under_load() -> bool {
         assert!(started.elapsed() < Duration::from_secs(120), "{order:?} of {full:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+
     cluster
         .until("defragmentation to finish", SOON, |all| {
             all.iter().all(|it| !it.details.contains_key("defragmentation"))
         })
         .await;
+
     stop.send(true).unwrap();
     let mut failed = 0;
     for (member, stats) in stats.into_iter().enumerate() {
@@ -382,10 +393,12 @@ async fn defragment_under_load() -> bool {
         failed += stats.failed;
     }
     println!("{} writes", writer.check(&cluster).await);
+
     let still_leads = cluster.statuses().await.iter().any(|it| leads(it) && it.name == leader);
     if (failed > 0 || !still_leads) && stalls(&cluster) > stalls_before {
         return false;
     }
+
     assert!(still_leads, "leadership moved");
     assert_eq!(failed, 0);
     assert_eq!(format!("etcd-{}", order[2].0), leader, "{order:?}");

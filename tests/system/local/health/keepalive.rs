@@ -122,6 +122,7 @@ async fn overload(api_server: &Instance, client: &Client) {
             sleep(Duration::from_millis(25)).await;
         }
     };
+
     let send_lists = async || {
         let mut latencies = Vec::new();
         while Instant::now() < end {
@@ -133,6 +134,7 @@ async fn overload(api_server: &Instance, client: &Client) {
         }
         latencies
     };
+
     let ((), latencies) = tokio::join!(throttle, join_all((0..CONCURRENT_REQUESTS).map(|_| send_lists())));
     let latencies = latencies.concat();
     assert!(latencies.len() >= CONCURRENT_REQUESTS, "the load did not reach the API server");

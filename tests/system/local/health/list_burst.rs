@@ -58,6 +58,7 @@ async fn a_burst_of_lists_is_throttled_and_others_keep_their_leases() {
             }
         }
     };
+
     let checks = async {
         others_are_served(&plane, &admin).await;
         plane
@@ -66,6 +67,7 @@ async fn a_burst_of_lists_is_throttled_and_others_keep_their_leases() {
             })
             .await;
     };
+
     tokio::select! {
         _ = join_all((0..READERS).map(|_| read_forever())) => {}
         () = Box::pin(checks) => {}

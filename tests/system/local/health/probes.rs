@@ -73,6 +73,7 @@ async fn answers_while_frozen(instance: &Instance) {
     let probes = Probes::of(instance);
     let frozen = Frozen::of(instance);
     let began = Instant::now();
+
     let mut unready_after = None;
     let mut taken: [Vec<Duration>; 2] = Default::default();
     while (taken[0].len() < REQUESTS || unready_after.is_none()) && began.elapsed() < LONGEST_FREEZE {
@@ -85,13 +86,16 @@ async fn answers_while_frozen(instance: &Instance) {
             assert_eq!(code, 200);
             assert!(unready_after.is_none(), "{} cannot be ready again", instance.name);
         }
+
         let (code, body, took) = probes.ask("/statusz").await;
         taken[1].push(took);
         assert!(code == 200 && body.contains(&instance.name), "{code}: {body}");
+
         let (code, body, _) = probes.ask("/livez").await;
         assert_eq!(code, 200, "a frozen child must not fail the supervisor's liveness: {body}");
         tokio::time::sleep(PAUSE).await;
     }
+
     let frozen_for = began.elapsed();
     let (after, reason) = unready_after.unwrap_or_else(|| panic!("{} stayed ready", instance.name));
     for (path, taken) in ["/readyz", "/statusz"].into_iter().zip(&mut taken) {
@@ -105,11 +109,13 @@ async fn answers_while_frozen(instance: &Instance) {
         );
         assert!(p99 < MAX_LATENCY, "{path} of {}: {p99:?}", instance.name);
     }
+
     println!("{} unready after {after:?}: {}", instance.name, reason.lines().next().unwrap_or_default());
     let is_controller =
         instance.component == "kube-controller-manager" || instance.component == "kube-scheduler";
     let bound = if is_controller { CONTROLLER_UNREADY_TIMEOUT } else { UNREADY_TIMEOUT };
     assert!(after < bound, "{} was ready for {after:?}", instance.name);
+
     drop(frozen);
     eventually(&format!("{} is ready again", instance.name), Duration::from_secs(30), async || match probes
         .ask("/readyz")

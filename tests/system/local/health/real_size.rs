@@ -85,9 +85,11 @@ async fn a_large_database_is_defragmented_without_disruption() {
     let deleted = etcd.delete("deleted/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
     print_memory(&plane, &mut etcd, "filled").await;
     plane.until_ready(TIMEOUT).await;
+
     // The compaction frees the space. The first defragmentation follows after the settle time.
     let physical = Some(CompactionOptions::new().with_physical());
     etcd.compact(deleted.header().unwrap().revision(), physical).await.unwrap();
+
     let run =
         Disruption::start(Settings { rate: 50.0, ..Settings::light(plane.kubeconfig()) }).await.unwrap();
     let before = plane.instances().await.unwrap();
@@ -104,12 +106,14 @@ async fn a_large_database_is_defragmented_without_disruption() {
         members().all(|it| it.ready && database_mib(it).is_some_and(|mib| mib < 1000))
     }))
     .await;
+
     let report = run.stop().await.unwrap();
     println!("{}\n{:#?}", report.text(), report.marks);
     for instance in plane.instances().await.unwrap() {
         instance.details.get("lastDefragmentation").inspect(|it| println!("defragmented {it}"));
     }
     print_memory(&plane, &mut etcd, "defragmented").await;
+
     assert_eq!(report.problems(), [""; 0]);
     assert_eq!(report.failed_reads(), 0);
     assert!(report.failed_writes() <= 2, "{} writes failed", report.failed_writes());

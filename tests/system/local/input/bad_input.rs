@@ -63,6 +63,7 @@ async fn missing_outdated_or_invalid_binaries_are_named() {
     let (state, fake) = (directory.path().join("state"), directory.path().join("components"));
     fs::create_dir(&fake).unwrap();
     let given = fake.to_str().unwrap();
+
     let program = |name: &str| fake.join(name);
     let real = |name: &str| {
         let _absent = fs::remove_file(program(name));
@@ -73,16 +74,20 @@ async fn missing_outdated_or_invalid_binaries_are_named() {
         fs::write(program(name), content).unwrap();
         fs::set_permissions(program(name), fs::Permissions::from_mode(0o755)).unwrap();
     };
+
     let up = ["up", "--components", given];
     for name in ["etcd", "kube-apiserver", "kube-controller-manager"] {
         real(name);
     }
     let scheduler = program("kube-scheduler");
     assert_fails(&up, &state, 1, &[scheduler.to_str().unwrap(), "cargo xtask components"]).await;
+
     fs::write(&scheduler, "not a program").unwrap();
     assert_fails(&up, &state, 1, &[scheduler.to_str().unwrap(), "not executable", "chmod +x"]).await;
+
     script("kube-scheduler", "not a program");
     assert_fails(&up, &state, 1, &[scheduler.to_str().unwrap(), "no version", "xtask components"]).await;
+
     let others = ["kube-apiserver", "kube-controller-manager"];
     for name in others {
         script(name, "#!/bin/sh\necho Kubernetes v1.37.2\n");
@@ -90,6 +95,7 @@ async fn missing_outdated_or_invalid_binaries_are_named() {
     script("kube-scheduler", "#!/bin/sh\necho Kubernetes v1.36.3\n");
     let parts = [scheduler.to_str().unwrap(), "1.36.3", "kube-apiserver is 1.37.2", "one minor version"];
     assert_fails(&up, &state, 1, &parts).await;
+
     for name in others {
         real(name);
     }
@@ -103,15 +109,19 @@ async fn missing_outdated_or_invalid_binaries_are_named() {
         &[server.to_str().unwrap(), "1.29.0", "use 1.35 to 1.38", "xtask components"],
     )
     .await;
+
     real("kube-apiserver");
     script("etcd", "#!/bin/sh\necho etcd Version: 3.5.9\n");
     assert_fails(&up, &state, 1, &[program("etcd").to_str().unwrap(), "3.5.9", "use 3.6 or 3.7"]).await;
+
     real("etcd");
     let cloud = "cloudControllerManager.enabled=true,cloudControllerManager.command=/nowhere/ccm";
     let up = [&up[..], &["--set", cloud]].concat();
     assert_fails(&up, &state, 1, &["/nowhere/ccm", "cloudControllerManager.command"]).await;
+
     let up = ["up", "--components", given, "--supervisors", given];
     assert_fails(&up, &state, 1, &["certificate-authority", "--supervisors"]).await;
+
     assert!(!state.join("pilothouse.json").exists(), "a failed first start writes no manifest");
 }
 

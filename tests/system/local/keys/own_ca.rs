@@ -191,6 +191,7 @@ async fn files_that_kubeadm_accepts_sign_valid_certificates_or_get_a_remedy() {
         pki.write("legacy.cnf", "[req]\nstring_mask = default\ndistinguished_name = req\n");
         pki.create("namesake", P256, PLAIN).await;
         pki.create("ca", key, options).await;
+
         // Without an address, kubeadm needs a default route.
         let phase = "init phase certs apiserver --apiserver-advertise-address 192.0.2.1 --cert-dir $PWD --kubernetes-version";
         pki.shell(&format!("{0} {phase} $({0} version -o short)", worker_tool("kubeadm").display()))
@@ -205,6 +206,7 @@ async fn files_that_kubeadm_accepts_sign_valid_certificates_or_get_a_remedy() {
             assert!(imported.unwrap_err().to_string().contains(remedy));
             continue;
         }
+
         let directory = pki.0.path().join("keys");
         imported.unwrap().write_directory(&directory).unwrap();
         let keys = AuthorityKeys::open_or_create(&directory, now, None).unwrap().0;
@@ -214,6 +216,7 @@ async fn files_that_kubeadm_accepts_sign_valid_certificates_or_get_a_remedy() {
             signer.preview(Profile::Administrator, Requester { instance: "test", names: &[] }).unwrap();
         let key = rcgen::KeyPair::generate().unwrap();
         let leaf = signer.issue(Profile::Administrator, &preview.contents, &key, now).unwrap().certificate;
+
         assert!(
             CertificateInfo::parse(leaf.as_bytes(), None, Some(bundle.as_bytes()))
                 .unwrap()

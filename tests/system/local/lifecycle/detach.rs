@@ -28,10 +28,12 @@ async fn a_detached_control_plane_is_ready_at_once_and_down_removes_all_of_it() 
     assert!(now.iter().all(|it| [RowState::Running, RowState::Unresponsive].contains(&it.state)), "{now:#?}");
     plane.until_ready(Duration::from_secs(30)).await;
     client(&plane.kubeconfig()).await.apiserver_version().await.unwrap();
+
     let (code, printed, error) = plane.command(&["kubeconfig"]).await;
     let file = std::fs::read_to_string(plane.kubeconfig()).unwrap();
     // The kubeconfig contains a private key, so the message leaves it out.
     assert!(code == 0 && printed == file, "{code}: the printed kubeconfig differs from the file {error}");
+
     let (code, logs, error) = plane.command(&["logs", "pilothouse", "--tail", "100"]).await;
     assert!(code == 0 && logs.contains("supervisor started"), "{code}: {logs}{error}");
     run_until_interrupted(&plane, &["logs", "pilothouse", "--follow"], async |printed| {
@@ -49,6 +51,7 @@ async fn a_detached_control_plane_is_ready_at_once_and_down_removes_all_of_it() 
         shows(line).await;
     })
     .await;
+
     run_until_interrupted(&plane, &["status", "--watch"], async |printed| {
         eventually("the table is printed twice", Duration::from_secs(10), async || {
             let printed = printed();

@@ -139,11 +139,13 @@ impl Management {
             }
             data.insert(bundle.to_owned(), text.into());
         }
+
         let maps: Api<ConfigMap> = self.objects();
         let anchor = match maps.get_opt("demo-anchor").await.unwrap() {
             Some(anchor) => anchor,
             None => self.create::<ConfigMap>(json!({ "metadata": { "name": "demo-anchor" } })).await,
         };
+
         let owner = json!({
             "apiVersion": "v1", "kind": "ConfigMap", "name": "demo-anchor", "uid": anchor.metadata.uid
         });

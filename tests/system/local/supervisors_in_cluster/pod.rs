@@ -33,6 +33,7 @@ pub(crate) fn prepare_pod(
         "state": {"trust": {"object": "demo-trust"}},
         "management": {"url": management.server(), "credentialsDirectory": home.join("credentials")},
     });
+
     let child = match component {
         Component::ClusterBootstrap | Component::EtcdBackup => None,
         Component::Konnectivity => Some(node_tool("proxy-server")),
@@ -49,6 +50,7 @@ pub(crate) fn prepare_pod(
     if let Some(child) = child {
         spawn = spawn.arguments(["--"]).arguments([child]);
     }
+
     Process::new(name, spawn, &home.join("log"), &format!("{address}:{}", ports::HEALTH))
 }
 

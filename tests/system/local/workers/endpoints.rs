@@ -78,6 +78,7 @@ async fn assert_endpoints(
                 })
             })
             .collect();
+
         let found = slices.get_opt("kubernetes").await.map_err(|error| error.to_string())?;
         let in_slice: Vec<_> = found
             .into_iter()
@@ -90,6 +91,7 @@ async fn assert_endpoints(
                     .collect::<Vec<_>>()
             })
             .collect();
+
         if in_endpoints == wanted && in_slice == wanted {
             Ok(())
         } else {

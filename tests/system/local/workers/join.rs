@@ -147,8 +147,10 @@ async fn bad_commands_fail(plane: &LocalPlane, admin: &Client, valid: &str) {
         found.map_or(Ok(()), |secret| Err(secret.name_any()))
     })
     .await;
+
     let unknown = valid.replace(&token(valid), "abcdef.0123456789abcdef");
     let other_address = valid.replace(ADDRESS, "127.0.0.2");
+
     let forwarder = tokio::net::TcpListener::bind(("127.0.0.2", plane.port())).await.unwrap();
     let target = (ADDRESS, plane.port());
     let forwarding = tokio::spawn(async move {
@@ -157,6 +159,7 @@ async fn bad_commands_fail(plane: &LocalPlane, admin: &Client, valid: &str) {
             tokio::spawn(async move { tokio::io::copy_bidirectional(&mut from, &mut to).await });
         }
     });
+
     let fails = async |command: &str, expected: &str| {
         let error = Machine::new("third", "192.0.2.3").fail_discovery(command).await;
         assert!(error.contains(expected), "{error}");
@@ -228,15 +231,18 @@ async fn kubeadm_and_kube_proxy_follow_an_upgrade() {
     if !in_own_network().await {
         return;
     }
+
     let mut plane = LocalPlane::planned(&[&SMALLEST[..], &NETWORK].concat());
     let older = older_components();
     let [oldest, next, ..] = older.as_slice() else {
         panic!("{} has no two predecessors", components().display())
     };
+
     for (directory, joins) in [(oldest, false), (next, true)] {
         plane.set_components(directory);
         plane.start();
         plane.until_ready(TIMEOUT).await;
+
         let admin = client(&plane.kubeconfig()).await;
         let version = admin.apiserver_version().await.unwrap().git_version;
         eventually("kube-proxy has the API server's version", TIMEOUT, async || {
@@ -244,6 +250,7 @@ async fn kubeadm_and_kube_proxy_follow_an_upgrade() {
             if image.ends_with(&version) { Ok(()) } else { Err(image) }
         })
         .await;
+
         // kubeadm accepts a control plane that is at most one minor version older.
         match Machine::new("first", "192.0.2.1").run_join(&join_command(&plane, "1h").await).await {
             Ok(_) => assert!(joins),
@@ -251,6 +258,7 @@ async fn kubeadm_and_kube_proxy_follow_an_upgrade() {
                 assert!(!joins && error.contains("this version of kubeadm only supports"), "{error}");
             }
         }
+
         plane.stop().await;
     }
 }

@@ -59,23 +59,28 @@ pub(super) async fn run(management: &ManagementCluster, hosted: &SmallCluster<'_
     let (machines, fakes) = (api("cluster.x-k8s.io", "v1beta2", "Machine"), api(GROUP, "v1", "FakeMachine"));
     let image_cache = variable("PILOTHOUSE_IMAGE_CACHE");
     let options = WorkerOptions { tools: worker_tools(), image_cache, api_port: free_port() };
+
     let mut number = 0;
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let Ok(listed) = fakes.list(&ListParams::default()).await else { continue };
         let names: Vec<String> = listed.iter().map(DynamicObject::name_any).collect();
+
         let deleted: Vec<_> = running.borrow_mut().extract_if(.., |name, _| !names.contains(name)).collect();
         for (_, worker) in deleted {
             let _already_dead = worker.kill().await;
         }
+
         for name in names.iter().filter(|name| !running.borrow().contains_key(*name)) {
             // A MachineSet gives both objects the same name.
             let Ok(machine) = machines.get(name).await else { continue };
             let Some(secret) = machine.data["spec"]["bootstrap"]["dataSecretName"].as_str() else { continue };
             let data = tenant.objects::<Secret>().get(secret).await.unwrap().data.unwrap();
+
             number += 1;
             let worker = management.start_workers(&[number], &options).await.unwrap().remove(0);
             cloud_init(&worker, str::from_utf8(&data["value"].0).unwrap()).await;
+
             let mut patch = json!({"spec": {"providerID": format!("fake://{}", worker.name())}});
             hosted.until(&format!("patch node {} --patch={patch}", worker.name())).await;
             running.borrow_mut().insert(name.clone(), worker);

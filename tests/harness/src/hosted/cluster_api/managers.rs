@@ -22,6 +22,7 @@ pub(super) async fn start(cluster: &ManagementCluster, directory: &Path) -> Vec<
     for (name, pem) in [("tls.crt", pair.cert.pem()), ("tls.key", pair.signing_key.serialize_pem())] {
         base_fs::write_private(&directory.join(name), pem.as_bytes()).unwrap();
     }
+
     let mut managers = Vec::new();
     for (package, prefix, port) in MANAGERS {
         let source = variable("PILOTHOUSE_CLUSTER_API_SOURCE").join(package).join("config/default");
@@ -33,6 +34,7 @@ pub(super) async fn start(cluster: &ManagementCluster, directory: &Path) -> Vec<
         objects.retain(|it| {
             !["Deployment", "Service", "Certificate", "Issuer"].iter().any(|kind| it["kind"] == *kind)
         });
+
         let redirect = |webhook: &mut Value| {
             let path = webhook["clientConfig"]["service"]["path"].as_str().unwrap();
             let url = format!("https://127.0.0.1:{port}{path}");
@@ -43,11 +45,13 @@ pub(super) async fn start(cluster: &ManagementCluster, directory: &Path) -> Vec<
             object.get_mut("webhooks").and_then(Value::as_array_mut).into_iter().flatten().for_each(redirect);
         }
         apply(cluster, directory, &objects).await;
+
         let (account, namespace) = (format!("{prefix}-manager"), format!("{prefix}-system"));
         let token =
             cluster.kubectl(["create", "token", &account, "--namespace", &namespace, "--duration=6h"]).await;
         let kubeconfig = directory.join(&account);
         write_kubeconfig(&kubeconfig, &cluster.kubeconfig(), &namespace, token.unwrap().output.trim());
+
         let binary = variable("PILOTHOUSE_CLUSTER_API").join(account);
         let manager = Spawn::new("/usr/bin/nsenter")
             .arguments([format!("--net={}", cluster.outside_network().unwrap().display())])

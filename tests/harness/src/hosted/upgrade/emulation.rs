@@ -15,6 +15,7 @@ impl Upgrade<'_> {
         let Self { older, newer, plane, .. } = *self;
         let emulated = format!("--set=emulatedVersion={}", older.kubernetes);
         let emulate = [&*kubernetes_version(newer), &*emulated];
+
         let mut reports = Vec::new();
         for (step, values, binary, effective) in [
             ("emulated", Some(&emulate[..]), newer, older),
@@ -25,19 +26,23 @@ impl Upgrade<'_> {
             let load = self.load().await;
             let secret = ["create", "secret", "generic", step, "--from-literal=key=value"];
             plane.hosted.kubectl(1, &secret).await.unwrap();
+
             match values {
                 Some(values) => plane.release.change(values).await,
                 None => plane.release.roll_back().await,
             };
+
             self.until_running(binary, effective).await;
             self.until_nodes_follow(effective).await;
             plane.hosted.kubectl(1, &["get", "secret", step]).await.unwrap();
             reports.push(load.finish(step).await);
         }
+
         // The previous revision has `emulatedVersion`.
         plane.release.roll_back().await;
         self.until_rejected(Component::KubeApiserver, &["cannot emulate", "remove emulatedVersion"]).await;
         self.check_old_servers_ready().await;
+
         reports.iter().for_each(assert_no_failures);
         reports.iter().for_each(assert_controllers_resumed);
     }
@@ -61,6 +66,7 @@ impl Upgrade<'_> {
             .await;
         }
         self.plane.until_healthy(TIMEOUT).await;
+
         let pods = self.tenant.objects::<Pod>();
         for pod in self.plane.pods_of(Component::KubeApiserver).await {
             eventually("the version has settled", TIMEOUT, async || {
@@ -69,6 +75,7 @@ impl Upgrade<'_> {
             })
             .await;
         }
+
         self.recorded(effective).await;
     }
 

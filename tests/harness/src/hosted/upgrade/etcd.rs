@@ -34,6 +34,7 @@ impl Upgrade<'_> {
     pub async fn roll_back_partial_etcd_upgrade(&self) {
         let load = self.load().await;
         self.set(&[&etcd_version(self.newer)]).await;
+
         let run = async |version: &str| {
             let pods = self.plane.pods_of(Component::Etcd).await;
             pods.iter().filter(|pod| pod.ready && !pod.terminating && pod.image.contains(version)).count()
@@ -46,12 +47,14 @@ impl Upgrade<'_> {
         })
         .await;
         load.mark("half done");
+
         self.roll_back().await;
         eventually("all members run the old version", TIMEOUT, async || match run(&self.older.etcd).await {
             3 => Ok(()),
             old => Err(old),
         })
         .await;
+
         let report = load.finish("a partial etcd upgrade rolled back").await;
         // The leader is replaced last, so leadership has not moved.
         assert_leader_transfers(&report, 0);

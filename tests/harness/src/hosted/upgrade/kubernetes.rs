@@ -85,12 +85,14 @@ impl Upgrade<'_> {
     pub async fn roll_back_partial_upgrade(&self) {
         let load = self.load().await;
         self.set(&[&kubernetes_version(self.newer)]).await;
+
         let new_one = async || {
             let pods = self.plane.pods_of(Component::KubeApiserver).await;
             pods.into_iter().find(|pod| pod.image.ends_with(&self.newer.kubernetes))
         };
         eventually("a new API server exists", TIMEOUT, async || new_one().await.ok_or(())).await;
         self.pause(true).await;
+
         for component in CONTROLLERS {
             let row = self.row_of(component, "controllers wait for API servers", |row| {
                 row.state == RowState::Waiting
@@ -98,6 +100,7 @@ impl Upgrade<'_> {
             });
             print_row(&row.await);
         }
+
         let both = eventually("one new and two old API servers are ready", TIMEOUT, async || {
             let pods = self.plane.pods_of(Component::KubeApiserver).await;
             let ready = |version: &str| {
@@ -114,6 +117,7 @@ impl Upgrade<'_> {
         println!("half done: {} old and {} new API servers serve", both.0, both.1);
         load.mark("half done");
         load.wait_for_progress().await;
+
         self.pause(false).await;
         self.roll_back().await;
         assert_no_disruption(&load.finish("a partial upgrade rolled back").await);
@@ -125,6 +129,7 @@ impl Upgrade<'_> {
         let load = self.load().await;
         let started = Instant::now();
         self.set(&[&kubernetes_version(self.newer)]).await;
+
         let mut milestones = Milestones::default();
         eventually("all run the new version", TIMEOUT, async || {
             let pods = self.plane.release.pods().await;
@@ -135,10 +140,12 @@ impl Upgrade<'_> {
             if old == 0 && healthy { Ok(()) } else { Err(old) }
         })
         .await;
+
         let what = format!("from Kubernetes {} to {}", self.older.kubernetes, self.newer.kubernetes);
         println!("{what}: {milestones:?}");
         assert_no_disruption(&load.finish(&format!("{what} by one value")).await);
         self.recorded(self.newer).await;
+
         let status = Status::of(self.plane.release, self.tenant.kubeconfig()).await;
         for row in &status.rows {
             assert!(

@@ -25,12 +25,14 @@ impl Milestones {
             pods.iter().filter(named).filter(|pod| pod.ready && !pod.terminating).collect()
         };
         let (servers, controllers) = (of(&[Component::KubeApiserver]), of(&CONTROLLERS));
+
         let old_server = servers.iter().find(|pod| !is_new(pod));
         let new_controller = controllers.iter().find(|pod| is_new(pod));
         assert!(
             old_server.is_none() || new_controller.is_none(),
             "a new controller before the last old API server is gone: {old_server:?} {new_controller:?}"
         );
+
         let note = |milestone: &mut Option<Duration>, reached: bool| {
             if reached {
                 milestone.get_or_insert(now);

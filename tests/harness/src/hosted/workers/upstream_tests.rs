@@ -57,6 +57,7 @@ impl Run<'_> {
     /// Runs the tests with these full names, and returns one outcome for each.
     pub async fn tests(&self, names: &[String]) -> Vec<Outcome> {
         assert!(!names.is_empty(), "without a focus, ginkgo would run every test");
+
         let mut flags = vec![
             format!("--procs={}", self.parallel),
             format!("--timeout={}s", self.timeout.as_secs()),
@@ -69,8 +70,10 @@ impl Run<'_> {
             "--provider=skeleton".to_owned(),
             "--disable-log-dump".to_owned(),
         ];
+
         let output = Output::Append(self.log.to_owned());
         let mut outcomes = ginkgo(&flags, &arguments, output, self.timeout + CLEANUP).await;
+
         outcomes.retain(|outcome| names.contains(&outcome.name));
         assert_eq!(
             outcomes.len(),

@@ -52,6 +52,7 @@ mod tests {
                 if taken {
                     acquired = renewed;
                 }
+
                 let view = |acquired, renewed| LeaseView {
                     at: at + Duration::from_secs(late),
                     holder: "some".to_owned(),
@@ -63,6 +64,7 @@ mod tests {
                 right.push(view(acquired.0, renewed.0));
                 written.push(view(acquired.1, renewed.1));
             }
+
             prop_assert_eq!(without_jumps(&written, BEGAN, &[jump]), right);
             prop_assert_eq!(without_jumps(&written, BEGAN, &[]), written);
         }

@@ -192,6 +192,7 @@ impl History {
             None if object <= self.newest => Verdict::OlderThanAcknowledged(Step::Deleted),
             None => Verdict::NeverWritten,
         };
+
         let shown = found.map_or("nothing".to_owned(), |sequence| format!("sequence {sequence}"));
         let (fault, text) = match verdict {
             Verdict::Valid { ambiguous_but_applied } => {

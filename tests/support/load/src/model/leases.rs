@@ -90,10 +90,12 @@ pub fn examine_lease(
     let of_run = |unix_time: Duration| unix_time.saturating_sub(began);
     let mut before: Option<&LeaseView> = None;
     let mut cleared: BTreeSet<&str> = BTreeSet::new();
+
     for (index, view) in views.iter().enumerate() {
         if summary.tenures.last().is_none_or(|last| last.holder != view.holder) {
             summary.tenures.push(Tenure { from: rounded(view.at), holder: view.holder.clone() });
         }
+
         if let Some(before) = before {
             if view.holder.is_empty() && !before.holder.is_empty() {
                 cleared.insert(&before.holder);
@@ -101,6 +103,7 @@ pub fn examine_lease(
             let was_cleared = cleared.remove(&*view.holder);
             summary.two_leaders.extend(fault(before, view, &views[..index], was_cleared));
         }
+
         // Releasing a lease also writes a timestamp, but is not a renewal.
         if !view.holder.is_empty() && renewed != Some(view.renewed) {
             summary.renewals += 1;
@@ -109,6 +112,7 @@ pub fn examine_lease(
         }
         before = Some(view);
     }
+
     pause(&mut summary, of_run(renewed.unwrap_or(began)), of_run(ended), stalls);
     summary
 }

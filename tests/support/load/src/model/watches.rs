@@ -103,6 +103,7 @@ pub struct WatchSummary {
 pub fn examine_watches(logs: &[WatchLog], attempts: &[Attempt], last: u64, end: Moment) -> WatchSummary {
     let mut summary = WatchSummary { watches: logs.len() as u64, ..WatchSummary::default() };
     summary.most_breaks_in_one_second = most_in_one_second(logs.iter().flat_map(WatchLog::breaks)) as u64;
+
     let revisions = revisions(logs, attempts);
     let acknowledged: HashMap<Change, Moment> = attempts
         .iter()
@@ -114,6 +115,7 @@ pub fn examine_watches(logs: &[WatchLog], attempts: &[Attempt], last: u64, end: 
         .filter(|attempt| attempt.result != WriteResult::Rejected)
         .map(|attempt| attempt.change)
         .collect();
+
     for (number, log) in logs.iter().enumerate() {
         let seen = walk(number, log, end, &mut summary);
         for (change, at) in &seen {
@@ -125,6 +127,7 @@ pub fn examine_watches(logs: &[WatchLog], attempts: &[Attempt], last: u64, end: 
                 summary.slowest_event = summary.slowest_event.max(seconds);
             }
         }
+
         if log.reached < last {
             summary.behind += 1;
         }
@@ -165,6 +168,7 @@ fn walk(number: usize, log: &WatchLog, end: Moment, summary: &mut WatchSummary) 
     let mut states = HashMap::new();
     let mut newest = 0;
     let mut broken_since: Option<Moment> = None;
+
     for entry in &log.entries {
         match entry {
             WatchEntry::Seen { at, revision, change } => {
@@ -194,6 +198,7 @@ fn walk(number: usize, log: &WatchLog, end: Moment, summary: &mut WatchSummary) 
             WatchEntry::Relisted { .. } => summary.relists += 1,
         }
     }
+
     if let Some(since) = broken_since {
         summary.longest_break = summary.longest_break.max(rounded(end.saturating_sub(since)));
     }
@@ -215,6 +220,7 @@ fn missing(
             _ => None,
         })
         .collect();
+
     let demanded = |revision: Option<u64>| match revision {
         // Events past the reached revision are not missed. The watch is counted as behind instead.
         Some(revision) => {
@@ -223,6 +229,7 @@ fn missing(
         // No watch delivered this deletion, so every watch without a relist missed it.
         None => excused.is_empty(),
     };
+
     for (change, revision) in revisions {
         if log.selects(*change) && demanded(*revision) && !seen.contains_key(change) {
             summary.missed.push(format!("watch {number}: {change}"));

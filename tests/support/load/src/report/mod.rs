@@ -184,6 +184,7 @@ impl Report {
         ] {
             violations.extend(found.iter().map(|found| format!("{what}: {found}")));
         }
+
         if watches.behind > 0 {
             violations.push(format!("{} watches did not reach the last event", watches.behind));
         }

@@ -64,6 +64,7 @@ impl Report {
         // The minimum keeps a single failure from filling the panel. The factor leaves space for
         // labels.
         let top = 1.5 * self.timeline.iter().map(|second| stacked(layers, second)).fold(5.0, f64::max);
+
         let mut chart = ChartBuilder::on(area)
             .margin(8)
             .margin_right(20)
@@ -79,6 +80,7 @@ impl Report {
             .y_labels(5)
             .y_label_formatter(&|count| format!("{count:.0}"))
             .draw()?;
+
         for (index, &(name, color, _)) in layers.iter().enumerate() {
             let bars = self.timeline.iter().enumerate().filter_map(|(x, second)| {
                 let (low, high) = (stacked(&layers[..index], second), stacked(&layers[..=index], second));
@@ -90,12 +92,14 @@ impl Report {
                 .label(name)
                 .legend(move |(x, y)| Rectangle::new([(x, y - 5), (x + 10, y + 5)], color.filled()));
         }
+
         // Labels rotate through three rows, so that close marks stay readable.
         for (mark, row) in self.marks.iter().zip([1.0, 0.9, 0.8].into_iter().cycle()) {
             chart.plotting_area().draw(&PathElement::new([(mark.at, 0.0), (mark.at, top)], BLACK))?;
             let text = Text::new(mark.text.clone(), (4, 0), FONT);
             chart.plotting_area().draw(&(EmptyElement::at((mark.at, top * row)) + text))?;
         }
+
         chart.configure_series_labels().position(SeriesLabelPosition::UpperRight).label_font(FONT).draw()
     }
 

@@ -21,6 +21,7 @@ fn outage() -> Report {
         retryable: u32::from(index == 5),
         watch_breaks: if index == 4 { 6 } else { 0 },
     };
+
     Report {
         load: LoadSummary {
             servers: vec!["192.0.2.1:6443".to_owned()],

@@ -32,12 +32,14 @@ impl Report {
             load.watches
         )?;
         self.write_requests(text)?;
+
         writeln!(
             text,
             "longest gap: reads {}, writes {}",
             shown(self.longest_read_gap),
             shown(self.longest_write_gap)
         )?;
+
         let writes = &self.writes;
         writeln!(
             text,
@@ -47,6 +49,7 @@ impl Report {
             writes.ambiguous,
             writes.ambiguous_but_applied
         )?;
+
         let reads = &self.reads;
         writeln!(
             text,
@@ -57,17 +60,20 @@ impl Report {
             reads.never_written.len()
         )?;
         self.write_watches(text)?;
+
         for lease in &self.leases {
             writeln!(text, "{}", described(lease))?;
         }
         for work in &self.work {
             writeln!(text, "{}", work_described(work))?;
         }
+
         writeln!(
             text,
             "requests skipped by clients behind schedule: {}; reconnects between requests: {}",
             self.not_sent, self.reconnects
         )?;
+
         if let Some(longest) = self.stalls.longest() {
             writeln!(
                 text,
@@ -84,10 +90,12 @@ impl Report {
                 )?;
             }
         }
+
         for mark in &self.marks {
             writeln!(text, "at {:.1} s: {}", mark.at, mark.text)?;
         }
         self.notes.iter().try_for_each(|note| writeln!(text, "note: {note}"))?;
+
         let violations = self.violations();
         violations.iter().take(MAX_SHOWN).try_for_each(|found| writeln!(text, "VIOLATION: {found}"))?;
         if violations.len() > MAX_SHOWN {

@@ -117,6 +117,7 @@ impl Client {
             Some((object, sequence, revision)) => (*object, Some((*sequence, *revision))),
             None => (self.context.ledger.new_object(), None),
         };
+
         let sequence = before.map_or(1, |(sequence, _)| sequence + 1);
         let body = body(object, sequence, before.map(|(_, revision)| revision));
         let collection = &self.context.collection;
@@ -124,6 +125,7 @@ impl Client {
             Some(_) => (Method::PUT, collection.path_of(object)),
             None => (Method::POST, collection.path()),
         };
+
         let change = Change { object, step: Step::Put(sequence) };
         let begun = self.context.recorder.change_begins(change);
         let response = self.send(Operation::Write, method, &path, Some(body), |_| false).await;
@@ -132,6 +134,7 @@ impl Client {
         };
         let result = result(response.as_ref().map(|body| Some(revision(body))));
         self.context.recorder.change_ends(change, begun, result);
+
         match (result, before) {
             (WriteResult::Acknowledged(revision), _) => {
                 let state = (object, sequence, revision.unwrap_or_default());

@@ -103,6 +103,7 @@ impl Connection {
         let request = request
             .body(Full::new(body.unwrap_or_default()))
             .map_err(|error| Failure::new("invalid request", error.to_string(), Effect::NotApplied))?;
+
         self.sender.try_send_request(request).await.map_err(|mut error| {
             let unsent = error.take_message().is_some();
             Failure::sending(error.error(), unsent)

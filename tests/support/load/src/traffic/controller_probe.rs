@@ -110,14 +110,17 @@ impl ControllerProbe {
         every.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut connection: Option<Connection> = None;
         let (mut attempt_number, mut number, mut oldest) = (0, 0, 0);
+
         loop {
             every.tick().await;
+
             connection = connection.filter(|it| !it.is_closed() && !self.server.has_stale_credentials(it));
             if connection.is_none() {
                 attempt_number += 1;
                 connection = self.server.connect(attempt_number).await.ok();
             }
             let Some(open) = &mut connection else { continue };
+
             match open.send(Method::POST, &path, Some(self.object_kind.body(number)), self.time_limit).await {
                 Ok(_) => {}
                 // The previous attempt created the object, but its response was lost.
@@ -130,6 +133,7 @@ impl ControllerProbe {
             let at = self.recorder.now();
             self.work(|work| work.requested(number, at));
             number += 1;
+
             // Delete processed objects, so that they do not accumulate.
             while oldest < number && self.work(|work| work.is_done(oldest)) {
                 let gone = format!("{path}/{NAME_PREFIX}{oldest}");

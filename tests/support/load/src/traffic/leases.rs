@@ -26,6 +26,7 @@ pub(crate) async fn follow_lease(
         selector: Some(format!("fieldSelector=metadata.name%3D{name}")),
         time_limit,
     };
+
     let record = |read: &Read, after_relist: bool| {
         let view = LeaseView { after_relist, ..view(recorder.now(), &read.spec) };
         let mut records = recorder.records();
@@ -35,6 +36,7 @@ pub(crate) async fn follow_lease(
             views.push(view);
         }
     };
+
     follow(&server, 0, &target, None, &stop, |event| match event {
         WatchEvent::Put(read) => record(read, false),
         WatchEvent::Relisted { list, .. } => list.items.iter().for_each(|read| record(read, true)),

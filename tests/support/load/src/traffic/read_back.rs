@@ -86,6 +86,7 @@ impl Checker {
                 let mut connection = self.server.connect(self.attempt_number).await?;
                 connection.send(method.clone(), path, body.clone(), TIMEOUT).await
             };
+
             match attempt.await {
                 Err(failure) if is_done(&failure) => return Ok(Bytes::new()),
                 Err(failure) => {

@@ -88,11 +88,13 @@ pub(super) async fn follow(
                 },
             };
             revision = Some(from);
+
             let selector = target.selector.as_deref().map(|it| format!("&{it}")).unwrap_or_default();
             let path = format!(
                 "{}?watch=true&allowWatchBookmarks=true&resourceVersion={from}&timeoutSeconds={STREAM_SECONDS}{selector}",
                 target.path
             );
+
             let begun_at = Instant::now();
             let begun = async {
                 let mut connection = server.connect(attempt_number).await?;
@@ -116,6 +118,7 @@ pub(super) async fn follow(
                 }
             };
             attempt_number += 1;
+
             match stream_end {
                 StreamEnd::Broken(kind) => {
                     notify(WatchEvent::Broke(kind));
@@ -131,6 +134,7 @@ pub(super) async fn follow(
             }
         }
     };
+
     let _stopped = stop.run_until_cancelled(work).await;
 }
 
@@ -179,6 +183,7 @@ async fn read(mut body: Incoming, reached: &mut u64, notify: &mut impl FnMut(Wat
             Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
         };
         pending.extend_from_slice(&data);
+
         let mut begin = 0;
         while let Some(length) = pending[begin..].iter().position(|byte| *byte == b'\n') {
             let line = &pending[begin..begin + length];
@@ -187,6 +192,7 @@ async fn read(mut body: Incoming, reached: &mut u64, notify: &mut impl FnMut(Wat
                 Ok(line) => line,
                 Err(error) => return StreamEnd::Broken(format!("invalid event: {error}")),
             };
+
             let revision = line.object.metadata.revision();
             match line.kind.as_str() {
                 "ADDED" | "MODIFIED" => notify(WatchEvent::Put(&line.object)),
@@ -200,6 +206,7 @@ async fn read(mut body: Incoming, reached: &mut u64, notify: &mut impl FnMut(Wat
             *reached = revision.max(*reached);
             notify(WatchEvent::Reached(*reached));
         }
+
         pending.drain(..begin);
         if pending.len() > MAX_EVENT_BYTES {
             return StreamEnd::Broken("event too large".to_owned());

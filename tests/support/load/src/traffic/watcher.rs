@@ -33,6 +33,7 @@ impl Watcher {
             selector: self.group.map(selector),
             time_limit: self.time_limit,
         };
+
         let recorder = &self.recorder;
         let mut connecting_since = recorder.now();
         let mut retries = Retries::default();

@@ -64,6 +64,7 @@ pub(crate) async fn of_tests(tools: &Path, etcd: StandIn) -> Result<Vec<StandIn>
         entrypoint: true,
         ..StandIn::new(reference, tools.join("agnhost"), "/agnhost")
     };
+
     let network_tools = ["bash", "curl", "dig", "getent", "ip", "nc", "socat", "ss"];
     let with_network_tools = shell.clone().with_programs(&network_tools).await?;
     let nginx = with_shell(
@@ -85,10 +86,12 @@ pub(crate) async fn of_tests(tools: &Path, etcd: StandIn) -> Result<Vec<StandIn>
             ..agnhost(AGNHOST_IMAGE)
         },
     ];
+
     let sample_api_server = tools.join("sample-apiserver");
     if !sample_api_server.exists() {
         return Ok(images);
     }
+
     images.extend([
         // The tests need some web server, and Debian's nginx package would start one on the host.
         StandIn {

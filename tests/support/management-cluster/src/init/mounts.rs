@@ -13,8 +13,10 @@ pub(super) fn make(specification: &MachineSpecification) -> Result<()> {
     let hostname = &specification.hostname;
     nix::unistd::sethostname(hostname)
         .map_err(|errno| ClusterError::path("set the hostname", hostname)(errno.into()))?;
+
     // Mounts must not propagate to the host, but the host's unmounts must propagate here.
     on(Path::new("/"), mount(NOTHING, "/", NOTHING, MsFlags::MS_REC | MsFlags::MS_SLAVE, NOTHING))?;
+
     for (disk, inside) in &specification.disks {
         create(disk)?;
         on(inside, mount(Some(disk), inside, NOTHING, MsFlags::MS_BIND, NOTHING))?;
@@ -30,6 +32,7 @@ pub(super) fn make(specification: &MachineSpecification) -> Result<()> {
         on(inside, mount(Some("tmpfs"), inside, Some("tmpfs"), MsFlags::empty(), Some("mode=0755")))?;
     }
     on(Path::new("/proc"), mount(Some("proc"), "/proc", Some("proc"), MsFlags::empty(), NOTHING))?;
+
     for (index, (file, content)) in specification.pinned.iter().enumerate() {
         let stand_in = Path::new("/run").join(format!("pinned-{index}"));
         base_fs::write_public(&stand_in, content.as_bytes())?;
@@ -37,9 +40,11 @@ pub(super) fn make(specification: &MachineSpecification) -> Result<()> {
             on(file, mount(Some(&stand_in), file, NOTHING, MsFlags::MS_BIND, NOTHING))?;
         }
     }
+
     for (file, content) in &specification.network_settings {
         put(file, content)?;
     }
+
     // kubelet mounts volumes that containers must see.
     on(Path::new("/"), mount(NOTHING, "/", NOTHING, MsFlags::MS_REC | MsFlags::MS_SHARED, NOTHING))
 }

@@ -34,12 +34,14 @@ async fn a_child_that_hangs_after_being_ready_is_killed_and_restarted() {
     let mut supervised = run.start();
     supervised.until_status("ready", |status| status.ready).await;
     let first = supervised.child();
+
     touch(&hung);
     // The readiness result expires first, and then the probe times out.
     let status = supervised
         .until_status("a probe timeout", |status| status.not_ready_reason == "no answer within 1.4s")
         .await;
     assert_eq!(status.state, State::Running);
+
     until_gone(&first).await;
     std::fs::remove_file(&hung).unwrap();
     let status = supervised
@@ -51,8 +53,10 @@ async fn a_child_that_hangs_after_being_ready_is_killed_and_restarted() {
     let restart = &status.details[net::health::LAST_RESTART_DETAIL];
     assert!(restart.contains("the child hung") && restart.ends_with("was killed"), "{restart}");
     assert_eq!(supervised.count("exits", "Signaled(9) stopping=false"), 1);
+
     supervised.terminate();
     assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
+
     let log = supervised.read("log");
     let kills: Vec<_> = log.lines().filter(|it| it.contains(" WARN ") && it.contains("child")).collect();
     assert!(matches!(kills[..], [only] if only.contains("killing the hung child")), "{log}");

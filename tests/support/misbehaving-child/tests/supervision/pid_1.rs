@@ -22,6 +22,7 @@ async fn start(run: Run) -> Supervised {
             "--",
         ]
     };
+
     let supervised = run.start_with_wrapper(namespaces);
     let status = supervised
         .until("a status of PID 1 (this test needs root or user namespaces)", || {
@@ -30,6 +31,7 @@ async fn start(run: Run) -> Supervised {
             supervised.status()
         })
         .await;
+
     assert_eq!(status.supervisor_pid, 1);
     supervised
 }

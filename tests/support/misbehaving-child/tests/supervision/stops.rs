@@ -26,6 +26,7 @@ async fn a_stop_at_any_point_of_startup_exits_cleanly_and_leaves_no_process() {
         // Like etcd, the child dies by SIGTERM until its handler is installed.
         run.supervisor.sigterm_is_clean = true;
         let mut supervised = run.start();
+
         supervised
             .until("a part of the log", || {
                 let come_so_far = supervised.read("log").len() >= length;
@@ -34,8 +35,10 @@ async fn a_stop_at_any_point_of_startup_exits_cleanly_and_leaves_no_process() {
             })
             .await;
         let child = supervised.status().and_then(|status| status.pid);
+
         supervised.terminate();
         let exit = supervised.wait().await;
+
         // Signal 15 means that SIGTERM arrived before `main` could install a handler.
         let expected = [ChildExit::Exited(0), ChildExit::Signaled(15)];
         assert!(expected.contains(&exit), "{exit:?}\n{}", supervised.diagnostics());

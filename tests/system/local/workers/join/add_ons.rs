@@ -24,6 +24,7 @@ async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
     let admin = &client(&plane.kubeconfig()).await;
     until_field(admin, DNS, "/spec/replicas", 2).await;
     let image = get(admin, DNS).await.pointer(IMAGE).unwrap().clone();
+
     let pod = |spec: Value| json!({"spec": {"template": {"spec": spec}}});
     patch(admin, DNS, pod(json!({"tolerations": [{"key": "dedicated", "operator": "Exists"}]}))).await;
     patch(admin, &format!("{DNS}/scale"), json!({"spec": {"replicas": 4}})).await;
@@ -35,9 +36,11 @@ async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
     patch(admin, COREFILE, json!({"data": {"Corefile": "# edited"}})).await;
     patch(admin, SERVICE, json!({"spec": {"selector": {"added": "true"}}})).await;
     patch(admin, DNS, pod(json!({"containers": [{"name": "coredns", "image": "other"}]}))).await;
+
     until_field(admin, DNS, IMAGE, image).await;
     assert_eq!(get(admin, DNS).await["spec"]["replicas"], 4);
     until_field(admin, SERVICE, "/spec/selector/added", Value::Null).await;
+
     let only_two_reverts = async || {
         let events =
             Api::<Event>::all(admin.clone()).list(&ListParams::default().fields("reason=Reverted")).await;
@@ -104,7 +107,9 @@ async fn a_joining_node_is_progress_until_its_kubelet_stops_reporting() {
     if !in_own_network().await {
         return;
     }
+
     let plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK].concat()).await;
+
     // A fake kubelet, which reports once. The node controller gives it up after 50 s.
     let metadata = json!({"name": "new", "labels": {"kubernetes.io/os": "linux"}});
     let status =
@@ -115,6 +120,7 @@ async fn a_joining_node_is_progress_until_its_kubelet_stops_reporting() {
         json!({"metadata": metadata, "status": status}),
     )
     .await;
+
     let parts = ["no network plugin", "coredns has 0 of 2"];
     let joining = plane
         .until_verdict("the node joins", TIMEOUT, |it| {
@@ -122,6 +128,7 @@ async fn a_joining_node_is_progress_until_its_kubelet_stops_reporting() {
         })
         .await;
     assert_eq!(joining.health, Health::Progressing, "{joining:?}");
+
     plane
         .until_verdict("the join has failed", 3 * TIMEOUT, |it| {
             it.is_degraded_by(Reason::NodesNotReady, "Node new")

@@ -70,11 +70,13 @@ impl Machine {
     /// Joins, gets a client certificate and registers the Node. Returns the certificate's issuer.
     pub(super) async fn join(&self, command: &str, kubelet_version: &str) -> String {
         self.run_join(command).await.unwrap_or_else(|error| panic!("kubeadm join: {error}"));
+
         let bootstrap = client(&self.path("etc/kubernetes/bootstrap-kubelet.conf")).await;
         let key = KeyPair::generate().unwrap();
         let request =
             self.request(&bootstrap, "kube-apiserver-client-kubelet", "client auth", &[], &key).await;
         let certificate = issued(&bootstrap, &request).await;
+
         let server = format!("https://{}", command.split_whitespace().nth(2).unwrap());
         let (bundle, key) = (self.read("etc/kubernetes/pki/ca.crt"), key.serialize_pem());
         let kubeconfig = pki_certificates::kubeconfig::render_embedded(
@@ -86,6 +88,7 @@ impl Machine {
             key.as_bytes(),
         );
         base_fs::write_private(&self.path("etc/kubernetes/kubelet.conf"), kubeconfig.as_bytes()).unwrap();
+
         let node = json!({
             "metadata": { "name": self.name },
             "status": {
@@ -95,6 +98,7 @@ impl Machine {
         });
         let nodes = Api::<Node>::all(self.client().await);
         nodes.create(&PostParams::default(), &serde_json::from_value(node).unwrap()).await.unwrap();
+
         CertificateInfo::parse(&certificate, None, None).unwrap().issuer
     }
 
@@ -133,6 +137,7 @@ impl Machine {
         parameters.distinguished_name.push(DnType::CommonName, format!("system:node:{}", self.name));
         let pem =
             k8s_openapi::ByteString(parameters.serialize_request(key).unwrap().pem().unwrap().into_bytes());
+
         let request = json!({
             "metadata": { "generateName": "csr-" },
             "spec": { "request": pem, "signerName": format!("kubernetes.io/{signer}"), "usages": ["digital signature", usage] },

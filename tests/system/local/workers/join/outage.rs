@@ -20,8 +20,10 @@ async fn the_guard_holds_after_a_start_during_the_outage_and_then_ends() {
         let spec = json!({"renewTime": "2026-01-01T00:00:00.000000Z", "leaseDurationSeconds": 40});
         create(admin, LEASES, json!({"metadata": {"name": name}, "spec": spec})).await;
     }
+
     // The guard lasts longer than the node controller's grace period of 50 s.
     restart_with(&mut plane, "nodes.outageGuard=80s").await;
+
     let until_degraded = async |reason, text: &str| {
         with_slow_polling(plane.until_verdict(text, 2 * TIMEOUT, |it| it.is_degraded_by(reason, text))).await;
     };
@@ -32,6 +34,7 @@ async fn the_guard_holds_after_a_start_during_the_outage_and_then_ends() {
         assert!(status.starts_with("Degraded (NodesUnreachable)"), "{status}");
         assert!(status.contains("Nodes: 0 of 2 ready."), "{status}");
     }
+
     assert_eq!(get(admin, "/api/v1/nodes/a").await["status"]["conditions"][0]["status"], "True");
     for path in ["/api/v1/nodes/a", "/api/v1/nodes/b"] {
         until_field(admin, path, "/status/conditions/0/status", "Unknown").await;

@@ -88,6 +88,7 @@ async fn start_nodes(admin: &Client) -> (JoinSet<()>, JoinSet<()>) {
     let spec = json!({"selector": {"app": "web"}, "ports": [{"port": 80}]});
     create(admin, "/api/v1/namespaces/default/services", json!({"metadata": {"name": "web"}, "spec": spec}))
         .await;
+
     let ready = json!([{"type": "Ready", "status": "True"}]);
     for (index, name) in ZONE.into_iter().chain([SURVIVOR]).enumerate() {
         let labels =
@@ -99,13 +100,16 @@ async fn start_nodes(admin: &Client) -> (JoinSet<()>, JoinSet<()>) {
             json!({"metadata": {"name": name, "labels": labels}, "status": status}),
         )
         .await;
+
         // The node controller ignores all renewals of a Lease that it first saw without a `renewTime`.
         let lease = json!({"renewTime": MicroTime(Timestamp::now()), "leaseDurationSeconds": 40});
         create(admin, LEASES, json!({"metadata": {"name": name}, "spec": lease})).await;
+
         create_pod(admin, name, Some(name)).await;
         let status = json!({"phase": "Running", "podIP": format!("10.244.{index}.2"), "conditions": ready});
         patch(admin, &format!("{PODS}/{name}/status"), json!({"status": status})).await;
     }
+
     let kubelets = (fake_kubelets(admin, &ZONE), fake_kubelets(admin, &[SURVIVOR]));
     until_ready_endpoints(admin, 3).await;
     kubelets

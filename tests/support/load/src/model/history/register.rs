@@ -61,11 +61,13 @@ impl Register {
             }
             index => index,
         };
+
         if let Some(index) = index
             && self.writes[index].result == Some(WriteResult::Rejected)
         {
             return Verdict::Rejected(self.writes[index].step);
         }
+
         // `None` stands for a state before all retained writes, and sorts before every index.
         match (acknowledged, read) {
             (Some(least), _) if index < Some(least) => {

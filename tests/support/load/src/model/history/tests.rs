@@ -86,6 +86,7 @@ impl Scenario {
                 ));
             }
         }
+
         for read in &self.reads {
             let (begun, ended) = (millis(read.begun), millis(read.ended));
             events.push(((read.begun, false), Box::new(move |it| it.read_begun(begun))));
@@ -94,6 +95,7 @@ impl Scenario {
                 Box::new(move |it| it.read_ended(read.object, read.found, begun, ended)),
             ));
         }
+
         events.sort_by_key(|(order, _)| *order);
         for (_, event) in &events {
             event(&mut history);
@@ -190,6 +192,7 @@ fn writer() -> impl Strategy<Value = Vec<GeneratedWrite>> {
                 WriteResult::Ambiguous => (end == 0).then_some(begun + late),
                 WriteResult::Rejected => None,
             };
+
             writes.push(GeneratedWrite { step, begun, ended, result, effect });
             now = ended + 1;
         }
@@ -434,6 +437,7 @@ fn memory_does_not_grow_with_the_number_of_requests() {
         now += 1;
         millis(now)
     };
+
     let mut most = 0;
     for object in 8..20_000_u64 {
         for (object, step) in [
@@ -445,6 +449,7 @@ fn memory_does_not_grow_with_the_number_of_requests() {
             if object < 8 {
                 continue;
             }
+
             let change = Change { object, step };
             let begun = tick();
             history.read_begun(begun);
@@ -454,6 +459,7 @@ fn memory_does_not_grow_with_the_number_of_requests() {
         }
         most = most.max(history.registers.values().map(Register::len).sum());
     }
+
     assert!(most <= 16 && history.reading.is_empty(), "{most} writes are kept");
     assert_eq!(faults(history), [0; 5]);
 }

@@ -23,6 +23,7 @@ fn history() -> impl Strategy<Value = Vec<(u64, Attempt)>> {
                 next_object += 1;
                 (next_object, 0)
             });
+
             let step = if delete && sequence > 0 {
                 state.remove(&writer);
                 Step::Deleted
@@ -30,6 +31,7 @@ fn history() -> impl Strategy<Value = Vec<(u64, Attempt)>> {
                 state.insert(writer, (object, sequence + 1));
                 Step::Put(sequence + 1)
             };
+
             let reported = (step != Step::Deleted).then_some(revision);
             history.push((
                 revision,
